@@ -43,10 +43,22 @@ function card(service: ServiceOverview, calls: readonly CallRow[]): TemplateResu
         <div><dt>Timers</dt><dd>${timersView(service.timers)}</dd></div>
       </dl>
     </header>
+    ${service.progress?.running.map((each) => migrationView(each, service))}
     ${unreportedCount > 0 ? notice('warning', gap) : nothing}
     ${calls.length > 0 ? callsView(calls) : nothing}
     ${consumers.length > 0 ? consumersView(consumers) : nothing}
   </article>`;
+}
+
+type Running = NonNullable<ServiceOverview['progress']>['running'][number];
+
+function migrationView(running: Running, { progress }: ServiceOverview): TemplateResult {
+  const { nodeId, partitionId, version, stage, elapsedMs, step } = running;
+  const what = `partition ${partitionId} to version ${version}, for ${age(elapsedMs)} so far${step === undefined ? '' : ` (${step})`}`;
+  if (stage === 'switch')
+    return notice('warning', `Node ${nodeId} migrates ${what}. Calls to that partition wait.`);
+  const passed = `${progress?.passedCount} of ${progress?.trialCount} trials have passed`;
+  return notice('info', `Node ${nodeId} tries the migration of ${what}. ${passed}.`);
 }
 
 function timersView({ count, dueInMs, failedCount }: ServiceOverview['timers']): TemplateResult {

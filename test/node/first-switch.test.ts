@@ -143,7 +143,8 @@ test('slow trials of many partitions lead to the switch, and are not repeated un
     },
   });
   await deploy(cluster, lengthy, { holdVersions });
-  await cluster.run(25 * electionMs);
+  // The nodes take turns.
+  await cluster.run(70 * electionMs);
   assert.equal(trialCount, 18);
   const { type, data } = v1.encode({ name: 'add', input: { key: 'k' } });
   await cluster.drive(cluster.node('a').replicate(1, type, data));

@@ -95,6 +95,7 @@ test('the status names the generation of each node, and who holds each feature b
       'outcomes bcde',
       'cuts bcde',
       'backups bcde',
+      'trials bcde',
     ],
   );
 });

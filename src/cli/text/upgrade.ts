@@ -1,9 +1,11 @@
 // The status of an upgrade for people.
 
+import { durationText } from '../../base/wording.ts';
 import type {
   FeatureJson,
   MachineJson,
   NodeJson,
+  RunningJson,
   UpgradeJson,
 } from '../../http/operators/json/upgrade.ts';
 import { alignedLines, linesText } from '../terminal/table.ts';
@@ -71,11 +73,17 @@ function wayBackLines({ wayBack, features }: UpgradeJson): string[] {
   ].filter((line) => line !== false);
 }
 
+function runningLine({ node, partition, version, stage, elapsedMs, step }: RunningJson): string {
+  const doing = stage === 'trial' ? 'tries the migration of' : 'migrates';
+  return `  ${node} ${doing} partition ${partition} to version ${version}, for ${durationText(elapsedMs)} so far${step === undefined ? '' : `; ${step}`}`;
+}
+
 function machineLines({
   machine,
   nodes,
   versions,
   heldBackBy,
+  progress,
   neededVersion,
   isBuiltIn,
 }: MachineJson): string[] {
@@ -94,6 +102,10 @@ function machineLines({
   return [
     '',
     `machine ${machine}: ${shares.join(', ')}; ${codes.join(', ')}`,
+    ...(progress?.trialCount
+      ? [`  trials: ${progress.passedCount} of ${progress.trialCount} have passed`]
+      : []),
+    ...(progress?.running ?? []).map(runningLine),
     ...heldBackBy.map(({ message }) => `  held back: ${message}`),
     ...(isBuiltIn
       ? []

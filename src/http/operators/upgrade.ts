@@ -29,6 +29,14 @@ export async function getUpgrade({ node }: Served, context: RouteContext): Promi
         partitions: partitionIds,
       })),
       heldBackBy: each.heldBackBy.map(({ nodeId, ...why }) => ({ node: nodeId, ...why })),
+      progress: each.progress && {
+        ...each.progress,
+        running: each.progress.running.map(({ nodeId, partitionId, ...rest }) => ({
+          node: nodeId,
+          partition: partitionId,
+          ...rest,
+        })),
+      },
     })),
   } satisfies UpgradeJson);
 }

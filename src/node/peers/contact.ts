@@ -43,6 +43,15 @@ export function hasContact(peers: Peers, nodeId: NodeId): boolean {
   return peers.node.tickCount - peer.heardAtTick < peers.settings.electionTicks;
 }
 
+/**
+ * Whether the peer's address refuses connections, which a node that is only busy does not. The
+ * transport passes on the system's message, which has the code.
+ */
+export function isRefusing({ table, transport }: Peers, nodeId: NodeId): boolean {
+  if (table.get(nodeId)?.isConnected !== false) return false;
+  return transport.failureOf?.(nodeId)?.includes('ECONNREFUSED') === true;
+}
+
 /** Called at every tick. */
 export function countSilence(peers: Peers): void {
   for (const peer of peers.table.values())

@@ -118,6 +118,7 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
   cuts: { generation: 7, title: 'consistent and continuous backups' },
   // An earlier release cannot read merged records. What the nodes remember of a backup, it ignores.
   backups: { generation: 8, title: 'merged records in continuous backups', stored: {} },
+  trials: { generation: 8, title: 'taking turns in the trials of migrations' },
 };
 
 export const featureNames: readonly FeatureName[] = Object.keys(features) as FeatureName[];

@@ -19,6 +19,7 @@ export { clockTopic, readPeerClocks } from './clocks.ts';
 export {
   countSilence,
   hasContact,
+  isRefusing,
   isUnheard,
   noteDisconnected,
   noteHeard,

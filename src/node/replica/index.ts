@@ -141,6 +141,7 @@ export { machineNameOf } from './service-steps/own-version.ts';
 export { isLed } from './service-steps/steps.ts';
 export { survey } from './service-steps/survey.ts';
 export { planSwitch, type Survey } from './service-steps/switch-plan.ts';
+export { busyText, runningMigrations } from './service-steps/under-way.ts';
 export { addSkips, askForAgreement, givenUpChanges, takeWantedSkip } from './skips/decisions.ts';
 export { decidedEntries } from './skips/gate.ts';
 export { MachineWatch } from './skips/naming.ts';

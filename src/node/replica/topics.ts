@@ -17,6 +17,7 @@ import { leaseIndexTopic } from './reads/reads.ts';
 import { demandTopic } from './service-steps/demands.ts';
 import { codeIdsTopic, versionsTopic } from './service-steps/survey.ts';
 import { trialTopic } from './service-steps/trials.ts';
+import { migrationsTopic } from './service-steps/under-way.ts';
 import { skipsTopic } from './skips/decisions.ts';
 import type { Replicas } from './state/context.ts';
 
@@ -43,5 +44,6 @@ export const replicaTopics: readonly Topic<unknown, unknown, Replicas>[] = [
   codeIdsTopic,
   demandTopic,
   trialTopic,
+  migrationsTopic,
   skipsTopic,
 ];

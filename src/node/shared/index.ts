@@ -101,7 +101,7 @@ export type {
   UpgradeStatus,
   WayBack,
 } from './api/upgrade.ts';
-export type { MachineVersions, VersionObstacle } from './api/versions.ts';
+export type { MachineVersions, RunningMigration, VersionObstacle } from './api/versions.ts';
 export { type ApplyNote, isFromBefore, openNote, readNotes, removeNote } from './apply-notes.ts';
 export { badArgument } from './bad-argument.ts';
 export {

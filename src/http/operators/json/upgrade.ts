@@ -7,7 +7,11 @@ import type {
   RestartVerdict,
   WayBack,
 } from '../../../node/shared/api/upgrade.ts';
-import type { MachineVersions, VersionObstacle } from '../../../node/shared/api/versions.ts';
+import type {
+  MachineVersions,
+  RunningMigration,
+  VersionObstacle,
+} from '../../../node/shared/api/versions.ts';
 
 export interface NodeJson extends Omit<NodeRelease, 'nodeId' | 'restart'> {
   readonly node: string;
@@ -31,7 +35,16 @@ export interface MachineJson
     readonly partitions: readonly number[];
   }[];
   readonly heldBackBy: readonly Named<VersionObstacle>[];
+  readonly progress?:
+    | (Omit<NonNullable<MachineVersions['progress']>, 'running'> & {
+        readonly running: readonly RunningJson[];
+      })
+    | undefined;
 }
+
+export type RunningJson = Named<Omit<RunningMigration, 'partitionId'>> & {
+  readonly partition: number;
+};
 
 type Named<Value> = Omit<Value, 'nodeId'> & { readonly node: string };
 

@@ -12,6 +12,7 @@ import {
   readPeerClocks,
   tryInquire,
 } from '../../peers/index.ts';
+import { busyText } from '../../replica/index.ts';
 import type { NodeReport, ReplicaReport, StateReport } from '../../shared/index.ts';
 import { backupStatus } from '../backup/continuous.ts';
 import type { Api } from '../state/context.ts';
@@ -95,6 +96,7 @@ export async function collectFacts(api: Api, partitionId?: PartitionId): Promise
     stateSizes,
     versions,
     services: serviceFacts,
+    busy: busyPeers(api),
     backup: backupStatus(api),
     ...machineFacts(api),
   };
@@ -117,7 +119,17 @@ export function ownFacts(api: Api): Facts {
     partitions,
     stores,
     services: serviceReports(api),
+    busy: busyPeers(api),
     backup: backupStatus(api),
     ...machineFacts(api),
   };
+}
+
+function busyPeers({ peers, replicas }: Api): Map<NodeId, string> {
+  const busy = new Map<NodeId, string>();
+  for (const peer of otherMembers(peers)) {
+    const text = busyText(replicas, peer);
+    if (text !== undefined) busy.set(peer, text);
+  }
+  return busy;
 }

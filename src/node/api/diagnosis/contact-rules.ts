@@ -52,14 +52,16 @@ export function contactFindings(facts: Facts): Finding[] {
   // both directions.
   const expired = facts.reports.filter(isExpired).map(({ nodeId }) => nodeId);
   const blocked = facts.reports.flatMap((report) => (report.blocked ? report.nodeId : []));
+  const busy = [...(facts.busy ?? [])].filter(([peer]) => !hasContactWith(facts.own, peer));
   const complaints = facts.reports
     .flatMap(complaintsOf)
+    .filter(({ peer }) => !busy.some(([nodeId]) => nodeId === peer))
     .filter(({ peer, cause }) => cause !== 'node-unreachable' || !blocked.includes(peer))
     .filter(({ peer }) => members.has(peer) && !expired.includes(peer))
     .filter(({ from, cause }) => !expired.includes(from) || !isMutual(cause));
   const odd = oddOneFinding(facts.own, complaints);
   if (odd !== undefined) return [odd];
-  const findings: Finding[] = [];
+  const findings = busy.map(busyFinding);
   const cuts: Complaint[] = [];
   for (const [peer, about] of Map.groupBy(complaints, ({ peer }) => peer)) {
     const { cause } = about.reduce((one, other) => (rank(other) < rank(one) ? other : one));
@@ -70,6 +72,22 @@ export function contactFindings(facts: Facts): Finding[] {
     else findings.push(peerFinding(peer, cause, about));
   }
   return cuts.length === 0 ? findings : [...findings, cutFinding(cuts)];
+}
+
+function hasContactWith({ connections }: NodeReport, nodeId: NodeId): boolean {
+  return connections.some(({ peer, silentMs }) => peer === nodeId && silentMs === 0);
+}
+
+function busyFinding([nodeId, busy]: readonly [NodeId, string]): Finding {
+  return {
+    cause: 'event-loop-blocked',
+    severity: 'warning',
+    nodeId,
+    summary: `node ${nodeId} does not answer while it runs a migration`,
+    evidence: [`it ${busy}`],
+    nextStep:
+      'Wait: it answers again when the migration has ended. A migration that is SQL does not hold its node, nor does one on a node with the option worker.',
+  };
 }
 
 function complaintsOf({ nodeId: from, connections, electionMs }: NodeReport): Complaint[] {
@@ -118,9 +136,7 @@ function evidenceOf(complaints: readonly Complaint[]): string[] {
 }
 
 function isHeard({ reports }: Facts, nodeId: NodeId): boolean {
-  return reports.some(({ connections }) =>
-    connections.some(({ peer, silentMs }) => peer === nodeId && silentMs === 0),
-  );
+  return reports.some((report) => hasContactWith(report, nodeId));
 }
 
 /** What is said of a node, for the causes that look the same from both sides. */

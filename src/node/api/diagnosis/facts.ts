@@ -55,6 +55,8 @@ export interface Facts {
   readonly stateSizes?: ReadonlyMap<PartitionId, number>;
   /** The typed machines of these partitions, if the peers were asked. */
   readonly versions?: readonly MachineVersions[];
+  /** The peers that have announced a migration which holds their event loop, as `busyText`. */
+  readonly busy?: ReadonlyMap<NodeId, string>;
   readonly backup?: BackupStatus | undefined;
   readonly services?: readonly ServiceReport[];
   readonly machines?: {

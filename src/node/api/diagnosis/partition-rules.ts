@@ -198,6 +198,9 @@ function slowApply(known: Case, replica: ReplicaReport): Symptom | [] {
   // Entries are applied once they are stored.
   if (!isLasting(known, applyDelayMs) || hasFault(known, nodeId, ['disk-full', 'disk-slow']))
     return [];
+  const isMigrating = known.versions?.some(({ progress }) =>
+    progress?.running.some((each) => each.partitionId === partitionId && each.stage === 'switch'),
+  );
   return {
     cause: 'apply-slow',
     severity: 'warning',
@@ -206,7 +209,9 @@ function slowApply(known: Case, replica: ReplicaReport): Symptom | [] {
     summary: `writes through node ${nodeId} wait for its state machine in`,
     evidence: () =>
       `committed but not applied: ${entriesText(commitIndex - lastApplied)}, with a delay of ${durationText(applyDelayMs)}`,
-    nextStep: `Find out what the state machine waits for. \`kommander explain ${partitionId}\` shows whether it advances.`,
+    nextStep: isMigrating
+      ? 'Wait for the migration to the next version. `kommander upgrade status` shows how far it is.'
+      : `Find out what the state machine waits for. \`kommander explain ${partitionId}\` shows whether it advances.`,
   };
 }
 

@@ -14,7 +14,7 @@ export function serviceRows({
   const byMachine = Map.groupBy(latestReports(services), ({ machine }) => machine);
   return versions
     .filter(({ isBuiltIn }) => !isBuiltIn)
-    .map(({ machine, versions: groups }) => {
+    .map(({ machine, versions: groups, progress }) => {
       const reports = byMachine.get(machine) ?? [];
       const begun = groups.filter(({ version }) => version > 0);
       const begunCount = sum(begun, ({ partitionIds }) => partitionIds.length);
@@ -22,6 +22,7 @@ export function serviceRows({
       return {
         machine,
         versions: begun.map(({ version }) => version),
+        ...(progress && { progress }),
         partitionCount: sum(groups, ({ partitionIds }) => partitionIds.length),
         unreportedCount: Math.max(0, begunCount - reports.length),
         stateBytes: sum(reports, ({ stateBytes = 0 }) => stateBytes),

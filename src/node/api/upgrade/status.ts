@@ -19,7 +19,7 @@ import {
   releaseOf,
   usedFeatures,
 } from '../../peers/index.ts';
-import { partitionOf } from '../../replica/index.ts';
+import { busyText, partitionOf } from '../../replica/index.ts';
 import type {
   FeatureName,
   FeatureStatus,
@@ -126,7 +126,7 @@ function shownRelease(api: Api, { nodeId, contact, report }: Asked): Omit<NodeRe
   const { generation, holdGeneration } = releaseOf(api.peers, nodeId) ?? {};
   return {
     nodeId,
-    isUp: contact !== 'none',
+    isUp: contact !== 'none' || busyText(api.replicas, nodeId) !== undefined,
     version: report?.version,
     generation,
     holdGeneration: holdGeneration === generation ? undefined : holdGeneration,

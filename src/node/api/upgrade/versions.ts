@@ -3,8 +3,19 @@
 
 import { machineField } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { machineNameOf, planSwitch, type Survey, survey } from '../../replica/index.ts';
-import type { MachineVersions, VersionObstacle, WaitLimits } from '../../shared/index.ts';
+import {
+  machineNameOf,
+  planSwitch,
+  runningMigrations,
+  type Survey,
+  survey,
+} from '../../replica/index.ts';
+import type {
+  MachineVersions,
+  RunningMigration,
+  VersionObstacle,
+  WaitLimits,
+} from '../../shared/index.ts';
 import { nowMs } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 
@@ -36,9 +47,11 @@ export async function machineVersions(
     typed,
     (each) => machineField(map, each.id).machine ?? machineNameOf(replicas, each),
   );
+  const running = runningMigrations(replicas);
   return [...byName].flatMap(([machine, partitions]) => {
     const ids = partitions.map(({ id }) => id).sort((a, b) => a - b);
-    const versions = versionsOf(found, machine, ids);
+    const progress = progressOf(found, ids, running);
+    const versions = { ...versionsOf(found, machine, ids), ...(progress && { progress }) };
     const isPlain = partitions.every(({ versioning }) => versioning?.facts.isPlain);
     const isOnDemand = partitions.every(({ versioning }) => versioning?.facts.isOnDemand);
     const isSettled = isOnDemand || versions.nodes.every((each) => each.newestVersion === 1);
@@ -46,6 +59,25 @@ export async function machineVersions(
     const isBuiltIn = partitions.every(({ versioning }) => versioning?.facts.isBuiltIn);
     return isBuiltIn ? { ...versions, isBuiltIn } : versions;
   });
+}
+
+function progressOf(
+  found: Survey,
+  ids: readonly PartitionId[],
+  all: readonly RunningMigration[],
+): MachineVersions['progress'] {
+  const running = all.filter(({ partitionId }) => ids.includes(partitionId));
+  let [trialCount, passedCount] = [0, 0];
+  for (const partitionId of ids) {
+    const { version, newestVersion } = planSwitch(found, partitionId);
+    if (version === 0 || version === newestVersion) continue;
+    const replicas = found.members.flatMap(({ facts }) => facts?.get(partitionId)?.replica ?? []);
+    trialCount += Math.max(0, ...replicas.map(({ replicaIds }) => replicaIds.length));
+    passedCount += replicas.filter(
+      (each) => each.triedVersion > version && each.failure === undefined,
+    ).length;
+  }
+  return running.length + passedCount > 0 ? { trialCount, passedCount, running } : undefined;
 }
 
 function versionsOf(found: Survey, machine: string, ids: readonly PartitionId[]): MachineVersions {

@@ -30,6 +30,7 @@ import { settleApplied, settleSkipped } from '../proposals/proposals.ts';
 import { emptyMachine } from '../ranges/range-machine.ts';
 import { tryApplyStep } from '../ranges/steps.ts';
 import { settleReads } from '../reads/reads.ts';
+import { announcingSwitch } from '../service-steps/blocking.ts';
 import { noteServiceChanged } from '../service-steps/firing.ts';
 import { noteSwitch, reviewVersion } from '../service-steps/own-version.ts';
 import { forgetPassedStop } from '../skips/stops.ts';
@@ -237,16 +238,19 @@ function applyServiceStep(
   if (partition.machine?.agenda === undefined)
     throw machineFailed(partition, 'is not the service of defineMachine that has written its log');
   const entries = skipAlreadyApplied(replicas, partition, [entry]);
-  const { kind } = decode(serviceStepCodec, decodePayload(entry).data);
-  return deliverPlain(replicas, partition, originalEntries(partition.gaps, entries), () => {
-    if (kind !== 'fire') reviewVersion(replicas, partition);
-    if (kind === 'switch') {
-      noteSwitch(partition, entry.index);
-      // After this checkpoint, no restart needs the code of the earlier version.
-      wantCheckpoint(replicas, partition);
-    }
-    finish(replicas, partition, entries, undefined);
-  });
+  const step = decode(serviceStepCodec, decodePayload(entry).data);
+  const apply = (): Promise<void> | undefined =>
+    deliverPlain(replicas, partition, originalEntries(partition.gaps, entries), () => {
+      if (step.kind !== 'fire') reviewVersion(replicas, partition);
+      if (step.kind === 'switch') {
+        noteSwitch(partition, entry.index);
+        // After this checkpoint, no restart needs the code of the earlier version.
+        wantCheckpoint(replicas, partition);
+      }
+      finish(replicas, partition, entries, undefined);
+    });
+  if (step.kind !== 'switch') return apply();
+  return announcingSwitch(replicas, { partition, version: step.version }, apply);
 }
 
 /**

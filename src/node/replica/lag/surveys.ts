@@ -13,6 +13,7 @@ import { limitsIn } from '../../shared/index.ts';
 import { logGivenAway } from '../leadership/giving-up.ts';
 import { transferTo } from '../leadership/handing-over.ts';
 import { observeMassEvent } from '../mass-events.ts';
+import { isSwitching } from '../service-steps/under-way.ts';
 import type { Replicas } from '../state/context.ts';
 import { wakeFeeds } from '../state/feed.ts';
 import { isLagging } from '../state/lag.ts';
@@ -170,6 +171,8 @@ function judge(replicas: Replicas, { positions, wasTroubled, hasSoundPeer }: Sur
     }
     convict(replicas, partition, missedIndex);
     if (!replicas.lag.isApplicationSilent) offerLeadership(replicas, partition, peers);
+    // A migration that takes longer here than on a peer says nothing about the other partitions.
+    if (isSwitching(replicas, partition)) continue;
     const isStuck = applying.lastApplied === lag.surveyedIndex;
     hasLastingLag ||= isStuck || lag.verdictCount >= lagLimits.lastingVerdicts;
   }

@@ -12,6 +12,7 @@ import { tickHolds } from './holding.ts';
 import { noteVersion } from './own-version.ts';
 import { isLed, noteStepFailed, submitStep } from './steps.ts';
 import { reviewSwitch, tickSwitches } from './switching.ts';
+import { tickMigrations } from './under-way.ts';
 
 /** Called when a replica has applied entries, among them the first entry of each leader. */
 export function noteServiceChanged({ serviceSteps, owner }: Replicas, partition: Partition): void {
@@ -24,6 +25,7 @@ export function noteServiceChanged({ serviceSteps, owner }: Replicas, partition:
 export function tickServiceSteps(replicas: Replicas): void {
   const { changed, pending, busy } = replicas.serviceSteps;
   if (replicas.node.state !== 'running') return;
+  tickMigrations(replicas);
   tickSwitches(replicas);
   tickHolds(replicas);
   if (changed.size + pending.size === 0) return;

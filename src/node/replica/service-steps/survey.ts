@@ -18,6 +18,7 @@ import type { MachineSurvey } from './first-switch.ts';
 import { heldVersionOf, machineNameOf, neededVersionOf } from './own-version.ts';
 import type { CodeFacts, Facts, Member, ReplicaFacts, Survey } from './switch-plan.ts';
 import { validTrial } from './trials.ts';
+import { busyText } from './under-way.ts';
 
 /** The partitions that one call asks about. */
 const askedMax = 1_024;
@@ -134,7 +135,14 @@ export async function survey(
       const silentTicks = peers.table.get(nodeId)?.silentTicks ?? 0;
       const isHeard = facts !== undefined || hasContact(peers, nodeId);
       const isDown = !isHeard && silentTicks >= downElections * settings.electionTicks;
-      return { nodeId, replicaId, facts, contact: isHeard ? 'heard' : isDown ? 'down' : 'lost' };
+      const busy = facts === undefined ? busyText(replicas, nodeId) : undefined;
+      return {
+        nodeId,
+        replicaId,
+        busy,
+        facts,
+        contact: isHeard ? 'heard' : isDown ? 'down' : 'lost',
+      };
     }),
   );
   return { members, gate: obstaclesOf(peers, 'services'), laterGate: obstaclesOf(peers, 'queues') };

@@ -43,6 +43,8 @@ export interface Member {
    * A member that was `lost` a moment ago, or not found yet after a start, may still be running.
    */
   readonly contact: 'heard' | 'lost' | 'down';
+  /** The migration that keeps the member from answering, as `busyText` gives it. */
+  readonly busy?: string | undefined;
 }
 
 export interface Survey {
@@ -73,7 +75,7 @@ export interface SwitchPlan {
 type Limit = readonly [version: number, reason: VersionObstacle['reason'], message: string];
 
 /** A member, as far as one partition is concerned. */
-interface Party extends Pick<Member, 'nodeId' | 'contact'> {
+interface Party extends Pick<Member, 'nodeId' | 'contact' | 'busy'> {
   readonly facts: CodeFacts | undefined;
   readonly hasReplica: boolean;
   readonly gate: FeatureObstacle['reason'] | undefined;
@@ -131,9 +133,10 @@ function partiesOf({ members, gate, laterGate = [] }: Survey, partitionId: Parti
   const told = members.flatMap(({ facts }) => facts?.get(partitionId)?.replica ?? []);
   const [newest] = told.sort((one, other) => other.confIndex - one.confIndex);
   const isBuiltIn = members.some(({ facts }) => facts?.get(partitionId)?.isBuiltIn);
-  const parties = members.map(({ nodeId, replicaId, contact, facts }) => ({
+  const parties = members.map(({ nodeId, replicaId, contact, busy, facts }) => ({
     nodeId,
     contact,
+    busy,
     facts: facts?.get(partitionId),
     hasReplica: newest?.replicaIds.includes(replicaId) ?? true,
     gate: gate.find((obstacle) => obstacle.nodeId === nodeId)?.reason,
@@ -198,12 +201,16 @@ function gatedLimitOf(party: Party, version: number): Limit | undefined {
  * Every replica counts. So does every other member that has the machine, unless it is down: after
  * the switch, the partition would refuse its calls.
  */
-function limitOf({ facts, contact, hasReplica, gate }: Party, version: number): Limit | undefined {
+function limitOf(
+  { facts, contact, busy, hasReplica, gate }: Party,
+  version: number,
+): Limit | undefined {
   if (gate === 'earlierRelease')
     return [0, 'earlierRelease', 'runs a release of Kommander without versions; upgrade it'];
   if (gate === 'hold')
     return [0, 'holdGeneration', 'has the option holdGeneration; restart it without that option'];
   if (facts === undefined || gate === 'unheard') {
+    if (busy !== undefined) return [0, 'unanswered', `${busy}; wait for it`];
     if (contact === 'heard' || (contact === 'lost' && !hasReplica))
       return [0, 'unanswered', 'has not told its versions yet; see whether it is overloaded'];
     return hasReplica || gate ? [0, 'down', 'is down; start it, or remove it'] : undefined;

@@ -6,12 +6,14 @@ import { must } from '../../../base/assert.ts';
 import { changeOf } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { termAt } from '../../../raft/log.ts';
-import { callPeer, checkUpgraded, isAvailable } from '../../peers/index.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import { callPeer, checkUpgraded, isAvailable, poll } from '../../peers/index.ts';
 import { limitsIn, nowMs } from '../../shared/index.ts';
 import { checkTrusted } from '../comparison/trusting.ts';
 import { leaderNode } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
+import { mayFallSilent, notingTrial } from './blocking.ts';
 import { wantedVersionOf } from './demands.ts';
 import { planFirstSwitch, versionToBegin } from './first-switch.ts';
 import { heldVersionOf, machineNameOf } from './own-version.ts';
@@ -19,6 +21,7 @@ import { isLed, noteStepFailed, submitStep } from './steps.ts';
 import { survey, surveyMachine } from './survey.ts';
 import { planSwitch } from './switch-plan.ts';
 import { type TrialRequest, trialTopic, tryMigration } from './trials.ts';
+import { isSwitching } from './under-way.ts';
 
 /** Called when the machine of a led partition has told its version. */
 export function reviewSwitch(replicas: Replicas, partition: Partition): void {
@@ -52,7 +55,7 @@ export function tickSwitches(replicas: Replicas): void {
 /** Only a leader that has applied an entry of its own term knows the partition's version. */
 function isBehind(replicas: Replicas, partition: Partition): boolean {
   const { raft, applying, versioning } = partition;
-  if (versioning === undefined) return false;
+  if (versioning === undefined || isSwitching(replicas, partition)) return false;
   const { version, newestVersion, isOnDemand } = versioning.facts;
   if (version === newestVersion || !isLed(replicas, partition)) return false;
   if (version > 0 && replicas.cluster.genesis.isReadOnly) return false;
@@ -82,14 +85,23 @@ async function surveyBehind(replicas: Replicas, partitions: readonly Partition[]
   ))
     await beginGroup(replicas, group);
   serviceSteps.isSurveying = false;
-  if (serviceSteps.isSwitching) return;
-  serviceSteps.isSwitching = true;
-  for (const group of groupsOf(
+  const groups = groupsOf(
     replicas,
     open.filter(({ version }) => version > 0),
-  ))
-    await switchGroup(replicas, group);
-  serviceSteps.isSwitching = false;
+  );
+  for (const [name, own] of Map.groupBy(groups, ({ first }) => machineNameOf(replicas, first)))
+    if (!serviceSteps.switching.has(name)) void switchMachine(replicas, name, own);
+}
+
+/** Never rejects. The long migration of one machine does not hold up the others. */
+async function switchMachine(
+  replicas: Replicas,
+  name: string,
+  groups: readonly Group[],
+): Promise<void> {
+  replicas.serviceSteps.switching.add(name);
+  for (const group of groups) await switchGroup(replicas, group);
+  replicas.serviceSteps.switching.delete(name);
 }
 
 /** The partitions of one machine that this node leads, and that can run the same later version. */
@@ -193,23 +205,53 @@ async function trySwitch(replicas: Replicas, partition: Partition, version: numb
   await checkTrusted(replicas, partition);
   const untried = await untriedNow();
   if (untried === undefined || !(await tryOn(replicas, untried, { partitionId, version }))) return;
-  // The writes since the trial may have added what the migration fails at.
-  const { index = 0, endedMs = 0 } = partition.versioning?.trial ?? {};
-  const isOld = nowMs(replicas) > endedMs + replicas.settings.electionMs;
-  const isChanged = isOld && index < partition.applying.lastApplied;
+  const trial = partition.versioning?.trial;
+  const isChanged = isWorthRepeating(replicas, partition, version);
   if (isChanged) await tryMigration(replicas, partition, version);
+  if (isChanged && partition.versioning?.trial === trial) return;
   if (isChanged || untried.length > 0) await checkTrusted(replicas, partition);
   // Meanwhile a node may have been restarted, or have got a replica.
   if ((isChanged || untried.length > 0) && (await untriedNow())?.length !== 0) return;
   // The merge would migrate the other partition without a trial.
   if (changeOf(replicas.cluster.map, partitionId)?.kind === 'merge') return;
   checkUpgraded(replicas.peers, 'services');
-  const step = await submitStep(replicas, partition, { kind: 'switch', version });
-  const fields = { partitionId, version, index: step.index };
+  const fields = { partitionId, version, index: await switched(replicas, partition, version) };
   replicas.observe({ level: 'info', name: 'version-switched', fields });
 }
 
-/** A slow migration blocks its node, so one replica tries it at a time, and the leader last. */
+/**
+ * The writes since the leader's trial may have added what the migration fails at. But another trial
+ * would miss those that come while it runs, and one that takes the leadership away would be
+ * repeated by every successor.
+ */
+function isWorthRepeating(replicas: Replicas, partition: Partition, version: number): boolean {
+  const { index = 0, endedMs = 0, durationMs = 0 } = partition.versioning?.trial ?? {};
+  const isOld = nowMs(replicas) > endedMs + replicas.settings.electionMs + 2 * durationMs;
+  const isChanged = isOld && index < partition.applying.lastApplied;
+  return isChanged && !mayFallSilent(replicas, partition, version);
+}
+
+/** Appends the switch, and waits for its migration however long that takes. @returns its index */
+async function switched(
+  replicas: Replicas,
+  partition: Partition,
+  version: number,
+): Promise<LogIndex> {
+  const before = partition.versioning?.switchIndex;
+  try {
+    return (await submitStep(replicas, partition, { kind: 'switch', version })).index;
+  } catch (error) {
+    const limits = limitsIn(replicas, Number.POSITIVE_INFINITY);
+    await poll(replicas.peers, limits, () => !isSwitching(replicas, partition));
+    const index = partition.versioning?.switchIndex;
+    if (index === undefined || index === before) throw error;
+    return index;
+  }
+}
+
+/**
+ * One replica tries at a time. The leader comes last, because it may have to hand over for that.
+ */
 async function tryOn(
   replicas: Replicas,
   nodeIds: readonly NodeId[],
@@ -226,5 +268,6 @@ async function tryOn(
 /** @throws PEER_UNAVAILABLE the trial takes longer than an election timeout, and goes on */
 function askForTrial(replicas: Replicas, nodeId: NodeId, request: TrialRequest): Promise<boolean> {
   const limits = limitsIn(replicas, replicas.settings.electionMs);
-  return callPeer(replicas.peers, nodeId, { topic: trialTopic, request, limits });
+  const asking = callPeer(replicas.peers, nodeId, { topic: trialTopic, request, limits });
+  return notingTrial(replicas, { nodeId, ...request }, asking);
 }

@@ -6,6 +6,7 @@ import { flag, record, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
 import { messageOf } from '../../../base/thrown.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogIndex } from '../../../raft/types.ts';
 import type { Topic } from '../../peers/index.ts';
 import { nowMs } from '../../shared/index.ts';
 import { addPause, cancelPause } from '../pauses.ts';
@@ -13,6 +14,8 @@ import type { Pause } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
 import { isUnusable, type Partition } from '../state/partition.ts';
 import type { Trial, Versioning } from '../state/service-steps.ts';
+import { inTurn, migrationKindOf } from './blocking.ts';
+import { reviewVersion } from './own-version.ts';
 
 export interface TrialRequest {
   readonly partitionId: PartitionId;
@@ -75,16 +78,24 @@ export function tryMigration(
   const { versioning } = partition;
   if (versioning === undefined) return Promise.resolve();
   if (versioning.trying !== undefined) return versioning.trying;
-  versioning.trying = serviceSteps.lastTrial.then(async () => {
-    await tryInPause(replicas, partition, versioning, version);
+  const trial = (): Promise<void> => tryFromPause(replicas, partition, versioning, version);
+  // Such a trial disturbs nobody, and must not wait for the long one of another service.
+  const isLight = versioning.facts.isBuiltIn || migrationKindOf(partition, version) === 'none';
+  const trying = isLight
+    ? trial()
+    : serviceSteps.lastTrial.then(() => inTurn(replicas, { partition, version }, trial));
+  versioning.trying = trying.then(() => {
     versioning.trying = undefined;
   });
-  serviceSteps.lastTrial = versioning.trying;
+  if (!isLight) serviceSteps.lastTrial = versioning.trying;
   return versioning.trying;
 }
 
-/** Never rejects. It leaves no result if the applier does not come to a pause. */
-function tryInPause(
+/**
+ * Begins the trial in a pause of the applier, which lasts only if the migration is `blocking`.
+ * Never rejects. It leaves no result if no pause comes, or if the state is replaced meanwhile.
+ */
+function tryFromPause(
   replicas: Replicas,
   partition: Partition,
   versioning: Versioning,
@@ -92,27 +103,37 @@ function tryInPause(
 ): Promise<void> {
   const { clock, electionMs } = replicas.settings;
   const { promise, resolve } = Promise.withResolvers<void>();
-  const note = (failure: string | undefined, durationMs: number): void => {
-    const index = Math.max(partition.applying.lastApplied, partition.ranging.sinceIndex);
-    replicas.serviceSteps.trialsMs += durationMs - (versioning.trial?.durationMs ?? 0);
-    versioning.trial = { version, failure, index, endedMs: nowMs(replicas), durationMs };
-    resolve();
+  const triedIndex = (): LogIndex =>
+    Math.max(partition.applying.lastApplied, partition.ranging.sinceIndex);
+  const note = (found: Pick<Trial, 'failure' | 'index' | 'durationMs'>): void => {
+    const trial = { ...found, version, endedMs: nowMs(replicas) };
+    replicas.serviceSteps.trialsMs += costMs(replicas, trial) - costMs(replicas, versioning.trial);
+    versioning.trial = trial;
   };
   // Such a replica has no state to try, and will meet the switch later, or get a snapshot.
   if (partition.stopped !== undefined || partition.ranging.applied.isEmptied) {
-    note(undefined, 0);
-    return promise;
+    note({ failure: undefined, index: triedIndex(), durationMs: 0 });
+    return Promise.resolve();
   }
   const miss = (): void => {
     timer.cancel();
     cancelPause(partition.applying, pause);
     resolve();
   };
+  const attempt = async (): Promise<void> => {
+    const [index, beganMs] = [triedIndex(), nowMs(replicas)];
+    const verdict = await verdictOf(replicas, partition, version);
+    if (verdict !== undefined) note({ ...verdict, index, durationMs: nowMs(replicas) - beganMs });
+    // The machine may have found that it can start no process.
+    if (replicas.node.state === 'running' && partition.stopped === undefined)
+      reviewVersion(replicas, partition);
+  };
   const run = async (): Promise<void> => {
     timer.cancel();
+    if (migrationKindOf(partition, version) !== 'blocking')
+      return void attempt().then(resolve, resolve);
     await partition.snapshots.taking;
-    const beganMs = nowMs(replicas);
-    note(await failureOf(replicas, partition, version), nowMs(replicas) - beganMs);
+    await attempt().finally(resolve);
   };
   const timer = clock.setTimer(pauseElectionsMax * electionMs, miss);
   const pause: Pause = { index: partition.raft.log.commitIndex, miss, run };
@@ -120,28 +141,43 @@ function tryInPause(
   return promise;
 }
 
-async function failureOf(
+/**
+ * After a trial that outlasts a tick, the leader may need an election timeout to ask for the next.
+ */
+function costMs({ settings }: Replicas, trial: Trial | undefined): number {
+  const durationMs = trial?.durationMs ?? 0;
+  return durationMs > settings.tickMs ? durationMs + settings.electionMs : durationMs;
+}
+
+/** Undefined if the trial was cut short, and says nothing about the migration. */
+async function verdictOf(
   replicas: Replicas,
   partition: Partition,
   version: number,
-): Promise<string | undefined> {
+): Promise<Pick<Trial, 'failure'> | undefined> {
   const { id: partitionId, machine } = partition;
   // The trial has not found the fault before, and may hang as the switch did.
   if (replicas.skips.decided.get(partitionId)?.entries.some((each) => each.switchTo === version))
-    return 'an operator has skipped the switch to this version; correct its migration, and deploy it with a further version';
+    return {
+      failure:
+        'an operator has skipped the switch to this version; correct its migration, and deploy it with a further version',
+    };
+  const passed = { failure: undefined };
   try {
     if (!isUnusable(partition)) await machine?.tryVersion?.(version);
-    return undefined;
+    return passed;
   } catch (error) {
     // The replica will get the state of a peer, which makes a trial of its own.
-    if (isUnusable(partition)) return undefined;
+    if (isUnusable(partition)) return passed;
+    if (isKommanderError(error, 'PARTITION_BUSY') || isKommanderError(error, 'NODE_CLOSED'))
+      return undefined;
     const fields = { partitionId, version, error };
     // A state that does not fit twice may well be migrated in place.
     if (isKommanderError(error, 'MEMORY_FULL')) {
       replicas.observe({ level: 'warn', name: 'migration-not-tried', fields });
-      return undefined;
+      return passed;
     }
     replicas.observe({ level: 'error', name: 'migration-failed', fields });
-    return messageOf(error).slice(0, failureLengthMax).toWellFormed();
+    return { failure: messageOf(error).slice(0, failureLengthMax).toWellFormed() };
   }
 }

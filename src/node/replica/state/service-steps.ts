@@ -2,6 +2,7 @@
 // knows of the versions of its machine.
 
 import type { Agenda } from '../../../ports/service-steps.ts';
+import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 
@@ -17,16 +18,46 @@ export interface ServiceSteps<Partition> {
   /** When the members are next asked about the partitions in `behind`. */
   surveyAtTick: number;
   isSurveying: boolean;
-  /** Whether partitions are being switched, which happens one after the other. */
-  isSwitching: boolean;
+  /** The machines whose partitions are being switched, which happens one after the other. */
+  readonly switching: Set<string>;
   /** Whether the migrations that `holdVersions` holds back are being tried. */
   isTryingHeld: boolean;
-  /** The sum of the durations of each replica's last trial. */
+  /** The time that the last trials of all replicas have cost together. */
   trialsMs: number;
   /** Ends with the last trial of a migration on this node. One runs at a time. */
   lastTrial: Promise<unknown>;
   /** The surveys of a partition or a machine that are under way, which all who need one share. */
   readonly surveys: Map<PartitionId | string, Promise<unknown>>;
+  /** The trial and the switches that this node is running. */
+  readonly migrations: Set<Migration>;
+  /** Those whose machine is being asked what they are doing. */
+  readonly askedForStep: Set<Migration>;
+  /** The peers that may think that this node is running some. */
+  readonly informed: Set<NodeId>;
+  /** What the peers that run some have last told. */
+  readonly ofPeers: Map<NodeId, PeerMigrations>;
+  /** The longest trial on any node, in milliseconds, by version and machine. */
+  readonly durations: Map<string, number>;
+}
+
+/** A trial or a switch that a replica is running. */
+export interface Migration {
+  readonly partitionId: PartitionId;
+  readonly version: number;
+  readonly stage: 'trial' | 'switch';
+  /** By this node's clock. */
+  readonly beganMs: number;
+  /** For how long it may keep its node from answering; 0 if it does not. */
+  readonly silentMsMax: number;
+  /** What it is doing, if the machine tells. */
+  step: string | undefined;
+}
+
+interface PeerMigrations {
+  readonly migrations: readonly Migration[];
+  readonly toldAtTick: number;
+  /** The ticks since then at which this node had contact with the peer. */
+  heardTicks: number;
 }
 
 export function newServiceSteps<Partition>(): ServiceSteps<Partition> {
@@ -37,11 +68,16 @@ export function newServiceSteps<Partition>(): ServiceSteps<Partition> {
     behind: new Set(),
     surveyAtTick: 0,
     isSurveying: false,
-    isSwitching: false,
+    switching: new Set(),
     isTryingHeld: false,
     trialsMs: 0,
     lastTrial: Promise.resolve(),
     surveys: new Map(),
+    migrations: new Set(),
+    askedForStep: new Set(),
+    informed: new Set(),
+    ofPeers: new Map(),
+    durations: new Map(),
   };
 }
 

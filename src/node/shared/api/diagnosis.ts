@@ -9,6 +9,7 @@ import type { FindingCause } from './causes.ts';
 import type { Verdict } from './comparison.ts';
 import type { MemoryStatus, StateSize } from './memory.ts';
 import type { MetersJson } from './metrics.ts';
+import type { MachineVersions } from './versions.ts';
 
 /**
  * Methods that tell what is wrong. They need no quorum, work on a refused or failed node, and wake
@@ -109,6 +110,8 @@ export interface ServiceOverview {
   readonly machine: string;
   /** Several during a switch, and none before the first command. */
   readonly versions: readonly number[];
+  /** Of a migration that is under way, as in the status of an upgrade. */
+  readonly progress?: NonNullable<MachineVersions['progress']>;
   readonly partitionCount: number;
   /** The partitions that have had commands, but are missing from the figures below. */
   readonly unreportedCount: number;

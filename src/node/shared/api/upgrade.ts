@@ -25,6 +25,7 @@ export type FeatureName =
   | 'callers'
   | 'queues'
   | 'cuts'
+  | 'trials'
   | 'backups'
   | 'messages'
   | 'outcomes';

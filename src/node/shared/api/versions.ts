@@ -13,7 +13,7 @@ export interface VersionObstacle {
    * - `holdVersions`, `holdGeneration`: it has set this option.
    * - `earlierRelease`: its release of Kommander has no versions.
    * - `down`: it is not connected.
-   * - `unanswered`: it has not told its versions yet.
+   * - `unanswered`: it has not told its versions yet, or is busy with a migration.
    * - `migration`: the migration has failed there on trial.
    */
   readonly reason:
@@ -28,6 +28,19 @@ export interface VersionObstacle {
     | 'migration';
   /** A sentence with the facts, and what to do. */
   readonly message: string;
+}
+
+/** A migration that one replica is running. */
+export interface RunningMigration {
+  readonly nodeId: NodeId;
+  readonly partitionId: PartitionId;
+  /** The version to which it leads. */
+  readonly version: number;
+  /** The writes of the partition wait for a `switch`. */
+  readonly stage: 'trial' | 'switch';
+  readonly elapsedMs: number;
+  /** For a migration in SQL: its statement, or what else it is doing. The wording may change. */
+  readonly step?: string;
 }
 
 /** The versions of one machine of `defineMachine` in the cluster. */
@@ -48,6 +61,13 @@ export interface MachineVersions {
   }[];
   /** What keeps partitions from the newest version that any node has. */
   readonly heldBackBy: readonly VersionObstacle[];
+  /** Present from the first trial of a migration until the last replica has switched. */
+  readonly progress?: {
+    /** The replicas of the partitions that have yet to switch, and those that have passed. */
+    readonly trialCount: number;
+    readonly passedCount: number;
+    readonly running: readonly RunningMigration[];
+  };
   /**
    * The oldest version that a replica may need at its next start, or a restore of the newest cut of
    * the continuous backup. Undefined if a member has not answered.

@@ -1,0 +1,220 @@
+// Every node tells the others which trials and switches it is running. From that they know whose
+// turn it is, how long a trial takes, and that a node which falls silent is busy and not down.
+
+import { choice, list, optional, record, text, whole } from '../../../base/codec.ts';
+import { isKommanderError } from '../../../base/errors.ts';
+import { durationText } from '../../../base/wording.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { Topic } from '../../peers/index.ts';
+import { callPeer, hasContact, isRefusing, peerHas, takesCalls } from '../../peers/index.ts';
+import type { RunningMigration } from '../../shared/index.ts';
+import { limitsIn, nowMs } from '../../shared/index.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+import type { Migration } from '../state/service-steps.ts';
+
+export const underWayLimits = {
+  /** The migrations that a node tells of. Its trial comes first. */
+  toldMax: 16,
+  /** The durations that a node keeps. The oldest makes room. */
+  durationsMax: 64,
+  /** Election timeouts for which a node may be heard without repeating what it has told. */
+  heardElectionsMax: 3,
+  /** Election timeouts for which a node may be silent in a migration of unknown length. */
+  silentElectionsMax: 600,
+} as const;
+
+interface Told extends Omit<Migration, 'beganMs'> {
+  readonly elapsedMs: number;
+}
+
+interface News {
+  readonly migrations: readonly Told[];
+  readonly durations: readonly { readonly subject: string; readonly durationMs: number }[];
+}
+
+const newsCodec = record<News>({
+  migrations: list(
+    record<Told>({
+      partitionId: whole,
+      version: whole,
+      stage: choice(['trial', 'switch']),
+      silentMsMax: whole,
+      step: optional(text),
+      elapsedMs: whole,
+    }),
+    underWayLimits.toldMax,
+  ),
+  durations: list(record({ subject: text, durationMs: whole }), underWayLimits.durationsMax),
+});
+
+/**
+ * Both sides tell all that they run, so of two nodes that begin at once, one learns of the other.
+ */
+export const migrationsTopic: Topic<News, News, Replicas> = {
+  name: 'versions.migrations',
+  room: 'upkeep',
+  isReadOnly: true,
+  request: newsCodec,
+  response: newsCodec,
+  answer(replicas, news, from) {
+    noteNews(replicas, from, news);
+    return ownNews(replicas);
+  },
+};
+
+/** Notes a migration of this node. The peers learn of it by `tellPeers`, or if it lasts. */
+export function beginMigration(
+  replicas: Replicas,
+  given: Omit<Migration, 'beganMs' | 'step'>,
+): Migration {
+  const migration = { ...given, beganMs: nowMs(replicas), step: undefined };
+  replicas.serviceSteps.migrations.add(migration);
+  return migration;
+}
+
+/** Ends what `beginMigration` has noted. */
+export function endMigration(replicas: Replicas, migration: Migration): void {
+  const { migrations, informed } = replicas.serviceSteps;
+  migrations.delete(migration);
+  if (informed.size > 0) void tellPeers(replicas);
+}
+
+/** Resolves when all peers have answered with their own news, or after `timeoutMs`. */
+export async function tellPeers(
+  replicas: Replicas,
+  timeoutMs: number = replicas.settings.electionMs,
+): Promise<void> {
+  const { peers, serviceSteps } = replicas;
+  const request = ownNews(replicas);
+  const tell = async (peer: NodeId): Promise<void> => {
+    if (request.migrations.length > 0) serviceSteps.informed.add(peer);
+    const call = { topic: migrationsTopic, request, limits: limitsIn(replicas, timeoutMs) };
+    try {
+      noteNews(replicas, peer, await callPeer(peers, peer, call));
+      if (request.migrations.length + serviceSteps.migrations.size === 0)
+        serviceSteps.informed.delete(peer);
+    } catch (error) {
+      // A peer that still takes this node for busy is told again.
+      if (!isKommanderError(error)) throw error;
+    }
+  };
+  const isAble = (peer: NodeId): boolean =>
+    peerHas(peers, peer, 'trials') && takesCalls(peers, peer) && hasContact(peers, peer);
+  await Promise.all([...peers.table.keys()].filter(isAble).map(tell));
+}
+
+/** Called at every tick. */
+export function tickMigrations(replicas: Replicas): void {
+  const { serviceSteps, peers, node, settings } = replicas;
+  const { migrations, informed, ofPeers } = serviceSteps;
+  for (const [peer, known] of ofPeers) {
+    if (hasContact(peers, peer)) known.heardTicks += 1;
+    const heardMs = underWayLimits.heardElectionsMax * settings.electionMs;
+    const silentMs = Math.max(0, ...known.migrations.map(({ silentMsMax }) => silentMsMax));
+    const isOver =
+      known.heardTicks * settings.tickMs > heardMs ||
+      (node.tickCount - known.toldAtTick) * settings.tickMs > heardMs + silentMs;
+    if (isOver || !peers.table.has(peer) || isRefusing(peers, peer)) ofPeers.delete(peer);
+  }
+  if (migrations.size + informed.size === 0) return;
+  if (node.tickCount % Math.ceil(settings.electionTicks / 4) !== 0) return;
+  for (const peer of informed) if (!peers.table.has(peer)) informed.delete(peer);
+  for (const migration of migrations) void reviewStep(replicas, migration);
+  void tellPeers(replicas);
+}
+
+/** Never rejects. A machine in another thread may be slow to answer, and is asked once. */
+async function reviewStep(
+  { partitions, serviceSteps }: Replicas,
+  migration: Migration,
+): Promise<void> {
+  const { machine } = partitions.get(migration.partitionId) ?? {};
+  if (serviceSteps.askedForStep.has(migration)) return;
+  serviceSteps.askedForStep.add(migration);
+  const [answer] = await Promise.allSettled([(async () => await machine?.agenda?.())()]);
+  if (answer.status === 'fulfilled')
+    migration.step = answer.value?._migrations?.step?.toWellFormed();
+  serviceSteps.askedForStep.delete(migration);
+}
+
+/** What runs in the cluster, as far as this node has been told. */
+export function runningMigrations(replicas: Replicas): RunningMigration[] {
+  const { serviceSteps, settings } = replicas;
+  const shown = (nodeId: NodeId, migrations: Iterable<Migration>): RunningMigration[] =>
+    Array.from(migrations, ({ partitionId, version, stage, step, beganMs }) => ({
+      nodeId,
+      partitionId,
+      version,
+      stage,
+      elapsedMs: Math.round(nowMs(replicas) - beganMs),
+      ...(step !== undefined && { step }),
+    }));
+  return [
+    ...shown(settings.nodeId, serviceSteps.migrations),
+    ...[...serviceSteps.ofPeers].flatMap(([peer, { migrations }]) => shown(peer, migrations)),
+  ];
+}
+
+/** What a peer has said would keep it from answering, to follow its name in a sentence. */
+export function busyText(replicas: Replicas, peer: NodeId): string | undefined {
+  const { migrations = [] } = replicas.serviceSteps.ofPeers.get(peer) ?? {};
+  const blocking = migrations.find(({ silentMsMax }) => silentMsMax > 0);
+  if (blocking === undefined) return undefined;
+  const { partitionId, version, stage, beganMs } = blocking;
+  const forText = durationText(nowMs(replicas) - beganMs);
+  return `has been busy for ${forText} with the ${stage === 'trial' ? 'trial of the ' : ''}migration of partition ${partitionId} to version ${version}`;
+}
+
+/** Whether this node is applying a switch to its replica. */
+export function isSwitching({ serviceSteps }: Replicas, { id }: Partition): boolean {
+  for (const { partitionId, stage } of serviceSteps.migrations)
+    if (partitionId === id && stage === 'switch') return true;
+  return false;
+}
+
+/** Keeps the longest duration of the trials of one machine's migration to one version. */
+export function noteDuration(
+  { serviceSteps }: Replicas,
+  subject: string,
+  durationMs: number,
+): void {
+  const { durations } = serviceSteps;
+  if (!durations.has(subject) && durations.size === underWayLimits.durationsMax)
+    durations.delete(durations.keys().next().value as string);
+  durations.set(subject, Math.max(durations.get(subject) ?? 0, Math.round(durationMs)));
+}
+
+/** Replaces what is known of a peer. A leader also says this for one of an earlier release. */
+export function notePeerMigrations(
+  { serviceSteps, node }: Replicas,
+  peer: NodeId,
+  migrations: readonly Migration[],
+): void {
+  if (migrations.length === 0) serviceSteps.ofPeers.delete(peer);
+  else serviceSteps.ofPeers.set(peer, { migrations, toldAtTick: node.tickCount, heardTicks: 0 });
+}
+
+function noteNews(replicas: Replicas, peer: NodeId, { migrations, durations }: News): void {
+  const begun = migrations.map(({ elapsedMs, ...told }) => ({
+    ...told,
+    beganMs: nowMs(replicas) - elapsedMs,
+  }));
+  notePeerMigrations(replicas, peer, begun);
+  for (const { subject, durationMs } of durations) noteDuration(replicas, subject, durationMs);
+}
+
+function ownNews(replicas: Replicas): News {
+  const { migrations, durations } = replicas.serviceSteps;
+  const rank = ({ stage }: Migration): number => Number(stage !== 'trial');
+  return {
+    migrations: [...migrations]
+      .sort((one, other) => rank(one) - rank(other))
+      .slice(0, underWayLimits.toldMax)
+      .map(({ beganMs, ...rest }) => ({
+        ...rest,
+        elapsedMs: Math.round(nowMs(replicas) - beganMs),
+      })),
+    durations: [...durations].map(([subject, durationMs]) => ({ subject, durationMs })),
+  };
+}
