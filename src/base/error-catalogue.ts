@@ -375,7 +375,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   INVALID_LINE: entry(
     false,
     false,
-    'A line is not a key with its value. Correct it, and import the file again.',
+    'A line is not a key with its value, or not a row that its table takes. Correct it, and import the file again.',
   ),
   KEY_NOT_FOUND: entry(false, false, 'The key does not exist.'),
   LEASE_NOT_FOUND: entry(

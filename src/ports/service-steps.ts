@@ -29,6 +29,8 @@ export interface Agenda {
   readonly hasHealth?: boolean;
   /** Only a service of `defineMachine` with a name has it, and may have messages to relay. */
   readonly hasName?: boolean;
+  /** Only a service of `defineMachine` has it, once rows have been imported. */
+  readonly hasImports?: boolean;
   /**
    * When the first timer is due, in milliseconds since 1970; 0 if the log's time has reached it.
    */

@@ -258,6 +258,7 @@ function agendaOf(replica: Replica): Agenda {
     isBuiltIn: versions.newest.definition.builtIn === true,
     ...(versions.newest.definition.health && { hasHealth: true }),
     ...(versions.newest.definition.name !== undefined && { hasName: true }),
+    ...(header.imports !== undefined && { hasImports: true }),
     dueMs: dueMs && stampMsFor(header, dueMs),
     correctedBeforeMs: correctedBeforeMs(header),
     ...(!version.isPlain && !definition.builtIn && { journal: journalStage(replica, version) }),

@@ -227,7 +227,7 @@ test('a read reaches nothing but the tables, and needs a token with full access'
     'select rowid from bookings': /rowids of its own/,
     'select * from none': /the tables are bookings, shows/,
     'delete from shows': /needs --write/,
-    [`select ${' '.repeat(sqlLimits.statementLengthMax)} 1`]: /at most 16384 characters/,
+    [`select ${' '.repeat(sqlLimits.statementLengthMax)} 1`]: /at most 262144 characters/,
   }))
     await refused(pattern, 'sql', 'shop', sql);
   await refused(/no service "shp"; it has shop, carts/, 'sql', 'shp', 'select 1');

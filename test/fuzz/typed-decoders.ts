@@ -22,6 +22,7 @@ import {
   encodeValue,
 } from '../../src/typed/service/formats.ts';
 import { firstHeader } from '../../src/typed/service/header.ts';
+import { parseImportStep } from '../../src/typed/service/imports.ts';
 import { decodeMessageStep, encodeMessageStep } from '../../src/typed/service/messages/formats.ts';
 import { parseRowChanges } from '../../src/typed/service/tables.ts';
 import {
@@ -105,6 +106,17 @@ export const typedDecoders: readonly Decoder[] = [
       ),
     ],
     decode: (bytes) => parseRowChanges(jsonCodec.decode(bytes)),
+  }),
+  decoderOf({
+    ...facts,
+    name: 'import-step',
+    covers: ['typed/service/imports.ts#parseImportStep'],
+    samples: [
+      Buffer.from(
+        '{"before":[],"after":[{"id":"a","target":"b","firstDigest":1,"fromHash":0,"endHash":9,"rowCount":2,"digest":3,"isLast":true}],"skipBy":["id"]}',
+      ),
+    ],
+    decode: (bytes) => parseImportStep(jsonCodec.decode(bytes)),
   }),
   decoderOf({
     ...facts,

@@ -2,7 +2,6 @@
 // They go through the client library, so each write takes effect once, also when a node fails.
 
 import { once } from 'node:events';
-import { open } from 'node:fs/promises';
 import type { Command } from 'commander';
 import { KommanderError } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
@@ -13,6 +12,7 @@ import type { Imported, Transaction } from '../../client/with-recipes.ts';
 import { transactionBytesMax } from '../../server/keys/routes/limits.ts';
 import { valueField } from '../../server/keys/watch/events.ts';
 import { addClusterCommand } from '../command.ts';
+import { openInput } from '../input-file.ts';
 import { clientOf } from '../remote/client.ts';
 import { targetOf } from '../remote/target.ts';
 import { endWithReader, jsonLine, print, setStatusLine, show } from '../terminal/output.ts';
@@ -144,7 +144,7 @@ async function exportKeys(
 
 async function importKeys(file: string | undefined, _: object, command: Command): Promise<void> {
   const client = await clientOf(targetOf(command));
-  const input = file === undefined || file === '-' ? undefined : await openInput(file);
+  const input = file === undefined || file === '-' ? undefined : await openInput(file, 'FILE');
   try {
     // A pipe can be read only once.
     const isFile = (await input?.stat())?.isFile() === true;
@@ -160,17 +160,6 @@ async function importKeys(file: string | undefined, _: object, command: Command)
     show(command, imported, importedText);
   } finally {
     await input?.close();
-  }
-}
-
-async function openInput(file: string): ReturnType<typeof open> {
-  try {
-    const input = await open(file);
-    if (!(await input.stat()).isDirectory()) return input;
-    await input.close();
-    throw new Error('it is a directory, not a file');
-  } catch (cause) {
-    throw usageError(`${file} cannot be read: ${messageOf(cause)}`, { option: 'FILE' });
   }
 }
 

@@ -1,5 +1,6 @@
 // The rows of `kommander sql` as a table, as CSV and as JSON lines. Only the last keeps every text
-// as it is: the others must not let one steer a terminal or a spreadsheet.
+// as it is: the others must not let one steer a terminal or a spreadsheet. An import can undo what
+// CSV does to a text.
 
 import { harmless } from '../../base/shown-json.ts';
 import type { SqlCell } from '../../http/operators/services/sql.ts';
@@ -13,6 +14,9 @@ type Row = readonly SqlCell[];
 
 /** Every row of a table is as wide as the widest. */
 const cellLengthMax = 200;
+/** What a spreadsheet would take for a formula, after any apostrophes. */
+const formula = /^'*(?:\s*[=+\-@＝＋－＠]|[\t\r\n])/;
+const escapes = /\\u[\da-f]{4}/g;
 
 /** @param isFirst whether the titles go above these rows */
 export function rowsText(
@@ -40,9 +44,24 @@ function tableCell(cell: SqlCell): string {
 /** Quotes tell an empty text from NULL, and an apostrophe keeps one from being a formula. */
 function csvField(cell: SqlCell): string {
   if (typeof cell !== 'string') return cell === null ? '' : literal(cell);
-  const text = cell.split('\r\n').map(harmless).join('\r\n');
-  const guard = /^(?:\s*[=+\-@＝＋－＠]|[\t\r\n])/.test(text) ? "'" : '';
-  return `"${guard}${text.replaceAll('"', '""')}"`;
+  // What already looks like an escape or a guard gets one too, so that it can be told from them.
+  const unlike = cell.replace(escapes, (found) =>
+    unescaped(found) ? `\\u005c${found.slice(1)}` : found,
+  );
+  const text = unlike.split('\r\n').map(harmless).join('\r\n');
+  return `"${formula.test(text) ? "'" : ''}${text.replaceAll('"', '""')}"`;
+}
+
+/** The text that an export to CSV has written like this, without the quotes of its field. */
+export function unguardedText(text: string): string {
+  const own = text.startsWith("'") && formula.test(text) ? text.slice(1) : text;
+  return own.replace(escapes, (found) => unescaped(found) ?? found);
+}
+
+/** The character of an escape; undefined if an export would not have escaped that one. */
+function unescaped(escaped: string): string | undefined {
+  const character = String.fromCharCode(Number.parseInt(escaped.slice(2), 16));
+  return character === '\\' || harmless(character) === escaped ? character : undefined;
 }
 
 function literal(cell: NonNullable<SqlCell>): string {

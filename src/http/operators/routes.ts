@@ -29,6 +29,7 @@ import {
 } from './partitions.ts';
 import { callOperation, showState } from './services/calls.ts';
 import { applyRows } from './services/changes.ts';
+import { describeImports } from './services/imports.ts';
 import { listFailedMessages, settlingBy } from './services/messages.ts';
 import { planRows, selectRows } from './services/sql.ts';
 import { getHealth, getReadiness, getStatus } from './status.ts';
@@ -66,6 +67,7 @@ const routes: RouteGroup<Served>['routes'] = {
   'POST /v1/messages/remove': { answer: settlingBy('removeFailedMessage') },
   'POST /v1/sql': { answer: selectRows },
   'POST /v1/sql/plan': { answer: planRows },
+  'POST /v1/sql/imports': { answer: describeImports },
   'POST /v1/sql/apply': { answer: applyRows },
   'GET /metrics': { ...metricsRoute, openTo: 'monitors' },
   'GET /healthz': { answer: getHealth, isForOperators, probe: 'health' },

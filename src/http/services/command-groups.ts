@@ -191,8 +191,8 @@ async function writeEntries(
 ): Promise<RoutedCommit | undefined> {
   const { firstCalls } = service.access;
   const _fingerprint = Buffer.from(written);
-  const _hasCaller = caller.id !== undefined;
-  const options = { ...time.rest(), ifRangeVersion: group.rangeVersion, _fingerprint, _hasCaller };
+  const _feature = caller.id === undefined ? undefined : ('callers' as const);
+  const options = { ...time.rest(), ifRangeVersion: group.rangeVersion, _fingerprint, _feature };
   const write = (rest: HandleOptions): Promise<RoutedCommit> => route.replicate(entries, rest);
   try {
     return await (firstCalls.isHeld(route)

@@ -30,6 +30,8 @@ export interface Releases {
   hasGatedVersion: boolean;
   /** Whether this node has a skipped entry. */
   hasSkips: boolean;
+  /** Whether a replica on this node has the marks of an import. */
+  hasImports: boolean;
   /** Where this node had moved before its upgrade. */
   readonly inheritedEndpoint: Endpoint | undefined;
 }

@@ -5,7 +5,7 @@
 import { KommanderError } from '../../base/errors.ts';
 import { partitionBusy, partitionRefused } from '../../cluster/map-commands.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import type { FeatureName, FeatureObstacle } from '../shared/index.ts';
+import type { EntryFeature, FeatureName, FeatureObstacle } from '../shared/index.ts';
 import { encodeNumber, metaKeys } from '../shared/index.ts';
 import type { Peers } from './context.ts';
 import { connectedIds, isConnected, type PeerTable, type Release } from './table.ts';
@@ -116,6 +116,11 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
   messages: { generation: 7, title: 'messages between keys', stored: { upgradesJournal: true } },
   outcomes: { generation: 7, title: 'comparing the outcomes of commands' },
   cuts: { generation: 7, title: 'consistent and continuous backups' },
+  imports: {
+    generation: 8,
+    title: 'imports of rows',
+    stored: { isUsed: ({ releases }) => releases.hasImports },
+  },
   // An earlier release cannot read merged records. What the nodes remember of a backup, it ignores.
   backups: { generation: 8, title: 'merged records in continuous backups', stored: {} },
   trials: { generation: 8, title: 'taking turns in the trials of migrations' },
@@ -320,12 +325,18 @@ export function checkUpgraded(
   if (unheard.length > 0) throw gate.unheard(unheard);
 }
 
-/** @throws UPGRADE_NEEDED */
-export function checkCallersAvailable(peers: Peers): void {
-  const peer = obstaclesOf(peers, 'callers')[0]?.nodeId;
+const entryRefusals: Readonly<Record<EntryFeature, readonly [problem: string, advice: string]>> = {
+  callers: ['a command cannot know its caller', 'Upgrade all nodes, or use a token without an id'],
+  imports: ['rows cannot be imported', 'Upgrade all nodes, and start them without holdGeneration'],
+};
+
+/** Refuses an entry that some member might misread. @throws UPGRADE_NEEDED */
+export function checkEntryFeature(peers: Peers, name: EntryFeature): void {
+  const peer = obstaclesOf(peers, name)[0]?.nodeId;
   if (peer === undefined) return;
+  const [problem, advice] = entryRefusals[name];
   throw new KommanderError(
-    `a command cannot know its caller while "${peer}" may run an earlier version, or keeps the way back to one; nothing was written. Upgrade all nodes, or use a token without an id`,
+    `${problem} while "${peer}" may run an earlier version, or keeps the way back to one; nothing was written. ${advice}`,
     { code: 'UPGRADE_NEEDED', details: { peer } },
   );
 }

@@ -27,7 +27,7 @@ export {
 } from './contact.ts';
 export { newPeers, type Peers } from './context.ts';
 export {
-  checkCallersAvailable,
+  checkEntryFeature,
   checkUpgraded,
   earlierMember,
   featureNames,
@@ -48,6 +48,7 @@ export { Outbox } from './outbox.ts';
 export {
   hearRelease,
   noteGatedVersion,
+  noteImportsUsed,
   noteJournalUpgraded,
   noteLedgerUsed,
   noteServicesUsed,

@@ -25,6 +25,7 @@ export function storedReleases(opening: Opening, meta: Metadata): Releases {
     hasUpgradedJournal: false,
     hasGatedVersion: false,
     hasSkips: false,
+    hasImports: false,
     inheritedEndpoint: inheritedEndpointOf(opening, meta),
   };
 }
@@ -114,6 +115,11 @@ export function noteGatedVersion({ releases }: Peers): void {
 /** A replica on this node has an upgraded journal. */
 export function noteJournalUpgraded({ releases }: Peers): void {
   releases.hasUpgradedJournal = true;
+}
+
+/** A replica on this node has imported rows, by entries at which an earlier release would stop. */
+export function noteImportsUsed({ releases }: Peers): void {
+  releases.hasImports = true;
 }
 
 /** This node has a skipped entry, which an earlier release would apply. */

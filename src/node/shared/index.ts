@@ -12,6 +12,7 @@ export type {
 } from './api/balance.ts';
 export type {
   CommitResult,
+  EntryFeature,
   HandleOptions,
   ReadOptions,
   ReadResult,

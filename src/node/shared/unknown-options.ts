@@ -21,7 +21,7 @@ const writeOptions: Readonly<Record<keyof HandleOptions, true>> = {
   idempotencyKey: true,
   _fingerprint: true,
   _beganMs: true,
-  _hasCaller: true,
+  _feature: true,
   ifRangeVersion: true,
   sequence: true,
   autoCommit: true,

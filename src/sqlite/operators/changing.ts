@@ -83,11 +83,13 @@ function named(prefix: string, cells: readonly SqlCell[]): Record<string, SQLInp
   return Object.fromEntries(cells.map((cell, at) => [`:${prefix}${at}`, cellValue(cell)]));
 }
 
-function statementFor({ verb, table, columns }: RowChanges, where: string): string {
+function statementFor({ verb, table, columns, skipBy = [] }: RowChanges, where: string): string {
   if (verb === 'delete') return `DELETE FROM ${quoted(table)} WHERE ${where}`;
   const names = columns.map(quoted);
   const values = columns.map((_, at) => `:new${at}`);
+  const skipping =
+    skipBy.length > 0 ? ` ON CONFLICT (${skipBy.map(quoted).join()}) DO NOTHING` : '';
   return verb === 'insert'
-    ? `INSERT INTO ${quoted(table)} (${names.join()}) VALUES (${values.join()})`
+    ? `INSERT INTO ${quoted(table)} (${names.join()}) VALUES (${values.join()})${skipping}`
     : `UPDATE ${quoted(table)} SET (${names.join()}) = (${values.join()}) WHERE ${where}`;
 }

@@ -3,5 +3,12 @@
 import type { TableTools } from '../../typed/service/tables.ts';
 import { planChanges } from './planning.ts';
 import { definitionsOf, selectEach, selectWhole } from './selecting.ts';
+import { shapeOf } from './shapes.ts';
 
-export const tableTools: TableTools = { definitionsOf, selectWhole, selectEach, planChanges };
+export const tableTools: TableTools = {
+  definitionsOf,
+  shapeOf,
+  selectWhole,
+  selectEach,
+  planChanges,
+};

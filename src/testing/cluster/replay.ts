@@ -19,9 +19,9 @@ import type { CommittedEntry, SnapshotBytes, StateMachine } from '../../ports/st
 import { timestampWallMs } from '../../time/timestamp.ts';
 import type { AnyDefinition } from '../../typed/definition.ts';
 import { commandOf, isConsumerStep } from '../../typed/service/calls.ts';
+import { isRowChange } from '../../typed/service/corrections.ts';
 import { inputAt } from '../../typed/service/formats.ts';
 import { messagesType } from '../../typed/service/messages/formats.ts';
-import { sqlCall } from '../../typed/service/tables.ts';
 import { type Versions, versionsOf } from '../../typed/service/versions.ts';
 import {
   type Applied,
@@ -174,7 +174,7 @@ async function play(
 ): Promise<void> {
   let start = 0;
   for (const [at, entry] of entries.entries()) {
-    if (callIn(entry)?.name !== sqlCall) continue;
+    if (!isRowChange(callIn(entry)?.name)) continue;
     await playCommands(replay, partition, entries.slice(start, at));
     await applyOld(replay, partition, [entry]);
     await partition.next?.close();

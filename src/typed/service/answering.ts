@@ -17,6 +17,7 @@ import { consumersOf } from './consumers.ts';
 import { failedRecords } from './deliveries.ts';
 import type { FailedTimer } from './failed-timers.ts';
 import { type Call, decodeRequest, inputAt } from './formats.ts';
+import { importCall } from './imports.ts';
 import { withMessages } from './messages/health.ts';
 import { outboxCall, outboxOf } from './messages/outbox.ts';
 import { pageOf } from './pages.ts';
@@ -42,6 +43,7 @@ const ownQueries = new Map<string, OwnQuery>([
   [outboxCall, outboxOf],
   ['_troubles', troublesOf],
   [sqlCall, ({ store }, request) => store.select?.(request as SqlRequest)],
+  [importCall, ({ store }) => store.header.imports ?? []],
   [valueCall, ({ store }, key) => valueAt(store, key)],
 ]);
 

@@ -17,7 +17,7 @@ import { noteChangeOfAnyKey, noteCommand, noteSwitch } from './changes.ts';
 import { copiedResult, failureAt, outcomeOf } from './commands.ts';
 import { applyConsumerStep, consumerCall, isEarlyStep, journalFull } from './consumers.ts';
 import { Context, type Occasion, Refused } from './context.ts';
-import { applyRowChanges } from './corrections.ts';
+import { applyRowChanges, isRowChange } from './corrections.ts';
 import { type FailedTimers, noteFailedTimer } from './failed-timers.ts';
 import {
   type Call,
@@ -37,7 +37,6 @@ import type { SchemaRunner } from './messages/schema-runner.ts';
 import { addMessage, lacksRoom, noteSender, tooManyUnsent } from './messages/sending.ts';
 import type { OutcomeHasher } from './outcome-hashes.ts';
 import type { ServiceStore, Timer } from './store.ts';
-import { sqlCall } from './tables.ts';
 import {
   editedVersion,
   otherKind,
@@ -137,9 +136,9 @@ function applyCall(replica: Replica, version: Version, call: Call, entry: Commit
       partitionId: entry.partitionId,
       version: version.number,
     });
-  if (name === sqlCall) {
+  if (isRowChange(name)) {
     const occasion = { version, entry, ordinal: 0, key: '', timeMs: advance(replica.store, entry) };
-    return applyRowChanges(replica, occasion, call.inputs[0]);
+    return applyRowChanges(replica, occasion, call);
   }
   const command = version.commands.get(name);
   if (command === undefined) throw editedVersion(version, name);

@@ -20,6 +20,7 @@ import {
   isKey,
   keyLengthMax,
 } from './formats.ts';
+import { importCall } from './imports.ts';
 import { sqlCall } from './tables.ts';
 import type { Version, Versions } from './versions.ts';
 
@@ -99,7 +100,8 @@ export function commandOf({ newest }: Versions, entry: ProposalInput): unknown {
   if (newest.isPlain || entry.type !== callType) return commandIn(newest, entry);
   const { name, inputs } = decodeCall(entry.data);
   if (name === consumerCall) throw new Error('it is the step of a consumer');
-  if (name === sqlCall) throw new Error("it is an operator's change of rows");
+  if (name === sqlCall || name === importCall)
+    throw new Error("it is an operator's change of rows");
   const input = inputs.at(-1);
   return name === ''
     ? commandIn(newest, { type: commandType, data: input as Uint8Array })

@@ -1,32 +1,55 @@
-// Applies the entry by which an operator changes rows. It has no result, because results pass the
-// application's codec. Its failure is no bug of the service, and stops no replica.
+// Applies the entries by which an operator changes or imports rows. They have no result, because
+// results pass the application's codec. Their failure is no bug of the service, and stops no
+// replica.
 
 import { codeOf, Failure } from '../commands/outcome.ts';
 import { reasonOf } from '../commands/thrown.ts';
 import type { Instance } from '../instance.ts';
 import { noteChangeOfAnyKey } from './changes.ts';
 import { Context, type Occasion, Refused } from './context.ts';
-import type { ServiceStore } from './store.ts';
-import { parseRowChanges } from './tables.ts';
+import type { Call } from './formats.ts';
+import { importCall, marksAfter, parseImportStep } from './imports.ts';
+import type { ServiceStore, Sources } from './store.ts';
+import { parseRowChanges, sqlCall } from './tables.ts';
+
+/** Whether an entry with this name is an operator's change of rows. */
+export function isRowChange(name: string | undefined): boolean {
+  return name === sqlCall || name === importCall;
+}
 
 /** Any program may have written the entry, so it is checked. @throws APPLY_FAILED */
 export function applyRowChanges(
   { store, instance }: { readonly store: ServiceStore; readonly instance: Instance<object> },
   occasion: Occasion,
-  given: unknown,
+  { name, inputs: [given] }: Call,
 ): Failure | undefined {
   try {
     if (store.changeRows === undefined) throw new Error('the service has no tables');
-    store.changeRows(parseRowChanges(given), new Context(occasion));
+    const sources = new Context(occasion);
+    if (name === importCall) importRows(store, given, sources);
+    else store.changeRows(parseRowChanges(given), sources);
     noteChangeOfAnyKey(instance);
     return undefined;
   } catch (error) {
     if (codeOf(error) === 'APPLY_FAILED') throw error;
     if (error instanceof Refused) {
-      const message = 'a command has changed one of the rows since they were read';
+      const message =
+        name === importCall
+          ? 'another run has imported rows of this file meanwhile'
+          : 'a command has changed one of the rows since they were read';
       return new Failure({ code: 'COMMAND_REFUSED', message, details: { refusal: error.code } });
     }
     const reason = reasonOf(error);
     return new Failure({ code: 'REQUEST_REFUSED', message: reason, details: { reason } });
   }
+}
+
+/** @throws Refused the marks are not those that the batch expects */
+function importRows(store: ServiceStore, given: unknown, sources: Sources): void {
+  const batch = Object(given) as { readonly changes: unknown; readonly step: unknown };
+  const step = parseImportStep(batch.step);
+  const marks = marksAfter(store.header.imports ?? [], step);
+  if (marks === undefined) throw new Refused('ROWS_CHANGED', undefined);
+  store.changeRows?.({ ...parseRowChanges(batch.changes), skipBy: step.skipBy }, sources);
+  store.header.imports = marks;
 }

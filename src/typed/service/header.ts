@@ -7,6 +7,7 @@ import type { Timestamp } from '../../ports/clock.ts';
 import type { KeyRange } from '../../ports/state-machine.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import { timestampWallMs } from '../../time/timestamp.ts';
+import { type ImportMark, isImportMarks, mergedImportMarks, splitImportMarks } from './imports.ts';
 import { firstMarks, isMarks, type Marks, mergedMarks, splitMarks } from './marks.ts';
 import {
   isMessageMarks,
@@ -21,6 +22,8 @@ export interface Header extends LogTime {
   readonly marks: Marks;
   /** Absent until the partition has sent or received a message. */
   messages?: MessageMarks;
+  /** Absent until rows have been imported. */
+  imports?: readonly ImportMark[];
   /** The frozen version that has applied the last entry. A merge forgets it until the next. */
   code?: { readonly version: number; readonly id: string };
 }
@@ -35,7 +38,8 @@ export function splitHeader(
   part: { readonly range: KeyRange; readonly isRest: boolean },
 ): Header {
   const messages = header.messages && { messages: splitMessageMarks(header.messages, part) };
-  return { ...header, marks: splitMarks(header.marks, part), ...messages };
+  const imports = header.imports && { imports: splitImportMarks(header.imports, part) };
+  return { ...header, marks: splitMarks(header.marks, part), ...messages, ...imports };
 }
 
 export interface Merge {
@@ -64,9 +68,12 @@ export function mergedHeader(
   const version = Math.max(target.version, source.version);
   const sides = [target.messages, source.messages];
   const messages = sides.some(Boolean) && { messages: mergedMessageMarks(sides, merge.range) };
+  const imports = (target.imports ?? source.imports) && {
+    imports: mergedImportMarks(target.imports, source.imports),
+  };
   const marks = mergedMarks(target.marks, source.marks, merge);
   return {
-    header: { version, ...time, marks, ...messages },
+    header: { version, ...time, marks, ...messages, ...imports },
     delaysMs: [time.timeMs - own.timeMs, time.timeMs - other.timeMs],
   };
 }
@@ -83,6 +90,7 @@ export function checkedHeader(value: unknown): Header {
   if (
     isMarks(header?.marks) &&
     (header.messages === undefined || isMessageMarks(header.messages)) &&
+    (header.imports === undefined || isImportMarks(header.imports)) &&
     [header?.version, header?.timeMs, header?.leadMs].every(Number.isSafeInteger)
   )
     return header;

@@ -11,7 +11,7 @@ import type { Version } from './versions.ts';
 export const sqlCall = '_sql';
 
 export const sqlLimits = {
-  statementLengthMax: 16_384,
+  statementLengthMax: 262_144,
   /** Bytes of an answer, and of the rows that are gathered from all partitions for it. */
   bytesMax: 62_914_560,
   timeoutMsMax: 600_000,
@@ -51,6 +51,28 @@ export interface RowChanges {
   readonly table: string;
   readonly columns: readonly string[];
   readonly rows: readonly RowChange[];
+  /** Only in an import: a row is left out if the table has its values of this primary key. */
+  readonly skipBy?: readonly string[];
+}
+
+/** What an import must know of a column. */
+export interface ColumnShape {
+  readonly name: string;
+  /** What its declared type says that it holds. */
+  readonly kind: 'integer' | 'real' | 'text' | 'blob' | 'any';
+  readonly isPrimary: boolean;
+  readonly isGenerated: boolean;
+  readonly isNullable: boolean;
+  /** Also true for a column that is the rowid. */
+  readonly hasDefault: boolean;
+}
+
+/** What an import must know of a table. */
+export interface TableShape {
+  readonly name: string;
+  readonly columns: readonly ColumnShape[];
+  /** The column that decides the partition of a row; null in a service without `keys`. */
+  readonly key: string | null;
 }
 
 export interface ChangePlan extends RowChanges {
@@ -94,6 +116,7 @@ export interface SqlPartition {
 /** These run on the node that the operator asks. All throw REQUEST_REFUSED. */
 export interface TableTools {
   definitionsOf(version: Version): string[];
+  shapeOf(version: Version, table: string): TableShape;
   /** Answers as if the partitions were one database. */
   selectWhole(this: void, reading: SqlReading, sql: string): Promise<SqlRows>;
   /** Answers for each partition, whose id is the first column. */

@@ -1,4 +1,5 @@
-// `POST /v1/sql/apply` writes one part of a plan: once, and only in the range of that part.
+// `POST /v1/sql/apply` writes one part of a plan, or one batch of an import: once, and only in the
+// range that it names.
 
 import * as v from 'valibot';
 import { invalidArgument, isKommanderError, KommanderError } from '../../../base/errors.ts';
@@ -6,8 +7,10 @@ import { type Answer, jsonAnswer } from '../../../net/index.ts';
 import { Journals } from '../../../node/api/events/journals.ts';
 import type { MachineRange } from '../../../node/api/routing/machine-keys.ts';
 import type { ServiceAccess } from '../../../node/api/routing/service-access.ts';
+import type { HandleOptions } from '../../../node/shared/api/calls.ts';
 import { resultOf } from '../../../typed/commands/outcome.ts';
 import { callType, encodeCall } from '../../../typed/service/formats.ts';
+import { type ImportStep, importCall, parseImportStep } from '../../../typed/service/imports.ts';
 import { storageOf } from '../../../typed/service/store.ts';
 import {
   parseRowChanges,
@@ -31,6 +34,7 @@ const fields = {
   rangeVersion: whole,
   version: v.pipe(whole, v.minValue(1, 'at least 1')),
   changes: v.unknown(),
+  import: v.exactOptional(v.unknown()),
 };
 
 /** Pauses while a leader upgrades its journal, which takes it a tick and an entry. */
@@ -43,6 +47,7 @@ export async function applyRows(served: Served, context: HttpContext): Promise<A
   if (storageOf(access.versions.newest.definition)?.tools === undefined)
     throw invalidArgument('service', `"${service}" has no tables`);
   const changes = changesIn(asked.changes);
+  const step = asked.import === undefined ? undefined : importStepIn(asked.import, changes);
   const once = onceOptions(asked, served);
   const range = access.keys.ranges().find(({ endHash }) => fromHash < endHash);
   if (range === undefined || range.rangeVersion < rangeVersion)
@@ -52,14 +57,17 @@ export async function applyRows(served: Served, context: HttpContext): Promise<A
     });
   // In a later range nothing is written, but an earlier attempt is recalled.
   if (range.rangeVersion === rangeVersion) checkKeys(access, range, changes);
-  await passGate(access, range);
-  const call = { name: sqlCall, key: '', firstVersion: version, lastVersion: version };
+  if (step === undefined) await passGate(access, range);
+  const [name, input] = step ? [importCall, { changes, step }] : [sqlCall, changes];
+  const call = { name, key: '', firstVersion: version, lastVersion: version, inputs: [input] };
+  const options: HandleOptions = {
+    ...once,
+    ifRangeVersion: rangeVersion,
+    _feature: step && 'imports',
+  };
   const { partitionId, index, result, repeated } = await access.keys
     .routeAt(fromHash)
-    .replicate(callType, encodeCall({ ...call, inputs: [changes] }), {
-      ...once,
-      ifRangeVersion: rangeVersion,
-    });
+    .replicate(callType, encodeCall(call), options);
   resultOf(result);
   const { verb, table, rows } = changes;
   const logged = { machine: service, partitionId, index, verb, table, rowCount: rows.length };
@@ -72,6 +80,15 @@ function changesIn(given: unknown): RowChanges {
     return parseRowChanges(given);
   } catch (cause) {
     throw invalidArgument('changes', '"changes" must be those of a part of a plan', cause);
+  }
+}
+
+function importStepIn(given: unknown, { verb }: RowChanges): ImportStep {
+  if (verb !== 'insert') throw invalidArgument('import', 'an import can only insert rows');
+  try {
+    return parseImportStep(given);
+  } catch (cause) {
+    throw invalidArgument('import', '"import" must have the marks of one import', cause);
   }
 }
 

@@ -68,9 +68,16 @@ const fields = {
 /** JSON may need six bytes for a character. */
 const bodyBytesMax = 8 * statementLengthMax;
 
-type Asked = Awaited<ReturnType<typeof optionsOf<typeof fields>>>;
+/** What a request says of the partitions and the time for its statement. */
+export interface Asked {
+  readonly service?: string;
+  readonly partition?: number;
+  readonly timeoutMs?: number;
+  readonly signal: AbortSignal;
+}
 
-interface Statement extends SqlReading {
+/** The partitions of a service, and the tools for their tables. */
+export interface Statement extends SqlReading {
   readonly access: ServiceAccess;
   readonly tools: TableTools;
   readonly ranges: readonly MachineRange[];
@@ -130,7 +137,7 @@ export async function planRows(served: Served, context: HttpContext): Promise<An
 }
 
 /** An answer counts only if this node's map had the same ranges before and after it. */
-async function withStatement(
+export async function withStatement(
   served: Served,
   asked: Asked,
   run: (statement: Statement) => Promise<Answer>,

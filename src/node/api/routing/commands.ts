@@ -252,7 +252,7 @@ function writeOptionsOf(
     ifRangeVersion,
     _fingerprint,
     _beganMs,
-    _hasCaller: call.caller !== undefined,
+    _feature: call.caller === undefined ? undefined : 'callers',
   };
   // The node refuses a misspelt name, and warns of any other.
   copyUnknownOptions(options, all);

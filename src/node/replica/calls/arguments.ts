@@ -4,7 +4,7 @@
 import { KommanderError } from '../../../base/errors.ts';
 import { listOf, plainConstructor, type Unfinished } from '../../../base/plain-object.ts';
 import type { ProposalInput } from '../../../ports/state-machine.ts';
-import { checkCallersAvailable } from '../../peers/index.ts';
+import { checkEntryFeature } from '../../peers/index.ts';
 import type { HandleOptions, ReadOptions, WaitLimits, WriteOptions } from '../../shared/index.ts';
 import {
   badArgument,
@@ -45,7 +45,8 @@ export function checkedWrite(
   const options = checkedOptions(isBatch ? (second as WriteOptions | undefined) : third);
   checkOpen(replicas);
   if (options !== noOptions) checkOptionNames(replicas, options, 'write');
-  if ((options as HandleOptions)._hasCaller === true) checkCallersAvailable(replicas.peers);
+  const { _feature } = options as HandleOptions;
+  if (_feature !== undefined) checkEntryFeature(replicas.peers, _feature);
   const { frees: isFreeing = false } = options;
   if (typeof isFreeing !== 'boolean') throw badArgument('frees', isFreeing);
   const once = options === noOptions ? undefined : checkedOnce(options);

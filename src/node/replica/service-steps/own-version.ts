@@ -7,6 +7,7 @@ import type { LogIndex } from '../../../raft/types.ts';
 import {
   checkUpgraded,
   noteGatedVersion,
+  noteImportsUsed,
   noteJournalUpgraded,
   noteServicesUsed,
 } from '../../peers/index.ts';
@@ -49,6 +50,7 @@ export function noteVersion(replicas: Replicas, partition: Partition, agenda: Ag
   };
   partition.versioning.facts = agenda;
   if (agenda.journal === 'upgraded') noteJournalUpgraded(replicas.peers);
+  if (agenda.hasImports === true) noteImportsUsed(replicas.peers);
   if (agenda.isBuiltIn && agenda.version > ungatedVersionMax) noteGatedVersion(replicas.peers);
   if (agenda.version === known) return;
   if (agenda.version > 0 && !agenda.isPlain) noteServicesUsed(replicas.peers);

@@ -66,6 +66,9 @@ export interface WriteOptions extends ReplicateOptions {
   readonly frees?: boolean;
 }
 
+/** The features that only the content of an entry shows. */
+export type EntryFeature = 'callers' | 'imports';
+
 /** The options of a write with those that only the library's handles pass. */
 export interface HandleOptions extends WriteOptions {
   /** Stands for the write when two calls with one `idempotencyKey` are compared. */
@@ -75,8 +78,8 @@ export interface HandleOptions extends WriteOptions {
    * forgotten while it waits, so whatever waits before the write sets this first, unless it is set.
    */
   readonly _beganMs?: number | undefined;
-  /** An entry names its caller, which needs the feature `callers`. */
-  readonly _hasCaller?: boolean;
+  /** The feature that all members must have, because an earlier release would misread an entry. */
+  readonly _feature?: EntryFeature | undefined;
 }
 
 export interface TicketOptions extends WriteOptions {

@@ -27,6 +27,7 @@ export type FeatureName =
   | 'cuts'
   | 'trials'
   | 'backups'
+  | 'imports'
   | 'messages'
   | 'outcomes';
 

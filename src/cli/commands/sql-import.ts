@@ -1,0 +1,125 @@
+// `kommander sql --import`: checks a file of rows, and inserts those that no earlier run has.
+
+import type { Command } from 'commander';
+import { FreeKommanderError, isKommanderError, type KommanderError } from '../../base/errors.ts';
+import { usageError } from '../../base/usage-error.ts';
+import type { ImportsJson } from '../../http/operators/services/imports.ts';
+import { writeBatches } from '../import/batches.ts';
+import type { FileFormat } from '../import/records.ts';
+import { openSource, type Source } from '../import/source.ts';
+import { surveyOf } from '../import/survey.ts';
+import { callRoute } from '../remote/requests.ts';
+import { targetOf } from '../remote/target.ts';
+import { note, show } from '../terminal/output.ts';
+import { withProgress } from '../terminal/progress.ts';
+import { linesText } from '../terminal/table.ts';
+
+/** What the command line says of an import. */
+export interface Import {
+  readonly service: string;
+  readonly table: string;
+  readonly path: string;
+  readonly format: FileFormat | undefined;
+  readonly idempotencyKey: string | undefined;
+  readonly skipsExisting: boolean;
+}
+
+/** How far an import has come. */
+interface Counts {
+  /** Of the file; undefined until it has been checked. */
+  rowCount: number | undefined;
+  /** The file's rows that are in the table, and those of them that this run has written. */
+  doneCount: number;
+  writtenCount: number;
+}
+
+/** How often in a row an import begins again without having written a batch. */
+export const futileRoundsMax = 5;
+
+/** These say that the ranges, the version or the marks are not those that were described. */
+const outdatedCodes = ['PARTITION_MOVED', 'PARTITION_BUSY', 'MACHINE_VERSION', 'COMMAND_REFUSED'];
+
+/** @throws INVALID_LINE, INVALID_OPTION, and as a write */
+export async function importRows(command: Command, asked: Import): Promise<void> {
+  const counts: Counts = { rowCount: undefined, doneCount: 0, writtenCount: 0 };
+  const source = await openSource(asked.path, asked.format);
+  try {
+    for (let futileCount = 0; counts.doneCount !== counts.rowCount; ) {
+      const { doneCount } = counts;
+      await importRest(command, source, { asked, counts }).catch((error: unknown) => {
+        if (!isKommanderError(error)) throw error;
+        futileCount = counts.doneCount > doneCount ? 0 : futileCount + 1;
+        if (!outdatedCodes.includes(error.code) || futileCount === futileRoundsMax)
+          throw report(error, counts);
+      });
+    }
+  } finally {
+    await source[Symbol.asyncDispose]();
+  }
+  const json = { table: asked.table, rows: counts.doneCount, written: counts.writtenCount };
+  show(command, json, () => linesText([outcomeText(asked, counts)]));
+}
+
+async function importRest(
+  command: Command,
+  source: Source,
+  { asked, counts }: { readonly asked: Import; readonly counts: Counts },
+): Promise<void> {
+  const { service, table, idempotencyKey } = asked;
+  const target = targetOf(command);
+  const described = await callRoute<ImportsJson>(target, '/v1/sql/imports', {
+    body: { service, table },
+  });
+  const skipBy = asked.skipsExisting ? primaryKeyOf(described) : [];
+  const survey = await withProgress(command, 'checking', (progress) => {
+    const onRow = (count: number): void => {
+      if (count % 1_000 === 0) progress(rowsText(count));
+    };
+    return surveyOf(source, { described, idempotencyKey, skipBy, onRow });
+  });
+  const { rowCount, doneCount } = survey;
+  if (counts.rowCount === undefined && doneCount > 0 && doneCount < rowCount)
+    note(command, `going on after the ${rowsText(doneCount)} that an earlier run has imported`);
+  Object.assign(counts, { rowCount, doneCount });
+  if (doneCount === rowCount) return;
+  await withProgress(command, 'importing', (progress) => {
+    const onBatch = (count: number): void => {
+      counts.doneCount += count;
+      counts.writtenCount += count;
+      progress(`${counts.doneCount.toLocaleString('en')} of ${rowsText(rowCount)}`);
+    };
+    return writeBatches(source, { target, service, described, survey, skipBy, onBatch });
+  });
+}
+
+function primaryKeyOf({ table }: ImportsJson): string[] {
+  const names = table.columns.filter(({ isPrimary }) => isPrimary).map(({ name }) => name);
+  if (names.length > 0) return names;
+  throw usageError(`--skip-existing needs a primary key, and the table ${table.name} has none`, {
+    option: 'skip-existing',
+  });
+}
+
+function outcomeText({ table, skipsExisting }: Import, counts: Counts): string {
+  const { doneCount, writtenCount } = counts;
+  if (doneCount === 0) return 'The file has no rows, so nothing was written.';
+  if (writtenCount === 0)
+    return `Nothing was written, because an earlier run has imported this file's ${rowsText(doneCount)}. To import them once more, add --idempotency-key with a new text.`;
+  const exception = skipsExisting ? ', except those that it had already' : '';
+  return `Imported ${rowsText(doneCount)} into ${table}${exception}.`;
+}
+
+/** Adds what has become of the file, and how to go on. */
+function report(error: KommanderError, { rowCount, doneCount }: Counts): KommanderError {
+  const { code, details, mayHaveCommitted } = error;
+  const first = code === 'INVALID_LINE' ? 'Correct or remove that line, and run' : 'Run';
+  const state =
+    rowCount === undefined
+      ? 'Nothing was written'
+      : `${doneCount.toLocaleString('en')} of ${rowsText(rowCount)} are imported. ${first} the same command again: it goes on, and doubles no row`;
+  return new FreeKommanderError(`${error.message}. ${state}`, { code, details, mayHaveCommitted });
+}
+
+function rowsText(count: number): string {
+  return `${count.toLocaleString('en')} ${count === 1 ? 'row' : 'rows'}`;
+}

@@ -1,0 +1,134 @@
+// Writes the rows of a surveyed file in batches, one at a time. Each batch goes to one range, and
+// replaces the marks of its import there, so no batch can take effect twice.
+
+import { assert, must } from '../../base/assert.ts';
+import { isKommanderError } from '../../base/errors.ts';
+import type {
+  ImportMark,
+  ImportRange,
+  ImportsJson,
+} from '../../http/operators/services/imports.ts';
+import { postOnce } from '../remote/once.ts';
+import { requestMsMax } from '../remote/requests.ts';
+import type { Target } from '../remote/target.ts';
+import { invalidLine } from './records.ts';
+import { addDigest, type Source, type SourceRow } from './source.ts';
+import { type Covering, isWithin, type Survey } from './survey.ts';
+
+/** A replica applies a batch on its event loop, where other commands wait for it. */
+export const batchLimits = { rowsMax: 1_000, bytesMax: 262_144 } as const;
+
+/** What `writeBatches` needs besides the file. */
+export interface Writing {
+  readonly target: Target;
+  readonly service: string;
+  readonly described: ImportsJson;
+  readonly survey: Survey;
+  /** A row is left out if the table has one with the same values in these columns. */
+  readonly skipBy: readonly string[];
+  /** Called with the number of rows of each batch that has taken effect. */
+  readonly onBatch: (rowCount: number) => void;
+}
+
+/** A row, and the count and digest of its range's rows up to it. */
+interface Pending {
+  readonly row: SourceRow;
+  readonly rowCount: number;
+  readonly digest: number;
+}
+
+/** One range, while the file is read. */
+interface Lane {
+  readonly range: ImportRange;
+  /** The marks that its partition has now. */
+  coverings: readonly Covering[];
+  rowCount: number;
+  digest: number;
+  pending: Pending[];
+  pendingBytes: number;
+}
+
+interface Run extends Writing {
+  readonly source: Source;
+  /** The rows that have yet to be written. */
+  restCount: number;
+}
+
+/** @throws INVALID_LINE the table has refused a row; and as `postOnce` */
+export async function writeBatches(source: Source, writing: Writing): Promise<void> {
+  const { described, survey } = writing;
+  const run: Run = { ...writing, source, restCount: survey.rowCount - survey.doneCount };
+  const lanes = described.ranges.map((range, at): Lane => {
+    const coverings = survey.coverings[at] ?? [];
+    return { range, coverings, rowCount: 0, digest: 0, pending: [], pendingBytes: 0 };
+  });
+  for await (const row of source.rows(described)) {
+    const lane = must(
+      lanes.find(({ range }) => isWithin(range, row)),
+      'the ranges cover every hash',
+    );
+    lane.rowCount += 1;
+    lane.digest = addDigest(lane.digest, row);
+    const isDone = ({ mark, lastNumber }: Covering): boolean =>
+      row.number <= lastNumber && isWithin(mark, row);
+    if (lane.coverings.some(isDone)) continue;
+    if (!hasRoom(lane, row)) await flush(run, lane);
+    lane.pending.push({ row, rowCount: lane.rowCount, digest: lane.digest });
+    lane.pendingBytes += row.bytes;
+  }
+  for (const lane of lanes) await flush(run, lane);
+  await source.checkUnchanged();
+  assert(run.restCount === 0, 'every row that the survey has counted is written');
+}
+
+/** All rows of a batch have the same columns. */
+function hasRoom({ pending, pendingBytes }: Lane, row: SourceRow): boolean {
+  const { columns } = pending[0]?.row ?? row;
+  return (
+    pending.length < batchLimits.rowsMax &&
+    pendingBytes + row.bytes <= batchLimits.bytesMax &&
+    columns.length === row.columns.length &&
+    columns.every((name, at) => name === row.columns[at])
+  );
+}
+
+/** If the table refuses the rows, halves of them are tried until the first such row is found. */
+async function flush(run: Run, lane: Lane): Promise<void> {
+  const batches = lane.pending.length > 0 ? [lane.pending] : [];
+  [lane.pending, lane.pendingBytes] = [[], 0];
+  for (let batch = batches.shift(); batch !== undefined; batch = batches.shift()) {
+    await run.source.checkUnchanged();
+    try {
+      await write(run, lane, batch);
+    } catch (error) {
+      if (!isKommanderError(error, 'REQUEST_REFUSED')) throw error;
+      if (batch.length === 1) throw invalidLine(batch[0]?.row.line ?? 0, error.message);
+      const half = Math.ceil(batch.length / 2);
+      batches.unshift(batch.slice(0, half), batch.slice(half));
+    }
+  }
+}
+
+async function write(run: Run, lane: Lane, batch: readonly Pending[]): Promise<void> {
+  const { target, service, described, survey, skipBy } = run;
+  const { marks: _, ...range } = lane.range;
+  const { row: last, rowCount, digest } = must(batch.at(-1), 'no batch is empty');
+  const { fromHash, endHash } = range;
+  const ending = batch.length === run.restCount && ({ isLast: true } as const);
+  const mark: ImportMark = { ...survey.identity, fromHash, endHash, rowCount, digest, ...ending };
+  // After a merge, a part of the range may be further than this batch.
+  const ahead = lane.coverings.filter(({ lastNumber }) => lastNumber > last.number);
+  const coverings = [{ mark, lastNumber: last.number }, ...ahead];
+  const marksOf = (all: readonly Covering[]): ImportMark[] => all.map((each) => each.mark);
+  const rows = batch.map(({ row: { key, values } }) => ({ key, at: [], hash: '', values }));
+  const body = {
+    service,
+    ...range,
+    changes: { verb: 'insert', table: described.table.name, columns: last.columns, rows },
+    import: { before: marksOf(lane.coverings), after: marksOf(coverings), skipBy },
+  };
+  await postOnce(target, '/v1/sql/apply', { body, timeoutMs: requestMsMax });
+  lane.coverings = coverings;
+  run.restCount -= batch.length;
+  run.onBatch(batch.length);
+}

@@ -1,0 +1,113 @@
+// The file of an import, which is read at least twice: to check it, and to write its rows. A pipe
+// can be read only once, so it is copied to a temporary file first.
+
+import { hash } from 'node:crypto';
+import { createWriteStream } from 'node:fs';
+import { type FileHandle, mkdtemp, open, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import process from 'node:process';
+import { pipeline } from 'node:stream/promises';
+import { usageError } from '../../base/usage-error.ts';
+import { sizeText } from '../../base/wording.ts';
+import { type ImportsJson, sqlLimits } from '../../http/operators/services/imports.ts';
+import { hashOfKey } from '../../index.ts';
+import { openInput } from '../input-file.ts';
+import { type Row, rowMaker } from './cells.ts';
+import { type FileFormat, invalidLine, recordsIn } from './records.ts';
+
+/** A row with what an import must know of it. */
+export interface SourceRow extends Row {
+  /** Its place among the file's rows, from 1. */
+  readonly number: number;
+  /** The hash of its key, which decides its range. */
+  readonly hash: number;
+  /** A hash of its fields, below `digestEnd`. It does not depend on the table's types. */
+  readonly digest: number;
+  /** What it takes in a batch. */
+  readonly bytes: number;
+}
+
+/** An open file of rows. */
+export interface Source extends AsyncDisposable {
+  /** Reads the file from its beginning. @throws INVALID_LINE */
+  rows(shape: Pick<ImportsJson, 'table' | 'keyRouting'>): AsyncGenerator<SourceRow>;
+  /** @throws INVALID_OPTION the file has been written since it was opened */
+  checkUnchanged(): Promise<void>;
+}
+
+const digestEnd = 2 ** 48;
+/** What a batch needs besides its rows, such as the names of the columns. */
+const batchOverheadBytes = 32_768;
+const chunkBytes = 262_144;
+
+/** The digest of some rows and one more. Their order does not matter. */
+export function addDigest(sum: number, { digest }: SourceRow): number {
+  return (sum + digest) % digestEnd;
+}
+
+/** @param path `-` for the standard input @throws INVALID_OPTION */
+export async function openSource(path: string, format: FileFormat | undefined): Promise<Source> {
+  const file = await rereadable(path === '-' ? undefined : await openInput(path, 'import'));
+  const opened = await file.stat();
+  return {
+    rows: (shape) => rowsIn(file, format, shape),
+    async checkUnchanged() {
+      const { size, mtimeMs } = await file.stat();
+      if (size !== opened.size || mtimeMs !== opened.mtimeMs)
+        throw usageError(`${path} was changed while it was read`, { option: 'import' });
+    },
+    [Symbol.asyncDispose]: () => file.close(),
+  };
+}
+
+async function rereadable(input: FileHandle | undefined): Promise<FileHandle> {
+  if ((await input?.stat())?.isFile() === true) return input as FileHandle;
+  const directory = await mkdtemp(join(tmpdir(), 'kommander-import-'));
+  try {
+    const copy = join(directory, 'rows');
+    await pipeline(input?.createReadStream() ?? process.stdin, createWriteStream(copy));
+    return await open(copy);
+  } finally {
+    await rm(directory, { recursive: true, force: true });
+  }
+}
+
+async function* rowsIn(
+  file: FileHandle,
+  format: FileFormat | undefined,
+  { table, keyRouting }: Pick<ImportsJson, 'table' | 'keyRouting'>,
+): AsyncGenerator<SourceRow> {
+  const rowOf = rowMaker(table);
+  const bytesMax = sqlLimits.changeBytesMax - batchOverheadBytes;
+  let number = 0;
+  for await (const record of recordsIn(chunksOf(file), format)) {
+    const { line, columns, values, key } = rowOf(record);
+    const bytes = Buffer.byteLength(JSON.stringify({ key, at: [], hash: '', values }));
+    if (bytes > bytesMax)
+      throw invalidLine(line, `the row has more than ${sizeText(bytesMax)}, which no entry holds`);
+    const texts = JSON.stringify(record.fields.map(({ text }) => text));
+    const digest = hash('sha256', texts, 'buffer').readUIntBE(0, 6);
+    number += 1;
+    yield {
+      line,
+      columns,
+      values,
+      key,
+      number,
+      hash: hashOfKey(key ?? '', keyRouting),
+      digest,
+      bytes,
+    };
+  }
+}
+
+/** Unlike a stream of the file, this leaves it open when its reader stops early. */
+async function* chunksOf(file: FileHandle): AsyncGenerator<Uint8Array> {
+  for (let position = 0; ; ) {
+    const { buffer, bytesRead } = await file.read(Buffer.allocUnsafe(chunkBytes), { position });
+    if (bytesRead === 0) return;
+    position += bytesRead;
+    yield buffer.subarray(0, bytesRead);
+  }
+}

@@ -1,0 +1,133 @@
+// Reads a whole file before anything is written. That finds its mistakes, counts its rows, and
+// tells by the marks in the partitions whether an earlier run has inserted some of them. A file is
+// known by its rows and not by its name, so it may be renamed, or corrected where it has failed.
+
+import { hash } from 'node:crypto';
+import { usageError } from '../../base/usage-error.ts';
+import type { ImportMark, ImportsJson } from '../../http/operators/services/imports.ts';
+import { invalidLine } from './records.ts';
+import { addDigest, type Source, type SourceRow } from './source.ts';
+
+/** A mark of an earlier run, and the file's row with which its rows end. */
+export interface Covering {
+  readonly mark: ImportMark;
+  readonly lastNumber: number;
+}
+
+/** What is to be done with a file. */
+export interface Survey {
+  readonly identity: Pick<ImportMark, 'id' | 'target' | 'firstDigest'>;
+  readonly rowCount: number;
+  /** The rows that `coverings` have. */
+  readonly doneCount: number;
+  /** For each range of the description, the marks of this import. */
+  readonly coverings: readonly (readonly Covering[])[];
+}
+
+/** What `surveyOf` needs besides the file. */
+export interface Surveying {
+  readonly described: ImportsJson;
+  readonly idempotencyKey: string | undefined;
+  /** As in `Writing`. Every row must have these columns. */
+  readonly skipBy: readonly string[];
+  readonly onRow: (count: number) => void;
+}
+
+/** How far the file has borne a mark out. */
+interface Tally {
+  readonly mark: ImportMark;
+  count: number;
+  digest: number;
+  lastNumber: number;
+}
+
+/** An earlier import into the same table. */
+interface Earlier {
+  readonly tallies: readonly Tally[];
+  /** The file's rows that its marks stand for. */
+  doneCount: number;
+}
+
+/** @throws INVALID_LINE; INVALID_OPTION the file differs from one whose import was interrupted */
+export async function surveyOf(source: Source, surveying: Surveying): Promise<Survey> {
+  const { described, idempotencyKey = '', skipBy, onRow } = surveying;
+  const target = shortHash([described.table.name, idempotencyKey]);
+  const tallies = described.ranges.map(({ marks }) =>
+    marks
+      .filter((mark) => mark.target === target)
+      .map((mark): Tally => ({ mark, count: 0, digest: 0, lastNumber: 0 })),
+  );
+  const byId = Map.groupBy(tallies.flat(), ({ mark }) => mark.id);
+  const earlier = [...byId.values()].map((own): Earlier => ({ tallies: own, doneCount: 0 }));
+  let [rowCount, digest, firstDigest] = [0, 0, 0];
+  for await (const row of source.rows(described)) {
+    const lacking = skipBy.find((name) => !row.columns.includes(name));
+    if (lacking !== undefined)
+      throw invalidLine(row.line, `it lacks ${lacking}, by which --skip-existing knows a row`);
+    if (rowCount === 0) firstDigest = row.digest;
+    [rowCount, digest] = [row.number, addDigest(digest, row)];
+    for (const each of earlier) count(each, row);
+    onRow(rowCount);
+  }
+  // If existing rows are skipped, a repetition does no harm, and puts back what was deleted since.
+  const open = skipBy.length > 0 ? earlier.filter((each) => !isFinished(each)) : earlier;
+  const own = ownImport(open, { rowCount, firstDigest });
+  // Two runs that begin together get the same id, so that only one of them inserts each batch.
+  const id = own?.tallies[0]?.mark.id ?? shortHash([target, digest, ...byId.keys()]);
+  return {
+    identity: { id, target, firstDigest },
+    rowCount,
+    doneCount: own?.doneCount ?? 0,
+    coverings: tallies.map((ofRange) => ofRange.filter(({ mark }) => mark.id === id)),
+  };
+}
+
+/** Whether a row's key is in a range. */
+export function isWithin(
+  { fromHash, endHash }: Pick<ImportMark, 'fromHash' | 'endHash'>,
+  row: SourceRow,
+): boolean {
+  return fromHash <= row.hash && row.hash < endHash;
+}
+
+function count(earlier: Earlier, row: SourceRow): void {
+  let isDone = false;
+  for (const tally of earlier.tallies) {
+    if (tally.count === tally.mark.rowCount || !isWithin(tally.mark, row)) continue;
+    tally.count += 1;
+    tally.digest = addDigest(tally.digest, row);
+    tally.lastNumber = row.number;
+    isDone = true;
+  }
+  if (isDone) earlier.doneCount += 1;
+}
+
+/** The import of this file, if there is one: that which has come furthest. */
+function ownImport(
+  all: readonly Earlier[],
+  file: { readonly rowCount: number; readonly firstDigest: number },
+): Earlier | undefined {
+  const isBorneOut = ({ tallies }: Earlier): boolean =>
+    tallies.every(
+      ({ mark, ...found }) => found.count === mark.rowCount && found.digest === mark.digest,
+    );
+  // A longer file that begins as a finished one did is another, such as a later export of a table.
+  const [own] = all
+    .filter((each) => isBorneOut(each) && (!isFinished(each) || each.doneCount === file.rowCount))
+    .sort((one, other) => other.doneCount - one.doneCount);
+  const isAlike = (each: Earlier): boolean =>
+    !isFinished(each) && each.tallies[0]?.mark.firstDigest === file.firstDigest;
+  if (own !== undefined || !all.some(isAlike)) return own;
+  throw usageError(
+    'an import of a file that begins like this one was interrupted, but its rows differ from those here. Go on with that file; or delete its rows, and begin anew with another --idempotency-key',
+    { option: 'import' },
+  );
+}
+
+function isFinished({ tallies }: Earlier): boolean {
+  return tallies.some(({ mark }) => mark.isLast);
+}
+
+function shortHash(parts: readonly (string | number)[]): string {
+  return hash('sha256', JSON.stringify(parts), 'base64url').slice(0, 12);
+}

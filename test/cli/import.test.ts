@@ -1,0 +1,233 @@
+// `kommander sql --import` against real nodes: every row gets in once, whatever interrupts it.
+// Slow: the nodes use disks and sockets.
+
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { appendFile, writeFile } from 'node:fs/promises';
+import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { after, before, beforeEach, type TestContext, test } from 'node:test';
+import { futileRoundsMax } from '../../src/cli/commands/sql-import.ts';
+import { batchLimits } from '../../src/cli/import/batches.ts';
+import { command, defineMachine, query } from '../../src/index.ts';
+import { sqlite } from '../../src/sqlite/index.ts';
+import { importsMax, marksAfter } from '../../src/typed/service/imports.ts';
+import { folder } from '../support/backups.ts';
+import { type Outcome, runCommand } from '../support/command-line.ts';
+import { type PortCluster, portCluster, portTokens } from '../support/port-cluster.ts';
+
+/** Nothing in this table keeps a row from being there twice. */
+const visits = defineMachine({
+  initial: sqlite({
+    schema: 'CREATE TABLE visits (page TEXT NOT NULL, number INTEGER CHECK (number >= 0))',
+    keys: { visits: 'page' },
+  }),
+  commands: { visit: command({ key: String }, () => {}) },
+  queries: {
+    numbers: query({ combine: (parts: number[][]) => parts.flat() }, (db) =>
+      db.all<{ number: number }>('SELECT number FROM visits').map(({ number }) => number),
+    ),
+  },
+});
+const blog = defineMachine({
+  initial: sqlite({
+    schema:
+      'CREATE TABLE articles (id INTEGER PRIMARY KEY, slug TEXT UNIQUE, body TEXT, size AS (length(body)))',
+  }),
+  commands: {
+    publish: (db, body: string) =>
+      void db.run('INSERT INTO articles VALUES (NULL, hex(random()), ?)', body),
+  },
+  queries: { all: (db) => db.all('SELECT * FROM articles ORDER BY id').map((row) => ({ ...row })) },
+});
+
+let cluster: PortCluster;
+/** Each test imports numbers of its own, from here on. */
+let firstNumber = 0;
+const node = () => cluster.node('a');
+
+before(async () => {
+  const options = { machines: { visits, blog }, electionTicks: 50 };
+  cluster = await portCluster({ a: options, b: options });
+  await node().service(visits).visit('home');
+  await node().splitPartition(visits);
+});
+after(() => cluster[Symbol.asyncDispose]());
+beforeEach(() => {
+  firstNumber += 100_000;
+});
+
+function run(words: readonly string[], url = cluster.url('a')): Promise<Outcome> {
+  return runCommand([...words, '--url', url], { KOMMANDER_HTTP_TOKEN: portTokens.full });
+}
+
+const numbersOf = (count: number): number[] =>
+  Array.from({ length: count }, (_, at) => firstNumber + at);
+const csvOf = (numbers: readonly number[]): string =>
+  `page,number\n${numbers.map((number) => `page ${number % 97},${number}\n`).join('')}`;
+
+/** A file of visits, and the words that import it. */
+async function fileOf(t: TestContext, numbers: readonly number[]) {
+  const path = join(await folder(t), 'visits.csv');
+  await writeFile(path, csvOf(numbers));
+  return { path, words: ['sql', 'visits', '--import', path, '--table', 'visits'] };
+}
+
+async function imported(): Promise<number[]> {
+  const all = await node().service(visits).numbers();
+  return all.filter((number) => number >= firstNumber).sort((one, other) => one - other);
+}
+
+/** Passes requests on. After each batch, `onBatch` may give another answer than the node's. */
+async function proxy(
+  t: TestContext,
+  onBatch: (count: number) => string | undefined | Promise<string | undefined>,
+): Promise<string> {
+  let count = 0;
+  const pass = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
+    const headers = { authorization: `Bearer ${portTokens.full}` };
+    const init = { method: 'POST', headers, body: await text(request) };
+    const answer = await fetch(`${cluster.url('a')}${request.url}`, init);
+    const body = await answer.text();
+    const code = request.url === '/v1/sql/apply' ? await onBatch(++count) : undefined;
+    if (code === undefined) response.writeHead(answer.status).end(body);
+    else response.writeHead(409).end(JSON.stringify({ code, message: 'cut', details: {} }));
+  };
+  const server = createServer((...given) => void pass(...given)).listen(0, '127.0.0.1');
+  t.after(() => server.close().closeAllConnections());
+  await once(server, 'listening');
+  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
+
+/** The batch with this number takes effect, but the command learns only of a failure. */
+const cutAt = (t: TestContext, last: number): Promise<string> =>
+  proxy(t, (count) => (count === last ? 'PERMISSION_DENIED' : undefined));
+
+test('an interrupted import goes on through a merge and a split, and doubles no row', async (t) => {
+  const numbers = numbersOf(7 * batchLimits.rowsMax);
+  const { words } = await fileOf(t, numbers);
+  const first = await run(words, await cutAt(t, 1));
+  assert.match(first.stderr, /0 of 7,000 rows are imported. Run the same command again/);
+  await node().mergePartitions(visits);
+  const second = await run(words, await cutAt(t, 2));
+  assert.match(second.stderr, /going on after the 1,000 rows that an earlier run has imported/);
+  const splitting = await proxy(t, async (count) => {
+    if (count === 1) await node().splitPartition(visits);
+    return undefined;
+  });
+  assert.equal((await run(words, splitting)).stdout, 'Imported 7,000 rows into visits.\n');
+  assert.deepEqual(await imported(), numbers);
+  assert.equal((await node().verify()).outcome, 'equal');
+  const { features } = await node().upgradeStatus();
+  assert.partialDeepStrictEqual(features, [{ name: 'imports', state: 'inUse' }]);
+});
+
+test('two runs at the same time insert each row once', async (t) => {
+  const numbers = numbersOf(4 * batchLimits.rowsMax);
+  const { words } = await fileOf(t, numbers);
+  const outcomes = await Promise.all([run(words), run(words, cluster.url('b'))]);
+  assert.ok(
+    outcomes.some(({ code }) => code === 0),
+    outcomes[0].stderr,
+  );
+  assert.deepEqual(await imported(), numbers);
+});
+
+test('a row that the table refuses is named, and the import goes on once it is removed', async (t) => {
+  const numbers = numbersOf(3 * batchLimits.rowsMax);
+  const { path, words } = await fileOf(t, numbers.toSpliced(2_500, 0, -1));
+  assert.match((await run(words)).stderr, /line 2502: CHECK constraint failed.*Correct or remove/);
+  await writeFile(path, csvOf(numbers.toSpliced(1, 1)));
+  assert.match((await run(words)).stderr, /was interrupted, but its rows differ/);
+  await writeFile(path, csvOf(numbers));
+  assert.equal((await run(words)).code, 0);
+  assert.deepEqual(await imported(), numbers);
+});
+
+test('nothing is written from a file with a mistake in its last line, or from a row too large', async (t) => {
+  const { path, words } = await fileOf(t, numbersOf(2 * batchLimits.rowsMax));
+  await appendFile(path, 'home,many\n');
+  assert.match((await run(words)).stderr, /line 2002: "many" does not fit.*Nothing was written/);
+  await writeFile(path, `${csvOf(numbersOf(1))}${'x'.repeat(1_000_000)},1\n`);
+  assert.match((await run(words)).stderr, /line 3: the row has more than/);
+  assert.deepEqual(await imported(), []);
+});
+
+test('a file is imported a second time only with another idempotency key, but a longer one at once', async (t) => {
+  const [one = 0, two = 0] = numbersOf(2);
+  const { path, words } = await fileOf(t, [one]);
+  await run(words);
+  assert.match((await run(words)).stdout, /^Nothing was written.*--idempotency-key/);
+  for (const _ of [1, 2]) await run([...words, '--idempotency-key', 'again']);
+  assert.deepEqual(await imported(), [one, one]);
+  await writeFile(path, csvOf([one, two]));
+  await run(words);
+  assert.deepEqual(await imported(), [one, one, one, two]);
+});
+
+test('an import stops if its file is changed meanwhile, or if it keeps being outdated', async (t) => {
+  const { path, words } = await fileOf(t, numbersOf(3 * batchLimits.rowsMax));
+  const appending = await proxy(t, () => appendFile(path, '\n').then(() => undefined));
+  assert.match((await run(words, appending)).stderr, /was changed while it was read/);
+  const refused = await fileOf(t, [-1]);
+  let batchCount = 0;
+  const outdating = await proxy(t, (count) => {
+    batchCount = count;
+    return 'MACHINE_VERSION';
+  });
+  assert.match((await run(refused.words, outdating)).stderr, /MACHINE_VERSION/);
+  assert.equal(batchCount, futileRoundsMax);
+});
+
+for (const format of ['csv', 'jsonl']) {
+  test(`deleted rows are put back from an export in ${format}, around those that are left`, async (t) => {
+    const articles = node().service(blog);
+    for (const body of ['-5 °C\r\n\u001b', 'x'.repeat(600_000), '']) await articles.publish(body);
+    const all = await articles.all();
+    const path = join(await folder(t), 'export');
+    const exporting = ['sql', 'blog', 'SELECT * FROM articles', '--format', format];
+    await writeFile(path, (await run(exporting)).stdout);
+    const deleting = `DELETE FROM articles WHERE id > ${all.length - 2} OR body LIKE '-5%'`;
+    const count = String(2 + all.length / 3);
+    assert.equal((await run(['sql', 'blog', deleting, '--write', '--confirm', count])).code, 0);
+    await articles.all();
+    const words = ['sql', 'blog', '--import', path, '--table', 'ARTICLES', '--skip-existing'];
+    const { stdout, stderr } = await run(words);
+    assert.match(stdout, /^Imported \d rows into ARTICLES, except those/, stderr);
+    assert.deepEqual(await articles.all(), all);
+  });
+}
+
+test('the options of an import say what is missing', async (t) => {
+  const { path, words } = await fileOf(t, numbersOf(1));
+  for (const [given, advice] of [
+    [['sql', 'visits', '--import', path], /needs --table/],
+    [['sql', 'visits', '--table', 'visits'], /need --import/],
+    [['sql', 'visits', '--import', path, '--table', 'pages'], /the tables are visits/],
+    [['sql', 'visits', '--import', `${path}.old`, '--table', 'visits'], /cannot be read/],
+    [[...words, '--skip-existing'], /needs a primary key/],
+  ] as const)
+    assert.match((await run(given)).stderr, advice);
+});
+
+test('no rows are imported while a node keeps the way back to an earlier release', async (t) => {
+  await using held = await portCluster({ a: { machines: { visits }, holdGeneration: 7 } });
+  const { words } = await fileOf(t, numbersOf(1));
+  assert.match((await run(words, held.url('a'))).stderr, /cannot be imported.*UPGRADE_NEEDED/);
+  assert.deepEqual(await held.node('a').service(visits).numbers(), []);
+});
+
+test('a partition forgets the import that it has not seen for longest', () => {
+  const rest = { target: '', firstDigest: 0, fromHash: 0, endHash: 1, rowCount: 1, digest: 0 };
+  const marks = Array.from({ length: importsMax }, (_, at) => ({ ...rest, id: `${at}` }));
+  const first = marks.slice(0, 1);
+  const touched = marksAfter(marks, { before: first, after: first, skipBy: [] }) ?? [];
+  const added = marksAfter(touched, { before: [], after: [{ ...rest, id: 'new' }], skipBy: [] });
+  const ids = marks.map(({ id }) => id);
+  assert.deepEqual(
+    added?.map(({ id }) => id),
+    [...ids.slice(2), '0', 'new'],
+  );
+});
