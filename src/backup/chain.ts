@@ -2,7 +2,7 @@
 // A record is written only under the next free name, so two shippers, or two clusters, never both
 // continue from the same record (docs/internals/backups.md#the-shipper).
 
-import { KommanderError } from '../base/errors.ts';
+import { assert, must } from '../base/assert.ts';
 import type { PartitionMap } from '../cluster/partition-map.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import type { LogIndex } from '../raft/types.ts';
@@ -18,8 +18,11 @@ import {
   stateName,
   type Tail,
 } from './format.ts';
-import { getObject, newestRecord, type Objects, putObject } from './objects.ts';
+import { markOf, withMark } from './marks.ts';
+import type { Cut, KeptCut } from './memory.ts';
+import { getObject, newestSound, type Objects, putObject, unlessDamaged } from './objects.ts';
 import type { Origin } from './origin.ts';
+import { type Expectation, guardedStore } from './place.ts';
 import { type CutPlace, fromCut } from './spans.ts';
 import { newUploads, type Upload, type Uploads } from './uploads.ts';
 
@@ -31,12 +34,17 @@ export interface Head extends BackupRecord {
 
 export interface Chain {
   readonly origin: Origin;
+  /** Its store writes and deletes only while the place is as `expected`. */
   readonly objects: Objects;
+  readonly expected: Expectation;
+  /** The last of the damaged records that follow the head with which the chain was loaded, or 0. */
+  readonly damagedSequence: number;
   readonly keepMs: number;
+  readonly intervalMs: number;
   readonly uploads: Uploads;
   /** `runMs` less the monotonic time. */
   readonly runOffsetMs: number;
-  /** Undefined while the store is empty. */
+  /** The newest sound record; undefined while the store is empty. */
   head: Head | undefined;
   /** The layout of the next record, and its name if the store has it. */
   map: PartitionMap | undefined;
@@ -70,33 +78,49 @@ export interface Draft {
   byteLength: number;
 }
 
-/** @throws WRONG_CLUSTER, BACKUP_CORRUPT, BACKUP_STORE_FAILED */
+/**
+ * Reads whatever backup the place has. `ownership.ts` decides whether it may be continued.
+ * @throws BACKUP_CORRUPT, BACKUP_STORE_FAILED
+ */
 export async function loadChain(
-  given: Pick<Chain, 'origin' | 'objects' | 'keepMs'>,
+  given: Pick<Chain, 'origin' | 'objects' | 'keepMs' | 'intervalMs'>,
   onUploaded: () => void,
 ): Promise<Chain> {
-  const { origin, objects, keepMs } = given;
-  const record = await newestRecord(objects);
-  if (record !== undefined && record.clusterId !== origin.clusterId)
-    throw otherCluster(objects, `is that of cluster ${record.clusterId}`);
-  const layout = record && (await getObject(objects, record.layout, layoutCodec));
+  const { origin, keepMs } = given;
+  const agreedMs = origin.clock.monotonicMs();
+  const { record, damaged = [] } = (await newestSound(given.objects)) ?? {};
+  const damagedSequence = damaged[0]?.sequence ?? 0;
+  const expected: Expectation = {
+    mark: record && markOf(given.objects.title, record),
+    sequenceMax: Math.max(damagedSequence, record?.sequence ?? 0),
+    agreedMs,
+  };
+  const objects = { ...given.objects, store: guardedStore(given.objects, expected) };
+  const layout = record && (await unlessDamaged(getObject(objects, record.layout, layoutCodec)));
+  // A restore cannot replay across a damaged record, or without a layout.
+  const isSound = layout !== undefined && damagedSequence === 0;
+  const isBroken = ({ pieceCount }: Base): boolean => pieceCount === 0 || !isSound;
   const { bases = [], map } = layout ?? {};
   const { spans = [], tails = [], runMs = 0, writtenMs = Infinity } = record ?? {};
   // Nobody has measured the time since the record, and a wall clock may be years off.
   const unmeasuredMs = Math.max(0, Math.min(origin.clock.wallMs() - writtenMs, keepMs / 10));
   return {
     ...given,
+    objects,
+    expected,
+    damagedSequence,
     uploads: newUploads({ origin, objects, onEnd: onUploaded }),
     runOffsetMs: runMs + unmeasuredMs - origin.clock.monotonicMs(),
     head: record && { ...record, logs: [], bases, nextPartitionId: map?.nextPartitionId ?? 0 },
     map,
     bases: new Map(bases.map((base) => [base.partitionId, base])),
-    layoutName: record?.layout,
-    tails: new Map(tails.map((tail) => [tail.partitionId, tail])),
-    broken: new Set(bases.flatMap((base) => (base.pieceCount === 0 ? base.partitionId : []))),
+    layoutName: layout && record?.layout,
+    tails: new Map(layout && tails.map((tail) => [tail.partitionId, tail])),
+    broken: new Set(bases.filter(isBroken).map(({ partitionId }) => partitionId)),
     awaited: new Set(),
     spans,
-    isJoined: record !== undefined && spans.at(-1)?.throughSequence === lastCutSequence(record),
+    isJoined:
+      record !== undefined && isSound && spans.at(-1)?.throughSequence === lastCutSequence(record),
     timeMs: record?.timeMs ?? 0,
     changedMs: record?.changedMs,
     lastCut: undefined,
@@ -106,17 +130,25 @@ export async function loadChain(
   };
 }
 
+/** For how long the backup has run, by the monotonic clocks of its shippers. */
 export function runMsOf({ origin, runOffsetMs }: Chain): number {
   return Math.floor(runOffsetMs + origin.clock.monotonicMs());
 }
 
-export function nextSequence({ head }: Chain): number {
-  return (head?.sequence ?? 0) + 1;
+/** The number of the record that is written next. */
+export function nextSequence({ head, damagedSequence }: Chain): number {
+  return Math.max(head?.sequence ?? 0, damagedSequence) + 1;
 }
 
 /** The last entry of a partition that the chain has; 0 if it has none. */
 export function shippedIndex({ tails, bases }: Chain, partitionId: PartitionId): LogIndex {
   return (tails.get(partitionId) ?? bases.get(partitionId))?.index ?? 0;
+}
+
+/** Whether the chain has something that the cut lacks. */
+export function isBehind(chain: Chain, cut: Cut): boolean {
+  if (cut.map.version < (chain.map?.version ?? 0)) return true;
+  return [...cut.indexes].some(([partitionId, index]) => index < shippedIndex(chain, partitionId));
 }
 
 /**
@@ -127,6 +159,7 @@ export function shippedIndex({ tails, bases }: Chain, partitionId: PartitionId):
 export async function tryAppend(chain: Chain, draft: Draft, map: PartitionMap): Promise<boolean> {
   const { origin, objects, head, floor, lastCut } = chain;
   const { sequence } = draft;
+  assert(sequence === nextSequence(chain), 'no record was written since the draft began');
   const bases = [...chain.bases.values()].sort((a, b) => a.partitionId - b.partitionId);
   if (chain.layoutName === undefined) {
     const name = stateName(sequence, `layout-${origin.unique()}`);
@@ -162,15 +195,22 @@ export async function tryAppend(chain: Chain, draft: Draft, map: PartitionMap): 
   };
   if (!(await putObject(objects, recordName(sequence), recordCodec, record))) return false;
   chain.head = { ...record, logs: [], bases, nextPartitionId: map.nextPartitionId };
-  if (isWhole) chain.storedCut = lastCut;
+  chain.expected.mark = markOf(objects.title, record);
+  rememberHead(chain, draft.cuts.at(-1)?.cut);
+  // A loss may have been found while the record was being written.
+  if (isWhole && chain.lastCut === lastCut) chain.storedCut = lastCut;
   if (floor !== undefined) chain.spans = fromCut(chain.spans, floor);
   if (chain.floor === floor) chain.floor = undefined;
   return true;
 }
 
-export function otherCluster({ title }: Objects, reason: string): KommanderError {
-  return new KommanderError(
-    `the backup in ${title} ${reason}, and nothing is written there; give this cluster a place of its own`,
-    { code: 'WRONG_CLUSTER' },
-  );
+/** Makes the cluster remember the head as its own. @param stored the last cut that it has added */
+export function rememberHead({ origin, expected }: Chain, stored: KeptCut | undefined): void {
+  const mark = must(expected.mark, 'a head has its mark');
+  const { marks, storedStamp, needs } = origin.memory.summary();
+  origin.memory.note({
+    marks: withMark(marks, mark),
+    storedStamp: stored?.stamp ?? storedStamp,
+    needs: marks[0]?.place === mark.place ? needs : undefined,
+  });
 }

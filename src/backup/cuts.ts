@@ -1,25 +1,23 @@
-// Takes a cut every second, whatever the store does, and keeps the cuts until they are written. So
-// the time of an outage of the store can be restored afterwards.
+// Takes a cut at every interval, whatever the store does, and queues the cuts until they are written.
+// The cluster remembers them too, so an outage of the store can be restored afterwards, even if
+// another shipper is the one to write them.
 
+import { assert } from '../base/assert.ts';
 import { timestampWallMs } from '../time/timestamp.ts';
-import type { Cut, Origin } from './origin.ts';
+import type { Cut, KeptCut, Stamp } from './memory.ts';
+import type { Origin } from './origin.ts';
 
-export const cutIntervalMs = 1_000;
-/** Limits of the waiting cuts, and of their indexes. Beyond them, every second cut is dropped. */
-export const waitingLimits = { cutsMax: 3_600, indexesMax: 1_000_000 } as const;
-
-export interface TakenCut extends Cut {
-  /** The attempt that took it, and the last one that found the cluster there. */
-  readonly takenNumber: number;
+export interface TakenCut extends KeptCut {
+  /** The last attempt that has found the cluster at this cut; 0 if another shipper has taken it. */
   seenNumber: number;
-  /** When the cluster was last seen at the cut before this one; undefined for the first. */
+  /** When that attempt began, on the monotonic clock. */
+  seenMs: number | undefined;
+  /** When the cluster was last seen at the cut before this one, as a time of day, if known. */
   sinceMs: number | undefined;
-  /** When the cluster was last seen at this cut, on the monotonic clock. */
-  seenMs: number;
 }
 
 export interface Cuts {
-  /** Oldest first. */
+  /** Oldest first. Invariant: the cluster remembers all but the first, which is being written. */
   waiting: TakenCut[];
   attemptCount: number;
   /** The last cut. While the cluster stays there, no other is taken. */
@@ -39,31 +37,45 @@ export async function takeNext(
   signal: AbortSignal,
 ): Promise<TakenCut | undefined> {
   const { known, lookedMs: sinceMs } = cuts;
-  const number = ++cuts.attemptCount;
-  const seenMs = origin.clock.monotonicMs();
+  const seen = { seenNumber: ++cuts.attemptCount, seenMs: origin.clock.monotonicMs() };
   const beforeMs = timestampWallMs(origin.system().timestamp);
   const cut = await origin.takeCut(known, signal);
+  signal.throwIfAborted();
   cuts.lookedMs = beforeMs;
   if (known !== undefined && cut === known) {
-    Object.assign(known, { seenMs, seenNumber: number });
+    Object.assign(known, seen);
     return undefined;
   }
-  cuts.known = { ...cut, takenNumber: number, seenNumber: number, sinceMs, seenMs };
+  const { length } = origin.memory.cuts();
+  cuts.known = { ...origin.memory.keep(cut), ...seen, sinceMs };
   cuts.waiting.push(cuts.known);
-  const { length } = cuts.waiting;
-  if (length > waitingLimits.cutsMax || length * cut.indexes.size > waitingLimits.indexesMax)
-    cuts.waiting = thinned(cuts.waiting);
+  if (origin.memory.cuts().length <= length) dropForgotten(origin, cuts);
   return cuts.known;
 }
 
-/** Keeps the first cut, which is being written, and the last. */
-function thinned(waiting: readonly TakenCut[]): TakenCut[] {
-  return waiting.filter((cut, at) => {
-    const next = waiting[at + 1];
-    if (at % 2 === 0 || next === undefined) return true;
+/** The memory has a bound, and the queue follows it. */
+function dropForgotten({ memory }: Origin, cuts: Cuts): void {
+  const kept = new Set<Stamp>(memory.cuts().map(({ stamp }) => stamp));
+  cuts.waiting = cuts.waiting.filter((cut, at, all) => {
+    const next = all[at + 1];
+    if (at === 0 || next === undefined || kept.has(cut.stamp)) return true;
     next.sinceMs = cut.sinceMs;
     return false;
   });
+}
+
+/** Fills the queue with all that the cluster remembers, whichever shipper has taken it. */
+export function recallCuts({ memory }: Origin, cuts: Cuts): void {
+  const own = new Map(cuts.waiting.map((cut) => [cut.stamp, cut]));
+  const inherited = { seenNumber: 0, seenMs: undefined, sinceMs: undefined };
+  cuts.waiting = memory.cuts().map((cut) => own.get(cut.stamp) ?? { ...cut, ...inherited });
+  if (cuts.known !== cuts.waiting.at(-1)) forgetKnown(cuts);
+}
+
+/** Takes the first cut out of the queue. */
+export function dequeue(cuts: Cuts, cut: Cut): void {
+  const first = cuts.waiting.shift();
+  assert(first === cut, 'only the writer takes the first cut');
 }
 
 /** Makes the next attempt give a cut, because the last one may never be written. */

@@ -1,21 +1,11 @@
 // What a continuous backup needs of the node that ships it. `node/api/backup` provides it.
 
-import type { PartitionMap } from '../cluster/partition-map.ts';
 import type { Clock, Timestamp } from '../ports/clock.ts';
 import type { Observer } from '../ports/observer.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import type { Entry, LogIndex } from '../raft/types.ts';
 import type { BaseContent, Position } from './format.ts';
-
-/** See docs/internals/backups.md#cuts. */
-export interface Cut {
-  /** Without the splits and merges that are under way. */
-  readonly map: PartitionMap;
-  /** The last entry of each partition of `map`, as a stored index. */
-  readonly indexes: ReadonlyMap<PartitionId, LogIndex>;
-  /** Taken after the cut's moment. */
-  readonly timestamp: Timestamp;
-}
+import type { Cut, Memory } from './memory.ts';
 
 /** Stored indexes. */
 export interface EntryRange {
@@ -39,12 +29,24 @@ export interface HeldBase extends Position {
   readonly free: () => void;
 }
 
+export interface ServiceVersion {
+  /** The name of the service, or `stateMachine`. */
+  readonly machine: string;
+  /** From 1. */
+  readonly version: number;
+}
+
 export interface Origin {
   readonly clock: Clock;
   readonly observe: Observer;
   readonly clusterId: string;
-  /** Letters and digits that no other call in this cluster gives. */
+  readonly memory: Memory;
+  /** The end of a name, which no other call gives. It tells the directory of this node. */
   unique(): string;
+  /** Whether a name ends with the `unique()` of a directory that this cluster does not know. */
+  isForeignName(name: string): boolean;
+  /** The partitions of services that have a version, as far as any member tells. */
+  versions(signal: AbortSignal): Promise<ReadonlyMap<PartitionId, ServiceVersion>>;
   system(): Position;
   /** Whether every node that may ship can read merged records. */
   mayMerge(): boolean;

@@ -2,13 +2,13 @@
 // to each cut, and drops the cuts for which either cannot be had any more.
 
 import { crc32 } from 'node:zlib';
-import { must } from '../base/assert.ts';
+import { assert, must } from '../base/assert.ts';
 import { encodeRuns } from '../ports/run.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import { type Entry, payloadOf } from '../raft/types.ts';
 import { timestampWallMs } from '../time/timestamp.ts';
-import { type Chain, type Draft, nextSequence, runMsOf, shippedIndex } from './chain.ts';
-import { type Cuts, forgetKnown, type TakenCut } from './cuts.ts';
+import { type Chain, type Draft, isBehind, nextSequence, runMsOf, shippedIndex } from './chain.ts';
+import { type Cuts, dequeue, forgetKnown, type TakenCut } from './cuts.ts';
 import type { Base } from './format.ts';
 import { timeAfter, withCut } from './spans.ts';
 import { keyOf, type Upload, uploadOf, uploadsMax } from './uploads.ts';
@@ -31,6 +31,12 @@ export async function draftRecord(chain: Chain, cuts: Cuts): Promise<Draft> {
   const draft: Draft = { sequence: nextSequence(chain), cuts: [], logs: [], byteLength: 0 };
   reviewUploads(chain);
   for (let cut = cuts.waiting[0]; cut !== undefined; cut = cuts.waiting[0]) {
+    if (isBehind(chain, cut)) {
+      // An earlier shipper has passed it. If it was the last one, the next attempt must give a cut.
+      dequeue(cuts, cut);
+      if (cut === cuts.known) forgetKnown(cuts);
+      continue;
+    }
     const isBegun = draft.cuts.length > 0 || draft.logs.length > 0;
     const timeMs = timeAfter(chain.timeMs, timestampWallMs(cut.timestamp));
     const needed = beginNeeded(chain, cut);
@@ -38,14 +44,14 @@ export async function draftRecord(chain: Chain, cuts: Cuts): Promise<Draft> {
     if (isBegun && (isOtherLayout || timeMs < chain.timeMs)) break;
     if (!(await areUsable(chain, cut, needed))) {
       noteChange(chain, cut.sinceMs);
-      cuts.waiting.shift();
+      dequeue(cuts, cut);
       forgetKnown(cuts);
       continue;
     }
     if (!isBegun) adoptLayout(chain, cut, needed);
-    if (await tryAddEntries(chain, draft, cut)) {
+    if ((await tryAddEntries(chain, draft, cut)) && chain.broken.size === 0) {
       addCut(chain, draft, { cut, timeMs });
-      cuts.waiting.shift();
+      dequeue(cuts, cut);
     }
     if (draft.byteLength >= recordLimits.bytes || draft.cuts.length >= recordLimits.cutsMax) break;
   }
@@ -171,14 +177,28 @@ function reviewRenewals(chain: Chain, cut: TakenCut): void {
     }
   }
   for (const { partitionId, byteLength, fromRunMs } of chain.tails.values()) {
-    if (runMs < chain.renewalRunMs || unused.size + chain.awaited.size >= uploadsMax) return;
+    if (!mayRenew(chain)) return;
     const baseBytes = chain.bases.get(partitionId)?.byteLength ?? 0;
     const isLong = byteLength >= Math.max(recordLimits.tailBytesMin, 2 * baseBytes);
     if (isLong || runMs - fromRunMs >= tailMsMax) beginUpload(chain, cut, partitionId);
   }
 }
 
-/** @returns false if the record is full, or a partition has turned out to be broken */
+function mayRenew(chain: Chain): boolean {
+  const { uploads, awaited, renewalRunMs } = chain;
+  return runMsOf(chain) >= renewalRunMs && uploads.unused.size + awaited.size < uploadsMax;
+}
+
+/** The renewal of a partition's base, which is begun if it may. A later cut puts it to use. */
+export function tryRenew(chain: Chain, partitionId: PartitionId): Upload | undefined {
+  const { lastCut, uploads } = chain;
+  const entry = lastCut?.map.entries.get(partitionId);
+  if (lastCut === undefined || entry === undefined) return undefined;
+  const begun = uploads.unused.get(keyOf(entry));
+  return begun ?? (mayRenew(chain) ? beginUpload(chain, lastCut, partitionId) : undefined);
+}
+
+/** A partition whose entries are lost becomes `broken`. @returns false if the record is full */
 async function tryAddEntries(chain: Chain, draft: Draft, cut: TakenCut): Promise<boolean> {
   const { origin, objects } = chain;
   for (const [partitionId, throughIndex] of cut.indexes) {
@@ -193,7 +213,7 @@ async function tryAddEntries(chain: Chain, draft: Draft, cut: TakenCut): Promise
     origin.observe({ level: 'warn', name: 'backup-gap', fields: { partitionId, afterIndex } });
     chain.broken.add(partitionId);
   }
-  return chain.broken.size === 0;
+  return true;
 }
 
 function addEntries(
@@ -227,31 +247,12 @@ function noteChange(chain: Chain, timeMs: number | undefined): void {
 
 function addCut(chain: Chain, draft: Draft, added: Draft['cuts'][number]): void {
   const { cut, timeMs } = added;
+  assert(chain.broken.size === 0, 'every partition of a cut has a base');
+  assert(!isBehind(chain, cut), 'a cut has all that the records before it have');
   draft.cuts.push(added);
   chain.spans = withCut(chain.spans, { sequence: draft.sequence, timeMs }, chain);
   chain.isJoined = true;
   chain.timeMs = timeMs;
   chain.changedMs = undefined;
   chain.lastCut = cut;
-}
-
-/** Whether the chain has something that the cut lacks. */
-export function isBehind(chain: Chain, cut: TakenCut): boolean {
-  if (cut.map.version < (chain.map?.version ?? 0)) return true;
-  return [...cut.indexes].some(([partitionId, index]) => index < shippedIndex(chain, partitionId));
-}
-
-/**
- * Whether the chain comes from this cluster's logs, as far as they still reach. A copy of the
- * cluster's disks has the same id, but from some index on other entries.
- */
-export async function isOwnHistory(chain: Chain, cut: TakenCut): Promise<boolean> {
-  if (isBehind(chain, cut)) return false;
-  for (const { partitionId, index, checksum } of chain.tails.values()) {
-    if (!cut.indexes.has(partitionId)) continue;
-    const range = { partitionId, afterIndex: index - 1, throughIndex: index };
-    for await (const [entry] of chain.origin.entries(range, chain.objects.signal))
-      if (entry !== undefined && crc32(payloadOf(entry)) !== checksum) return false;
-  }
-  return true;
 }

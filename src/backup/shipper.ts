@@ -1,17 +1,24 @@
 // Ships a cluster's continuous backup, on the one node that is chosen for it. One loop takes cuts,
-// one writes records, and one sweeps the store. Any failure but that of the store ends the last
-// two, which begin again from what the store has.
+// whatever the store does. Another reads the chain, proves it to be this cluster's, and writes the
+// records, while further loops look after the store. Any failure but an outage ends all loops but
+// the first, and they begin again from what the store has and the cluster remembers.
 
+import { must } from '../base/assert.ts';
 import { isKommanderError } from '../base/errors.ts';
-import { errorCodeOf, messageOf } from '../base/thrown.ts';
+import { messageOf } from '../base/thrown.ts';
 import { pause } from '../ports/pauses.ts';
-import { type Chain, type Head, loadChain, otherCluster, tryAppend } from './chain.ts';
-import { type Cuts, cutIntervalMs, forgetKnown, newCuts, type TakenCut, takeNext } from './cuts.ts';
-import type { Objects } from './objects.ts';
+import { type Chain, type Head, isBehind, loadChain, rememberHead, tryAppend } from './chain.ts';
+import { type Cuts, forgetKnown, newCuts, recallCuts, takeNext } from './cuts.ts';
+import { confirmedLoss, findLoss } from './losses.ts';
+import type { Gathered } from './memory.ts';
+import { damagedObject, type Objects } from './objects.ts';
 import type { BackupSettings } from './options.ts';
 import type { Origin } from './origin.ts';
-import { beginNeeded, draftRecord, hasEndedUpload, isBehind, isOwnHistory } from './records.ts';
+import { checkMayBegin, checkOwn } from './ownership.ts';
+import { checkPlace, isRefusal } from './place.ts';
+import { beginNeeded, draftRecord, hasEndedUpload } from './records.ts';
 import { keepUp } from './upkeep.ts';
+import { type KnownBases, reviewVersions } from './versions.ts';
 
 export interface Shipped {
   /** The newest record; undefined until it is known to be of this cluster. */
@@ -22,6 +29,8 @@ export interface Shipped {
   readonly failure: string | undefined;
   /** The failure will not pass by itself. */
   readonly isRefused: boolean;
+  /** The newest cut lacks an object. New bases are on their way. */
+  readonly isDamaged: boolean;
 }
 
 export interface Shipper {
@@ -31,25 +40,35 @@ export interface Shipper {
   stop(): void;
 }
 
+/** What can fail, in the order in which failures are told. */
+const works = ['write', 'look', 'damage', 'cut'] as const;
+type Work = (typeof works)[number];
+
 interface Shipping {
   readonly origin: Origin;
   readonly settings: BackupSettings;
   readonly signal: AbortSignal;
   readonly cuts: Cuts;
-  /** Undefined until it is loaded, and found to be this cluster's. */
+  /** Undefined until it is loaded, and proved to be this cluster's. */
   chain: Chain | undefined;
-  readonly failures: Map<'cut' | 'write', unknown>;
+  readonly failures: Map<Work, unknown>;
   /** The waits that end when anything has happened. */
   readonly sleepers: Set<() => void>;
-  /** The next cut is taken at this time of the monotonic clock. */
-  dueMs: number;
+  /** When the last attempt at a cut began, on the monotonic clock; -Infinity asks for a cut now. */
+  cutMs: number;
 }
 
 /** Copies beyond one for each partition that stay on the disks while the store is away. */
 const spareUploadsMax = 16;
 /** After a failure that another attempt will probably meet too. */
 const failurePauseMs = 1_000;
+/** A loop that waits looks again after this time, even if nothing has woken it. */
+const sleepMsMax = 1_000;
+/** Between two looks at the objects of the newest cut. A loss is to be told within 30 s. */
+const lookIntervalMs = 20_000;
+const versionsIntervalMs = 2_000;
 
+/** Begins to ship. No failure ends a shipper: it tells the failure, and tries again. */
 export function startShipper(origin: Origin, settings: BackupSettings): Shipper {
   const stopped = new AbortController();
   const shipping: Shipping = {
@@ -60,42 +79,59 @@ export function startShipper(origin: Origin, settings: BackupSettings): Shipper 
     chain: undefined,
     failures: new Map(),
     sleepers: new Set(),
-    dueMs: 0,
+    cutMs: -Infinity,
   };
   void keepCutting(shipping);
   void keepWriting(shipping);
-  const shipped = (): Shipped => {
-    const error = shipping.failures.get('write') ?? shipping.failures.get('cut');
-    return {
-      head: shipping.chain?.head,
-      currentMs: shipping.chain?.storedCut?.seenMs,
-      failure: error === undefined ? undefined : messageOf(error),
-      isRefused: isRefusal(error),
-    };
-  };
   return {
-    shipped,
-    async flush() {
-      const { attemptCount } = shipping.cuts;
-      shipping.dueMs = 0;
-      wake(shipping);
-      const isStored = (): boolean => (shipping.chain?.storedCut?.seenNumber ?? 0) > attemptCount;
-      while (!stopped.signal.aborted && shipping.failures.size === 0 && !isStored())
-        await sleep(shipping, cutIntervalMs);
-    },
+    shipped: () => shippedBy(shipping),
+    flush: () => flush(shipping),
     stop: () => stopped.abort(),
   };
+}
+
+function shippedBy({ chain, failures }: Shipping): Shipped {
+  const error = works.map((work) => failures.get(work)).find((each) => each !== undefined);
+  return {
+    head: chain?.head,
+    currentMs: chain?.storedCut?.seenMs,
+    failure: error === undefined ? undefined : messageOf(error),
+    isRefused: isRefusal(error),
+    isDamaged: failures.has('damage'),
+  };
+}
+
+async function flush(shipping: Shipping): Promise<void> {
+  const { cuts, failures, signal } = shipping;
+  const { attemptCount } = cuts;
+  const isNew = (cut?: { readonly seenNumber: number }): boolean =>
+    (cut?.seenNumber ?? 0) > attemptCount;
+  // While the store is away, the cut is still worth taking: the next shipper will write it.
+  const isOver = (): boolean =>
+    failures.has('cut') ||
+    isNew(shipping.chain?.storedCut) ||
+    (failures.size > 0 && isNew(cuts.known));
+  cutNow(shipping);
+  while (!signal.aborted && !isOver()) await sleep(shipping, sleepMsMax);
+}
+
+function cutNow(shipping: Shipping): void {
+  shipping.cutMs = -Infinity;
+  wake(shipping);
 }
 
 async function keepCutting(shipping: Shipping): Promise<void> {
   const { origin, cuts, signal } = shipping;
   while (!signal.aborted) {
-    const restMs = shipping.dueMs - origin.clock.monotonicMs();
+    // A long interval must not delay the first cut, or a repair.
+    const isOwed = cuts.known === undefined || shipping.failures.has('cut');
+    const intervalMs = isOwed ? failurePauseMs : shipping.settings.intervalMs;
+    const restMs = shipping.cutMs + intervalMs - origin.clock.monotonicMs();
     if (restMs > 0) {
-      await sleep(shipping, restMs);
+      await sleep(shipping, Math.min(restMs, sleepMsMax));
       continue;
     }
-    shipping.dueMs = origin.clock.monotonicMs() + cutIntervalMs;
+    shipping.cutMs = origin.clock.monotonicMs();
     try {
       const cut = await takeNext(origin, cuts, signal);
       const { chain } = shipping;
@@ -111,7 +147,7 @@ async function keepCutting(shipping: Shipping): Promise<void> {
 }
 
 async function keepWriting(shipping: Shipping): Promise<void> {
-  const { origin, settings, signal } = shipping;
+  const { origin, settings, signal, failures } = shipping;
   while (!signal.aborted) {
     const ended = new AbortController();
     const end = (): void => ended.abort();
@@ -125,31 +161,82 @@ async function keepWriting(shipping: Shipping): Promise<void> {
         return true;
       },
     };
-    const hasFailed = await write(shipping, objects).then(
-      () => false,
-      (error: unknown) => {
-        noteFailure(shipping, 'write', error);
-        return true;
-      },
-    );
+    let hasFailed = false;
+    const fail = (error: unknown): void => {
+      if (ended.signal.aborted) return;
+      hasFailed = true;
+      end();
+      noteFailure(shipping, 'write', error);
+    };
+    await ship(shipping, objects, fail).catch(fail);
     end();
     signal.removeEventListener('abort', end);
+    if (shipping.chain !== undefined) forgetKnown(shipping.cuts);
     shipping.chain = undefined;
-    forgetKnown(shipping.cuts);
+    failures.delete('look');
+    failures.delete('damage');
     if (hasFailed) await pause(origin.clock, failurePauseMs, { signal });
   }
 }
 
-/** Returns when another shipper has written a record, or this one is stopped. */
-async function write(shipping: Shipping, objects: Objects): Promise<void> {
-  const { origin, settings, cuts, signal } = shipping;
-  const chain = await loadChain({ origin, objects, keepMs: settings.keepMs }, () => wake(shipping));
-  if (!(await tryTakeOver(shipping, chain))) return;
+/**
+ * Returns when another shipper has written a record, or the signal of `objects` is aborted.
+ * @param fail aborts that signal
+ */
+async function ship(
+  shipping: Shipping,
+  objects: Objects,
+  fail: (error: unknown) => void,
+): Promise<void> {
+  const {
+    origin,
+    settings: { keepMs, intervalMs },
+  } = shipping;
+  // First, so that the store has every record that a member remembers.
+  const gathered = await origin.memory.gather();
+  const chain = await loadChain({ origin, objects, keepMs, intervalMs }, () => wake(shipping));
+  await takeOver(shipping, chain, gathered);
   shipping.chain = chain;
-  void keepUp(chain, (missing) => noteMissing(shipping, chain, missing));
+  void keepUp(chain, (name) => {
+    confirmedLoss(chain, name).then(
+      (missing) => noteDamage(shipping, chain, missing),
+      // `keepLooking` tells that the place is away, and finds the loss when it is back.
+      (error: unknown) => isKommanderError(error, 'BACKUP_STORE_FAILED') || fail(error),
+    );
+  });
+  void keepVersions(shipping, chain);
+  keepLooking(shipping, chain).catch(fail);
+  await writeRecords(shipping, chain);
+}
+
+/** @throws why this cluster must not write to the place */
+async function takeOver(shipping: Shipping, chain: Chain, gathered: Gathered): Promise<void> {
+  const { origin, cuts } = shipping;
+  const { head, objects } = chain;
+  if (head === undefined) checkMayBegin(chain, gathered);
+  else {
+    const { attemptCount } = cuts;
+    // The shipper before may have written a record after this cut was taken.
+    const isUsable = ({ known }: Cuts): boolean =>
+      known !== undefined && (known.seenNumber > attemptCount || !isBehind(chain, known));
+    if (cuts.known !== undefined && !isUsable(cuts)) cutNow(shipping);
+    while (!objects.signal.aborted && !isUsable(cuts)) await sleep(shipping, sleepMsMax);
+    objects.signal.throwIfAborted();
+    const stored = await checkOwn(chain, head, must(cuts.known, 'the cut is usable'));
+    const missing = await findLoss(chain);
+    objects.signal.throwIfAborted();
+    rememberHead(chain, stored);
+    noteDamage(shipping, chain, missing);
+  }
+  recallCuts(origin, cuts);
+}
+
+async function writeRecords(shipping: Shipping, chain: Chain): Promise<void> {
+  const { origin, cuts, failures } = shipping;
+  const { signal } = chain.objects;
   while (!signal.aborted) {
     if (cuts.waiting.length === 0 && chain.floor === undefined && !hasEndedUpload(chain)) {
-      await sleep(shipping, cutIntervalMs);
+      await sleep(shipping, sleepMsMax);
       continue;
     }
     const { size } = chain.awaited;
@@ -157,61 +244,72 @@ async function write(shipping: Shipping, objects: Objects): Promise<void> {
     const hasNews = chain.awaited.size !== size || chain.floor !== undefined;
     if (chain.map === undefined || (draft.cuts.length + draft.logs.length === 0 && !hasNews))
       continue;
+    // After a crash, the remembered cut proves that the record is ours.
+    await origin.memory.sync(signal);
     if (!(await tryAppend(chain, draft, chain.map))) return;
-    shipping.failures.delete('write');
+    failures.delete('write');
+    failures.delete('look');
+    if (chain.storedCut !== undefined) failures.delete('damage');
     wake(shipping);
   }
 }
 
-/** @returns false if the shipper is stopped @throws WRONG_CLUSTER */
-async function tryTakeOver(shipping: Shipping, chain: Chain): Promise<boolean> {
-  const { cuts, signal } = shipping;
-  const { attemptCount } = cuts;
-  // The shipper before may have written a record after these cuts were taken.
-  const isLate = (cut: TakenCut): boolean =>
-    cut.takenNumber <= attemptCount && isBehind(chain, cut);
-  while (!signal.aborted) {
-    const [cut] = cuts.waiting;
-    if (cut === undefined) await sleep(shipping, cutIntervalMs);
-    else if (isLate(cut)) {
-      cuts.waiting.shift();
-      forgetKnown(cuts);
-    } else if (await isOwnHistory(chain, cut)) return true;
-    else
-      throw otherCluster(
-        chain.objects,
-        'was continued by a copy of this cluster, or is from before its data was deleted',
-      );
+/** Finds a loss even while nothing is written. @throws if the chain must be read again */
+async function keepLooking(shipping: Shipping, chain: Chain): Promise<void> {
+  const { origin, failures } = shipping;
+  const { signal } = chain.objects;
+  const objects = { ...chain.objects, mayRepeat: () => false };
+  for (;;) {
+    await pause(origin.clock, failures.has('look') ? failurePauseMs : lookIntervalMs, { signal });
+    if (signal.aborted) return;
+    try {
+      await checkPlace(objects, chain.expected, true);
+      const missing = await findLoss(chain, objects);
+      noteDamage(shipping, chain, missing);
+      failures.delete('look');
+    } catch (error) {
+      if (!isKommanderError(error, 'BACKUP_STORE_FAILED')) throw error;
+      noteFailure(shipping, 'look', error);
+    }
   }
-  return false;
 }
 
-/** The newest cut cannot be restored, so the next one gets new bases. */
-function noteMissing(shipping: Shipping, chain: Chain, missing: string): void {
-  shipping.origin.observe({ level: 'error', name: 'backup-damaged', fields: { missing } });
+async function keepVersions({ origin, cuts }: Shipping, chain: Chain): Promise<void> {
+  const { signal } = chain.objects;
+  const known: KnownBases = new Map();
+  for (; !signal.aborted; await pause(origin.clock, versionsIntervalMs, { signal })) {
+    await reviewVersions(chain, cuts, known).catch((error: unknown) => {
+      const level = isKommanderError(error) ? 'debug' : 'error';
+      if (!signal.aborted)
+        origin.observe({ level, name: 'backup-versions-unknown', fields: { error } });
+    });
+  }
+}
+
+/** No cut counts as stored until all partitions have new bases. */
+function noteDamage(shipping: Shipping, chain: Chain, missing: string | undefined): void {
+  const { origin, failures, cuts } = shipping;
+  if (missing === undefined || chain.objects.signal.aborted) return;
+  // The repair that is under way must not begin again.
+  if (failures.has('damage') && chain.awaited.size + chain.broken.size > 0) return;
+  origin.observe({ level: 'error', name: 'backup-damaged', fields: { missing } });
+  failures.set('damage', damagedObject(chain.objects, missing, 'is missing'));
   for (const partitionId of chain.bases.keys()) chain.broken.add(partitionId);
+  chain.lastCut = undefined;
   chain.storedCut = undefined;
-  forgetKnown(shipping.cuts);
+  forgetKnown(cuts);
 }
 
 /** Logs a failure when it begins, and not at every attempt. */
-function noteFailure(shipping: Shipping, work: 'cut' | 'write', error: unknown): void {
+function noteFailure(shipping: Shipping, work: Work, error: unknown): void {
   if (shipping.signal.aborted) return;
-  const level = isKommanderError(error) && error.retryable ? 'warn' : 'error';
-  if (!shipping.failures.has(work))
+  const isPassing = isKommanderError(error) && error.retryable;
+  if (!shipping.failures.has(work)) {
+    const level = isPassing ? 'warn' : 'error';
     shipping.origin.observe({ level, name: 'backup-waits', fields: { error } });
+  }
   shipping.failures.set(work, error);
   wake(shipping);
-}
-
-/** Whether only an operator can end a failure: the place, its key or its permissions are wrong. */
-function isRefusal(error: unknown): boolean {
-  if (!isKommanderError(error, 'BACKUP_STORE_FAILED'))
-    return ['WRONG_CLUSTER', 'INVALID_OPTION', 'BACKUP_CORRUPT'].includes(errorCodeOf(error) ?? '');
-  return (
-    error.details.status !== undefined ||
-    ['EACCES', 'EROFS', 'ENOTDIR'].includes(errorCodeOf(error.cause) ?? '')
-  );
 }
 
 function sleep({ origin, signal, sleepers }: Shipping, pauseMs: number): Promise<void> {

@@ -16,14 +16,21 @@ export function timeAfter(lastMs: number, wallMs: number): number {
   return wallMs < lastMs - backMsMax ? wallMs : Math.max(wallMs, lastMs + 1);
 }
 
-/**
- * @param changedMs when the first write was made that the cut before lacks, if there is one
- * @param isJoined whether the cut before is the last of `spans`
- */
+/** How a cut follows the one before. */
+interface Joining {
+  /** When the first write was made that the cut before lacks, if there is one. */
+  readonly changedMs: number | undefined;
+  /** Whether the cut before is the last of the spans. */
+  readonly isJoined: boolean;
+  /** The time between two cuts that the cluster was told to keep. */
+  readonly intervalMs: number;
+}
+
+/** Adds a cut to the last span, or begins a span if a write has waited too long for the cut. */
 export function withCut(
   spans: readonly Span[],
   { sequence, timeMs }: CutPlace,
-  { changedMs = timeMs, isJoined }: { changedMs: number | undefined; isJoined: boolean },
+  { changedMs = timeMs, isJoined, intervalMs }: Joining,
 ): readonly Span[] {
   const end = { throughSequence: sequence, throughMs: timeMs, untilMs: timeMs };
   const next = { fromSequence: sequence, fromMs: timeMs, ...end };
@@ -31,7 +38,9 @@ export function withCut(
   if (last === undefined || !isJoined || timeMs < last.throughMs)
     return [...spans, next].slice(-spansMax);
   const untilMs = Math.max(last.throughMs, changedMs);
-  if (timeMs - untilMs <= gapMsMin) return spans.with(-1, { ...last, ...end });
+  // `gapMsMin` includes the default interval of one second.
+  const waitMsMax = gapMsMin + intervalMs - 1_000;
+  if (timeMs - untilMs <= waitMsMax) return spans.with(-1, { ...last, ...end });
   return [...spans.with(-1, { ...last, untilMs }), next].slice(-spansMax);
 }
 

@@ -4,7 +4,7 @@
 
 import { KommanderError } from '../base/errors.ts';
 import type { Timer } from '../ports/clock.ts';
-import { flushBackup, leaveProviders, sendAllGathered, stopShipper } from './api/index.ts';
+import { endBackup, flushBackup, leaveProviders, sendAllGathered } from './api/index.ts';
 import type { Layers } from './layers.ts';
 import { closeStores } from './own-stores.ts';
 import { endPauses, failCalls } from './peers/index.ts';
@@ -39,7 +39,7 @@ async function close(layers: Layers): Promise<void> {
   const partitions = (): Partition[] => [...layers.replicas.partitions.values()];
   const flushing = flushBackup(layers.api);
   if (flushing !== undefined) await within(layers, flushing);
-  stopShipper(layers.api);
+  endBackup(layers.api);
   sendAllGathered(layers.api);
   endAllBatching(layers.replicas);
   if (layers.node.state !== 'failed') {

@@ -81,7 +81,7 @@ export async function openLayers(
     settings.storeHome.onTrouble = (...given) => noteStoreTrouble(layers.replicas, ...given);
     opened.add({ close: () => closeStores(settings.storeHome) });
     onBuilt?.(layers);
-    if (backup !== undefined) beginContinuous(layers.api, backup);
+    if (backup !== undefined) beginContinuous(layers.api, backup, contents.meta);
     resumeDoubts(layers.replicas, contents.meta);
     for (const damage of damages) stopReplica(layers.replicas, ...damage);
     await startUnlessFull(layers.replicas, () => restoreMachines(layers));

@@ -16,6 +16,11 @@ export interface StoreCall {
  */
 export interface BackupStore {
   /**
+   * Names the place in messages, without any secret. A cluster begins another backup only in a
+   * place with a new title. Default: `the given store`.
+   */
+  readonly title?: string | undefined;
+  /**
    * Stores an object of up to 64 MiB, whole or not at all, and durably. Of several calls with one
    * name, only one has an effect.
    *

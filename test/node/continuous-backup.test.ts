@@ -3,10 +3,10 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { waitingLimits } from '../../src/backup/cuts.ts';
 import { recordLimits } from '../../src/backup/records.ts';
 import { KommanderError } from '../../src/base/errors.ts';
 import type { BackupOptions } from '../../src/index.ts';
+import { memoryLimits } from '../../src/node/api/backup/memory.ts';
 import { checkBackup, listBackup } from '../../src/offline/backup/checking.ts';
 import { restoreBackup } from '../../src/offline/backup/restore.ts';
 import type { Clock } from '../../src/ports/clock.ts';
@@ -158,7 +158,7 @@ test('a backup follows a lost leader, a split, a merge and an outage of its stor
   await cluster.check();
 });
 
-test('large partitions leave a gap only while writes pause, or if the shipper is lost in their upload (slow)', async () => {
+test('large partitions leave a gap only if the shipper is lost in their upload (slow)', async () => {
   let slow: 'upload' | 'snapshot' | 'range' | undefined;
   const delay = (what: string): Promise<void> | undefined =>
     slow === what ? new Promise((resolve) => cluster.time.setTimer(8_000, resolve)) : undefined;
@@ -207,9 +207,7 @@ test('large partitions leave a gap only while writes pause, or if the shipper is
   assert.equal(await gapOf('upload', () => node.splitPartition(1, patient)), 0);
   // Only the target's snapshot is slow: writes would wait for that of the source.
   assert.equal(await gapOf('snapshot', () => node.mergePartitions(1, 3, patient)), 0);
-  // The next cut comes up to a second after the pause.
-  const pauseGap = await gapOf('range', () => node.splitPartition(1, patient));
-  assert.ok(pauseGap >= 8 && pauseGap <= 9, String(pauseGap));
+  assert.equal(await gapOf('range', () => node.splitPartition(1, patient)), 0);
   const lostGap = await gapOf('upload', async () => {
     await node.splitPartition(2, patient);
     await new Promise<void>((resolve) => cluster.time.setTimer(6_000, resolve));
@@ -399,7 +397,7 @@ test('more entries than a record takes, and more cuts than may wait, are shipped
   const store = fickleStore();
   for (const [limits, small] of [
     [recordLimits, { bytes: 1_000, cutsMax: 2, tailBytesMin: 2_000 }],
-    [waitingLimits, { cutsMax: 6 }],
+    [memoryLimits, { cutsMax: 6 }],
   ] as const) {
     const usual = { ...limits };
     Object.assign(limits, small);

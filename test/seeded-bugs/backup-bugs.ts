@@ -36,7 +36,7 @@ export const backupBugs: readonly SeededBug[] = [
     profile: 'ranges',
     model: 'backups',
     seed: 1,
-    places: [{ function: 'cutAt', beside: 'takeCut', change: { condition: 'never', at: 2 } }],
+    places: [{ function: 'cutAt', beside: 'takeCut', change: { condition: 'never', at: 3 } }],
   },
   {
     id: 'cut-listed-before-its-base',

@@ -17,11 +17,14 @@ const linksMax = 4;
 export function directoryStore(root: string): BackupStore {
   const drafts = join(root, '.drafts');
   let sweptMs = 0;
+  /** Whether this process has seen an object below the root. */
+  let isInUse = false;
   /** The highest folder whose entries may not be durable. */
   let top = dirname(root);
   return {
     async putIfAbsent(name, bytes, { signal }) {
       signal.throwIfAborted();
+      if (isInUse) await checkMounted(root);
       const created = await mkdir(drafts, { recursive: true, mode: 0o700 });
       if (created !== undefined && created.length <= top.length) top = dirname(created);
       const path = join(root, name);
@@ -49,6 +52,7 @@ export function directoryStore(root: string): BackupStore {
         await unless(folder.length < root.length ? ['EACCES', 'EPERM'] : [], syncFolder(folder));
       }
       top = root;
+      isInUse = true;
       return isNew;
     },
     async get(name, { signal }) {
@@ -63,6 +67,7 @@ export function directoryStore(root: string): BackupStore {
     async list(prefix, { after = '', limit }) {
       const names: string[] = [];
       for await (const name of namesBelow(root, '', { prefix, after })) {
+        isInUse = true;
         if (names.length === limit) return { names, hasMore: true };
         names.push(name);
       }
@@ -77,6 +82,13 @@ export function directoryStore(root: string): BackupStore {
         await unless(['ENOENT', 'ENOTEMPTY', 'EEXIST'], rmdir(folder));
     },
   };
+}
+
+/** A root that has had objects keeps at least its drafts, unless its volume has gone. */
+async function checkMounted(root: string): Promise<void> {
+  const names = (await unless(['ENOENT'], readdir(root))) ?? [];
+  if (!names.some((name) => name === '.drafts' || /^[a-z0-9-]+$/.test(name)))
+    throw new Error('the directory has gone or is empty, and is not made again; is it mounted?');
 }
 
 async function tryLink({ draft, path }: { draft: string; path: string }): Promise<boolean> {

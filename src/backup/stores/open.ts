@@ -46,7 +46,10 @@ async function bareStore(opening: Opening): Promise<OpenedStore> {
   for (const name of ['endpoint', 'region', 'credentials'] as const)
     if (access[name] !== undefined)
       throw invalidOption(option, `does not begin with s3://, so ${name} has no use; omit that`);
-  if (typeof location !== 'string') return { store: location, title: 'the given store' };
+  if (typeof location !== 'string') {
+    const { title } = location;
+    return { store: location, title: typeof title === 'string' ? title : 'the given store' };
+  }
   // The process may change its working directory later.
   const path = resolve(location);
   return { store: directoryStore(path), title: path };

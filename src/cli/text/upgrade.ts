@@ -85,6 +85,7 @@ function machineLines({
   heldBackBy,
   progress,
   neededVersion,
+  backupNeededVersion,
   isBuiltIn,
 }: MachineJson): string[] {
   const shares = versions.map(
@@ -111,6 +112,15 @@ function machineLines({
       ? []
       : [
           `  ${neededVersion ? advice : 'delete no earlier code before all members have answered'}`,
+          ...backupLines(backupNeededVersion, neededVersion),
         ]),
   ];
+}
+
+function backupLines(backupVersion: number | undefined, neededVersion = Infinity): string[] {
+  if (backupVersion === undefined) return [];
+  if (backupVersion === 0) return ['  which versions the continuous backup needs is not known yet'];
+  return backupVersion < neededVersion
+    ? [`  older cuts of the continuous backup need the code from version ${backupVersion} on`]
+    : ['  no cut of the continuous backup needs earlier code'];
 }

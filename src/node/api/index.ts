@@ -4,9 +4,9 @@ export { backUp } from './backup/backup.ts';
 export {
   backupStatus,
   beginContinuous,
+  endBackup,
   flushBackup,
   loadBackup,
-  stopShipper,
   tickBackup,
 } from './backup/continuous.ts';
 export { tickHealing } from './comparison/healing.ts';

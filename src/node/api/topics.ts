@@ -2,8 +2,10 @@
 
 import type { Topic } from '../peers/index.ts';
 import { progressTopic } from './backup/continuous.ts';
+import { silenceTopic } from './backup/paused.ts';
 import { positionsTopic } from './backup/positions.ts';
 import { backupTopics } from './backup/remote-copies.ts';
+import { memoryTopic } from './backup/sharing.ts';
 import { rebuildTopic } from './comparison/rebuilding.ts';
 import { storesTopic } from './diagnosis/store-rules.ts';
 import { diagnosisTopics } from './diagnosis/topics.ts';
@@ -23,5 +25,7 @@ export const apiTopics: readonly Topic<unknown, unknown, Api>[] = [
   ...backupTopics,
   positionsTopic,
   progressTopic,
+  memoryTopic,
+  silenceTopic,
   messagesTopic,
 ];

@@ -149,6 +149,7 @@ export {
   isFoundedTogether,
   membersMetadata,
   newGenesis,
+  noncesOf,
   readGenesis,
   recoveredFrom,
   replacedNonces,

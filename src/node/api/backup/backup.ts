@@ -3,7 +3,7 @@
 // before it began. `sources.ts` chooses the copies.
 
 import { createHash } from 'node:crypto';
-import type { Cut } from '../../../backup/origin.ts';
+import type { Cut } from '../../../backup/memory.ts';
 import { assert } from '../../../base/assert.ts';
 import { utf8Bytes } from '../../../base/bytes.ts';
 import { KommanderError, withoutEffect } from '../../../base/errors.ts';

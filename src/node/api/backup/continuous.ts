@@ -1,36 +1,65 @@
 // The part of every node in a continuous backup. The leader of partition 0 runs the shipper, which
 // is loaded only for the option. Every node asks that leader once a second how far the backup is,
-// holds its logs from there (`holding.ts`), and so can tell when the backup stands still.
+// and what it remembers (`sharing.ts`). The node holds its logs from there (`holding.ts`), and
+// believes the answer as long as its own place agrees (`watching.ts`).
 
+import type { Head } from '../../../backup/chain.ts';
 import { flag, list, optional, record, text, whole } from '../../../base/codec.ts';
 import { messageOf } from '../../../base/thrown.ts';
 import { partitionCountMax } from '../../../cluster/hash-ranges.ts';
 import type { BackupOptions } from '../../../ports/backup-store.ts';
 import type { Clock } from '../../../ports/clock.ts';
+import type { NodeId } from '../../../ports/transport.ts';
 import { leadsSystem, roundTripLimits } from '../../control/index.ts';
-import type { Topic } from '../../peers/index.ts';
+import { peerHas, type Topic } from '../../peers/index.ts';
 import { callLeader, ledPartition, partitionOf } from '../../replica/index.ts';
 import type { BackupStatus } from '../../shared/index.ts';
 import { limitsOf, messageText, nowMs } from '../../shared/index.ts';
-import type { Continuous, LoadedBackup, Progress, ShippedLogs } from '../state/backup.ts';
+import type {
+  BackupFacts,
+  Continuous,
+  LoadedBackup,
+  Progress,
+  ShippedLogs,
+} from '../state/backup.ts';
 import type { Api } from '../state/context.ts';
 import { holdAll, reviewHolds } from './holding.ts';
+import { decodeRemembered } from './memory-format.ts';
 import { originOf } from './origin.ts';
+import { recall } from './sharing.ts';
+import { believedUntilMs, reviewWatch } from './watching.ts';
 
 const askIntervalMs = 1_000;
 
 /** Checks the option, and loads the code. @throws INVALID_OPTION */
 export async function loadBackup(backup: BackupOptions, clock: Clock): Promise<LoadedBackup> {
-  const { backupSettings } = await import('../../../backup/options.ts');
-  const { startShipper } = await import('../../../backup/shipper.ts');
-  return { settings: await backupSettings(backup, clock), startShipper };
+  const code = await import('../../../backup/loaded.ts');
+  return { settings: await code.backupSettings(backup, clock), code };
 }
 
-/** Called before the node applies its log, whose checkpoints would compact it. */
-export function beginContinuous(api: Api, loaded: LoadedBackup): void {
+/**
+ * Called before the node applies its log, whose checkpoints would compact it.
+ * @throws WAL_CORRUPT
+ */
+export function beginContinuous(
+  api: Api,
+  loaded: LoadedBackup,
+  meta: ReadonlyMap<string, Uint8Array>,
+): void {
   const continuous: Continuous = {
     ...loaded,
     shipper: undefined,
+    remembered: decodeRemembered(meta),
+    watch: {
+      ended: new AbortController(),
+      dueMs: 0,
+      agreedMs: undefined,
+      seen: undefined,
+      failure: undefined,
+      isRefused: false,
+    },
+    differences: new Map(),
+    startMs: nowMs(api),
     progress: undefined,
     logs: undefined,
     currentMs: nowMs(api),
@@ -56,15 +85,25 @@ export function tickBackup(api: Api): void {
 }
 
 function reviewShipper(api: Api, continuous: Continuous): void {
-  if (api.node.state === 'running' && leadsSystem(api.control)) {
-    continuous.shipper ??= continuous.startShipper(originOf(api), continuous.settings);
-  } else stopShipper(api);
+  const isEnded = continuous.watch.ended.signal.aborted;
+  if (api.node.state === 'running' && !isEnded && leadsSystem(api.control)) {
+    continuous.shipper ??= continuous.code.startShipper(
+      originOf(api, continuous),
+      continuous.settings,
+    );
+  } else stopShipper(continuous);
 }
 
-export function stopShipper({ backups: { continuous } }: Api): void {
-  if (continuous === undefined) return;
+function stopShipper(continuous: Continuous): void {
   continuous.shipper?.stop();
   continuous.shipper = undefined;
+}
+
+/** Ends all calls of the store, because the node closes. */
+export function endBackup({ backups: { continuous } }: Api): void {
+  if (continuous === undefined) return;
+  stopShipper(continuous);
+  continuous.watch.ended.abort();
 }
 
 /** Ships what was acknowledged so far, if this node is the shipper. */
@@ -90,10 +129,22 @@ async function ask(api: Api, continuous: Continuous): Promise<void> {
     continuous.currentMs = Math.max(continuous.currentMs, askedMs - ageMs);
     continuous.newestCutMs = newestCutMs ?? continuous.newestCutMs;
     continuous.failure = progress.failure;
+    await followShipper(api, continuous, shipper);
   } catch (error) {
     continuous.progress = undefined;
     continuous.failure = `the leader of partition 0, which ships it, gave no answer: ${messageOf(error)}`;
   }
+}
+
+async function followShipper(api: Api, continuous: Continuous, peer: NodeId): Promise<void> {
+  if (peer === api.settings.nodeId) return reviewWatch(api, continuous);
+  if (!peerHas(api.peers, peer, 'backups')) {
+    if (continuous.logs !== undefined) reviewWatch(api, continuous, continuous.logs.sequence);
+    return;
+  }
+  const { summary, cuts } = continuous.remembered;
+  await recall(api, continuous, { peer, after: cuts.at(-1)?.stamp ?? summary.storedStamp });
+  reviewWatch(api, continuous);
 }
 
 /** The request is the sequence of the record whose logs the caller knows. */
@@ -120,7 +171,13 @@ export const progressTopic: Topic<number, Progress, Api> = {
     const { nodeId } = api.settings;
     ledPartition(api.replicas, 0);
     const { continuous } = api.backups;
-    const { head, currentMs, failure, isRefused = false } = continuous?.shipper?.shipped() ?? {};
+    const {
+      head,
+      currentMs,
+      newestCutMs,
+      failure,
+      isRefused = false,
+    } = (continuous?.shipper && believed(api, continuous)) ?? {};
     const lack = `node ${nodeId} leads partition 0 and must ship it, but lacks the option backup`;
     const indexes = new Map(head?.bases.map(({ partitionId, index }) => [partitionId, index]));
     // The next shipper compares the last entry with its own.
@@ -129,7 +186,7 @@ export const progressTopic: Topic<number, Progress, Api> = {
     return {
       shipper: nodeId,
       ageMs: currentMs === undefined ? undefined : Math.ceil(nowMs(api) - currentMs),
-      newestCutMs: head?.spans.at(-1)?.throughMs,
+      newestCutMs,
       failure: continuous === undefined ? lack : failure && messageText(failure),
       isRefused,
       logs:
@@ -140,20 +197,58 @@ export const progressTopic: Topic<number, Progress, Api> = {
   },
 };
 
+/** What a node has reason to say of the backup. */
+interface Belief extends Pick<BackupStatus, 'newestCutMs' | 'failure' | 'isRefused'> {
+  /** Only the shipper has one. */
+  readonly head: Head | undefined;
+  /** When the backup last had everything, on the monotonic clock; undefined if that is unknown. */
+  readonly currentMs: number | undefined;
+}
+
+/** The word of the shipper, as far as this node's own place bears it out. */
+function believed(api: Api, continuous: Continuous): Belief {
+  const { watch, progress } = continuous;
+  // The shipper need not wait for its own answer.
+  const own = continuous.shipper?.shipped();
+  const head = own?.head;
+  const told = own ?? { failure: continuous.failure, isRefused: progress?.isRefused ?? false };
+  const hasOwnTrouble = watch.isRefused ? !told.isRefused : told.failure === undefined;
+  const { failure, isRefused } = hasOwnTrouble ? watch : told;
+  const untilMs = own?.isDamaged ? undefined : believedUntilMs(api, watch);
+  if (untilMs === undefined)
+    return { head, currentMs: undefined, newestCutMs: undefined, failure, isRefused };
+  const currentMs = Math.min(untilMs, Math.max(continuous.currentMs, own?.currentMs ?? -Infinity));
+  const newestCutMs = head?.spans.at(-1)?.throughMs ?? continuous.newestCutMs;
+  return { head, currentMs, newestCutMs, failure, isRefused };
+}
+
 /** Undefined without the option. */
 export function backupStatus(api: Api): BackupStatus | undefined {
   const { continuous } = api.backups;
   if (continuous === undefined) return undefined;
-  // The shipper need not wait for its own answer.
-  const own = continuous.shipper?.shipped();
-  const currentMs = Math.max(continuous.currentMs, own?.currentMs ?? -Infinity);
+  const {
+    currentMs = continuous.startMs,
+    newestCutMs,
+    failure,
+    isRefused,
+  } = believed(api, continuous);
   return {
     to: continuous.settings.title,
-    shipper: own === undefined ? continuous.progress?.shipper : api.settings.nodeId,
-    newestCutMs: own?.head?.spans.at(-1)?.throughMs ?? continuous.newestCutMs,
+    shipper: continuous.shipper === undefined ? continuous.progress?.shipper : api.settings.nodeId,
+    newestCutMs,
     ageMs: Math.round(nowMs(api) - currentMs),
     heldBytes: continuous.heldBytes,
-    failure: (own ?? continuous).failure,
-    isRefused: (own ?? continuous.progress)?.isRefused ?? false,
+    failure,
+    isRefused,
   };
+}
+
+/** Undefined without the option. */
+export function backupFacts(api: Api): BackupFacts | undefined {
+  const [{ continuous }, status] = [api.backups, backupStatus(api)];
+  if (continuous === undefined || status === undefined) return undefined;
+  const differences = new Map<NodeId, string>();
+  for (const [nodeId, { reason, heardMs }] of continuous.differences)
+    if (nowMs(api) - heardMs < 5 * askIntervalMs) differences.set(nodeId, reason);
+  return { ...status, intervalMs: continuous.settings.intervalMs, differences };
 }

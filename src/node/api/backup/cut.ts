@@ -2,16 +2,23 @@
 // appended before some moment, and every entry that was committed before that moment is in the cut.
 // No clock takes part. docs/internals/backups.md#cuts has the argument.
 
-import type { Cut } from '../../../backup/origin.ts';
+import type { Cut } from '../../../backup/memory.ts';
 import { must } from '../../../base/assert.ts';
 import { KommanderError } from '../../../base/errors.ts';
-import { changeOf, indexed, type PartitionMap } from '../../../cluster/partition-map.ts';
+import {
+  changeOf,
+  indexed,
+  type MapEntry,
+  type PartitionMap,
+  type RangeChange,
+} from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { connectedIds, peerLacks, retry, retryOn } from '../../peers/index.ts';
 import { nowMs } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 import { type BackupWork, notCopied, stepLimits } from './local-copies.ts';
+import { findPauses, type Pauses } from './paused.ts';
 import { findLeads, type Lead, type Leads } from './positions.ts';
 
 /** Added to the longest pause, because a round trip on one computer varies by about this much. */
@@ -32,24 +39,89 @@ export function takeCut(work: BackupWork, known?: Cut): Promise<Cut> {
   const { api } = work;
   let missCount = 0;
   return retry(api.peers, stepLimits(work), whenUnsteady, async () => {
-    const map = settledMap(api.cluster.map);
-    const ids = [0, ...map.entries.keys()];
+    const plan = await planCut(work);
+    const ids = [0, ...plan.map.entries.keys()].filter((id) => !plan.ends.has(id));
     const startMs = nowMs(api);
     // Without a pause: writes must not wait for an attempt that cannot succeed.
-    const current = cutAt(api, map, await findLeads(work, ids, 0));
-    if (known !== undefined && isSameCut(known, current)) return known;
+    const current = cutAt(api, plan, await findLeads(work, ids, 0));
+    if (known !== undefined && isSameCut(known, current)) return await confirmed(work, plan, known);
     const pauseMs = Math.ceil(2 * (nowMs(api) - startMs) + pauseSlackMs) * 2 ** missCount;
     const before = await findLeads(work, ids, Math.min(pauseMs, api.settings.electionMs));
     // The moment of the cut is here.
     let after = await findLeads(work, ids, 0);
     // A lost call may have left a node paused, and any later answer will do.
     if (after.size < before.size) after = await findLeads(work, ids, 0);
-    const cut = cutAt(api, map, after);
+    const cut = cutAt(api, plan, after);
     const movedId = ids.find((id) => !stoodStill(before.get(id), after.get(id)));
-    if (movedId === undefined) return cut;
+    if (movedId === undefined) return await confirmed(work, plan, cut);
     missCount += 1;
     throw notCopied(movedId, 'its leader has changed, or answers too slowly');
   });
+}
+
+/** What a cut is to consist of. */
+interface Plan {
+  /** The map of this node, which must still be that of the cluster after the cut's moment. */
+  readonly present: PartitionMap;
+  /** The map of the cut: the present one, or the one from before the changes that pause. */
+  readonly map: PartitionMap;
+  /** The partitions that are cut just before their steps. Their leaders are not needed. */
+  readonly ends: Pauses['ends'];
+  /** The partitions whose steps are committed, so that their leaders need not have applied them. */
+  readonly steppedIds: ReadonlySet<PartitionId>;
+}
+
+async function planCut(work: BackupWork): Promise<Plan> {
+  const present = work.api.cluster.map;
+  const plain = {
+    present,
+    map: settledMap(present),
+    ends: new Map(),
+    steppedIds: new Set<number>(),
+  };
+  if (work.isContinuous !== true) return plain;
+  const { ends, undone } = await findPauses(work, present);
+  const earlier = mapBefore(work.api, present, undone);
+  const settling = present.changes.filter(
+    (change) => change.phase === 'settling' && !(earlier && undone.includes(change)),
+  );
+  const steppedIds = new Set(settling.flatMap(({ sourceId, targetId }) => [sourceId, targetId]));
+  const usable = new Map([...ends].filter(([id]) => !steppedIds.has(id)));
+  return { present, map: earlier ?? plain.map, ends: usable, steppedIds };
+}
+
+/** A map that the cluster has had, whose ranges are the present ones but for these changes. */
+function mapBefore(
+  { control }: Api,
+  present: PartitionMap,
+  undone: readonly RangeChange[],
+): PartitionMap | undefined {
+  const wanted = new Map(settledMap(present).entries);
+  let earliest: PartitionMap | undefined;
+  for (const { version, sourceId, targetId } of undone) {
+    const before = control.mapWork.beforeHandover.get(version);
+    if (before === undefined) return undefined;
+    const settled = settledMap(before);
+    for (const id of [sourceId, targetId]) {
+      const entry = settled.entries.get(id);
+      if (entry === undefined) wanted.delete(id);
+      else wanted.set(id, entry);
+    }
+    if (settled.version < (earliest?.version ?? Infinity)) earliest = settled;
+  }
+  const isWanted = ({ partitionId, rangeVersion }: MapEntry): boolean =>
+    wanted.get(partitionId)?.rangeVersion === rangeVersion;
+  const entries = [...(earliest?.entries.values() ?? [])];
+  return entries.length === wanted.size && entries.every(isWanted) ? earliest : undefined;
+}
+
+/** Called after the cut's moment. @throws PARTITION_BUSY a paused partition has a write by now */
+async function confirmed(work: BackupWork, plan: Plan, cut: Cut): Promise<Cut> {
+  if (plan.ends.size === 0) return cut;
+  const { ends } = await findPauses(work, plan.present);
+  const resumedId = [...plan.ends.keys()].find((id) => !ends.has(id));
+  if (resumedId !== undefined) throw notCopied(resumedId, 'its pause has ended meanwhile');
+  return cut;
 }
 
 function isSameCut(one: Cut, other: Cut): boolean {
@@ -76,13 +148,18 @@ function stoodStill(before: Lead | undefined, after: Lead | undefined): boolean 
 }
 
 /** @throws NO_LEADER, PARTITION_BUSY the leaders do not fit the map */
-function cutAt(api: Api, map: PartitionMap, leads: Leads): Cut {
+function cutAt(api: Api, { present, map, ends, steppedIds }: Plan, leads: Leads): Cut {
   const indexes = new Map<PartitionId, LogIndex>();
   for (const partitionId of [0, ...map.entries.keys()]) {
+    const entry = map.entries.get(partitionId);
+    const end = ends.get(partitionId);
+    if (end !== undefined) {
+      indexes.set(partitionId, end);
+      continue;
+    }
     const lead = leads.get(partitionId);
     if (lead === undefined) throw unled(partitionId);
-    const entry = map.entries.get(partitionId);
-    if (lead.version !== (entry?.rangeVersion ?? map.version))
+    if (!steppedIds.has(partitionId) && lead.version !== (entry?.rangeVersion ?? present.version))
       throw notCopied(partitionId, 'it is still being split, merged or moved');
     if (entry !== undefined) indexes.set(partitionId, lead.commitIndex);
   }

@@ -44,6 +44,8 @@ export interface BackupWork {
   readonly signal: AbortSignal | undefined;
   /** The entries up to a later cut will be added, so a copy need not be the latest. */
   readonly isForCut?: boolean;
+  /** The copies are held after the cut is taken, so a cut may be taken during a pause. */
+  readonly isContinuous?: boolean;
 }
 
 /** A partition with the keys that it has in one version of the map. */

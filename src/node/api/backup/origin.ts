@@ -1,40 +1,56 @@
 // Gives the shipper of a continuous backup (`src/backup`) the cuts, copies and entries of the
 // cluster.
 
+import { createHash } from 'node:crypto';
 import type { HeldBase, Origin, WantedBase } from '../../../backup/origin.ts';
-import { KommanderError } from '../../../base/errors.ts';
+import { isKommanderError, KommanderError } from '../../../base/errors.ts';
+import { changeOf } from '../../../cluster/partition-map.ts';
 import { isAvailable, poll } from '../../peers/index.ts';
 import { partitionOf } from '../../replica/index.ts';
 import {
   clusterIdOf,
   gapsOf,
   isWrite,
+  noncesOf,
   payloadTimestamp,
   takeRequestId,
 } from '../../shared/index.ts';
+import type { Continuous } from '../state/backup.ts';
 import type { Api } from '../state/context.ts';
 import { memberWithoutCuts, takeCut } from './cut.ts';
 import { entriesIn } from './entries.ts';
 import { type BackupWork, isOutdated } from './local-copies.ts';
 import { versionOn } from './remote-copies.ts';
+import { shipperMemory } from './sharing.ts';
 import { catchUp, holdOn } from './sources.ts';
+import { serviceVersions } from './versions.ts';
 
-export function originOf(api: Api): Origin {
+/** The origin of one shipper. */
+export function originOf(api: Api, continuous: Continuous): Origin {
   const { settings, cluster, replicas, time } = api;
+  const nonce = cluster.genesis.admissions.get(settings.nodeId)?.nonce ?? '';
   return {
     clock: settings.clock,
     observe: api.observe,
     clusterId: clusterIdOf(cluster.genesis),
-    unique: () => `${partitionOf(replicas, 0).raft.id}-${takeRequestId(api.node).toString(36)}`,
+    memory: shipperMemory(api, continuous),
+    unique: () =>
+      `${partitionOf(replicas, 0).raft.id}-${takeRequestId(api.node).toString(36)}-${tagOf(nonce)}`,
+    isForeignName(name) {
+      // The names of 0.4.0 have no tag.
+      const [tag] = /d[\da-f]{12}$/.exec(name) ?? [];
+      return tag !== undefined && !noncesOf(cluster).some((each) => tagOf(each) === tag);
+    },
+    versions: (signal) => serviceVersions(api, signal),
+    mayMerge: () => isAvailable(api.peers, 'backups'),
     system() {
       const { applying, raft, gaps } = partitionOf(replicas, 0);
       const timestamp = time.hybrid.now();
       return { index: applying.lastApplied, term: raft.currentTerm, timestamp, gaps };
     },
-    mayMerge: () => isAvailable(api.peers, 'backups'),
     async takeCut(known, signal) {
       const peer = memberWithoutCuts(api);
-      if (peer === undefined) return await takeCut({ api, signal }, known);
+      if (peer === undefined) return await takeCut({ api, signal, isContinuous: true }, known);
       throw new KommanderError(
         `a continuous backup needs all members, and "${peer}" runs an earlier release; upgrade it`,
         { code: 'UPGRADE_NEEDED', details: { peer } },
@@ -44,14 +60,30 @@ export function originOf(api: Api): Origin {
       const isGone = (): boolean =>
         cluster.map.entries.get(wanted.partitionId)?.rangeVersion !== wanted.rangeVersion;
       if (isGone()) return undefined;
-      return await hold({ api, signal, isForCut: true }, wanted).catch((error: unknown) => {
-        if (!isOutdated(error) && !isGone()) throw error;
-        return undefined;
-      });
+      // A partition has no copy to give before it has applied its step, which may take long.
+      const isPaused = (error: unknown): boolean =>
+        isKommanderError(error) &&
+        error.retryable &&
+        changeOf(cluster.map, wanted.partitionId) !== undefined;
+      const attempt = (): Promise<{ readonly base?: HeldBase } | undefined> =>
+        hold({ api, signal, isForCut: true }, wanted).then(
+          (base) => ({ base }),
+          (error: unknown) => {
+            if (isOutdated(error) || isGone()) return {};
+            if (signal.aborted || !isPaused(error)) throw error;
+            return undefined;
+          },
+        );
+      return (await poll(api.peers, { deadlineMs: Infinity, signal }, attempt))?.base;
     },
     entries: (range, signal) => entriesIn({ api, signal }, range),
     timestampOf: (entry) => (isWrite(entry) ? payloadTimestamp(entry) : undefined),
   };
+}
+
+/** Stands for the nonce of a directory in names. */
+function tagOf(nonce: string): string {
+  return `d${createHash('sha256').update(nonce).digest('hex').slice(0, 12)}`;
 }
 
 async function hold(work: BackupWork, wanted: WantedBase): Promise<HeldBase> {

@@ -2,7 +2,7 @@
 // one of them. A split or merge costs only the copies of its own partitions
 // (docs/internals/backups.md#a-single-backup).
 
-import type { Cut } from '../../../backup/origin.ts';
+import type { Cut } from '../../../backup/memory.ts';
 import { must } from '../../../base/assert.ts';
 import { isKommanderError } from '../../../base/errors.ts';
 import type { PartitionMap } from '../../../cluster/partition-map.ts';

@@ -1,14 +1,18 @@
-// The finding of a continuous backup that does not advance.
+// The finding of a continuous backup that does not advance, or that not all nodes see.
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText, sizeText, timeText } from '../../../base/wording.ts';
 import type { Finding } from '../../shared/index.ts';
+import type { BackupFacts } from '../state/backup.ts';
 import type { Facts } from './facts.ts';
 
+/** At most one finding. */
 export function backupFindings({ backup, own }: Facts): Finding[] {
   if (backup === undefined) return [];
   const { to, ageMs, newestCutMs, failure, isRefused, heldBytes } = backup;
-  if (!isRefused && ageMs < thresholds.backupAgeMs) return [];
+  // The threshold includes the default interval of one second.
+  const isLate = ageMs >= thresholds.backupAgeMs + backup.intervalMs - 1_000;
+  if (!isRefused && !isLate) return differenceFindings(backup);
   return [
     {
       cause: 'backup-behind',
@@ -23,6 +27,20 @@ export function backupFindings({ backup, own }: Facts): Finding[] {
       ],
       nextStep:
         'Remove the cause; the backup then continues by itself. `kommander backup list` shows the times that can be restored.',
+    },
+  ];
+}
+
+function differenceFindings({ to, differences }: BackupFacts): Finding[] {
+  if (differences.size === 0) return [];
+  return [
+    {
+      cause: 'backup-behind',
+      severity: 'warning',
+      summary: `not all nodes see the backup in ${to}; it will stop when one of those leads partition 0`,
+      evidence: [...differences].map(([nodeId, reason]) => `on node ${nodeId}: ${reason}`),
+      nextStep:
+        'Give all nodes one place that they share, such as a bucket or a network volume, and the same key.',
     },
   ];
 }

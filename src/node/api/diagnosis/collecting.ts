@@ -14,7 +14,7 @@ import {
 } from '../../peers/index.ts';
 import { busyText } from '../../replica/index.ts';
 import type { NodeReport, ReplicaReport, StateReport } from '../../shared/index.ts';
-import { backupStatus } from '../backup/continuous.ts';
+import { backupFacts } from '../backup/continuous.ts';
 import type { Api } from '../state/context.ts';
 import { machineVersions } from '../upgrade/versions.ts';
 import type { Facts, ServiceReport, StoreReport } from './facts.ts';
@@ -97,7 +97,7 @@ export async function collectFacts(api: Api, partitionId?: PartitionId): Promise
     versions,
     services: serviceFacts,
     busy: busyPeers(api),
-    backup: backupStatus(api),
+    backup: backupFacts(api),
     ...machineFacts(api),
   };
 }
@@ -120,7 +120,7 @@ export function ownFacts(api: Api): Facts {
     stores,
     services: serviceReports(api),
     busy: busyPeers(api),
-    backup: backupStatus(api),
+    backup: backupFacts(api),
     ...machineFacts(api),
   };
 }

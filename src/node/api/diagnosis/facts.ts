@@ -8,12 +8,12 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import type { Troubles } from '../../../typed/service/answering.ts';
 import type {
-  BackupStatus,
   MachineVersions,
   NodeOverview,
   NodeReport,
   ReplicaReport,
 } from '../../shared/index.ts';
+import type { BackupFacts } from '../state/backup.ts';
 
 export type Absence = NonNullable<NodeOverview['absence']>;
 
@@ -57,7 +57,7 @@ export interface Facts {
   readonly versions?: readonly MachineVersions[];
   /** The peers that have announced a migration which holds their event loop, as `busyText`. */
   readonly busy?: ReadonlyMap<NodeId, string>;
-  readonly backup?: BackupStatus | undefined;
+  readonly backup?: BackupFacts | undefined;
   readonly services?: readonly ServiceReport[];
   readonly machines?: {
     readonly map: PartitionMap;

@@ -1,14 +1,17 @@
 // What a node keeps for its own backups, and for those of peers that lack a replica which this node
 // has.
 
+import type * as code from '../../../backup/loaded.ts';
+import type { KeptCut, Mark, Stamp, Summary } from '../../../backup/memory.ts';
 import type { BackupSettings } from '../../../backup/options.ts';
-import type { Shipper, startShipper } from '../../../backup/shipper.ts';
+import type { Shipper } from '../../../backup/shipper.ts';
+import type { PartitionMap } from '../../../cluster/partition-map.ts';
 import type { Timer, Timestamp } from '../../../ports/clock.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex, Term } from '../../../raft/types.ts';
 import type { Partition } from '../../replica/index.ts';
-import type { BackupLog, BackupState, LogHold } from '../../shared/index.ts';
+import type { BackupLog, BackupState, BackupStatus, LogHold } from '../../shared/index.ts';
 
 /** What the manifest says about a copy, apart from its file. */
 export type CopyFacts = {
@@ -74,24 +77,75 @@ export interface BackupHold {
   readonly marks: { readonly index: LogIndex; readonly bytes: number }[];
 }
 
+export interface StampedSummary extends Summary {
+  /** Of its last change. */
+  readonly stamp: Stamp;
+}
+
+const firstStamp: Stamp = { term: 0, count: 0 };
+
+/** That of a cluster which has never had a backup. */
+export const noSummary: StampedSummary = {
+  stamp: firstStamp,
+  marks: [],
+  storedStamp: firstStamp,
+  needs: undefined,
+};
+
+/** This node's copy of the cluster's memory. It is replaced, and never changed. */
+export interface Remembered {
+  readonly summary: StampedSummary;
+  /** By ascending stamp. Invariant: all are later than `summary.storedStamp`. */
+  readonly cuts: readonly KeptCut[];
+  /** Invariant: the map of every cut is among them. */
+  readonly maps: readonly PartitionMap[];
+}
+
+/** What this node has seen in its own place. Times are on the monotonic clock. */
+export interface Watch {
+  /** Aborted when the node closes. */
+  readonly ended: AbortController;
+  /** Of the next look; infinite while one is under way. */
+  dueMs: number;
+  /** When the place was last seen to have the cluster's last record. */
+  agreedMs: number | undefined;
+  /** The mark of that record, unless a later look has failed. */
+  seen: Mark | undefined;
+  failure: string | undefined;
+  isRefused: boolean;
+}
+
 export interface LoadedBackup {
   readonly settings: BackupSettings;
-  readonly startShipper: typeof startShipper;
+  readonly code: typeof code;
 }
 
 export interface Continuous extends LoadedBackup {
   /** Defined while this node leads partition 0. */
   shipper: Shipper | undefined;
+  remembered: Remembered;
+  readonly watch: Watch;
+  /** The peers that have told the shipper that their place does not have the backup. */
+  readonly differences: Map<NodeId, { readonly reason: string; readonly heardMs: number }>;
+  /** When this node has started, on the monotonic clock. */
+  readonly startMs: number;
   /** The last answer of the shipper, unless the last call has failed. */
   progress: Progress | undefined;
   logs: ShippedLogs | undefined;
-  /** When the backup was last known to have everything, on the monotonic clock. */
+  /** When the backup last had everything, by the word of a shipper, on the monotonic clock. */
   currentMs: number;
   newestCutMs: number | undefined;
   failure: string | undefined;
   askAtMs: number;
   readonly holds: Map<Partition, BackupHold>;
   heldBytes: number;
+}
+
+/** What the findings about a continuous backup are made from. */
+export interface BackupFacts extends BackupStatus {
+  readonly intervalMs: number;
+  /** On the shipper: why the places of other running nodes do not have the backup. */
+  readonly differences: ReadonlyMap<NodeId, string>;
 }
 
 export interface Backups {

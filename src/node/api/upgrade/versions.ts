@@ -17,6 +17,7 @@ import type {
   WaitLimits,
 } from '../../shared/index.ts';
 import { nowMs } from '../../shared/index.ts';
+import { withBackupNeeds } from '../backup/versions.ts';
 import type { Api } from '../state/context.ts';
 
 /** Obstacles that are listed for one machine. A failed migration gives one for each partition. */
@@ -30,10 +31,12 @@ const obstaclesMax = 32;
  * @param limits of the caller, of whose time the members get half
  */
 export async function machineVersions(
-  { replicas, cluster: { map }, node }: Api,
+  api: Api,
   partitionId?: PartitionId,
   limits?: WaitLimits,
 ): Promise<MachineVersions[]> {
+  const { replicas, node } = api;
+  const { map } = api.cluster;
   const typed = [...replicas.partitions.values()].filter(
     ({ id, versioning }) => versioning && map.entries.has(id) && (partitionId ?? id) === id,
   );
@@ -51,7 +54,8 @@ export async function machineVersions(
   return [...byName].flatMap(([machine, partitions]) => {
     const ids = partitions.map(({ id }) => id).sort((a, b) => a - b);
     const progress = progressOf(found, ids, running);
-    const versions = { ...versionsOf(found, machine, ids), ...(progress && { progress }) };
+    const known = withBackupNeeds(api, versionsOf(found, machine, ids));
+    const versions = { ...known, ...(progress && { progress }) };
     const isPlain = partitions.every(({ versioning }) => versioning?.facts.isPlain);
     const isOnDemand = partitions.every(({ versioning }) => versioning?.facts.isOnDemand);
     const isSettled = isOnDemand || versions.nodes.every((each) => each.newestVersion === 1);

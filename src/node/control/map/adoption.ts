@@ -4,7 +4,7 @@
 
 import { encode } from '../../../base/codec.ts';
 import { mapCodec } from '../../../cluster/map-format.ts';
-import type { PartitionMap } from '../../../cluster/partition-map.ts';
+import { changeAt, type PartitionMap } from '../../../cluster/partition-map.ts';
 import { endPauses } from '../../peers/index.ts';
 import {
   addPartition,
@@ -30,6 +30,7 @@ export function adoptMap(control: Control, map: PartitionMap): void {
   if (version <= control.cluster.map.version) return;
   const former = control.cluster.map;
   control.cluster.map = map;
+  noteHandovers(control, map);
   storeMeta(replicas, metaKeys.map, encode(mapCodec, map));
   reviewSpaces(replicas, former);
   if (former.machines[0] !== map.machines[0]) startNamed(replicas);
@@ -55,4 +56,11 @@ export function adoptMap(control: Control, map: PartitionMap): void {
   endPauses(control.peers);
   control.observe({ level: 'debug', name: 'map-changed', fields: { version } });
   control.events.emit('partitionsChanged', { version });
+}
+
+function noteHandovers({ mapWork: { beforeHandover } }: Control, map: PartitionMap): void {
+  for (const version of beforeHandover.keys())
+    if (changeAt(map, version) === undefined) beforeHandover.delete(version);
+  for (const { version, phase } of map.changes)
+    if (phase === 'applying') beforeHandover.set(version, map);
 }

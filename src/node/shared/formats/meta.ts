@@ -45,6 +45,11 @@ export const metaKeys = {
   doubts: 'doubts',
   /** The doubts that no comparison has decided yet, in the same form. */
   openDoubts: 'open-doubts',
+  /** What the cluster remembers of its continuous backup (`api/backup/memory-format.ts`). */
+  backup: 'backup',
+  /** The cuts that the backup lacks, in pages whose numbers follow this key, and their maps. */
+  backupCuts: 'backup-cuts',
+  backupMaps: 'backup-maps',
   /** The level of release that all members are known to have (`peers/features.ts`). */
   clusterLevel: 'cluster-level',
   /** Where the node had moved before its upgrade, as UTF-8; absent if it had not. */

@@ -1,0 +1,80 @@
+// What a cluster remembers of its continuous backup, apart from the store: which record it has
+// written last, and the cuts that no record has yet. Every node keeps a copy on its disk, so a new
+// shipper knows what the store must have (docs/internals/backups.md#the-memory).
+
+import type { PartitionMap } from '../cluster/partition-map.ts';
+import type { Timestamp } from '../ports/clock.ts';
+import type { NodeId } from '../ports/transport.ts';
+import type { PartitionId } from '../ports/wal.ts';
+import type { LogIndex, Term } from '../raft/types.ts';
+
+/** See docs/internals/backups.md#cuts. */
+export interface Cut {
+  /** Without the splits and merges that are under way. Maps with one version are equal. */
+  readonly map: PartitionMap;
+  /** The last entry of each partition of `map`, as a stored index. */
+  readonly indexes: ReadonlyMap<PartitionId, LogIndex>;
+  /** Taken after the cut's moment. */
+  readonly timestamp: Timestamp;
+}
+
+/** Orders what the shippers have remembered: by the term of partition 0, then by `count`. */
+export interface Stamp {
+  readonly term: Term;
+  readonly count: number;
+}
+
+/** The last record that the cluster has written to one place. */
+export interface Mark {
+  /** The title of the store. */
+  readonly place: string;
+  readonly sequence: number;
+  /** The time of the last cut in this record or an earlier one. */
+  readonly timeMs: number;
+  /** Of this record, and then of the few before it, as far as they are known. Never empty. */
+  readonly digests: readonly number[];
+  /** The record is too large to be fetched again and again. */
+  readonly isLarge: boolean;
+}
+
+/** The oldest versions of a service that restores need. */
+export interface VersionNeed {
+  readonly machine: string;
+  readonly ofNewestCut: number;
+  readonly ofAnyCut: number;
+}
+
+export interface Summary {
+  /** One for each place, the latest first. That one stands for the present backup. */
+  readonly marks: readonly Mark[];
+  /** The cuts up to this one are in a record, or were given up. */
+  readonly storedStamp: Stamp;
+  /** Of the present backup; undefined until a shipper has found them out. */
+  readonly needs: readonly VersionNeed[] | undefined;
+}
+
+export interface KeptCut extends Cut {
+  readonly stamp: Stamp;
+}
+
+/** What the other running members have said. */
+export interface Gathered {
+  /** The places in their options; undefined for a member of an earlier release. */
+  readonly places: ReadonlyMap<NodeId, string | undefined>;
+  /** Whether a majority has answered, and so would have told of an earlier backup. */
+  readonly isMajority: boolean;
+}
+
+/** The shipper's access to the copy on its node. */
+export interface Memory {
+  summary(): Summary;
+  /** Replaces these parts of the summary. */
+  note(changes: Partial<Summary>): void;
+  /** The cuts after `storedStamp`, oldest first. There are fewer after a long outage. */
+  cuts(): readonly KeptCut[];
+  keep(cut: Cut): KeptCut;
+  /** Resolves when the kept cuts are on this node's disk, or that takes too long. */
+  sync(signal: AbortSignal): Promise<void>;
+  /** Adds what the other members remember. */
+  gather(): Promise<Gathered>;
+}

@@ -1,0 +1,155 @@
+// Decides whether a shipper may continue what it finds in its place, or begin a backup there. The
+// id of a cluster proves nothing: any cluster with the same members has it, and so has a copy of
+// the disks. What is not proved to be ours is foreign (docs/internals/backups.md#ownership).
+
+import { crc32 } from 'node:zlib';
+import { KommanderError } from '../base/errors.ts';
+import type { PartitionId } from '../ports/wal.ts';
+import { type Entry, type LogIndex, payloadOf } from '../raft/types.ts';
+import { timestampWallMs } from '../time/timestamp.ts';
+import { type Chain, type Head, isBehind } from './chain.ts';
+import { lastCutSequence } from './format.ts';
+import { isMarked } from './marks.ts';
+import type { Cut, Gathered, KeptCut } from './memory.ts';
+import { foreignError, placeError } from './place.ts';
+import { RecordReader } from './record-reader.ts';
+
+/** How far from the end of a stored log a write is looked for, in entries. */
+const searchedEntriesMax = 8;
+/** A write may have been appended this long before a cut that lacks it. */
+const commitMsMax = 1_000;
+
+/**
+ * An empty place gets a backup only if the cluster has none, or has been given a new place.
+ * @throws BACKUP_CORRUPT, NO_LEADER
+ */
+export function checkMayBegin({ origin, objects }: Chain, { places, isMajority }: Gathered): void {
+  const { title } = objects;
+  const { marks } = origin.memory.summary();
+  const [present] = marks;
+  const own = marks.find(({ place }) => place === title);
+  if (own !== undefined) throw placeError(title, 'empty', own);
+  // Otherwise each node with a directory of its own would begin a backup when it ships.
+  if (present !== undefined && [...places.values()].some((place) => place !== title))
+    throw placeError(title, 'empty', present);
+  if (isMajority) return;
+  throw new KommanderError(
+    `${title} is empty, and too few members have told whether this cluster has had a backup; a majority must run`,
+    { code: 'NO_LEADER', details: { partitionId: 0 } },
+  );
+}
+
+/**
+ * @param cut was taken after `head` was read
+ * @returns the last cut of the backup, if the cluster still remembers it as unstored
+ * @throws WRONG_CLUSTER, BACKUP_CORRUPT, BACKUP_STORE_FAILED
+ */
+export async function checkOwn(chain: Chain, head: Head, cut: Cut): Promise<KeptCut | undefined> {
+  const { origin, objects, expected } = chain;
+  const { title } = objects;
+  const { marks } = origin.memory.summary();
+  const own = marks.find(({ place }) => place === title);
+  const foreign = foreignError(
+    title,
+    'is that of another cluster with the same members, was continued by a copy of this cluster, or is from before its data was deleted',
+  );
+  if (head.clusterId !== origin.clusterId)
+    throw foreignError(title, `is that of cluster ${head.clusterId}`);
+  if (isBehind(chain, cut)) throw foreign;
+  if (own !== undefined && expected.sequenceMax < own.sequence)
+    throw placeError(title, 'shorter', own);
+  if (marks.some((mark) => isMarked(mark, head))) return undefined;
+  if (own !== undefined && head.sequence <= own.sequence) throw foreign;
+  // The record was written, but its shipper has ended before it could remember that.
+  if (chain.map !== undefined) {
+    if (marks.some(({ sequence, timeMs }) => sequence < head.sequence && timeMs === head.timeMs))
+      return undefined;
+    const kept = await keptLastCut(chain, head);
+    if (kept !== undefined) return kept;
+    if (await isInLogs(chain, head, cut)) return undefined;
+  }
+  throw foreign;
+}
+
+/** A cut is remembered before it is written, and no other cluster has its timestamp and indexes. */
+async function keptLastCut({ origin, objects }: Chain, head: Head): Promise<KeptCut | undefined> {
+  const sequence = lastCutSequence(head);
+  if (sequence === 0) return undefined;
+  const { cuts, tails } =
+    sequence === head.sequence ? head : await new RecordReader(objects).get(sequence);
+  const last = cuts.at(-1);
+  return origin.memory
+    .cuts()
+    .find(
+      ({ timestamp, indexes }) =>
+        timestamp === last?.timestamp &&
+        tails.every(({ partitionId }, at) => indexes.get(partitionId) === last.indexes[at]),
+    );
+}
+
+/**
+ * The proof for a backup that no running node remembers, such as one of an earlier release: the
+ * logs of this cluster still reach back to where the stored ones end, and agree with them.
+ */
+async function isInLogs(chain: Chain, head: Head, cut: Cut): Promise<boolean> {
+  const tails = new Map(head.tails.map((tail) => [tail.partitionId, tail]));
+  /** The stored logs that end with a base, or with an entry that any cluster may have. */
+  const plainEnds: LogEnd[] = [];
+  let hasOwnWrite = false;
+  for (const { partitionId, index: baseIndex, timestamp } of head.bases) {
+    const lastIndex = cut.indexes.get(partitionId);
+    if (lastIndex === undefined) continue;
+    const tail = tails.get(partitionId);
+    const entry = tail && (await entryAt(chain, partitionId, tail.index));
+    if (tail && (entry === undefined || crc32(payloadOf(entry)) !== tail.checksum)) return false;
+    // The payload has a timestamp.
+    if (entry !== undefined && payloadOf(entry).byteLength > 0) hasOwnWrite = true;
+    else {
+      const storedMs = Math.max(head.timeMs, timestampWallMs(timestamp));
+      plainEnds.push({ partitionId, index: tail?.index ?? baseIndex, lastIndex, storedMs });
+    }
+  }
+  if (!hasOwnWrite && chain.origin.isForeignName(head.layout)) return false;
+  const sinceMs = hasOwnWrite ? 0 : head.timeMs - commitMsMax;
+  for (const end of plainEnds) if (!(await endsInTime(chain, end, sinceMs))) return false;
+  return true;
+}
+
+interface LogEnd {
+  readonly partitionId: PartitionId;
+  /** The last entry that the store has, and the last one that the cluster has. */
+  readonly index: LogIndex;
+  readonly lastIndex: LogIndex;
+  /** No entry that the store has is later. */
+  readonly storedMs: number;
+}
+
+/** Whether the cluster's log stood at this end when the last cut was taken. */
+async function endsInTime(chain: Chain, end: LogEnd, sinceMs: number): Promise<boolean> {
+  const { partitionId, index, lastIndex, storedMs } = end;
+  const timeOf = (entry: Entry): number | undefined => {
+    const timestamp = chain.origin.timestampOf(entry);
+    return timestamp === undefined ? undefined : timestampWallMs(timestamp);
+  };
+  for (let at = index; at > Math.max(0, index - searchedEntriesMax); at--) {
+    const entry = await entryAt(chain, partitionId, at);
+    if (entry === undefined) break;
+    if ((timeOf(entry) ?? 0) > storedMs) return false;
+  }
+  for (let at = index + 1; at <= Math.min(lastIndex, index + searchedEntriesMax); at++) {
+    const entry = await entryAt(chain, partitionId, at);
+    if (entry === undefined || (timeOf(entry) ?? Infinity) < sinceMs) return false;
+  }
+  return true;
+}
+
+/** Undefined if no node has this committed entry any more. */
+async function entryAt(
+  { origin, objects }: Chain,
+  partitionId: PartitionId,
+  index: LogIndex,
+): Promise<Entry | undefined> {
+  const range = { partitionId, afterIndex: index - 1, throughIndex: index };
+  for await (const [entry] of origin.entries(range, objects.signal)) return entry;
+  return undefined;
+}

@@ -1,0 +1,218 @@
+// Compares the place of a backup with what the cluster remembers. A volume may be unmounted, and a
+// bucket emptied or exchanged, between any two calls. So the shipper compares around every write,
+// and every other node now and then (docs/internals/backups.md#the-place).
+
+import { isKommanderError, KommanderError } from '../base/errors.ts';
+import { errorCodeOf } from '../base/thrown.ts';
+import type { BackupStore, StoreCall } from '../ports/backup-store.ts';
+import { type BackupRecord, recordName, recordsPrefix, sequenceIn } from './format.ts';
+import { isMarked, markOf } from './marks.ts';
+import type { Mark } from './memory.ts';
+import { getRecord, namesIn, type Objects } from './objects.ts';
+
+/** How a place differs from a mark. */
+export type Difference =
+  | 'empty'
+  /** It ends before the marked record. */
+  | 'shorter'
+  /** Another record has the marked one's number. */
+  | 'foreign'
+  /** It reaches the marked record or beyond, but that record is damaged or gone. */
+  | 'unknown';
+
+/** @returns undefined if the place has the marked record @throws BACKUP_STORE_FAILED, ABORTED */
+async function differenceFrom(objects: Objects, mark: Mark): Promise<Difference | undefined> {
+  const record = await soundRecord(objects, mark.sequence);
+  if (record !== undefined) return isMarked(mark, record) ? undefined : 'foreign';
+  return differenceBySequence(await newestSequence(objects), mark.sequence);
+}
+
+function differenceBySequence(newest: number, marked: number): Difference {
+  if (newest === 0) return 'empty';
+  return newest < marked ? 'shorter' : 'unknown';
+}
+
+/** Undefined if the record is missing or damaged. */
+async function soundRecord(objects: Objects, sequence: number): Promise<BackupRecord | undefined> {
+  try {
+    return await getRecord(objects, sequence);
+  } catch (error) {
+    if (!isKommanderError(error, 'BACKUP_CORRUPT')) throw error;
+    return undefined;
+  }
+}
+
+/** The highest number that a record has; 0 if there is none. */
+async function newestSequence(objects: Objects): Promise<number> {
+  return (await newestSequences(objects))[0] ?? 0;
+}
+
+/** The numbers of the last few records, descending, by one listing. */
+async function newestSequences(objects: Objects): Promise<number[]> {
+  const countMax = 8;
+  const sequences: number[] = [];
+  for await (const name of namesIn(objects, recordsPrefix, { limit: countMax })) {
+    const sequence = sequenceIn(name);
+    if (sequence !== undefined && sequences.push(sequence) === countMax) break;
+  }
+  return sequences;
+}
+
+const newPlace = 'To begin another backup, give all nodes a new place';
+
+/** Only an `unknown` difference may pass by itself, because the mark may be outdated. */
+export function placeError(
+  title: string,
+  difference: Difference,
+  { place, sequence }: Pick<Mark, 'place' | 'sequence'>,
+): KommanderError {
+  if (difference === 'foreign') return foreignError(title, 'is not the one of this cluster');
+  const reason = {
+    empty: 'is empty',
+    shorter: 'has an older copy of the backup, or another one',
+    unknown: `lacks ${recordName(sequence)}, or has it damaged`,
+  }[difference];
+  const written = `this cluster has written ${sequence} records ${place === title ? 'there' : `to ${place}`}`;
+  return new KommanderError(
+    `${title} ${reason}, but ${written}; check that it is mounted, and that all nodes share it. ${newPlace}`,
+    {
+      code: difference === 'unknown' ? 'BACKUP_STORE_FAILED' : 'BACKUP_CORRUPT',
+      details: { reason },
+    },
+  );
+}
+
+/** The error for a backup that cannot be proved to be this cluster's. */
+export function foreignError(title: string, reason: string): KommanderError {
+  return new KommanderError(
+    `the backup in ${title} ${reason}, and nothing is written there; give this cluster a place of its own`,
+    { code: 'WRONG_CLUSTER' },
+  );
+}
+
+/** Whether only an operator can end a failure: the place, its key or its permissions are wrong. */
+export function isRefusal(error: unknown): boolean {
+  const codes = ['WRONG_CLUSTER', 'INVALID_OPTION', 'BACKUP_CORRUPT'];
+  if (!isKommanderError(error, 'BACKUP_STORE_FAILED'))
+    return codes.includes(errorCodeOf(error) ?? '');
+  return (
+    error.details.status !== undefined ||
+    [...codes, 'EACCES', 'EROFS', 'ENOTDIR'].includes(errorCodeOf(error.cause) ?? '')
+  );
+}
+
+/**
+ * The look of a node that does not ship.
+ *
+ * @param seen the mark of its last look, if that has agreed
+ * @throws the `placeError` of a difference; BACKUP_STORE_FAILED, ABORTED
+ */
+export async function checkMark(objects: Objects, mark: Mark, seen?: Mark): Promise<void> {
+  const isSeen = seen?.sequence === mark.sequence && seen.digests[0] === mark.digests[0];
+  if (mark.isLarge && isSeen && (await newestSequence(objects)) === mark.sequence) return;
+  const difference = await differenceFrom(objects, mark);
+  if (difference !== undefined) throw placeError(objects.title, difference, mark);
+}
+
+/**
+ * The mark of a record of which a shipper of an earlier release has told only the number.
+ * @throws as `checkMark`
+ */
+export async function fetchMark(
+  objects: Objects,
+  { clusterId, sequence }: Pick<BackupRecord, 'clusterId' | 'sequence'>,
+): Promise<Mark> {
+  const { title } = objects;
+  const record = await soundRecord(objects, sequence);
+  if (record?.clusterId === clusterId) return markOf(title, record);
+  const difference =
+    record === undefined
+      ? differenceBySequence(await newestSequence(objects), sequence)
+      : 'foreign';
+  throw placeError(title, difference, { place: title, sequence });
+}
+
+/** What a shipper expects of its place. */
+export interface Expectation {
+  /** Its newest record; undefined until the first one is written. */
+  mark: Mark | undefined;
+  /** The highest number of a record that it has found, or tried to write. */
+  sequenceMax: number;
+  /** When the last comparison that has agreed was begun, on the monotonic clock. */
+  agreedMs: number;
+}
+
+/** Merging frees the number of an old record, which then no longer keeps a late shipper out. */
+const fencedMsMax = 30_000;
+
+/**
+ * The look of a shipper.
+ *
+ * @param isThorough whether to look for later records too, which costs a listing
+ * @throws BACKUP_STORE_FAILED the right place may come back, so the shipper waits as in an outage
+ * @throws BACKUP_CORRUPT the shipper must read the chain again
+ */
+export async function checkPlace(
+  objects: Objects,
+  expected: Expectation,
+  isThorough = false,
+): Promise<void> {
+  const { title, clock } = objects;
+  const { mark } = expected;
+  const startMs = clock.monotonicMs();
+  const isLate = startMs - expected.agreedMs > fencedMsMax;
+  const isListed = isThorough || isLate || mark === undefined || mark.isLarge;
+  const listed = isListed ? await newestSequences(objects) : [];
+  if ((listed[0] ?? 0) > expected.sequenceMax) throw overtaken(title);
+  if (mark !== undefined && !(mark.isLarge && listed.includes(mark.sequence))) {
+    const difference = await differenceFrom(objects, mark);
+    // Retention may have deleted a record that the shipper has passed meanwhile.
+    if (difference === 'unknown' && mark !== expected.mark)
+      return checkPlace(objects, expected, isThorough);
+    if (difference === 'unknown') throw overtaken(title);
+    if (difference !== undefined) throw asOutage(placeError(title, difference, mark));
+  }
+  expected.agreedMs = Math.max(expected.agreedMs, startMs);
+}
+
+function overtaken(title: string): KommanderError {
+  return new KommanderError(`the backup in ${title} has changed, and is read again`, {
+    code: 'BACKUP_CORRUPT',
+    details: { reason: 'its newest record is not the one that this node has written' },
+  });
+}
+
+function asOutage(cause: KommanderError): KommanderError {
+  const details = { reason: 'the place does not have the backup' };
+  return new KommanderError(cause.message, { code: 'BACKUP_STORE_FAILED', details, cause });
+}
+
+/**
+ * The store of `objects`, which compares before it writes or deletes anything. It also compares
+ * after a write, which may have gone to a place that was exchanged in between.
+ */
+export function guardedStore(objects: Objects, expected: Expectation): BackupStore {
+  const { store } = objects;
+  // The caller repeats the whole call.
+  const check = ({ signal }: StoreCall): Promise<void> =>
+    checkPlace({ ...objects, signal, mayRepeat: () => false }, expected);
+  /** Deletions come in batches, which share one comparison. */
+  let checking: Promise<void> | undefined;
+  return {
+    get: (name, call) => store.get(name, call),
+    list: (prefix, call) => store.list(prefix, call),
+    async putIfAbsent(name, bytes, call) {
+      await check(call);
+      if (name.startsWith(recordsPrefix))
+        expected.sequenceMax = Math.max(expected.sequenceMax, sequenceIn(name) ?? 0);
+      const isNew = await store.putIfAbsent(name, bytes, call);
+      await check(call);
+      return isNew;
+    },
+    async delete(name, call) {
+      checking ??= check(call).finally(() => (checking = undefined));
+      await checking;
+      await store.delete(name, call);
+    },
+  };
+}

@@ -1,0 +1,96 @@
+// Keeps the newest cut within reach of the deployed code. A restore replays from a base, and so
+// needs the version of the service that the base has. After a switch, the shipper renews the bases,
+// and it tells the cluster which versions the cuts need until then.
+
+import { isDeepStrictEqual } from 'node:util';
+import type { PartitionId } from '../ports/wal.ts';
+import type { Chain, Head } from './chain.ts';
+import { type Cuts, forgetKnown } from './cuts.ts';
+import { type Base, layoutCodec } from './format.ts';
+import type { VersionNeed } from './memory.ts';
+import { getObject, unlessDamaged } from './objects.ts';
+import type { ServiceVersion } from './origin.ts';
+import { RecordReader } from './record-reader.ts';
+import { tryRenew } from './records.ts';
+
+type Services = ReadonlyMap<PartitionId, ServiceVersion>;
+
+/** The bases of the first and the last listed cut, by its record's number; undefined if damaged. */
+export type KnownBases = Map<number, readonly Base[] | undefined>;
+
+/** @throws BACKUP_STORE_FAILED, ABORTED */
+export async function reviewVersions(chain: Chain, cuts: Cuts, known: KnownBases): Promise<void> {
+  const { origin, objects } = chain;
+  const services = await origin.versions(objects.signal);
+  objects.signal.throwIfAborted();
+  renewOutdated(chain, cuts, services);
+  const needs = await needsOf(chain, services, known);
+  objects.signal.throwIfAborted();
+  if (!isDeepStrictEqual(needs, origin.memory.summary().needs)) origin.memory.note({ needs });
+}
+
+function renewOutdated(chain: Chain, cuts: Cuts, services: Services): void {
+  for (const { partitionId, machineVersion, content } of chain.bases.values()) {
+    // A log is replayed from its beginning, whenever it is copied.
+    if (content.kind === 'log' || machineVersion >= (services.get(partitionId)?.version ?? 0))
+      continue;
+    const state = tryRenew(chain, partitionId)?.state;
+    // Only a cut puts an upload into the layout, and an idle cluster gives none.
+    if (state !== undefined && state !== 'holding' && state !== 'uploading') forgetKnown(cuts);
+  }
+}
+
+/** Undefined if no cut is listed, or the store does not tell. */
+async function needsOf(
+  chain: Chain,
+  services: Services,
+  known: KnownBases,
+): Promise<VersionNeed[] | undefined> {
+  const { head } = chain;
+  const [first, last] = [head?.spans[0]?.fromSequence, head?.spans.at(-1)?.throughSequence];
+  if (head === undefined || first === undefined || last === undefined) return undefined;
+  if (services.size === 0) return [];
+  for (const sequence of known.keys())
+    if (sequence !== first && sequence !== last) known.delete(sequence);
+  const newest = await basesAt(chain, { head, sequence: last, known });
+  // No later base has an earlier version.
+  const oldest = await basesAt(chain, { head, sequence: first, known });
+  if (newest === undefined) return undefined;
+  const byMachine = Map.groupBy(services, ([, { machine }]) => machine);
+  return [...byMachine].map(([machine, partitions]) => {
+    const own = new Map(partitions);
+    const ofNewestCut = oldestVersion(newest, own);
+    return {
+      machine,
+      ofNewestCut,
+      ofAnyCut: Math.min(ofNewestCut, oldestVersion(oldest ?? [], own)),
+    };
+  });
+}
+
+async function basesAt(
+  { objects }: Chain,
+  { head, sequence, known }: { head: Head; sequence: number; known: KnownBases },
+): Promise<readonly Base[] | undefined> {
+  if (sequence === head.sequence) known.set(sequence, head.bases);
+  if (!known.has(sequence)) {
+    const record = await unlessDamaged(new RecordReader(objects).get(sequence));
+    const layout = record && (await unlessDamaged(getObject(objects, record.layout, layoutCodec)));
+    known.set(sequence, layout?.bases);
+  }
+  return known.get(sequence);
+}
+
+/**
+ * A base without a version, and a partition without a base, may be followed by any version.
+ * @param partitions those of one service
+ */
+function oldestVersion(bases: readonly Base[], partitions: Services): number {
+  const versions = bases.flatMap(({ partitionId, machineVersion }) =>
+    partitions.has(partitionId) ? machineVersion : [],
+  );
+  return Math.max(
+    1,
+    versions.reduce((a, b) => Math.min(a, b), versions[0] ?? 0),
+  );
+}

@@ -1,0 +1,123 @@
+// Keeps this node's copy of what the cluster remembers of its continuous backup (`backup/memory.ts`).
+// Only shippers add to it, so two copies are merged by keeping the later summary, and the cuts of
+// both. It is no part of a log: it must not wake a partition, or end the way back to 0.4.0.
+
+import type { Cut, KeptCut, Stamp, Summary } from '../../../backup/memory.ts';
+import { assert } from '../../../base/assert.ts';
+import type { PartitionMap } from '../../../cluster/partition-map.ts';
+import type { Term } from '../../../raft/types.ts';
+import { timestampWallMs } from '../../../time/timestamp.ts';
+import { storeMetaLazily } from '../../replica/index.ts';
+import type { Continuous, Remembered, StampedSummary } from '../state/backup.ts';
+import type { Api } from '../state/context.ts';
+import { changedMeta } from './memory-format.ts';
+
+/**
+ * Limits of the remembered cuts, and of their weight: one for each index, and more for each entry
+ * of a map. Beyond them the cuts are thinned. A day's outage leaves one cut for four seconds.
+ */
+export const memoryLimits = { cutsMax: 28_800, weightMax: 1_000_000 } as const;
+const weightOfMapEntry = 8;
+
+/** Negative if `one` is the earlier. */
+export function compareStamps(one: Stamp, other: Stamp): number {
+  return one.term - other.term || one.count - other.count;
+}
+
+/** @param term of partition 0, in which this node ships */
+function nextStamp({ summary, cuts }: Remembered, term: Term): Stamp {
+  const { stamp = summary.stamp } = cuts.at(-1) ?? {};
+  const last = compareStamps(stamp, summary.stamp) > 0 ? stamp : summary.stamp;
+  return { term: Math.max(term, last.term), count: last.count + 1 };
+}
+
+/** Remembers a cut that this node has just taken. */
+export function keepCut(api: Api, continuous: Continuous, cut: Cut, term: Term): KeptCut {
+  const { remembered } = continuous;
+  const { indexes, timestamp } = cut;
+  const map = remembered.maps.find(({ version }) => version === cut.map.version) ?? cut.map;
+  const kept = { map, indexes, timestamp, stamp: nextStamp(remembered, term) };
+  remember(api, continuous, { summary: remembered.summary, cuts: [...remembered.cuts, kept] });
+  return kept;
+}
+
+/** Changes the summary. Its new stamp makes it replace those of the other nodes. */
+export function noteSummary(
+  api: Api,
+  continuous: Continuous,
+  changes: Partial<Summary>,
+  term: Term,
+): void {
+  const { remembered } = continuous;
+  const summary = { ...remembered.summary, ...changes, stamp: nextStamp(remembered, term) };
+  remember(api, continuous, { summary, cuts: remembered.cuts });
+}
+
+/** Adds what a peer remembers. */
+export function mergeMemory(
+  api: Api,
+  continuous: Continuous,
+  heard: { readonly summary: StampedSummary; readonly cuts: readonly KeptCut[] },
+): void {
+  const own = continuous.remembered;
+  const isLater = compareStamps(heard.summary.stamp, own.summary.stamp) > 0;
+  if (!isLater && heard.cuts.length === 0) return;
+  // The sort is stable, so of two equal cuts the own one stays.
+  const cuts = [...own.cuts, ...heard.cuts]
+    .sort((a, b) => compareStamps(a.stamp, b.stamp))
+    .filter((cut, at, all) => at === 0 || compareStamps((all[at - 1] ?? cut).stamp, cut.stamp) < 0);
+  remember(api, continuous, { summary: isLater ? heard.summary : own.summary, cuts });
+}
+
+function remember(api: Api, continuous: Continuous, given: Omit<Remembered, 'maps'>): void {
+  const former = continuous.remembered;
+  const { summary } = given;
+  assert(compareStamps(summary.stamp, former.summary.stamp) >= 0, 'a summary never goes back');
+  const cuts = bounded(
+    given.cuts.filter(({ stamp }) => compareStamps(stamp, summary.storedStamp) > 0),
+  );
+  // The last map stays, because the next cut will probably have it too.
+  const maps = cuts.length === 0 ? former.maps.slice(-1) : mapsOf(cuts);
+  continuous.remembered = { summary, cuts, maps };
+  for (const [key, value] of changedMeta(former, continuous.remembered))
+    storeMetaLazily(api.replicas, key, value);
+}
+
+/** One for each version. */
+export function mapsOf(cuts: readonly KeptCut[]): PartitionMap[] {
+  const maps = new Map<number, PartitionMap>();
+  for (const { map } of cuts) if (!maps.has(map.version)) maps.set(map.version, map);
+  return [...maps.values()];
+}
+
+/** Thins the cuts evenly, and to well below the limits, because that rewrites them all. */
+function bounded(cuts: readonly KeptCut[]): readonly KeptCut[] {
+  if (loadOf(cuts) <= 1) return cuts;
+  let thinned = cuts;
+  for (let spacingMs = 2_000; loadOf(thinned) > 0.75 && thinned.length > 2; spacingMs *= 2)
+    thinned = spaced(thinned, spacingMs);
+  return thinned;
+}
+
+/** The share of the limits that the cuts take. */
+function loadOf(cuts: readonly KeptCut[]): number {
+  let weight = 0;
+  for (const { indexes } of cuts) weight += indexes.size;
+  for (const { entries } of mapsOf(cuts)) weight += weightOfMapEntry * entries.size;
+  return Math.max(cuts.length / memoryLimits.cutsMax, weight / memoryLimits.weightMax);
+}
+
+/**
+ * Leaves out each cut without which its neighbours are at most `spacingMs` apart, give or take the
+ * time that a cut takes. The first and the last stay.
+ */
+function spaced(cuts: readonly KeptCut[], spacingMs: number): KeptCut[] {
+  let keptMs = 0;
+  return cuts.filter((cut, at) => {
+    const next = cuts[at + 1];
+    const distanceMs = next === undefined ? Infinity : timestampWallMs(next.timestamp) - keptMs;
+    if (at > 0 && Math.abs(distanceMs) <= 1.125 * spacingMs) return false;
+    keptMs = timestampWallMs(cut.timestamp);
+    return true;
+  });
+}

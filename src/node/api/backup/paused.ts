@@ -1,0 +1,158 @@
+// Lets cuts go on while a split or merge pauses its ranges. As long as nothing is written to their
+// partitions, these are cut just before their steps, with the map from before the change
+// (docs/internals/backups.md#cuts-during-a-pause).
+
+import { flag, list, optional, record, whole } from '../../../base/codec.ts';
+import { isKommanderError } from '../../../base/errors.ts';
+import { memberCountMax } from '../../../base/node-limits.ts';
+import { mapLimits, type PartitionMap, type RangeChange } from '../../../cluster/partition-map.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { voteResult } from '../../../raft/quorum.ts';
+import { type Entry, EntryKind, type LogIndex, type ReplicaId } from '../../../raft/types.ts';
+import { roundTripLimits } from '../../control/index.ts';
+import { callPeer, connectedIds, peerHas, type Topic } from '../../peers/index.ts';
+import { type Partition, stepIn } from '../../replica/index.ts';
+import { gapsOf, isWrite, originalIndex } from '../../shared/index.ts';
+import type { Api } from '../state/context.ts';
+import { type BackupWork, stepLimits } from './local-copies.ts';
+
+/** Entries of new leaders and checkpoints that may follow a step. */
+const skippedEntriesMax = 16;
+
+/** What one replica says of its log. */
+interface Silence {
+  readonly partitionId: PartitionId;
+  readonly replicaId: ReplicaId;
+  /** No later entry is a write, a step or a change of members. */
+  readonly afterIndex: LogIndex;
+  /** If that entry is a committed step: the version of its change. */
+  readonly stepVersion: number | undefined;
+  readonly voters: readonly ReplicaId[];
+  readonly isJoint: boolean;
+}
+
+export interface Pauses {
+  /** For each partition that nobody has written to since its step, the entry before that step. */
+  readonly ends: ReadonlyMap<PartitionId, LogIndex>;
+  /** The changes whose partitions are all in `ends`, although the map names the new owner. */
+  readonly undone: readonly RangeChange[];
+}
+
+/** What is found was true when the call began, at least for the committed entries. */
+export async function findPauses(work: BackupWork, map: PartitionMap): Promise<Pauses> {
+  const changes = map.changes.filter(({ phase }) => phase !== 'aligning');
+  if (changes.length === 0) return { ends: new Map(), undone: [] };
+  const ids = changes.flatMap(({ sourceId, targetId }) => [sourceId, targetId]);
+  const heard = Map.groupBy(await askAll(work, ids), ({ partitionId }) => partitionId);
+  const ends = new Map<PartitionId, LogIndex>();
+  const undone: RangeChange[] = [];
+  for (const change of changes) {
+    const { kind, phase, version, sourceId, targetId } = change;
+    const [sources = [], targets = []] = [heard.get(sourceId), heard.get(targetId)];
+    const source = silentStep(sources, version);
+    const target = kind === 'merge' ? silentStep(targets, version) : undefined;
+    if (phase === 'settling') {
+      if (source === undefined) continue;
+      // The log of a split's target begins at the step of its source, and with the same members.
+      const gaps = gapsOf(work.api.cluster.genesis.gaps, sourceId);
+      const beginning = { ...source, afterIndex: originalIndex(gaps, source.afterIndex) };
+      if (kind === 'merge' ? target === undefined : !isSilentAfter(targets, beginning)) continue;
+      undone.push(change);
+    }
+    if (source !== undefined) ends.set(sourceId, source.afterIndex - 1);
+    if (target !== undefined) ends.set(targetId, target.afterIndex - 1);
+  }
+  return { ends, undone };
+}
+
+/** The word of a replica that has this step committed, if no write is committed after it. */
+function silentStep(silences: readonly Silence[], version: number): Silence | undefined {
+  return silences.find((each) => each.stepVersion === version && isSilentAfter(silences, each));
+}
+
+/** A committed write would be in the log of at least one member of any quorum. */
+function isSilentAfter(silences: readonly Silence[], step: Silence): boolean {
+  const votes = new Map(
+    silences.map((each) => [each.replicaId, each.afterIndex <= step.afterIndex]),
+  );
+  return !step.isJoint && voteResult({ voters: step.voters, votersOutgoing: [] }, votes) === 'won';
+}
+
+async function askAll(work: BackupWork, request: readonly PartitionId[]): Promise<Silence[]> {
+  const { control, peers, settings } = work.api;
+  const limits = roundTripLimits({ control, limits: stepLimits(work) });
+  const asked = connectedIds(peers).filter((peer) => peerHas(peers, peer, 'backups'));
+  const calls = [...asked, settings.nodeId].map((nodeId) =>
+    callPeer(peers, nodeId, { topic: silenceTopic, request, limits }).catch((error: unknown) => {
+      // A node that does not answer confirms nothing.
+      if (!isKommanderError(error)) throw error;
+      return [];
+    }),
+  );
+  return (await Promise.all(calls)).flat();
+}
+
+const askedMax = 2 * mapLimits.changesMax;
+
+export const silenceTopic: Topic<readonly PartitionId[], readonly Silence[], Api> = {
+  name: 'backup-silence',
+  room: 'upkeep',
+  isReadOnly: true,
+  request: list(whole, askedMax),
+  response: list(
+    record<Silence>({
+      partitionId: whole,
+      replicaId: whole,
+      afterIndex: whole,
+      stepVersion: optional(whole),
+      // During a readmission, a node has two replicas.
+      voters: list(whole, 2 * memberCountMax),
+      isJoint: flag,
+    }),
+    askedMax,
+  ),
+  async answer(api, ids) {
+    const partitions = ids.flatMap((id) => api.replicas.partitions.get(id) ?? []);
+    const running = partitions.filter(({ stopped }) => stopped === undefined);
+    return await Promise.all(running.map((partition) => silenceOf(api, partition)));
+  },
+};
+
+async function silenceOf(api: Api, partition: Partition): Promise<Silence> {
+  const { id: partitionId, raft } = partition;
+  const { lastIndex, commitIndex } = raft.log;
+  let afterIndex = lastIndex;
+  let entry = await entryAt(api, partition, afterIndex);
+  while (entry !== undefined && isIdle(entry) && lastIndex - afterIndex < skippedEntriesMax)
+    entry = await entryAt(api, partition, --afterIndex);
+  // A step is appended only when all earlier changes of members are committed. Once those are
+  // applied here, these are the voters from the step on.
+  const isKnown = afterIndex <= commitIndex && raft.log.appliedIndex >= afterIndex - 1;
+  const { voters, votersOutgoing } = raft.confState;
+  return {
+    partitionId,
+    replicaId: raft.id,
+    afterIndex,
+    stepVersion: isKnown ? entry && stepIn(entry)?.version : undefined,
+    voters,
+    isJoint: votersOutgoing.length > 0,
+  };
+}
+
+function isIdle(entry: Entry): boolean {
+  return entry.kind === EntryKind.normal && !isWrite(entry) && stepIn(entry) === undefined;
+}
+
+/** Undefined if the entry is compacted, or neither in memory nor committed. */
+async function entryAt(
+  api: Api,
+  partition: Partition,
+  index: LogIndex,
+): Promise<Entry | undefined> {
+  const { log } = partition.raft;
+  if (index >= log.tailFirstIndex) return log.tail[index - log.tailFirstIndex];
+  if (index <= log.compactedIndex || index > log.commitIndex) return undefined;
+  const range = { partitionId: partition.id, fromIndex: index, endIndex: index + 1, bytesMax: 1 };
+  const [entry] = await api.replicas.wal.read(range);
+  return entry;
+}

@@ -1,0 +1,47 @@
+// The versions of services in a continuous backup: tells the shipper which the partitions have, and
+// the status of an upgrade which the cuts need (`backup/versions.ts`).
+
+import type { ServiceVersion } from '../../../backup/origin.ts';
+import { machineField } from '../../../cluster/partition-map.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { hasReplica, machineNameOf, planSwitch, survey } from '../../replica/index.ts';
+import type { MachineVersions } from '../../shared/index.ts';
+import type { Api } from '../state/context.ts';
+
+/** Asks the members only about partitions of which this node has no replica. @throws ABORTED */
+export async function serviceVersions(
+  { replicas, cluster: { map } }: Api,
+  signal: AbortSignal,
+): Promise<Map<PartitionId, ServiceVersion>> {
+  const typed = [...replicas.partitions.values()].filter(
+    ({ id, versioning }) => versioning !== undefined && map.entries.has(id),
+  );
+  const remoteIds = new Set(typed.filter((each) => !hasReplica(each)).map(({ id }) => id));
+  const found = remoteIds.size > 0 ? await survey(replicas, [...remoteIds], { signal }) : undefined;
+  const versions = new Map<PartitionId, ServiceVersion>();
+  for (const partition of typed) {
+    const { id, versioning } = partition;
+    const { version = 0 } =
+      (found && remoteIds.has(id) ? planSwitch(found, id) : versioning?.facts) ?? {};
+    const machine = machineField(map, id).machine ?? machineNameOf(replicas, partition);
+    if (version > 0) versions.set(id, { machine, version });
+  }
+  return versions;
+}
+
+/** Adds what the backup needs. Until that is known, no code that a node has may be deleted. */
+export function withBackupNeeds({ backups }: Api, versions: MachineVersions): MachineVersions {
+  if (backups.continuous === undefined) return versions;
+  const { marks, needs } = backups.continuous.remembered.summary;
+  const { machine, nodes, neededVersion } = versions;
+  const { ofNewestCut = 0, ofAnyCut = 0 } = needs?.find((each) => each.machine === machine) ?? {};
+  // There is no cut yet, and the first one will have the versions of that time.
+  if (marks.length === 0 || neededVersion === undefined)
+    return { ...versions, backupNeededVersion: ofAnyCut };
+  const oldestVersion = Math.min(...nodes.map((each) => each.oldestVersion));
+  return {
+    ...versions,
+    neededVersion: Math.min(neededVersion, Math.max(ofNewestCut, oldestVersion)),
+    backupNeededVersion: ofAnyCut,
+  };
+}

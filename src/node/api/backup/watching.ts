@@ -1,0 +1,98 @@
+// Looks whether this node's place has the record that the cluster has written last. The shipper's
+// word counts only while it does: the nodes may each have a directory of their own, and a volume
+// may go away while nothing is written.
+
+import type { Mark } from '../../../backup/memory.ts';
+import type { Objects } from '../../../backup/objects.ts';
+import { messageOf } from '../../../base/thrown.ts';
+import { partitionOf } from '../../replica/index.ts';
+import { clusterIdOf, messageText, nowMs } from '../../shared/index.ts';
+import type { Continuous, Watch } from '../state/backup.ts';
+import type { Api } from '../state/context.ts';
+import { noteSummary } from './memory.ts';
+
+/** The pauses after a look, by its outcome. A difference is to be told within 30 s. */
+const pausesMs = { agreed: 10_000, failed: 1_000, refused: 3_000 } as const;
+/** A look that has agreed counts for this long, in case the next one hangs. */
+const trustMs = 2 * pausesMs.agreed;
+
+/**
+ * Begins a look if one is due. The caller has just heard from the shipper, so the mark is fresh.
+ *
+ * @param toldSequence the newest record of a shipper whose release makes no marks
+ */
+export function reviewWatch(api: Api, continuous: Continuous, toldSequence?: number): void {
+  const { watch, remembered } = continuous;
+  const [mark] = remembered.summary.marks;
+  const wanted = toldSequence ?? mark;
+  if (wanted === undefined || nowMs(api) < watch.dueMs) return;
+  watch.dueMs = Infinity;
+  void look(api, continuous, wanted);
+}
+
+/** Never rejects. */
+async function look(api: Api, continuous: Continuous, wanted: Mark | number): Promise<void> {
+  const { watch, settings, code } = continuous;
+  const startMs = nowMs(api);
+  const { clock } = api.settings;
+  const objects: Objects = {
+    ...settings,
+    clock,
+    signal: watch.ended.signal,
+    mayRepeat: () => false,
+  };
+  try {
+    if (typeof wanted !== 'number') await code.checkMark(objects, wanted, watch.seen);
+    const mark =
+      typeof wanted === 'number' ? await adopt(api, continuous, objects, wanted) : wanted;
+    noteAgreed(watch, mark, startMs);
+  } catch (error) {
+    // This node has written a record meanwhile, or it closes.
+    if ((watch.agreedMs ?? -Infinity) > startMs || watch.ended.signal.aborted) return;
+    const isRefused = code.isRefusal(error);
+    if (isRefused && !watch.isRefused)
+      api.observe({ level: 'error', name: 'backup-not-seen', fields: { error } });
+    watch.seen = undefined;
+    watch.failure = messageText(messageOf(error));
+    watch.isRefused = isRefused;
+    watch.dueMs = nowMs(api) + (isRefused ? pausesMs.refused : pausesMs.failed);
+  }
+}
+
+/** Remembers the record of an earlier release, so that this node can continue from there. */
+async function adopt(
+  api: Api,
+  continuous: Continuous,
+  objects: Objects,
+  sequence: number,
+): Promise<Mark> {
+  const { code } = continuous;
+  const { raft } = partitionOf(api.replicas, 0);
+  const term = raft.currentTerm;
+  const clusterId = clusterIdOf(api.cluster.genesis);
+  const mark = await code.fetchMark(objects, { clusterId, sequence });
+  // A later shipper knows better.
+  if (raft.currentTerm !== term) return mark;
+  const marks = code.withMark(continuous.remembered.summary.marks, mark);
+  noteSummary(api, continuous, { marks, needs: undefined }, term);
+  return mark;
+}
+
+/** Notes that the place had the record of this mark at a time of the monotonic clock. */
+export function noteAgreed(watch: Watch, mark: Mark | undefined, timeMs: number): void {
+  watch.seen = mark;
+  watch.agreedMs = Math.max(watch.agreedMs ?? -Infinity, timeMs);
+  watch.failure = undefined;
+  watch.isRefused = false;
+  watch.dueMs = timeMs + pausesMs.agreed;
+}
+
+/**
+ * The time up to which this node believes the shipper, on the monotonic clock; undefined if it has
+ * no reason to think that its place has any cut.
+ */
+export function believedUntilMs(api: Api, watch: Watch): number | undefined {
+  const { agreedMs, failure, isRefused } = watch;
+  if (agreedMs === undefined || isRefused) return undefined;
+  return failure === undefined && nowMs(api) - agreedMs < trustMs ? Infinity : agreedMs;
+}
