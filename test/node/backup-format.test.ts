@@ -63,7 +63,11 @@ test('a span ends where a write has waited for a cut or the clock was set back, 
   let sequence = 0;
   const add = (wallMs: number, changedMs?: number): void => {
     const timeMs = timeAfter(spans.at(-1)?.throughMs ?? 0, wallMs);
-    spans = withCut(spans, { sequence: ++sequence, timeMs }, { changedMs, isJoined: true });
+    spans = withCut(
+      spans,
+      { sequence: ++sequence, timeMs },
+      { changedMs, isJoined: true, intervalMs: 1_000 },
+    );
   };
   add(100_000);
   add(200_000, 195_000);
