@@ -1,6 +1,6 @@
-// Takes a cut at every interval, whatever the store does, and queues the cuts until they are written.
-// The cluster remembers them too, so an outage of the store can be restored afterwards, even if
-// another shipper is the one to write them.
+// Takes a cut at every interval, whatever the store does, and queues the cuts until they are
+// written. The cluster remembers them too, so an outage of the store can be restored afterwards,
+// even if another shipper is the one to write them.
 
 import { assert } from '../base/assert.ts';
 import { timestampWallMs } from '../time/timestamp.ts';

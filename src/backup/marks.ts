@@ -9,7 +9,8 @@ import type { Mark } from './memory.ts';
 const placesMax = 8;
 /** If this many of the newest records are damaged, the backup cannot be recognised. */
 const digestsMax = 8;
-const smallBytesMax = 262_144;
+/** A larger record is looked for in a listing, and not fetched. */
+export const smallBytesMax = 262_144;
 
 /** The mark of a record that has its entries. */
 export function markOf(place: string, record: BackupRecord): Mark {

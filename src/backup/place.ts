@@ -6,7 +6,7 @@ import { isKommanderError, KommanderError } from '../base/errors.ts';
 import { errorCodeOf } from '../base/thrown.ts';
 import type { BackupStore, StoreCall } from '../ports/backup-store.ts';
 import { type BackupRecord, recordName, recordsPrefix, sequenceIn } from './format.ts';
-import { isMarked, markOf } from './marks.ts';
+import { isMarked, markOf, smallBytesMax } from './marks.ts';
 import type { Mark } from './memory.ts';
 import { getRecord, namesIn, type Objects } from './objects.ts';
 
@@ -189,7 +189,8 @@ function asOutage(cause: KommanderError): KommanderError {
 
 /**
  * The store of `objects`, which compares before it writes or deletes anything. It also compares
- * after a write, which may have gone to a place that was exchanged in between.
+ * after a write, which may have gone to a place that was exchanged in between. A record must then
+ * be there itself, because the cluster is about to remember it.
  */
 export function guardedStore(objects: Objects, expected: Expectation): BackupStore {
   const { store } = objects;
@@ -203,10 +204,12 @@ export function guardedStore(objects: Objects, expected: Expectation): BackupSto
     list: (prefix, call) => store.list(prefix, call),
     async putIfAbsent(name, bytes, call) {
       await check(call);
-      if (name.startsWith(recordsPrefix))
-        expected.sequenceMax = Math.max(expected.sequenceMax, sequenceIn(name) ?? 0);
+      const isRecord = name.startsWith(recordsPrefix);
+      if (isRecord) expected.sequenceMax = Math.max(expected.sequenceMax, sequenceIn(name) ?? 0);
       const isNew = await store.putIfAbsent(name, bytes, call);
       await check(call);
+      if (isRecord && !(await hasObject(store, { name, bytes }, call)))
+        throw new Error(`it lacks ${name}, which was just written`);
       return isNew;
     },
     async delete(name, call) {
@@ -215,4 +218,17 @@ export function guardedStore(objects: Objects, expected: Expectation): BackupSto
       await store.delete(name, call);
     },
   };
+}
+
+/** A listing costs as much as a write, and ten times as much as the read of a small object. */
+async function hasObject(
+  store: BackupStore,
+  { name, bytes }: { readonly name: string; readonly bytes: Uint8Array },
+  call: StoreCall,
+): Promise<boolean> {
+  if (bytes.byteLength > smallBytesMax)
+    return (await store.list(name, { ...call, after: undefined, limit: 1 })).names[0] === name;
+  const pieces = await store.get(name, call);
+  for await (const _ of pieces ?? []);
+  return pieces !== undefined;
 }

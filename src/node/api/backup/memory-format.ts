@@ -1,5 +1,6 @@
-// How the memory of a continuous backup is sent to peers, and kept in the metadata of the log store.
-// A cut names its map by version, because many cuts share one. Earlier releases ignore these keys.
+// How the memory of a continuous backup is sent to peers, and kept in the metadata of the log
+// store. A cut names its map by version, because many cuts share one. Earlier releases ignore these
+// keys.
 
 import type { KeptCut, Mark, Stamp, Summary, VersionNeed } from '../../../backup/memory.ts';
 import { must } from '../../../base/assert.ts';

@@ -1,6 +1,6 @@
-// Keeps this node's copy of what the cluster remembers of its continuous backup (`backup/memory.ts`).
-// Only shippers add to it, so two copies are merged by keeping the later summary, and the cuts of
-// both. It is no part of a log: it must not wake a partition, or end the way back to 0.4.0.
+// Keeps this node's copy of what the cluster remembers of its continuous backup. Only shippers add
+// to it, so two copies are merged by keeping the later summary, and the cuts of both. It is no part
+// of a log, because it must neither wake a partition nor end the way back to an earlier release.
 
 import type { Cut, KeptCut, Stamp, Summary } from '../../../backup/memory.ts';
 import { assert } from '../../../base/assert.ts';
