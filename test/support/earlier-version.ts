@@ -69,6 +69,17 @@ export function withoutSkips(transport: Transport): Transport {
   return altered(transport, { level: 3, clusterLevel: 3 }, 6);
 }
 
+/** Sends what releases send that do not take turns in trials. */
+export function withoutTurns(transport: Transport): Transport {
+  const send: Transport['send'] = (peer, lane, { timestamp, items }, sent) => {
+    const known = items.filter(
+      (item) => item.kind !== 'call' || item.topic !== 'versions.migrations',
+    );
+    return transport.send(peer, lane, { timestamp, items: known }, sent);
+  };
+  return altered({ ...transport, send }, { level: 4, clusterLevel: 4 }, 7);
+}
+
 function altered(
   transport: Transport,
   genesis: Partial<GenesisItem>,

@@ -2,12 +2,16 @@
 // the committed entries.
 
 import { isKommanderError } from '../../../base/errors.ts';
+import type { Timer } from '../../../ports/clock.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { shrink } from '../../../raft/raft.ts';
 import type { SnapshotDescriptor } from '../../shared/index.ts';
 import { isBorrowed } from '../../shared/index.ts';
+import { noteShown } from '../lag/lagging.ts';
 import { lackedVersion, machineFailed } from '../machine-failed.ts';
+import { isAtVersion, routedVersion } from '../ranges/fence.ts';
 import { isCrowded, spaceHere } from '../replicas.ts';
+import { isSwitching } from '../service-steps/under-way.ts';
 import { restoreBase } from '../snapshots/restoring.ts';
 import { openSnapshots } from '../snapshots/stored.ts';
 import type { Replicas } from '../state/context.ts';
@@ -135,15 +139,41 @@ function restored(replicas: Replicas, partition: Partition): Promise<void> {
     const failed = (event: { readonly partitionId: PartitionId; readonly error: Error }): void => {
       if (event.partitionId === partition.id) settle(() => reject(reasonOf(event.error)));
     };
+    const { clock, electionMs } = replicas.settings;
+    let timer: Timer | undefined;
+    const watchSwitch = (): void => {
+      timer = clock.setTimer(electionMs, () => {
+        if (!mayMigrateBehind(replicas, partition)) return watchSwitch();
+        noteShown(replicas, partition, partition.applying.restoreThroughIndex);
+        settle(resolve);
+      });
+    };
     const settle = (end: () => void): void => {
+      timer?.cancel();
       replicas.events.off('restoreFinished', finished);
       replicas.events.off('replicationError', failed);
       end();
     };
     replicas.events.on('restoreFinished', finished);
     replicas.events.on('replicationError', failed);
+    if (partition.machine?.agenda !== undefined) watchSwitch();
     markDirty(replicas, partition);
   });
+}
+
+/**
+ * Whether the start may go on while a replica applies a long switch: the other partitions need this
+ * node, and a supervisor that finds it unready would end the migration again and again. The replica
+ * then catches up like one that lags. But splits and merges must be replayed in their order.
+ */
+function mayMigrateBehind(replicas: Replicas, partition: Partition): boolean {
+  const { cluster, ranges, partitions } = replicas;
+  return (
+    isSwitching(replicas, partition) &&
+    isAtVersion(partition, routedVersion(replicas, partition.id)) &&
+    cluster.map.changes.length + ranges.retired.size === 0 &&
+    ![...partitions.values()].some(({ storage }) => isBorrowed(storage.durableBase))
+  );
 }
 
 /** The original error, which tells the caller of `openNode` more than REPLICA_STOPPED. */

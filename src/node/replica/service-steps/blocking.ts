@@ -94,8 +94,9 @@ async function tryTakeTurn(
   version: number,
 ): Promise<Migration | undefined> {
   const silentMsMax = silentMsMaxOf(replicas, partition, version);
-  if (isPeerInTrial(replicas) || (silentMsMax > 0 && awaitsVoter(replicas, partition)))
-    return undefined;
+  const mustWait = (): boolean =>
+    isPeerInTrial(replicas) || (silentMsMax > 0 && awaitsVoter(replicas, partition));
+  if (mustWait()) return undefined;
   const stage = 'trial';
   const migration = beginMigration(replicas, {
     partitionId: partition.id,
@@ -104,9 +105,9 @@ async function tryTakeTurn(
     silentMsMax,
   });
   await tellPeers(replicas);
-  if (!isPeerInTrial(replicas)) return migration;
+  if (!mustWait()) return migration;
   endMigration(replicas, migration);
-  // Both nodes have given way, and must not come back at the same moment.
+  // Another node may have given way too, and must not come back at the same moment.
   await until(replicas, replicas.random.below(Math.ceil(replicas.settings.tickMs)), () => false);
   return undefined;
 }
@@ -136,7 +137,7 @@ export function announcingSwitch(
   { partition, version }: { readonly partition: Partition; readonly version: number },
   apply: () => Promise<void> | undefined,
 ): Promise<void> | undefined {
-  if (migrationKindOf(partition, version) === 'none') return apply();
+  if (version <= (partition.versioning?.facts.version ?? 0)) return apply();
   const silentMsMax = silentMsMaxOf(replicas, partition, version);
   const stage = 'switch';
   const migration = beginMigration(replicas, {
