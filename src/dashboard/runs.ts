@@ -28,7 +28,13 @@ const verbs: Readonly<Record<RunStatus, readonly (keyof typeof actions)[]>> = {
   cancelled: ['Remove'],
 };
 const statuses = Object.keys(verbs) as RunStatus[];
-const tones = { done: 'good', failed: 'warning', waiting: 'info', due: 'info' } as const;
+const tones = {
+  done: 'good',
+  failed: 'warning',
+  running: 'info',
+  waiting: 'info',
+  due: 'info',
+} as const;
 const shownLimits = { valueLengthMax: 2_000, stepsMax: 200 } as const;
 
 export function workflowsView(): TemplateResult | undefined {
@@ -107,6 +113,8 @@ function runView(question: RunQuestion, run: RunSummary | RunDetails): TemplateR
       ? `${status} ${age(state.nowMs - run.sinceMs)} ago`
       : `${status} for ${age(state.nowMs - run.sinceMs)}`,
     `started ${age(state.nowMs - run.startedAtMs)} ago`,
+    run.isStopping && 'on its way back',
+    run.isUnsettled && 'has left effects',
     waitsFor && `waits for “${waitsFor}”`,
   ];
   return html`<article class="card job" aria-label="Run ${id}">
@@ -121,9 +129,13 @@ function runView(question: RunQuestion, run: RunSummary | RunDetails): TemplateR
   </article>`;
 }
 
-function detailsView({ input, result, steps, unreadSignals }: RunDetails): TemplateResult {
+function detailsView(run: RunDetails): TemplateResult {
+  // A node of release 0.4.0 does not tell what remains.
+  const { input, result, progress, steps, unreadSignals, remaining = [] } = run;
+  const remains = remaining.map(({ name = 'a running step', reason }) => `${name}: ${reason}`);
   const hiddenCount = steps.length - shownLimits.stepsMax;
-  return html`${valueView('Input', input)}${valueView('Result', result)}
+  return html`${valueView('Input', input)}${valueView('Progress', progress)}${valueView('Result', result)}
+    ${remains.length > 0 ? valueView('Remaining effects', remains) : nothing}
     ${unreadSignals.length > 0 ? valueView('Unread signals', unreadSignals) : nothing}
     ${hiddenCount > 0 ? html`<small>${counted(hiddenCount, 'earlier step')} not shown</small>` : nothing}
     <ol class="steps" aria-label="Steps">${steps.slice(-shownLimits.stepsMax).map(stepView)}</ol>`;
@@ -134,11 +146,13 @@ function stepView(step: StepSummary): TemplateResult {
   const facts = [
     kind,
     step.target,
-    status === 'waiting'
-      ? `waiting for ${age(state.nowMs - step.sinceMs)}`
+    status === 'waiting' || status === 'running'
+      ? `${status} for ${age(state.nowMs - step.sinceMs)}`
       : `${status} ${age(state.nowMs - step.sinceMs)} ago`,
     dueMs && `due in ${age(dueMs - state.nowMs)}`,
     kind === 'step' && failureCount > 0 && counted(failureCount, 'failed attempt'),
+    step.lostCount && counted(step.lostCount, 'lost attempt'),
+    step.isLate && 'succeeded late',
   ];
   return html`<li>
     ${icon(tones[status])}

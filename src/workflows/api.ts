@@ -4,6 +4,7 @@ import type { Workflow } from './definition.ts';
 import type { RunStatus } from './service/state.ts';
 import type { RunCounts, RunDetails, RunSummary } from './service/views.ts';
 
+/** Of the calls that wait for the end of a run. */
 export interface WaitOptions {
   /** Ends the wait with WAIT_TIMEOUT; the run goes on. Default: none. */
   readonly timeoutMs?: number | undefined;
@@ -11,6 +12,7 @@ export interface WaitOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
+/** Of the calls that start a run. */
 export interface StartOptions {
   /**
    * Up to 256 characters. While a run of the workflow with this id is kept, a start with the same
@@ -19,15 +21,19 @@ export interface StartOptions {
   readonly id?: string | undefined;
 }
 
+/** Selects the runs of a list. */
 export interface ListOptions {
   readonly workflow?: string | undefined;
   readonly status?: RunStatus | undefined;
+  /** Only the runs with `isUnsettled`. */
+  readonly unsettled?: boolean | undefined;
   /** 1 … 1,000. Default: 100. */
   readonly limit?: number | undefined;
   /** The `cursor` of the last run of the page before. */
   readonly before?: string | undefined;
 }
 
+/** The options of `work`. */
 export interface WorkerOptions {
   /** How many runs it works on at one time: 1 … 10,000. Waiting runs do not count. Default: 100. */
   readonly concurrency?: number;
@@ -37,8 +43,9 @@ export interface WorkerOptions {
    */
   readonly leaseMs?: number;
   /**
-   * Gets the error of each failed attempt, and why a run has failed or is stuck. Without a run, it
-   * gets why the service cannot be reached, which is a warning by default. The worker goes on.
+   * Gets the error of each failed attempt, why a run has failed, is stuck or was lost, and without
+   * a run, why the service cannot be reached. The worker goes on. By default, bugs and the troubles
+   * of the worker are warnings of the process.
    */
   readonly onError?: (
     error: unknown,
@@ -46,6 +53,7 @@ export interface WorkerOptions {
   ) => void;
 }
 
+/** What `work` returns. */
 export interface Worker {
   /**
    * Begins no further step, waits for those that run, and hands its runs to other workers. After
@@ -87,18 +95,32 @@ export interface Workflows extends AsyncDisposable {
     id: string,
     options?: WaitOptions,
   ): Promise<Result>;
-  /** Gives data to one `waitFor`. @throws COMMAND_REFUSED with RUN_ENDED or TOO_MANY_SIGNALS */
-  signal(workflow: Named, id: string, name: string, data?: unknown): Promise<void>;
   /**
-   * Has a run undo its steps and end. With `force`, it ends at once, without undos and without a
-   * worker. Resolves with false if it had ended.
+   * Gives data to one `waitFor`. A run gets its signals in the order in which they were accepted. A
+   * signal with the name and `idempotencyKey` of one of the run's last 10,000 is ignored.
+   *
+   * @throws COMMAND_REFUSED with RUN_ENDED or TOO_MANY_SIGNALS
+   */
+  signal(
+    workflow: Named,
+    id: string,
+    name: string,
+    data?: unknown,
+    options?: { readonly idempotencyKey?: string | undefined },
+  ): Promise<void>;
+  /**
+   * Has a run stop its children, undo its steps and end. With `force`, it ends at once, without
+   * undos and without a worker. Resolves with false if it had ended.
    */
   cancel(workflow: Named, id: string, options?: { readonly force?: boolean }): Promise<boolean>;
   /**
    * Lets a failed or stuck run go on, and resolves with whether it was one. The step that failed
    * and those that were undone run again. If an undo has failed, only that does.
+   *
+   * @throws COMMAND_REFUSED with RETRY_UNSAFE: the retry could forget or repeat an effect. `force`
+   *   retries all the same
    */
-  retry(workflow: Named, id: string): Promise<boolean>;
+  retry(workflow: Named, id: string, options?: { readonly force?: boolean }): Promise<boolean>;
   /** Deletes a run, and frees its id. Resolves with false if it has not ended. */
   remove(workflow: Named, id: string): Promise<boolean>;
   /** A run with its steps; undefined if none is kept. */
@@ -109,7 +131,8 @@ export interface Workflows extends AsyncDisposable {
   counts(): Promise<RunCounts[]>;
   /**
    * Replays all unfinished runs with these workflows, and gives those that would be stuck or fail,
-   * each with the reason as its `error`. It runs no step, and writes nothing.
+   * or whose calls and children have had other inputs, each with the reason as its `error`. It runs
+   * no step, and writes nothing.
    */
   check(workflows: readonly Workflow[]): Promise<RunSummary[]>;
   /** Stops the workers, and ends all waits with NODE_CLOSED. Call it before you close the node. */

@@ -4,20 +4,25 @@ import * as v from 'valibot';
 import type { CallOf, Refusal } from '../index.ts';
 import { aFunction, checkOptions, whole } from './options.ts';
 import { type Start, stepName, workflowName, workflowNames } from './service/inputs.ts';
+import { serviceName, tokenKeyOf } from './service/state.ts';
 import { invalid } from './values.ts';
 
-/** Milliseconds, or a number with a unit, such as `'30s'` or `'14d'`. */
-export type Duration = number | `${number}${'ms' | 's' | 'm' | 'h' | 'd'}`;
+type Span = `${number}${'ms' | 's' | 'm' | 'h' | 'd'}`;
 
+/** Milliseconds, or numbers with units, such as `'30s'`, `'1h30m'` or `'14d'`. */
+export type Duration = number | Span | `${Span}${Span}` | `${Span}${Span}${Span}`;
+
+/** What the function of a step or of an undo gets. */
 export interface StepContext {
   /** The same in every attempt and on every worker. Pass it on, so that a repetition is ignored. */
   readonly idempotencyKey: string;
-  /** Aborted at the timeout, when the worker has lost the run, and when the run is cancelled. */
+  /** Aborted at the timeout, when the worker has lost the run, and when the run ends without it. */
   readonly signal: AbortSignal;
   /** Counts from 1. An attempt that was lost with its worker does not count. */
   readonly attempt: number;
 }
 
+/** The options of `flow.step`. */
 export interface StepOptions<Result = unknown> {
   /** How often the step is tried: 1 … 10,000. Default: 5. */
   readonly attempts?: number;
@@ -29,7 +34,8 @@ export interface StepOptions<Result = unknown> {
   readonly timeout?: Duration;
   /**
    * Runs, with the same options, if the step has succeeded and the run then fails or is cancelled.
-   * A cancellation does not abort such a step, because its outcome would be unknown.
+   * A cancellation does not abort such a step, because its outcome would be unknown. If the step
+   * succeeds only after its timeout, the undo runs then.
    */
   readonly undo?: (result: Result, context: StepContext) => unknown;
   /** Lets the step call commands of services, because a repetition of these does no harm. */
@@ -46,7 +52,8 @@ export interface Flow {
   readonly id: string;
   /**
    * Runs `work` at least once, and stores its result. After its last attempt, it rejects with an
-   * error that has the `name`, `message` and `code` of the one that was thrown.
+   * error that has the `name`, `message`, `code` and other plain properties of the one that was
+   * thrown.
    */
   step<Result>(
     this: void,
@@ -54,10 +61,11 @@ export interface Flow {
     work: (context: StepContext) => Result,
     options?: StepOptions<Awaited<Result>>,
   ): Promise<Awaited<Result>>;
+  /** Waits for a duration, or until a time. It takes no worker meanwhile. */
   sleep(this: void, name: string, until: Duration | Date): Promise<void>;
   /**
    * The data of the next signal with this name, or with the name `signal`. It may have come
-   * earlier.
+   * earlier. A wait that has lost a race takes no signal, unless it is awaited again.
    *
    * @throws WAIT_TIMEOUT
    */
@@ -68,7 +76,7 @@ export interface Flow {
   ): Promise<Data>;
   /**
    * Runs a command such as `wallet.commands.withdraw` exactly once, and gives its result. The
-   * service needs a `name`. `undo` is a command that takes the same input.
+   * service needs a `name`. `undo` is a command that gets the input with which this one has run.
    *
    * @throws COMMAND_REFUSED with the code in `details.refusal`, and the details as `cause`
    * @throws COMMAND_FAILED the command has thrown
@@ -81,20 +89,44 @@ export interface Flow {
     options?: { readonly undo?: AnyCommand<GivenOf<Command>> },
   ): Promise<ResultOf<Command>>;
   /**
-   * Starts a run of another workflow, and gives its result. It is cancelled if this run ends first.
+   * Starts a run of another workflow, and gives its result. It is cancelled if this run stops
+   * first. With `undo: true`, a child that has completed runs its own undos when this run undoes
+   * its steps.
    *
-   * @throws WORKFLOW_FAILED
+   * @throws WORKFLOW_FAILED with the child's error as `cause`
    */
   child<Input, Result>(
     this: void,
     name: string,
     workflow: Workflow<Input, Result>,
     input: NoInfer<Input>,
+    options?: { readonly undo?: boolean },
   ): Promise<Result>;
+  /**
+   * Calls `each` for every item, and gives the results in their order. Up to `concurrency` items (1
+   * … 1,000; default: 10) are under way at one time. After an error, no further item begins.
+   */
+  map<Item, Result>(
+    this: void,
+    items: Iterable<Item>,
+    each: (item: Item, index: number) => Result,
+    options?: { readonly concurrency?: number },
+  ): Promise<Awaited<Result>[]>;
+  /**
+   * Begins the function again with this input and an empty history, so that a loop can go on for
+   * ever. The run keeps its id and its unread signals. Its steps so far will never be undone.
+   */
+  continueAsNew(this: void, input?: unknown): Promise<never>;
+  /**
+   * Sets the run's `progress`, which `inspect` and the query `published` show. Call it between
+   * steps or within one.
+   */
+  publish(this: void, progress: unknown): void;
   /** Whether this run has passed this place before the code had a step with this name. */
   hasPassed(this: void, name: string): boolean;
 }
 
+/** The first argument of `defineWorkflow`. */
 export interface WorkflowOptions<Input = never> {
   /** Identifies the workflow's runs, so it must stay the same. */
   readonly name: string;
@@ -106,11 +138,14 @@ export interface WorkflowOptions<Input = never> {
   readonly removed?: readonly string[];
 }
 
+/** What `defineWorkflow` returns. */
 export interface Workflow<Input = never, Result = unknown> extends WorkflowOptions<Input> {
   readonly kind: 'workflow';
   readonly body: (flow: Flow, input: Input) => Promise<Result>;
   /** The input with which a command starts a run, by sending `workflowMachine.commands.start`. */
   readonly starting: (id: string, input: Input) => Start;
+  /** The options of `createToken` for reading what one run publishes, and nothing else. */
+  readonly reading: (id: string) => { readonly service: string; readonly read: string[] };
 }
 
 /**
@@ -135,10 +170,14 @@ export function defineWorkflow<Input = void, Result = void>(
   if (options.concurrencyKey !== undefined && options.concurrency === undefined)
     throw invalid(`the workflow ${options.name} has concurrencyKey, so it needs concurrency too`);
   const starting = (id: string, input: Input): Start => ({ workflow: options.name, id, input });
-  return Object.freeze({ ...options, kind: 'workflow', body, starting });
+  const reading: Workflow['reading'] = (id) => ({
+    service: serviceName,
+    read: [tokenKeyOf({ workflow: options.name, id })],
+  });
+  return Object.freeze({ ...options, kind: 'workflow', body, starting, reading });
 }
 
-/** @throws INVALID_ARGUMENT */
+/** Workflows by their names, which must differ. @throws INVALID_ARGUMENT */
 export function byName(workflows: readonly Workflow[]): Map<string, Workflow> {
   if (!Array.isArray(workflows) || !workflows.every((each: Workflow) => each?.kind === 'workflow'))
     throw invalid('give a list of results of defineWorkflow');

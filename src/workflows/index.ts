@@ -13,5 +13,5 @@ export {
 } from './definition.ts';
 export { openWorkflows } from './open.ts';
 export { type WorkflowMachine, workflowMachine } from './service/machine.ts';
-export type { RunStatus } from './service/state.ts';
+export type { RemainingEffect, RunStatus } from './service/state.ts';
 export type { RunCounts, RunDetails, RunSummary, StepSummary } from './service/views.ts';

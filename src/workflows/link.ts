@@ -9,6 +9,7 @@ import {
   type ServiceHandle,
   systemClock,
 } from '../index.ts';
+import { markBuffers, restoreBuffers } from './buffers.ts';
 import { workflowMachine } from './service/machine.ts';
 import { type Ending, type Entry, serviceName } from './service/state.ts';
 import type { Backlog, Script, Tail } from './service/views.ts';
@@ -16,6 +17,26 @@ import { invalid } from './values.ts';
 
 type Machine = typeof workflowMachine;
 
+/** The calls whose inputs or answers have values of the application. */
+const callsWithValues = [
+  'start',
+  'signal',
+  'signalOnce',
+  'take',
+  'save',
+  'late',
+  'history',
+  'script',
+  'inspect',
+  'progress',
+] as const;
+const otherCalls = ['cancel', 'retry', 'remove', 'renew', 'review', 'list', 'counts'] as const;
+
+type CallName = (typeof callsWithValues)[number] | (typeof otherCalls)[number];
+/** What the workflows call of their service. */
+export type Calls = Pick<ServiceHandle<Machine>, CallName>;
+
+/** What the listeners of a link get. */
 export type News =
   | { readonly name: 'ready' | 'arrived'; readonly key: string; readonly data: string }
   | { readonly name: 'ended'; readonly data: Ending }
@@ -33,8 +54,9 @@ export const pauseMs = 500;
 /** An unused subscription stays this long, because another call often follows. */
 const lingerMs = 1_000;
 
+/** One for each `openWorkflows`. */
 export class Link {
-  readonly service: ServiceHandle<Machine>;
+  readonly service: Calls;
   readonly clock: Clock;
   readonly #subscribe: (signal: AbortSignal) => Items;
   readonly #onClosed: () => void;
@@ -49,11 +71,11 @@ export class Link {
     const from = { query: 'backlogs' } as const;
     this.#onClosed = onClosed;
     if ('nodeId' in source) {
-      this.service = serviceOf(source);
+      this.service = callsOf(serviceOf(source), (input) => input);
       this.clock = source.clock ?? systemClock;
       this.#subscribe = (signal) => source.subscribe(workflowMachine, { from, signal });
     } else {
-      this.service = source.service<Machine>(serviceName) as ServiceHandle<Machine>;
+      this.service = callsOf(source.service<Machine>(serviceName) as Calls, markBuffers);
       this.clock = systemClock;
       this.#subscribe = (signal) =>
         source.subscribe<Machine, 'backlogs'>(serviceName, { from, signal });
@@ -81,6 +103,11 @@ export class Link {
     if (this.#listeners.size === 0) return;
     this.#subscription = new AbortController();
     void this.#follow(this.#subscription.signal);
+  }
+
+  /** Resolves after this many milliseconds of the link's clock. */
+  pause(ms: number): Promise<void> {
+    return new Promise((resolve) => this.clock.setTimer(ms, resolve));
   }
 
   close(): void {
@@ -120,9 +147,21 @@ export class Link {
         if (isKommanderError(error, 'CURSOR_GONE')) continue;
         this.tell({ name: 'error', data: error });
       }
-      await new Promise<void>((resolve) => this.clock.setTimer(pauseMs, resolve));
+      await this.pause(pauseMs);
     }
   }
+}
+
+/** @param prepare gives an input the form in which it travels */
+function callsOf(handle: Calls, prepare: (input: unknown) => unknown): Calls {
+  const call = (name: CallName, input: unknown): Promise<unknown> => handle[name](input as never);
+  return Object.fromEntries([
+    ...callsWithValues.map((name) => [
+      name,
+      (input: unknown) => call(name, prepare(input)).then(restoreBuffers),
+    ]),
+    ...otherCalls.map((name) => [name, (input: unknown) => call(name, input)]),
+  ]) as Calls;
 }
 
 function serviceOf(node: KommanderNode): ServiceHandle<Machine> {
@@ -136,6 +175,7 @@ function serviceOf(node: KommanderNode): ServiceHandle<Machine> {
   }
 }
 
+/** Whether an error says that the node or client will never answer again. */
 export function isClosed(error: unknown): boolean {
   return isKommanderError(error, 'NODE_CLOSED') || isKommanderError(error, 'NODE_REMOVED');
 }

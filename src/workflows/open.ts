@@ -7,12 +7,13 @@ import { isKommanderError, KommanderError, type KommanderNode } from '../index.t
 import type { Workflows } from './api.ts';
 import { byName, type Workflow } from './definition.ts';
 import { Link } from './link.ts';
-import { checkOptions, type Rule, whole } from './options.ts';
+import { aFlag, checkOptions, type Rule, whole } from './options.ts';
 import { Results } from './results.ts';
 import type { Started } from './service/operating.ts';
 import { keyOf, type RunName } from './service/state.ts';
 import type { RunSummary } from './service/views.ts';
 import { invalid, stored } from './values.ts';
+import { changedInputOf } from './worker/accounting.ts';
 import { Replay } from './worker/replay.ts';
 import { RunWorker } from './worker/worker.ts';
 
@@ -80,17 +81,29 @@ export function openWorkflows(source: KommanderNode | Client): Workflows {
       const name = named(workflow, id);
       return (await results.wait(keyOf(name), given, () => service.progress(name))) as never;
     },
-    async signal(workflow, id, signal, given) {
-      const name = named(workflow, id);
+    async signal(workflow, id, signalName, given, options = {}) {
+      checkOptions('signal', options, { idempotencyKey: [v.string(), 'a text'] });
+      const { idempotencyKey } = options;
       const { value: data } = stored('the data of the signal', given);
-      await explained(name, service.signal({ ...name, name: signal, data }));
+      const signal = { ...named(workflow, id), name: signalName, data };
+      await explained(
+        signal,
+        idempotencyKey === undefined
+          ? service.signal(signal)
+          : service.signalOnce({ ...signal, idempotencyKey }),
+      );
     },
     async cancel(workflow, id, given = {}) {
-      checkOptions('cancel', given, { force: [v.boolean(), 'true or false'] });
-      const name = named(workflow, id);
-      return await explained(name, service.cancel({ ...name, force: given.force }));
+      checkOptions('cancel', given, { force: aFlag });
+      return await explained(
+        { id },
+        service.cancel({ ...named(workflow, id), force: given.force }),
+      );
     },
-    retry: async (workflow, id) => explained({ id }, service.retry(named(workflow, id))),
+    async retry(workflow, id, given = {}) {
+      checkOptions('retry', given, { force: aFlag });
+      return await explained({ id }, service.retry({ ...named(workflow, id), force: given.force }));
+    },
     remove: async (workflow, id) => explained({ id }, service.remove(named(workflow, id))),
     inspect: async (workflow, id) => service.inspect(named(workflow, id)),
     list: (listing) => service.list(listing),
@@ -114,8 +127,12 @@ async function explained<Result>({ id }: { id: string }, call: Promise<Result>):
     return await call;
   } catch (error) {
     if (!isKommanderError(error, 'COMMAND_REFUSED')) throw error;
-    const { code, details } = error;
-    throw new KommanderError(`the run "${id}" ${explanations[details.refusal]}`, { code, details });
+    const { code, details, cause } = error;
+    const explanation =
+      details.refusal === 'RETRY_UNSAFE'
+        ? `is not retried, because ${String(cause)}. If you are sure, retry it with force`
+        : explanations[details.refusal];
+    throw new KommanderError(`the run "${id}" ${explanation}`, { code, details });
   }
 }
 
@@ -137,7 +154,8 @@ async function check(link: Link, all: readonly Workflow[]): Promise<RunSummary[]
     const replay = new Replay(workflow, script);
     for (const entry of entries) replay.note(entry);
     await replay.advance();
-    return replay.mismatch() ?? (replay.stop ? undefined : replay.mistake?.error.message);
+    const mistake = replay.records.stop === undefined ? replay.mistake : undefined;
+    return replay.mismatch() ?? mistake?.error.message ?? changedInputOf(replay);
   };
   const found = new Map<string, RunSummary>();
   for (const status of ['waiting', 'ready', 'running', 'stuck'] as const) {

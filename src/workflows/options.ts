@@ -1,35 +1,38 @@
 // Checks the options of workflows, steps and workers, for callers in JavaScript too.
 
 import * as v from 'valibot';
+import { millisecondsIn } from '../base/durations.ts';
 import { KommanderError } from '../index.ts';
 
-const unitsMs = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000 } as const;
-const durationMsMax = 100 * 365 * unitsMs.d;
+/** A hundred years. */
+const durationMsMax = 100 * 365 * 86_400_000;
 
 /** Whole milliseconds; NaN for what is no duration. */
 export function msOf(duration: unknown): number {
-  const [, count, unit = 'ms'] = /^(\d+(?:\.\d+)?)(ms|[smhd])$/.exec(String(duration)) ?? [];
-  const ms =
-    typeof duration === 'number' ? duration : Number(count) * unitsMs[unit as keyof typeof unitsMs];
-  return ms <= durationMsMax ? Math.max(0, Math.ceil(ms)) : Number.NaN;
+  const ms = typeof duration === 'string' ? millisecondsIn(duration) : duration;
+  return typeof ms === 'number' && ms <= durationMsMax ? Math.max(0, Math.ceil(ms)) : Number.NaN;
 }
 
 /** The values that an option takes, and their description. */
 export type Rule = readonly [schema: v.GenericSchema, expected: string];
 
+/** What `msOf` reads. */
 export const aDuration: Rule = [
   v.custom((given) => !Number.isNaN(msOf(given))),
-  "milliseconds, or a text such as '30s', '5m', '1h' or '14d'",
+  "milliseconds, or a text such as '30s', '1h30m' or '14d'",
 ];
+/** Of any signature. */
 export const aFunction: Rule = [v.function(), 'a function'];
+/** A boolean. */
 export const aFlag: Rule = [v.boolean(), 'true or false'];
 
+/** Both bounds are inclusive. */
 export function whole(min: number, max: number): Rule {
   const schema = v.pipe(v.number(), v.integer(), v.minValue(min), v.maxValue(max));
   return [schema, `a whole number from ${min} to ${max}`];
 }
 
-/** @throws INVALID_OPTION */
+/** Refuses unknown options, and values that their rules do not take. @throws INVALID_OPTION */
 export function checkOptions(
   owner: string,
   given: unknown,

@@ -4,6 +4,7 @@
 import { isKommanderError, KommanderError } from '../index.ts';
 import type { WaitOptions } from './api.ts';
 import { type Link, type News, pauseMs } from './link.ts';
+import { errorOf } from './problems.ts';
 import type { Started } from './service/operating.ts';
 import { type Ending, nameOf } from './service/state.ts';
 import { stored } from './values.ts';
@@ -17,6 +18,7 @@ interface Waiter {
   readonly end: (ending: Ending | { readonly thrown: Error }) => void;
 }
 
+/** The waiting callers of one link. */
 export class Results {
   readonly #link: Link;
   readonly #waiters = new Map<string, Set<Waiter>>();
@@ -110,12 +112,13 @@ function passes(error: unknown): boolean {
   return isKommanderError(error) && (error.retryable || error.mayHaveCommitted);
 }
 
-function failureOf({ run, status, error }: Ending): KommanderError {
+function failureOf({ run, status, error, problem }: Ending): KommanderError {
   const { workflow, id } = nameOf(run);
   const what = status === 'cancelled' ? 'was cancelled' : `has failed: ${error}`;
   return new KommanderError(`the run ${run} ${what}`, {
     code: 'WORKFLOW_FAILED',
     details: { workflow, runId: id, runStatus: status },
+    cause: problem && errorOf(problem),
   });
 }
 

@@ -1,20 +1,48 @@
-// The values and errors that a run stores. A function gets the same copy of them when it first runs
+// The values that a run stores. A function gets the same copy of them when it first runs
 // as when it is replayed, on a node and through the client.
 
-import { types } from 'node:util';
-import { type ErrorCode, KommanderError } from '../index.ts';
+import { isDeepStrictEqual, types } from 'node:util';
+import { KommanderError } from '../index.ts';
 
 /** A write has several values, and the port takes 1 MiB and 64 levels. */
-export const valueLimits = { sizeMax: 262_144, depthMax: 50, errorLengthMax: 1_024 } as const;
+export const valueLimits = { sizeMax: 262_144, depthMax: 50 } as const;
 
+/** A copy of a value, as a run keeps it. */
 export interface Stored {
   readonly value: unknown;
   /** About the bytes of its JSON. */
   readonly size: number;
 }
 
-/** A copy. @param what begins the message of the error @throws INVALID_ARGUMENT */
+/**
+ * Copies and measures a value.
+ *
+ * @param what begins the message of the error
+ * @throws INVALID_ARGUMENT it is not data, or is too large
+ */
 export function stored(what: string, given: unknown): Stored {
+  return copied(what, given, copyOfBytes);
+}
+
+/** Whether two stored values are equal. Release 0.4.0 has stored each Buffer as a Uint8Array. */
+export function isSameValue(one: unknown, other: unknown): boolean {
+  const plain = (value: unknown): unknown =>
+    copied('the value', value, (bytes) => new Uint8Array(bytes)).value;
+  return isDeepStrictEqual(plain(one), plain(other));
+}
+
+/** The error for a mistake of the caller. */
+export function invalid(message: string): KommanderError {
+  return new KommanderError(message, { code: 'INVALID_ARGUMENT' });
+}
+
+/** `Buffer.from` would put small ones into a pool, which each of them keeps alive. */
+function copyOfBytes(bytes: Uint8Array): Uint8Array {
+  const copy = new Uint8Array(bytes);
+  return Buffer.isBuffer(bytes) ? Buffer.from(copy.buffer) : copy;
+}
+
+function copied(what: string, given: unknown, copyBytes: typeof copyOfBytes): Stored {
   const path: unknown[] = [];
   let size = 0;
   const refuse = (problem: string): never => {
@@ -39,7 +67,7 @@ export function stored(what: string, given: unknown): Stored {
     if (typeof value === 'function' || typeof value === 'symbol') notData(`a ${typeof value}`);
     if (typeof value !== 'object' || value === null) return value === 0 ? 0 : value;
     if (Array.isArray(value)) return Array.from(value, (item, at) => inner(at, item));
-    if (types.isUint8Array(value)) return new Uint8Array(value);
+    if (types.isUint8Array(value)) return copyBytes(value);
     if (types.isDate(value)) return new Date(value);
     if (types.isSet(value)) return new Set(Array.from(value, (item, at) => inner(at, item)));
     if (types.isMap(value))
@@ -56,53 +84,4 @@ export function stored(what: string, given: unknown): Stored {
     return copy;
   }
   return { value: copyOf(given), size };
-}
-
-/** What is kept of an error. */
-export interface Problem {
-  readonly name: string;
-  readonly message: string;
-  readonly code?: string | undefined;
-  readonly refusal?: string | undefined;
-}
-
-/** Never throws. */
-export function problemOf(thrown: unknown): Problem {
-  const short = (text: unknown): string | undefined =>
-    typeof text === 'string' ? text.slice(0, 100) : undefined;
-  try {
-    const texts: string[] = [];
-    for (let each = thrown; texts.length < 4 && (each ?? texts[0] === undefined); ) {
-      const { message = each, cause } = Object(each) as { message?: unknown; cause?: unknown };
-      if (texts.length === 0 || typeof message === 'string') texts.push(String(message));
-      each = message === each ? undefined : cause;
-    }
-    const { name, code, details } = Object(thrown) as KommanderError;
-    return {
-      name: short(name) ?? 'Error',
-      message: (texts.join('; caused by ') || String(thrown)).slice(0, valueLimits.errorLengthMax),
-      code: short(code),
-      refusal: short(details?.refusal),
-    };
-  } catch {
-    // A getter of the application has thrown.
-    return { name: 'Error', message: 'an error that has no text' };
-  }
-}
-
-export function ownProblem(code: ErrorCode, message: string, refusal?: string): Problem {
-  return { name: 'KommanderError', message, code, refusal };
-}
-
-/** The error that a function gets in place of the one that was thrown. */
-export function errorOf({ name, message, code, refusal }: Problem, cause?: unknown): Error {
-  if (name !== 'KommanderError' || code === undefined)
-    return Object.assign(new Error(message), { name }, code === undefined ? {} : { code });
-  const details = refusal === undefined ? {} : { refusal };
-  const options = { code: code as ErrorCode, details, cause, mayHaveCommitted: false };
-  return new KommanderError(message, options);
-}
-
-export function invalid(message: string): KommanderError {
-  return new KommanderError(message, { code: 'INVALID_ARGUMENT' });
 }

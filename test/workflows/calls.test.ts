@@ -102,9 +102,14 @@ test('a write is not repeated if it may have committed, or if its worker has sto
     const id = await flows.start(once);
     await refused.promise;
     if (code === 'STATE_FULL') await worker.stop({ timeoutMs: 0 });
-    onCall = () => {};
+    const calls: string[] = [];
+    onCall = (name) => calls.push(name);
     await cluster.advance(1_000);
-    assert.deepEqual((await flows.inspect(once, id))?.steps, []);
+    assert.ok(!calls.includes('save'));
+    // Its result is handed in without the lease instead.
+    assert.partialDeepStrictEqual((await flows.inspect(once, id))?.steps, [
+      { name: 'pay', status: 'due', isLate: true, result: 1 },
+    ]);
   }
 });
 

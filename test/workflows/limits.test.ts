@@ -5,9 +5,11 @@ import { execFile } from 'node:child_process';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import { defineWorkflow } from '../../src/workflows/index.ts';
-import { cancel, retry, signal, start } from '../../src/workflows/service/operating.ts';
+import { cancel, retry, start } from '../../src/workflows/service/operating.ts';
+import { signal } from '../../src/workflows/service/signals.ts';
 import { limits, type Run, shardIn, type Turn } from '../../src/workflows/service/state.ts';
-import { check, due, review, save, take } from '../../src/workflows/service/working.ts';
+import { due } from '../../src/workflows/service/waits.ts';
+import { check, review, save, take } from '../../src/workflows/service/working.ts';
 import { Replay, taskLimits } from '../../src/workflows/worker/replay.ts';
 import { quickStart } from '../support/quick-start.ts';
 
@@ -27,8 +29,7 @@ function started(turn: Turn, id: string, input?: unknown): Run {
 
 test('the oldest finished runs are dropped, by their number and by their size', () => {
   const turn = newTurn();
-  const end = (id: string, input?: unknown) =>
-    cancel(turn, started(turn, id, input), { workflow: 'w', id });
+  const end = (id: string, input?: unknown) => cancel(turn, started(turn, id, input), {});
   for (let at = 0; at <= limits.keptCountMax; at++) end(`${at}`);
   assert.deepEqual(
     [turn.shard.runs.size, turn.shard.runs.has('w/0')],

@@ -5,7 +5,14 @@ import { inspect } from 'node:util';
 import { type Command, Option } from 'commander';
 import { harmless } from '../../base/shown-json.ts';
 import { timeText } from '../../base/wording.ts';
-import type { RunDetails, RunStatus, StepSummary, Workflows } from '../../workflows/index.ts';
+import type {
+  RemainingEffect,
+  RunDetails,
+  RunStatus,
+  RunSummary,
+  StepSummary,
+  Workflows,
+} from '../../workflows/index.ts';
 import { countIn } from '../arguments.ts';
 import { addClusterCommand, addCommand, choosing } from '../command.ts';
 import { clientOf } from '../remote/client.ts';
@@ -25,6 +32,19 @@ const statuses = [
   'cancelled',
 ] as const satisfies RunStatus[];
 
+const reasons: Readonly<Record<RemainingEffect['reason'], string>> = {
+  'no-undo': 'has taken effect, and has no undo',
+  'not-undone': 'has taken effect, and is not undone',
+  unknown: 'may have taken effect',
+};
+
+/** What `--force` does, for the commands that have it. */
+const forced: Readonly<Record<string, string>> = {
+  cancel: 'end it at once, without undos and without a worker',
+  retry: 'retry it although that could forget or repeat an effect',
+};
+
+/** Adds `kommander runs` and its subcommands. */
 export function addRunCommands(program: Command): void {
   const runs = addClusterCommand(program, {
     name: 'runs',
@@ -66,16 +86,19 @@ export function addRunCommands(program: Command): void {
     .addOption(
       choosing(new Option('--status <STATUS>', 'only the runs with this status'), statuses),
     )
+    .option('--unsettled', 'only the runs that have ended without undoing all that has an undo')
     .option('--limit <N>', 'how many, up to 1000', '20')
     .option('--before <CURSOR>', 'go on after the run that has this cursor in the JSON')
     .action(async (workflow: string | undefined, flags: ListFlags, command: Command) => {
       const { status, before } = flags;
+      // A node of release 0.4.0 refuses the option even if it is undefined.
+      const more = flags.unsettled && { unsettled: true };
       const limit = countIn('--limit', flags.limit, 1);
-      const found = await (await open(command)).list({ workflow, status, limit, before });
+      const found = await (await open(command)).list({ workflow, status, limit, before, ...more });
       const rows = found.map((run) => [
         run.workflow,
         run.id,
-        run.status,
+        statusText(run),
         timeText(run.startedAtMs),
         cut(run.error ?? run.waitsFor ?? '-'),
       ]);
@@ -96,9 +119,13 @@ export function addRunCommands(program: Command): void {
   forRun('signal', 'send a signal to a run', ` shipped '{"parcel":"P4"}'`)
     .argument('<NAME>')
     .argument('[DATA]', 'JSON, or else a text')
-    .action(async (...[workflow, id, name, data, , command]: SignalArguments) => {
+    .option(
+      '--idempotency-key <KEY>',
+      'ignore the signal if one with this name and key was accepted',
+    )
+    .action(async (...[workflow, id, name, data, { idempotencyKey }, command]: SignalArguments) => {
       const value: unknown = data === undefined ? undefined : JSON.parse(jsonText(data));
-      await (await open(command)).signal(workflow, id, name, value);
+      await (await open(command)).signal(workflow, id, name, value, { idempotencyKey });
       show(command, { changed: true }, () => '');
     });
 
@@ -108,8 +135,8 @@ export function addRunCommands(program: Command): void {
     ['remove', 'delete a run that has ended', 'has not ended; cancel it first'],
   ] as const) {
     const own = forRun(name, summary);
-    if (name === 'cancel')
-      own.option('--force', 'end it at once, without undos and without a worker');
+    const force = forced[name];
+    if (force !== undefined) own.option('--force', force);
     own.action(async (workflow: string, id: string, { force = false }: { force?: boolean }) => {
       const changed = await (await open(own))[name](workflow, id, { force });
       show(own, { changed }, () => (changed ? '' : `the run ${unchanged}\n`));
@@ -118,19 +145,33 @@ export function addRunCommands(program: Command): void {
   }
 }
 
-type SignalArguments = [string, string, string, string | undefined, object, Command];
+type SignalArguments = [
+  string,
+  string,
+  string,
+  string | undefined,
+  { readonly idempotencyKey?: string },
+  Command,
+];
 
 interface ListFlags {
   readonly status?: RunStatus;
+  readonly unsettled?: true;
   readonly limit: string;
   readonly before?: string;
 }
 
+function statusText({ status, isStopping, isUnsettled }: RunSummary): string {
+  if (isStopping) return `${status}, undoing`;
+  return isUnsettled ? `${status}, unsettled` : status;
+}
+
 function runText(run: RunDetails): string {
   const facts = [
-    ['status', `${run.status} since ${timeText(run.sinceMs)}`],
+    ['status', `${statusText(run)} since ${timeText(run.sinceMs)}`],
     ['started', timeText(run.startedAtMs)],
     ['input', valueText(run.input)],
+    ...(run.progress === undefined ? [] : [['progress', valueText(run.progress)]]),
     ...(run.status === 'completed' ? [['result', valueText(run.result)]] : []),
     ...(run.unreadSignals.length > 0 ? [['unread signals', run.unreadSignals.join(', ')]] : []),
   ];
@@ -139,18 +180,29 @@ function runText(run: RunDetails): string {
     [step.kind, step.target].join(' ').trim(),
     step.status,
     timeText(step.sinceMs),
-    `${step.failureCount || '-'}`,
+    failuresText(step),
     cut(noteOf(step)),
   ]);
   const heads = ['step', 'kind', 'status', 'since', 'failures', 'note'];
   const error = run.error === undefined ? '' : `${harmless(run.error)}\n`;
-  return [linesText(alignedLines(facts)), error, tableText(heads, steps)]
-    .filter(Boolean)
-    .join('\n');
+  // A node of release 0.4.0 does not tell what remains.
+  const { remaining = [] } = run;
+  const remains = remaining.map(({ name, reason, target }) => [
+    name ?? '(any step that was running)',
+    reasons[reason],
+    target ?? '-',
+  ]);
+  const tables = [tableText(heads, steps), tableText(['remains', 'why', 'target'], remains)];
+  return [linesText(alignedLines(facts)), error, ...tables].filter(Boolean).join('\n');
 }
 
-function noteOf({ status, dueMs, error, result }: StepSummary): string {
+function failuresText({ failureCount, lostCount }: StepSummary): string {
+  return lostCount === undefined ? `${failureCount || '-'}` : `${failureCount}, ${lostCount} lost`;
+}
+
+function noteOf({ status, dueMs, error, result, isLate }: StepSummary): string {
   if (status === 'done') return valueText(result);
+  if (isLate) return `succeeded late: ${valueText(result)}`;
   return [dueMs && `until ${timeText(dueMs)}`, error].filter(Boolean).join(', after: ') || '-';
 }
 

@@ -132,11 +132,17 @@ export function needsFullAccess({ operation }: Method): boolean {
   return fullAccessKey in (operation.options ?? {});
 }
 
+/** Many runs of workflows share a key, so a query of one run names another that a token needs. */
+const tokenKey = Symbol.for('kommander.tokenKey');
+type TokenKeyOf = (input: unknown) => string;
+
 /** @throws PERMISSION_DENIED, WAIT_TIMEOUT */
 export function checkAdmitted(admitted: Admitted): Promise<void> | undefined {
   const { service, caller, method, input } = admitted;
   const kind = method.kind === 'commands' ? 'command' : 'query';
-  const key = method.operation.options?.key === undefined ? undefined : admitted.key;
+  const { options } = method.operation;
+  const tokenKeyOf = Reflect.get(options ?? {}, tokenKey) as TokenKeyOf | undefined;
+  const key = tokenKeyOf?.(input) ?? (options?.key === undefined ? undefined : admitted.key);
   return checkAllowed(service, caller, { kind, name: method.name, input, key });
 }
 

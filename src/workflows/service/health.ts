@@ -1,63 +1,101 @@
-// The findings and gauges of the service. The work grows with the workflows, not with the runs.
+// The findings and gauges of the service. The work grows with the workflows and with the runs that
+// workers hold, not with the runs that wait.
 
 import type { Health, QueryContext } from '../../index.ts';
-import { runStatuses, type Shards } from './state.ts';
+import { indexedRun, type Line, nameOf, runStatuses, type Shards } from './state.ts';
 import { countsOf, type RunCounts } from './views.ts';
 
-/** How long a run is ready before that is a finding. A deployment must not cause one. */
-const readyMsMax = 60_000;
+/** After how many milliseconds something is a finding. A deployment must not cause one. */
+export const patience = {
+  readyMs: 60_000,
+  /** For a step without a timeout. */
+  stepMs: 600_000,
+  /** For such a step in a run that has failed or was cancelled. */
+  stoppingStepMs: 60_000,
+} as const;
+
 /** The workflows that have series of their own. */
 const seriesCountMax = 100;
+/** The workflows that have a finding of each kind. */
+const findingsPerKindMax = 12;
 
+interface Trouble {
+  readonly cause: 'runs-stranded' | 'runs-failed';
+  /** Ends the sentence "the workflow has runs …". */
+  readonly problem: string;
+  /** The flags with which `kommander runs list` finds them. */
+  readonly flags: string;
+  readonly advice: string;
+  readonly concerns: (counts: RunCounts) => boolean;
+}
+
+/** The option `health` of all versions. */
 export function healthOf(state: Shards, { timeMs }: QueryContext): Health | undefined {
   const all = countsOf(state);
   if (all.length === 0) return undefined;
-  const delays = new Map<string, number>();
-  for (const { lines, runs } of state.values())
-    for (const [workflow, { ready }] of lines) {
-      const [first = ''] = ready;
-      const delayMs = timeMs - (runs.get(first)?.sinceMs ?? timeMs);
-      delays.set(workflow, Math.max(delays.get(workflow) ?? 0, delayMs));
-    }
+  const delays = delaysOf(state, timeMs);
   const delayOf = ({ workflow }: RunCounts): number => delays.get(workflow) ?? 0;
-  const finding = (
-    status: 'ready' | 'stuck' | 'failed',
-    words: { readonly cause: string; readonly problem: string; readonly advice: string },
-    concerned = all.filter((counts) => counts[status] > 0),
-  ): Health['findings'] =>
-    concerned.slice(0, 16).map((counts) => ({
-      cause: words.cause,
-      severity: 'warning',
-      summary: `the workflow "${counts.workflow}" has runs ${words.problem}`,
-      evidence: [
-        runStatuses
-          .flatMap((each) => (counts[each] > 0 ? `${counts[each]} ${each}` : []))
-          .join(', '),
-      ],
-      nextStep: `\`kommander runs list ${counts.workflow} --status ${status}\` lists them. ${words.advice}`,
-    }));
+  const slow = withSlowSteps(state, timeMs);
+  const has = (workflow: string, index: (line: Line) => Set<string> | undefined): boolean =>
+    [...state.values()].some(({ lines }) => {
+      const line = lines.get(workflow);
+      return line !== undefined && (index(line)?.size ?? 0) > 0;
+    });
+  const troubles: Trouble[] = [
+    {
+      cause: 'runs-stranded',
+      problem: 'that its code cannot continue',
+      flags: '--status stuck',
+      advice: 'Each has the reason. They go on when a worker with fitting code starts.',
+      concerns: ({ stuck }) => stuck > 0,
+    },
+    {
+      cause: 'runs-stranded',
+      problem: 'that no worker takes',
+      flags: '--status ready',
+      advice: 'Start a worker that has this workflow, or raise the concurrency of the workers.',
+      concerns: (counts) => delayOf(counts) >= patience.readyMs,
+    },
+    {
+      cause: 'runs-stranded',
+      problem: 'with a step that does not end',
+      flags: '--status running',
+      advice:
+        'Each names its step. If the step hangs, restart its worker, which has it run again. Give it a `timeout`, also if it is meant to take this long.',
+      concerns: ({ workflow }) => slow.has(workflow),
+    },
+    {
+      cause: 'runs-stranded',
+      problem: 'that call a command which its service does not have yet',
+      flags: '--status waiting',
+      advice:
+        'They go on when the service has switched; `kommander upgrade status` shows what blocks that.',
+      concerns: ({ workflow }) => has(workflow, ({ early }) => early),
+    },
+    {
+      cause: 'runs-failed',
+      problem: 'that have ended without undoing all that they did',
+      flags: '--unsettled',
+      advice:
+        '`kommander runs show` names what remains. Retry a run whose undo has failed. Otherwise settle what remains by hand, and remove the run.',
+      concerns: ({ workflow }) => has(workflow, ({ unsettled }) => unsettled),
+    },
+    {
+      cause: 'runs-failed',
+      problem: 'that have failed',
+      flags: '--status failed',
+      advice:
+        'Correct the cause and retry them, or remove them. A child is retried with its parent.',
+      concerns: ({ failed }) => failed > 0,
+    },
+  ];
   return {
-    findings: [
-      ...finding('stuck', {
-        cause: 'runs-stranded',
-        problem: 'that its code cannot continue',
-        advice: 'Each has the reason. They go on when a worker with fitting code starts.',
-      }),
-      ...finding(
-        'ready',
-        {
-          cause: 'runs-stranded',
-          problem: 'that no worker takes',
-          advice: 'Start a worker that has this workflow, or raise the concurrency of the workers.',
-        },
-        all.filter((counts) => delayOf(counts) >= readyMsMax),
-      ),
-      ...finding('failed', {
-        cause: 'runs-failed',
-        problem: 'that have failed',
-        advice: 'Correct the cause and retry them, or remove them.',
-      }),
-    ],
+    findings: troubles.flatMap((trouble) =>
+      all
+        .filter(trouble.concerns)
+        .slice(0, findingsPerKindMax)
+        .map((counts) => findingOf(trouble, counts)),
+    ),
     gauges: all
       .slice(0, seriesCountMax)
       .flatMap((counts) => [
@@ -67,4 +105,43 @@ export function healthOf(state: Shards, { timeMs }: QueryContext): Health | unde
         ['workflow.delay', delayOf(counts) / 1_000, counts.workflow] as const,
       ]),
   };
+}
+
+function findingOf(
+  { cause, problem, flags, advice }: Trouble,
+  counts: RunCounts,
+): Health['findings'][number] {
+  const present = runStatuses.filter((status) => counts[status] > 0);
+  return {
+    cause,
+    severity: 'warning',
+    summary: `the workflow "${counts.workflow}" has runs ${problem}`,
+    evidence: [present.map((status) => `${counts[status]} ${status}`).join(', ')],
+    nextStep: `\`kommander runs list ${counts.workflow} ${flags}\` lists them. ${advice}`,
+  };
+}
+
+/** How long the first ready run of each workflow has waited. */
+function delaysOf(state: Shards, timeMs: number): Map<string, number> {
+  const delays = new Map<string, number>();
+  for (const shard of state.values())
+    for (const [workflow, { ready }] of shard.lines) {
+      const [first] = ready;
+      const delayMs = first === undefined ? 0 : timeMs - indexedRun(shard, first).sinceMs;
+      delays.set(workflow, Math.max(delays.get(workflow) ?? 0, delayMs));
+    }
+  return delays;
+}
+
+/** The workflows with a step that has no timeout, and has run for too long. */
+function withSlowSteps(state: Shards, timeMs: number): Set<string> {
+  const workflows = new Set<string>();
+  for (const shard of state.values())
+    for (const [key, { steps }] of shard.leases) {
+      const oldest = steps?.find(({ hasTimeout }) => !hasTimeout);
+      if (oldest === undefined) continue;
+      const limitMs = indexedRun(shard, key).isStopping ? patience.stoppingStepMs : patience.stepMs;
+      if (timeMs - oldest.sinceMs >= limitMs) workflows.add(nameOf(key).workflow);
+    }
+  return workflows;
 }

@@ -3,10 +3,13 @@
 
 import * as v from 'valibot';
 import type { Schema } from '../../index.ts';
+import { restoreBuffers } from '../buffers.ts';
+import { problemLimits } from '../problems.ts';
 import {
   type Change,
   keyOf,
   kinds,
+  type Listening,
   limits,
   type RunName,
   type RunStatus,
@@ -14,6 +17,7 @@ import {
   shardKeys,
   shardOf,
   stopKinds,
+  tokenKeyOf,
 } from './state.ts';
 
 const text = (what: string, lengthMax: number): v.GenericSchema<string> =>
@@ -28,12 +32,16 @@ const text = (what: string, lengthMax: number): v.GenericSchema<string> =>
 const count = (max = Number.MAX_SAFE_INTEGER): v.GenericSchema<number> =>
   v.pipe(v.number(), v.integer(), v.minValue(0), v.maxValue(max));
 
+/** Says in messages what `workflowName` takes. */
 export const workflowNames = "1 to 100 letters, digits and the characters '_', '.', ':' and '-'";
+/** Has no slash, which ends it in the key of a run. */
 export const workflowName: v.GenericSchema<string> = v.custom<string>(
   (given) => typeof given === 'string' && /^[\w.:-]{1,100}$/.test(given),
   `the name of a workflow must have ${workflowNames}`,
 );
+/** Of a step, a wait or a signal. */
 export const stepName = text('a name', 200);
+/** The longest lease that a worker may ask for. */
 export const leaseMsMax = 3_600_000;
 
 const named = { workflow: workflowName, id: text('the id', 256) };
@@ -44,21 +52,33 @@ const data = v.optional(v.unknown());
 const short = v.optional(text('a text', 512));
 const longText = v.pipe(v.string(), v.maxLength(8_192));
 
+/** An entry's name may have a prefix before that of its step. */
+const entryName = v.pipe(v.string(), v.maxLength(256));
+
+/** Starts a run, unless its id is in use. */
 export interface Start extends RunName {
   readonly input?: unknown;
   /** Claims the run for the caller's worker. */
   readonly leaseMs?: number | undefined;
 }
 
+/** Gives data to one wait of a run. */
 export interface Signal extends RunName {
   readonly name: string;
   readonly data?: unknown;
 }
 
-export interface Cancel extends RunName {
+/** Has a command of its own, because version 1 would ignore the key. */
+export interface KeyedSignal extends Signal {
+  readonly idempotencyKey: string;
+}
+
+/** Cancels or retries a run. */
+export interface Forcible extends RunName {
   readonly force?: boolean | undefined;
 }
 
+/** Claims up to `count` ready runs of these workflows. */
 export interface Take {
   readonly shard: string;
   readonly workflows: readonly string[];
@@ -66,6 +86,10 @@ export interface Take {
   readonly leaseMs: number;
 }
 
+/** A step that a worker runs, or will begin once this write is durable. */
+export type Running = readonly [name: string, ageMs: number, hasTimeout: boolean];
+
+/** What a worker writes of a run that it holds. Version 1 ignores the fields after `error`. */
 export interface Save {
   readonly run: string;
   readonly token: number;
@@ -74,23 +98,47 @@ export interface Save {
   readonly status: RunStatus;
   readonly result?: unknown;
   readonly error?: string | undefined;
+  readonly running?: readonly Running[] | undefined;
+  /** Absent if the run has never waited for a signal. */
+  readonly listening?: Listening | undefined;
+  readonly progress?: { readonly value?: unknown } | undefined;
+  /** With the status `ready`: the run continues as new. */
+  readonly next?: { readonly input?: unknown } | undefined;
+  /** With the status `stuck`: steps have run whose outcomes could not be written. */
+  readonly hasLostWork?: boolean | undefined;
 }
 
+/** Keeps the leases of runs that are in long steps. */
 export interface Renew {
   readonly shard: string;
-  readonly leases: readonly (readonly [run: string, token: number])[];
+  readonly leases: readonly (readonly [run: string, token: number, running?: readonly Running[]])[];
 }
 
+/** The result of an attempt that was given up, or whose worker had lost the run. */
+export interface Late {
+  readonly run: string;
+  /** With `repeat`, what the attempt's idempotency key was made of. */
+  readonly uid: string;
+  readonly repeat: number;
+  /** The entry that the attempt would have had in time. */
+  readonly change: Change;
+}
+
+/** Selects runs. */
 export interface Listing {
   readonly workflow?: string | undefined;
   readonly status?: RunStatus | undefined;
+  readonly unsettled?: boolean | undefined;
   readonly limit?: number | undefined;
   readonly before?: string | undefined;
 }
 
+const field = v.nullable(v.union([longText, v.number(), v.boolean()]));
+const fields = v.pipe(v.record(longText, field), v.maxEntries(problemLimits.fieldsMax));
+
 const change = v.object({
-  name: v.pipe(v.string(), v.maxLength(256)),
-  kind: v.picklist([...kinds, ...stopKinds]),
+  name: entryName,
+  kind: v.picklist([...kinds, ...stopKinds, 'lost', 'unused']),
   state: v.picklist(['waiting', 'done', 'failed']),
   value: data,
   error: v.optional(
@@ -99,16 +147,29 @@ const change = v.object({
       message: longText,
       code: v.optional(longText),
       refusal: v.optional(longText),
+      fields: v.optional(fields),
     }),
   ),
   target: short,
   command: v.optional(longText),
+  version: v.optional(count()),
   key: v.optional(longText),
   dueMs: v.optional(count(2 ** 50)),
   afterMs: v.optional(count(2 ** 50)),
   hasUndo: v.optional(v.boolean()),
   size: count(limits.runSizeMax),
 });
+
+const running = v.pipe(
+  v.array(v.tuple([entryName, count(), v.boolean()])),
+  v.maxLength(limits.shownStepsMax),
+);
+
+/** An input with values of the application, which may have come through the port. */
+function withValues(entries: v.ObjectEntries): v.GenericSchema {
+  const marked = v.object({ ...entries, buffers: v.optional(v.array(count())) });
+  return v.pipe(marked, v.transform(restoreBuffers));
+}
 
 interface Options<Input> {
   readonly input: Schema<Input>;
@@ -125,15 +186,29 @@ function forWorkers<Input>(input: v.GenericSchema, key: (input: Input) => string
   return Object.assign(options(input, key), { [Symbol.for('kommander.fullAccess')]: true });
 }
 
+/** The key of a call is its shard, but a token for one run must not cover the whole shard. */
+function forOneRun(input: v.GenericSchema): Options<RunName> {
+  return Object.assign(options(input, byName), { [Symbol.for('kommander.tokenKey')]: tokenKeyOf });
+}
+
 const byName = (name: RunName): string => shardOf(keyOf(name));
 const byRun = (input: { readonly run: string }): string => shardOf(input.run);
 const byShard = (input: { readonly shard: string }): string => input.shard;
 
+/** The options of the public commands and queries. */
 export const inputs = {
-  start: options<Start>(v.object({ ...named, input: data, leaseMs: v.optional(leaseMs) }), byName),
-  signal: options<Signal>(v.object({ ...named, name: stepName, data }), byName),
-  cancel: options<Cancel>(v.object({ ...named, force: v.optional(v.boolean()) }), byName),
+  start: options<Start>(
+    withValues({ ...named, input: data, leaseMs: v.optional(leaseMs) }),
+    byName,
+  ),
+  signal: options<Signal>(withValues({ ...named, name: stepName, data }), byName),
+  signalOnce: options<KeyedSignal>(
+    withValues({ ...named, name: stepName, data, idempotencyKey: text('the key', 256) }),
+    byName,
+  ),
+  forcible: options<Forcible>(v.object({ ...named, force: v.optional(v.boolean()) }), byName),
   named: options<RunName>(v.object(named), byName),
+  published: forOneRun(v.object(named)),
   take: forWorkers<Take>(
     v.object({
       shard,
@@ -144,17 +219,31 @@ export const inputs = {
     byShard,
   ),
   save: forWorkers<Save>(
-    v.object({
+    withValues({
       run,
       token: count(),
       changes: v.pipe(v.array(change), v.maxLength(limits.batchSize / limits.entrySize + 2)),
       status: v.picklist(runStatuses),
       result: data,
       error: v.optional(longText),
+      running: v.optional(running),
+      listening: v.optional(
+        v.object({ waits: v.array(entryName), yielding: v.optional(v.array(entryName)) }),
+      ),
+      progress: v.optional(v.object({ value: data })),
+      next: v.optional(v.object({ input: data })),
+      hasLostWork: v.optional(v.boolean()),
     }),
     byRun,
   ),
-  renew: forWorkers<Renew>(v.object({ shard, leases: v.array(v.tuple([run, count()])) }), byShard),
+  late: forWorkers<Late>(
+    withValues({ run, uid: text('the uid', 64), repeat: count(), change }),
+    byRun,
+  ),
+  renew: forWorkers<Renew>(
+    v.object({ shard, leases: v.array(v.tuple([run, count(), v.optional(running)])) }),
+    byShard,
+  ),
   review: forWorkers<{ readonly shard: string }>(v.object({ shard }), byShard),
   history: options<{ readonly run: string; readonly from: number }>(
     v.object({ run, from: count() }),
@@ -162,10 +251,12 @@ export const inputs = {
   ),
 };
 
+/** The input of the query `list`. */
 export const listing = v.optional(
   v.strictObject({
     workflow: v.optional(workflowName),
     status: v.optional(v.picklist(runStatuses)),
+    unsettled: v.optional(v.boolean()),
     limit: v.optional(v.pipe(count(1_000), v.minValue(1))),
     before: short,
   }),

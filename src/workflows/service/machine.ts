@@ -1,35 +1,34 @@
 // The service that keeps the runs. It knows nothing of their code, so that deployments of workflows
 // need no version of it.
 
-import { command, defineMachine, type Refusal } from '../../index.ts';
+import { command, defineMachine, query, type Refusal } from '../../index.ts';
+import { markBuffers } from '../buffers.ts';
+import { abandon, release, startChild, undoChild } from './children.ts';
 import { healthOf } from './health.ts';
-import { inputs } from './inputs.ts';
+import { type Forcible, inputs } from './inputs.ts';
+import type { Entering, Leaving } from './messages.ts';
+import { cancel, remove, retry, start } from './operating.ts';
+import { enter, leave } from './places.ts';
+import { ofRun, queries } from './queries.ts';
+import { signal, signalOnce } from './signals.ts';
 import {
-  type Answer,
-  answerIn,
-  type ChildStart,
-  type Entering,
-  enter,
-  type Leaving,
-  leave,
-} from './messages.ts';
-import { abandon, cancel, remove, retry, signal, start } from './operating.ts';
-import { queries } from './queries.ts';
-import {
-  type Address,
   type Context,
   events,
   keyOf,
   type Run,
   type RunName,
+  runAt,
   type State,
   serviceName,
+  serviceVersion,
   shardIn,
   shardOf,
   type Turn,
 } from './state.ts';
 import { firstVersion } from './v1/machine.ts';
-import { answer, check, due, renew, review, save, take } from './working.ts';
+import { publishedOf } from './views.ts';
+import { answer, due, reply } from './waits.ts';
+import { check, late, renew, review, save, take } from './working.ts';
 
 type Handler<Input, Result> = (state: State, input: Input, context: Context) => Result;
 
@@ -39,23 +38,31 @@ function inShard<Input, Result>(
   return (state, input, context) => work({ shard: shardIn(state, context.key), context }, input);
 }
 
+/** For a command whose answer has values of the application. */
+function withValues<Input, Result>(
+  work: (turn: Turn, input: Input) => Result,
+): Handler<Input, Result> {
+  return inShard((turn, input: Input) => markBuffers(work(turn, input)));
+}
+
 function withRun<Input extends RunName, Result>(
   work: (turn: Turn, run: Run, input: Input) => Result,
 ): Handler<Input, Result | Refusal<'NO_SUCH_RUN', undefined>> {
   return (state, input, context) => {
-    const run = runIn(state, keyOf(input));
-    if (run === undefined) return context.refuse('NO_SUCH_RUN');
-    return work({ shard: shardIn(state, context.key), context }, run, input);
+    const shard = state.get(context.key);
+    const run = shard && runAt(shard, keyOf(input));
+    if (shard === undefined || run === undefined) return context.refuse('NO_SUCH_RUN');
+    return work({ shard, context }, run, input);
   };
 }
 
-function runIn(state: State, key: string): Run | undefined {
-  return state.get(shardOf(key))?.runs.get(key);
-}
+const byName = { key: (name: RunName): string => shardOf(keyOf(name)) };
+const byRun = { key: ({ run }: { readonly run: string }): string => shardOf(run) };
+const byShard = { key: ({ shard }: { readonly shard: string }): string => shard };
 
 const machine = defineMachine({
   name: serviceName,
-  version: 2,
+  version: serviceVersion,
   previous: firstVersion,
   initial: (): State => new Map(),
   keyed: true,
@@ -65,31 +72,32 @@ const machine = defineMachine({
   journal: { keptMs: 5_000 },
   health: healthOf,
   commands: {
-    start: command(inputs.start, inShard(start)),
+    start: command(inputs.start, withValues(start)),
     signal: command(inputs.signal, withRun(signal)),
-    cancel: command({ ...inputs.cancel, frees: true }, withRun(cancel)),
-    retry: command(inputs.named, withRun(retry)),
+    signalOnce: command(inputs.signalOnce, withRun(signalOnce)),
+    cancel: command({ ...inputs.forcible, frees: true }, withRun<Forcible, boolean>(cancel)),
+    retry: command(
+      inputs.forcible,
+      withRun((turn, run, given: Forcible) => retry(turn, run, given)),
+    ),
     remove: command({ ...inputs.named, frees: true }, withRun(remove)),
-    take: command(inputs.take, inShard(take)),
-    save: command(inputs.save, inShard(save)),
+    take: command(inputs.take, withValues(take)),
+    save: command(inputs.save, withValues(save)),
+    late: command(inputs.late, inShard(late)),
     renew: command({ ...inputs.renew, frees: true }, inShard(renew)),
     review: command(inputs.review, inShard(review)),
     check: command({ key: (shard: string) => shard }, inShard(check)),
-    due: command({ key: ({ run }: { run: string; name: string }) => shardOf(run) }, inShard(due)),
-    startChild: command(
-      { key: (child: ChildStart) => shardOf(keyOf(child)) },
-      inShard((turn, child: ChildStart) => void start(turn, child)),
-    ),
-    abandon: command({ key: inputs.named.key }, inShard(abandon)),
-    answer: command({ key: ({ run }: Answer) => shardOf(run) }, inShard(answer)),
-    reply: command(
-      { key: ({ run }: Address) => shardOf(run) },
-      inShard((turn, to: Address) => answer(turn, answerIn(turn, to))),
-    ),
+    due: command(byRun, inShard(due)),
+    startChild: command(byName, inShard(startChild)),
+    undoChild: command(byName, inShard(undoChild)),
+    abandon: command(byName, inShard(abandon)),
+    release: command(byShard, inShard(release)),
+    answer: command(byRun, inShard(answer)),
+    reply: command(byRun, inShard(reply)),
     enter: command({ key: ({ place }: Entering) => shardOf(place) }, inShard(enter)),
     leave: command({ key: ({ place }: Leaving) => shardOf(place) }, inShard(leave)),
   },
-  queries,
+  queries: { ...queries, published: query(inputs.published, ofRun(publishedOf)) },
 });
 
 type Inferred = typeof machine;

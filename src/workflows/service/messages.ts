@@ -1,13 +1,16 @@
-// What runs ask of other keys: the commands of services, child runs, and places under a limit of
-// concurrency. All of it travels as messages, and so happens once.
+// What a run sends to other keys: the commands of services, and what concerns its children, its
+// parent and its limit of concurrency. All of it travels as messages, and so happens once.
 
-import type { Problem } from '../values.ts';
-import { ownProblem, problemOf, stored } from '../values.ts';
+import { ownProblem, type Problem, problemOf } from '../problems.ts';
+import { remainingOf, worstOf } from './remaining.ts';
+import { obstacleToRetry } from './rewinding.ts';
 import {
   type Address,
+  type Change,
   type Entry,
+  isStop,
+  isUndo,
   keyOf,
-  limits,
   nameOf,
   type Run,
   type RunName,
@@ -17,39 +20,71 @@ import {
 } from './state.ts';
 
 /** How a wait has ended. One that is `done` has an error if its result could not be sent. */
-export interface Answer extends Address {
+export interface Outcome extends Pick<Change, 'value' | 'error' | 'left' | 'obstacle'> {
   readonly state: 'done' | 'failed';
-  readonly value?: unknown;
-  readonly error?: Problem | undefined;
 }
 
-export interface ChildStart extends RunName {
-  readonly input: unknown;
+/** An outcome on its way to a wait. */
+export interface Answer extends Address, Outcome {
+  /** The child that answers, if it is kept until its parent releases it. */
+  readonly pinned?: RunName | undefined;
+}
+
+/** A child, and the wait that gets its answer. */
+export interface ChildCall extends RunName {
   readonly parent: Address;
 }
 
+/** Starts a child, or resumes it after its parent was retried. */
+export interface ChildStart extends ChildCall {
+  readonly input: unknown;
+  readonly hasUndo?: boolean | undefined;
+  /** The child has run before and may have left effects, which a new run would repeat. */
+  readonly hasRun?: boolean | undefined;
+  readonly force?: boolean | undefined;
+}
+
+/** Completed children of one workflow and shard that their parent will no longer undo. */
+export interface Release {
+  readonly shard: string;
+  readonly workflow: string;
+  readonly ids: readonly string[];
+}
+
+/** Asks for a place under a limit of concurrency. */
 export interface Entering {
   readonly place: string;
   readonly limit: number;
   readonly from: Address;
 }
 
+/** Gives a place back, or leaves its queue. */
 export interface Leaving {
   readonly place: string;
   readonly run: string;
 }
 
-/** Sends what a new wait waits for. @returns why it cannot be sent */
+/** In the entry of a call or child that is `done` without its result. */
+export const unavailable: Problem = ownProblem(
+  'RESULT_UNAVAILABLE',
+  'it has taken effect, but its result is not data, or is too large for a message',
+);
+
+/** The ids in one release. They fit into a message. */
+const releasedCountMax = 1_000;
+
+/** Sends what a wait waits for, if that is a message. @returns why it cannot be sent */
 export function sendFor(turn: Turn, run: Run, wait: Entry): Problem | undefined {
-  const { name, kind, target = '', command = '', key = '', value: input } = wait;
+  const { name, kind, target = '', command = '', key = '', version = 1, value: input } = wait;
   const from = { run: run.key, stamp: run.stamp, name };
   try {
-    if (kind === 'call')
-      turn.context.send({ service: target, command, key }, input, { onReply: 'reply', tag: from });
-    else if (kind === 'child') {
-      const child = { workflow: target, id: key };
-      sendOwn(turn, 'startChild', keyOf(child), { ...child, input, parent: from });
-    } else if (kind === 'place') {
+    if (kind === 'call') {
+      const address = { service: target, command, key, _version: version };
+      turn.context.send(address, input, { onReply: 'reply', tag: from });
+    } else if (kind === 'child') sendToChild(turn, run, wait, from);
+    else if (kind === 'place') {
+      // A run that has continued as new may have another key now.
+      if (run.place !== target) leavePlace(turn, run);
       sendOwn(turn, 'enter', target, { place: target, limit: Number(input), from });
       run.place = target;
     }
@@ -59,102 +94,109 @@ export function sendFor(turn: Turn, run: Run, wait: Entry): Problem | undefined 
   }
 }
 
-/** Tells the parent, the children and the limit of a run that it has ended. */
-export function sendEnd(turn: Turn, run: Run, waits: readonly Entry[]): void {
-  const { key, parent, place, status, result, error } = run;
-  for (const { kind, target: workflow = '', key: id = '' } of waits)
-    if (kind === 'child') sendOwn(turn, 'abandon', keyOf({ workflow, id }), { workflow, id });
-  if (place !== undefined) sendOwn(turn, 'leave', place, { place, run: key });
+function sendToChild(turn: Turn, run: Run, wait: Entry, parent: Address): void {
+  const child = childOf(wait);
+  if (isUndo(wait.name)) return sendOwn(turn, 'undoChild', keyOf(child), { ...child, parent });
+  const wasRetried = run.stamp !== (run.continuation ?? run).uid;
+  const hasRun =
+    wasRetried && run.history.some(({ kind, target }) => kind === 'lost' && target === wait.name);
+  sendOwn(turn, 'startChild', keyOf(child), {
+    ...child,
+    parent,
+    input: wait.value,
+    ...(wait.hasUndo && { hasUndo: true }),
+    ...(hasRun && { hasRun }),
+    ...(run.isRetryForced && { force: true }),
+  });
+}
+
+/** Cancels the children that a run waits for, once. Each answers when it has ended. */
+export function stopChildren(turn: Turn, run: Run): void {
+  if (run.hasStoppedChildren) return;
+  for (const wait of run.waits ?? []) {
+    if (wait.kind !== 'child' || isUndo(wait.name)) continue;
+    const child = childOf(wait);
+    sendOwn(turn, 'abandon', keyOf(child), child);
+    run.hasStoppedChildren = true;
+  }
+}
+
+/** Lets go of the children that a run could have undone. @returns whether it had any */
+export function releaseChildren(turn: Turn, { history }: Run): boolean {
+  const children = history
+    .filter(({ kind, state, hasUndo }) => kind === 'child' && state === 'waiting' && hasUndo)
+    .map(childOf);
+  if (children.length === 0) return false;
+  // One message for each child could exceed what a command may send.
+  const groups = Map.groupBy(children, (child) => `${shardOf(keyOf(child))} ${child.workflow}`);
+  for (const group of groups.values())
+    while (group.length > 0) sendRelease(turn, group.splice(0, releasedCountMax));
+  return true;
+}
+
+/** @param children of one workflow and shard */
+export function sendRelease(turn: Turn, children: readonly RunName[]): void {
+  const [first] = children;
+  if (first === undefined) return;
+  const ids = children.map(({ id }) => id);
+  const key = keyOf(first);
+  sendOwn(turn, 'release', key, { shard: shardOf(key), workflow: first.workflow, ids });
+}
+
+/** Frees the place that a run holds or awaits, if any. */
+export function leavePlace(turn: Turn, run: Run): void {
+  const { key, place } = run;
+  if (place === undefined) return;
+  sendOwn(turn, 'leave', place, { place, run: key });
   run.place = undefined;
+}
+
+/** Tells the parent of a run, if it has one, how the run has ended. */
+export function answerParent(turn: Turn, run: Run): void {
+  const { parent } = run;
   if (parent === undefined) return;
-  const answer = (outcome: Omit<Answer, keyof Address>): void =>
-    sendOwn(turn, 'answer', parent.run, { ...parent, ...outcome });
-  const what = status === 'failed' ? `has failed: ${error}` : 'was cancelled';
-  const failure = ownProblem('WORKFLOW_FAILED', `the child ${nameOf(key).workflow} ${what}`);
+  if (run.status !== 'completed')
+    return sendAnswer(turn, { ...parent, ...outcomeOfStopped(run, isUndo(parent.name)) });
+  const done = {
+    ...parent,
+    state: 'done',
+    ...(run.isPinned && { pinned: nameOf(run.key) }),
+  } as const;
   try {
-    answer(
-      status === 'completed'
-        ? { state: 'done', value: result }
-        : { state: 'failed', error: failure },
-    );
+    sendAnswer(turn, { ...done, value: run.result });
   } catch {
-    answer({ state: 'done', error: unavailable });
+    // The result is too large for a message.
+    sendAnswer(turn, { ...done, error: unavailable });
   }
 }
 
-const unavailable = ownProblem(
-  'RESULT_UNAVAILABLE',
-  'it has taken effect, but its result is not data, or is too large for a message',
-);
-
-/** The text of the error may differ between replicas, so no state has it. */
-const thrown = ownProblem(
-  'COMMAND_FAILED',
-  "the command has thrown; the nodes' log event message-failed has its error",
-);
-
-/** Of the command that runs as `onReply`. */
-export function answerIn({ context }: Turn, to: Address): Answer {
-  const { refusal, result } = context;
-  if (refusal === undefined) return { ...to, state: 'done', value: result };
-  const { code, details } = refusal;
-  if (code === 'RESULT_UNAVAILABLE') return { ...to, state: 'done', error: unavailable };
-  if (code === 'COMMAND_FAILED') return { ...to, state: 'failed', error: thrown };
-  const reason = code === 'INVALID_ARGUMENT' && typeof details === 'string' ? `: ${details}` : '';
-  const error = ownProblem('COMMAND_REFUSED', `the command was refused: ${code}${reason}`, code);
-  return { ...to, state: 'failed', error, value: details };
-}
-
-/** What the run can keep of an answer. The details of a refusal may hold errors. */
-export function keptOf({
-  state,
-  value,
-  error,
-}: Answer): Omit<Answer, keyof Address> & { size: number } {
-  try {
-    return { state, error, ...stored('the result', value) };
-  } catch {
-    return { state, error: error ?? unavailable, size: 0 };
-  }
-}
-
-export function enter(turn: Turn, { place, limit, from }: Entering): void {
-  const { places } = turn.shard;
-  const own = places.get(place) ?? {
-    limit,
-    holders: new Set<string>(),
-    queue: new Map<string, Address>(),
+function outcomeOfStopped(run: Run, wasToUndo: boolean): Outcome {
+  const left = worstOf(remainingOf(run));
+  if (wasToUndo && run.status === 'cancelled') return { state: 'done', left };
+  const { workflow, id } = nameOf(run.key);
+  const what = run.status === 'failed' ? `has failed: ${run.error}` : 'was cancelled';
+  const error = {
+    ...ownProblem('WORKFLOW_FAILED', `the child ${workflow} ${what}`),
+    fields: { workflow, runId: id, runStatus: run.status },
   };
-  places.set(place, own);
-  // The newest run has the newest code.
-  own.limit = limit;
-  own.queue.set(from.run, from);
-  admit(turn, place);
+  const value = run.history.find(isStop)?.error;
+  return { state: 'failed', error, value, left, obstacle: obstacleToRetry(run) };
 }
 
-export function leave(turn: Turn, { place, run }: Leaving): void {
-  const own = turn.shard.places.get(place);
-  own?.holders.delete(run);
-  own?.queue.delete(run);
-  admit(turn, place);
+/** Sends an outcome to its wait. */
+export function sendAnswer(turn: Turn, answer: Answer): void {
+  sendOwn(turn, 'answer', answer.run, answer);
 }
 
-function admit(turn: Turn, place: string): void {
-  const own = turn.shard.places.get(place);
-  if (own === undefined) return;
-  const holdersMax = Math.min(own.limit, own.holders.size + limits.batchCountMax);
-  for (const [run, to] of own.queue) {
-    if (own.holders.size >= holdersMax) break;
-    own.queue.delete(run);
-    own.holders.add(run);
-    sendOwn(turn, 'answer', run, { ...to, state: 'done' });
-  }
-  if (own.holders.size === 0) turn.shard.places.delete(place);
+function childOf({ target: workflow = '', key: id = '' }: Entry): RunName {
+  return { workflow, id };
 }
 
 interface OwnInputs {
   startChild: ChildStart;
+  undoChild: ChildCall;
   abandon: RunName;
+  release: Release;
   answer: Answer;
   enter: Entering;
   leave: Leaving;

@@ -1,45 +1,53 @@
-// The commands of applications and operators: they start, signal, cancel, retry and remove runs.
+// The commands of applications and operators: they start, cancel, retry and remove runs.
 
-import { isDeepStrictEqual } from 'node:util';
 import type { Refusal } from '../../index.ts';
-import { stored } from '../values.ts';
-import type { Cancel, Signal, Start } from './inputs.ts';
-import { addRun, arrive, endRun, endWait, lease, removeRun, setStatus, unkeep } from './runs.ts';
+import { isSameValue, stored } from '../values.ts';
+import type { Forcible, Start } from './inputs.ts';
+import { releaseChildren } from './messages.ts';
+import { hasFailedUndos, obstacleToRetry, rewind } from './rewinding.ts';
+import { addRun, arrive, endRun, entryOf, lease, removeRun, reopen, setStatus } from './runs.ts';
 import {
-  type Address,
   type Ending,
   isEnd,
-  isFinal,
-  isStop,
   keyOf,
-  limits,
+  noteOf,
   type Run,
-  type RunName,
+  runAt,
+  serviceVersion,
   sizeOf,
   type Turn,
-  undoPrefix,
 } from './state.ts';
 import { endingOf } from './views.ts';
+import { stopWaits } from './waits.ts';
 
+/** The answer to a start. */
 export interface Started {
   readonly stamp: string;
   /** If the caller's worker has the run. */
   readonly token?: number;
+  /** With `token`, the version of the service. Version 1 leaves it out. */
+  readonly version?: number;
   readonly ending?: Ending | undefined;
 }
 
-export function start(
-  turn: Turn,
-  given: Start & { readonly parent?: Address },
-): Started | Refusal<'OTHER_INPUT', undefined> {
-  const { shard, context } = turn;
+/** Starts a run. If one has this id and input, it only tells how far that one is. */
+export function start(turn: Turn, given: Start): Started | Refusal<'OTHER_INPUT', undefined> {
+  const known = runAt(turn.shard, keyOf(given));
+  if (known !== undefined)
+    return isSameValue(known.input, given.input)
+      ? { stamp: known.stamp, ending: endingOf(known) }
+      : turn.context.refuse('OTHER_INPUT');
+  const run = newRun(turn, given);
+  if (given.leaseMs !== undefined)
+    return { stamp: run.stamp, token: lease(turn, run, given.leaseMs), version: serviceVersion };
+  setStatus(turn, run, 'ready');
+  return { stamp: run.stamp };
+}
+
+/** Adds a run without a history. The caller gives it its first status. */
+export function newRun({ shard, context }: Turn, given: Start): Run {
   const key = keyOf(given);
   const { value: input, size } = stored('the input', given.input);
-  const known = shard.runs.get(key);
-  if (known !== undefined)
-    return isDeepStrictEqual(stored('the input', known.input).value, input)
-      ? { stamp: known.stamp, ending: endingOf(known) }
-      : context.refuse('OTHER_INPUT');
   const uid = context.newId();
   const run: Run = {
     key,
@@ -54,98 +62,86 @@ export function start(
     size: sizeOf(key, size),
     waits: undefined,
     lossCount: 0,
-    ...(given.parent && { parent: given.parent }),
   };
   addRun(shard, run);
-  if (given.leaseMs !== undefined) return { stamp: uid, token: lease(turn, run, given.leaseMs) };
-  setStatus(turn, run, 'ready');
-  return { stamp: uid };
+  return run;
 }
 
-export function signal(
+/** Stops a run's children, and has a worker undo its steps. @returns whether it had not ended */
+export function cancel(turn: Turn, run: Run, { force }: Pick<Forcible, 'force'>): boolean {
+  if (isEnd(run.status)) return false;
+  if (force) noteForced(turn, run);
+  if (force || !needsWorker(run)) endRun(turn, run, { status: 'cancelled' });
+  else if (!run.isStopping) {
+    arrive(turn, run, { name: '', kind: 'cancel', state: 'done', size: sizeOf('') });
+    stopWaits(turn, run);
+  }
+  return true;
+}
+
+/** Whether a cancelled run has something to undo or to wait for, or may have. */
+function needsWorker({ status, lossCount, history, waits = [], parent }: Run): boolean {
+  if (status === 'running' || lossCount > 0 || history.some(({ hasUndo }) => hasUndo)) return true;
+  // A parent begins its undos when this run has ended, so nothing may be under way by then.
+  return waits.some(({ kind }) => kind === 'child' || (kind === 'call' && parent !== undefined));
+}
+
+/** A worker may have begun more steps than it has told of, so a note without a name follows. */
+function noteForced(turn: Turn, run: Run): void {
+  run.isForced = true;
+  if (run.status !== 'running' && run.lossCount === 0) return;
+  const names = turn.shard.leases.get(run.key)?.steps?.map(({ name }) => name) ?? [];
+  for (const name of [...names, undefined])
+    run.history.push(entryOf(turn, run, noteOf('lost', name)));
+}
+
+/** Lets a failed or stuck run go on. @returns whether it was one */
+export function retry(
   turn: Turn,
   run: Run,
-  { name, data }: Signal,
-): undefined | Refusal<'RUN_ENDED' | 'TOO_MANY_SIGNALS', undefined> {
-  const { context } = turn;
-  if (isEnd(run.status)) return context.refuse('RUN_ENDED');
-  const { value, size: valueSize } = stored('the data of the signal', data);
-  const size = sizeOf(name, valueSize);
-  // An earlier wait may be one that a deployment has removed, and whose end nobody awaits.
-  const wait = run.waits?.findLast(({ kind, target }) => kind === 'signal' && target === name);
-  if (wait !== undefined) endWait(turn, run, wait, { state: 'done', value, size });
-  else if (run.signals?.length === limits.signalsMax || run.size + size > limits.runSizeMax)
-    return context.refuse('TOO_MANY_SIGNALS');
-  else {
-    run.signals ??= [];
-    run.signals.push({ name, value, size });
-    run.size += size;
+  { force = false }: Pick<Forcible, 'force'> = {},
+): boolean | Refusal<'RETRY_UNSAFE', string> {
+  if (run.status === 'stuck') {
+    forgiveLosses(run);
+    setStatus(turn, run, 'ready');
+    return true;
   }
-  return undefined;
-}
-
-/** The parent of a run has ended. */
-export function abandon(turn: Turn, name: RunName): void {
-  const run = turn.shard.runs.get(keyOf(name));
-  if (run !== undefined) cancel(turn, run, name);
-}
-
-export function cancel(turn: Turn, run: Run, { force }: Cancel): boolean {
-  if (isEnd(run.status)) return false;
-  const needsWorker =
-    run.status === 'running' || run.lossCount > 0 || run.history.some(({ hasUndo }) => hasUndo);
-  if (force || !needsWorker) endRun(turn, run, { status: 'cancelled' });
-  else if (!run.isStopping)
-    arrive(turn, run, { name: '', kind: 'cancel', state: 'done', size: sizeOf('') });
+  if (run.status !== 'failed') return false;
+  const obstacle = force ? undefined : (obstacleAsChild(run) ?? obstacleToRetry(run));
+  if (obstacle !== undefined) return turn.context.refuse('RETRY_UNSAFE', obstacle);
+  resume(turn, run, force);
   return true;
 }
 
-export function retry(turn: Turn, run: Run): boolean {
-  if (run.status !== 'failed' && run.status !== 'stuck') return false;
-  // A lost step stays in doubt.
+/** Its parent has had the failure, and may have undone what the child's work belongs to. */
+function obstacleAsChild(run: Run): string | undefined {
+  if (run.parent === undefined || hasFailedUndos(run)) return undefined;
+  return `it is a child of the run ${run.parent.run}, which no longer waits for it; a retry of that run resumes this one`;
+}
+
+/** Rewinds a run that has failed or was cancelled, and makes it ready. */
+export function resume(turn: Turn, run: Run, isForced: boolean): void {
+  reopen(turn, run);
+  forgiveLosses(run);
+  rewind(run, turn.context.timeMs);
+  // Answers to the earlier history must not end the waits of this one.
+  run.stamp = turn.context.newId();
+  run.waits = undefined;
+  run.hasStoppedChildren = false;
+  run.isForced = false;
+  run.isRetryForced = isForced;
+}
+
+/** One loss is kept, so that the next worker still knows that steps may have run unseen. */
+function forgiveLosses(run: Run): void {
   run.lossCount = Math.min(run.lossCount, 1);
-  run.stuckCount &&= 0;
-  if (run.status === 'failed') {
-    unkeep(turn.shard, run);
-    rewind(run);
-    run.stamp = turn.context.newId();
-    run.error = undefined;
-  }
-  setStatus(turn, run, 'ready');
+  if (run.stuckCount !== undefined) run.stuckCount = 0;
+}
+
+/** Deletes a run. @returns whether it had ended, and so is deleted */
+export function remove(turn: Turn, run: Run): boolean {
+  if (!isEnd(run.status)) return false;
+  if (run.isPinned) releaseChildren(turn, run);
+  removeRun(turn.shard, run);
   return true;
-}
-
-/** Removes from the history what is to run again. */
-function rewind(run: Run): void {
-  const { history } = run;
-  const last = new Map(history.map((entry) => [entry.name, entry]));
-  const undos = [...last.values()].filter(({ name }) => name.startsWith(undoPrefix));
-  const dropped = new Set(undos.filter(({ state }) => state !== 'done').map(({ name }) => name));
-  run.isStopping = dropped.size > 0;
-  if (!run.isStopping) {
-    const stopAt = history.findIndex(isStop);
-    const undone = new Set(undos.map(({ name }) => name.slice(undoPrefix.length)));
-    const failedLater = history.slice(stopAt).filter(({ state }) => state === 'failed');
-    for (const name of [history[stopAt]?.target ?? '', ...undone]) dropped.add(name);
-    for (const { name } of [...undos, ...failedLater]) dropped.add(name);
-    for (const entry of last.values())
-      if (!isFinal(entry) || isStop(entry) || entry.kind === 'place') dropped.add(entry.name);
-    run.repeats ??= new Map();
-    // A step that has failed keeps its key, because it may have taken effect.
-    for (const name of dropped)
-      if (undone.has(name) || last.get(name)?.kind === 'child')
-        run.repeats.set(name, (run.repeats.get(name) ?? 0) + 1);
-  }
-  let isOptional = false;
-  run.history = history.flatMap((entry) => {
-    if (!dropped.has(entry.name)) return isOptional ? { ...entry, isOptional } : entry;
-    isOptional = true;
-    run.size -= entry.size;
-    return [];
-  });
-}
-
-export function remove({ shard }: Turn, run: Run): boolean {
-  if (isEnd(run.status)) removeRun(shard, run);
-  return isEnd(run.status);
 }

@@ -1,21 +1,32 @@
 // How a run changes its status, and how what it waits for reaches it. These functions keep the
 // indexes of a shard, and every command goes through them.
 
-import { sendEnd } from './messages.ts';
+import { assert, must } from '../../base/assert.ts';
+import { hasBuffers } from '../buffers.ts';
+import { ownProblem } from '../problems.ts';
+import { stored } from '../values.ts';
+import { answerParent, leavePlace, releaseChildren, stopChildren } from './messages.ts';
+import { isUnsettled } from './remaining.ts';
 import {
   type Change,
-  type Ending,
   type EndStatus,
   type Entry,
+  hasEffect,
+  indexedRun,
+  isEnd,
+  isNote,
   isStop,
   type Kept,
   type Line,
   limits,
+  lineOf,
   nameOf,
+  noteOf,
   type Run,
   type RunStatus,
   runStatuses,
   type Shard,
+  sizeOf,
   type Turn,
 } from './state.ts';
 import { endingOf } from './views.ts';
@@ -24,7 +35,9 @@ import { endingOf } from './views.ts';
 const eventResultSizeMax = 4_096;
 const checkTimer = 'check';
 
+/** Adds a new run to its shard and to the counts of its workflow. */
 export function addRun({ runs, lines }: Shard, run: Run): void {
+  assert(!runs.has(run.key), 'a key has one run');
   const { workflow } = nameOf(run.key);
   const line = lines.get(workflow) ?? {
     counts: Object.fromEntries(runStatuses.map((status) => [status, 0])) as Line['counts'],
@@ -36,41 +49,45 @@ export function addRun({ runs, lines }: Shard, run: Run): void {
   runs.set(run.key, run);
 }
 
-/** The run must have ended. */
+/** Deletes a run that has ended. */
 export function removeRun(shard: Shard, run: Run): void {
-  const { workflow } = nameOf(run.key);
-  const { counts } = shard.lines.get(workflow) as Line;
+  assert(isEnd(run.status), 'only a run that has ended is removed');
+  const { counts } = lineOf(shard, run);
   unkeep(shard, run);
   shard.runs.delete(run.key);
   counts[run.status] -= 1;
-  if (runStatuses.every((status) => counts[status] === 0)) shard.lines.delete(workflow);
+  if (runStatuses.every((status) => counts[status] === 0))
+    shard.lines.delete(nameOf(run.key).workflow);
 }
 
+/** Moves a run between the indexes. A run that leaves `running` loses its lease. */
 export function setStatus({ shard, context }: Turn, run: Run, status: RunStatus): void {
   const { key, status: before } = run;
   if (status === before) return;
-  const { workflow } = nameOf(key);
-  const line = shard.lines.get(workflow) as Line;
+  const line = lineOf(shard, run);
+  assert(line.counts[before] > 0, 'a line counts each of its runs');
   line.counts[before] -= 1;
   line.counts[status] += 1;
   run.status = status;
   run.sinceMs = context.timeMs;
   if (before === 'ready' || before === 'stuck') line[before].delete(key);
   if (status === 'ready' || status === 'stuck') line[status].add(key);
-  if (status === 'ready' && line.ready.size === 1) context.emit('ready', workflow);
+  if (status === 'ready' && line.ready.size === 1) context.emit('ready', nameOf(key).workflow);
   if (before === 'stuck') run.error = undefined;
   if (before !== 'running') return;
   takeArrived(run);
-  shard.leases.delete(key);
+  assert(shard.leases.delete(key), 'a running run has a lease');
   if (shard.leases.size === 0) context.cancelTimer(checkTimer);
 }
 
 /** Gives the run to a worker. @returns the token that its writes need */
 export function lease(turn: Turn, run: Run, leaseMs: number): number {
   const { shard } = turn;
+  assert(!shard.leases.has(run.key), 'a run has one worker at a time');
   if (shard.leases.size === 0) planCheck(turn);
   const checkCount = Math.ceil(leaseMs / limits.checkMs);
-  shard.leases.set(run.key, { token: ++shard.lastToken, checkCount, missedCount: 0 });
+  shard.lastToken += 1;
+  shard.leases.set(run.key, { token: shard.lastToken, checkCount, missedCount: 0 });
   setStatus(turn, run, 'running');
   return shard.lastToken;
 }
@@ -81,22 +98,24 @@ export function planCheck({ context }: Turn): void {
   context.setTimer(checkTimer, { afterMs }, 'check', context.key);
 }
 
-/** The empty name wakes the run, and ends no wait. */
+/** Sets the timer of a wait. The empty name wakes the run, and ends no wait. */
 export function setTimer({ context }: Turn, run: Run, name: string, atMs: number): void {
   context.setTimer(run.uid + name, { atMs }, 'due', { run: run.key, name });
 }
 
+/** Makes the entry for a change, and counts it in the run. The caller puts it in its place. */
 export function entryOf({ context }: Turn, run: Run, change: Change): Entry {
   const { afterMs, ...rest } = change;
   const entry = { ...rest, atMs: context.timeMs };
   if (afterMs !== undefined) entry.dueMs = context.timeMs + afterMs;
   if (isStop(change)) run.isStopping = true;
   run.size += change.size;
-  return entry;
+  return isNote(change) ? { ...entry, isOptional: true } : entry;
 }
 
-/** Adds what has happened outside of the run's function. */
+/** Adds what has happened outside of the run's function. A run that has ended stays so. */
 export function arrive(turn: Turn, run: Run, change: Change): void {
+  if (isEnd(run.status)) return amend(turn, run, change);
   const entry = entryOf(turn, run, change);
   if (run.status !== 'running') {
     run.history.push(entry);
@@ -107,12 +126,30 @@ export function arrive(turn: Turn, run: Run, change: Change): void {
   } else run.arrived.push(entry);
 }
 
+/** The history of an ended run still tells what becomes of the work that it had begun. */
+function amend(turn: Turn, run: Run, change: Change): void {
+  unkeep(turn.shard, run);
+  const entry = entryOf(turn, run, change);
+  run.history.push(entry);
+  if (run.status === 'completed') noteUnused(turn, run, [entry]);
+  keep(turn, run);
+}
+
+/** Notes the effects among entries that have come after the function had returned. */
+export function noteUnused(turn: Turn, run: Run, entries: readonly Entry[]): void {
+  for (const entry of entries)
+    if (hasEffect(entry) && entry.state === 'done')
+      run.history.push(entryOf(turn, run, noteOf('unused', entry.name)));
+}
+
+/** Moves what has arrived into the history. */
 export function takeArrived(run: Run): void {
   if (run.arrived === undefined) return;
   for (const entry of run.arrived) run.history.push(entry);
   run.arrived = undefined;
 }
 
+/** Ends an open wait with its outcome. */
 export function endWait(
   turn: Turn,
   run: Run,
@@ -120,34 +157,102 @@ export function endWait(
   outcome: Omit<Change, 'name' | 'kind'>,
 ): void {
   const { name, kind, dueMs, hasUndo } = wait;
-  run.waits?.splice(run.waits.indexOf(wait), 1);
+  const at = run.waits?.indexOf(wait) ?? -1;
+  assert(at >= 0, 'a wait ends once');
+  run.waits?.splice(at, 1);
   if (run.waits?.length === 0) run.waits = undefined;
   if (dueMs !== undefined) turn.context.cancelTimer(run.uid + name);
   arrive(turn, run, { name, kind, ...outcome, ...(hasUndo && { hasUndo }) });
 }
 
-export function endRun(
-  turn: Turn,
-  run: Run,
-  ending: {
-    readonly status: EndStatus;
-    readonly result?: unknown;
-    readonly error?: string | undefined;
-  },
-  resultSize = 0,
-): void {
-  const { shard, context } = turn;
-  const { waits = [] } = run;
-  for (const { name, dueMs } of waits) if (dueMs !== undefined) context.cancelTimer(run.uid + name);
-  setStatus(turn, run, ending.status);
-  run.waits = undefined;
-  run.result = ending.result;
-  run.error = ending.error;
+/** Forgets that a call has come back too early. */
+export function forgetEarlyCall({ shard, context }: Turn, run: Run, name: string): void {
+  if (!run.earlyCalls?.delete(name)) return;
+  context.cancelTimer(run.uid + name);
+  if (run.earlyCalls.size > 0) return;
+  run.earlyCalls = undefined;
+  lineOf(shard, run).early?.delete(run.key);
+}
+
+/** Gives up the calls that wait to be sent again. They have not run, so they need no undo. */
+export function dropEarlyCalls(turn: Turn, run: Run, isDropped: (name: string) => boolean): void {
+  for (const wait of run.waits?.slice() ?? []) {
+    if (run.earlyCalls?.get(wait.name)?.isSent !== false || !isDropped(wait.name)) continue;
+    forgetEarlyCall(turn, run, wait.name);
+    endWait(turn, run, wait, notBegun(wait));
+  }
+}
+
+/** The outcome of a call or child that is not sent, because its run no longer wants it. */
+export function notBegun({ name }: Entry): Omit<Change, 'name' | 'kind'> {
+  const error = ownProblem('ABORTED', 'it has not begun, because the run had stopped');
+  return { state: 'failed', error, size: sizeOf(name, 0, error) };
+}
+
+/**
+ * Ends all that a function has left open. Calls and children cannot be taken back, so their waits
+ * stay, and their answers are still recorded.
+ */
+export function closeWaits(turn: Turn, run: Run): void {
+  if (run.waits === undefined) return;
+  dropEarlyCalls(turn, run, () => true);
+  stopChildren(turn, run);
+  for (const name of [...(run.earlyCalls?.keys() ?? [])]) forgetEarlyCall(turn, run, name);
+  const waits = run.waits ?? [];
+  const timed = waits.filter(({ dueMs }) => dueMs !== undefined);
+  for (const { name } of timed.slice(-limits.cancelledTimersMax))
+    turn.context.cancelTimer(run.uid + name);
+  const sent = waits.filter(({ kind }) => kind === 'call' || kind === 'child');
+  run.waits = sent.length === 0 ? undefined : sent;
+  if (run.hasOverdue) run.hasOverdue = false;
+}
+
+/** How a run is to end. */
+export interface End {
+  readonly status: EndStatus;
+  readonly result?: unknown;
+  readonly error?: string | undefined;
+}
+
+/** Ends a run, and tells its parent, its children, its limit of concurrency and its callers. */
+export function endRun(turn: Turn, run: Run, { status, result, error }: End, resultSize = 0): void {
+  assert(!isEnd(run.status), 'a run ends once, unless it is reopened');
+  assert(status !== 'completed' || !run.isStopping, 'a run that has stopped does not complete');
+  closeWaits(turn, run);
+  const { arrived = [] } = run;
+  setStatus(turn, run, status);
+  if (status === 'completed') noteUnused(turn, run, arrived);
+  run.result = result;
+  run.error = error;
   run.size += resultSize;
-  sendEnd(turn, run, waits);
-  const event = endingOf(run) as Ending;
-  const isPartial = resultSize > eventResultSizeMax;
-  context.emit('ended', isPartial ? { ...event, result: undefined, isPartial } : event);
+  if (run.isPinned && status !== 'completed') run.isPinned = false;
+  if (!run.isPinned) releaseChildren(turn, run);
+  leavePlace(turn, run);
+  answerParent(turn, run);
+  const ending = must(endingOf(run), 'the run has ended');
+  const isPartial = resultSize > eventResultSizeMax || hasBuffers(result);
+  turn.context.emit('ended', isPartial ? { ...ending, result: undefined, isPartial } : ending);
+  keep(turn, run);
+}
+
+/** Makes a run that has ended ready again, for a retry or for an undo. */
+export function reopen(turn: Turn, run: Run): void {
+  assert(isEnd(run.status), 'only a run that has ended is reopened');
+  unkeep(turn.shard, run);
+  if (run.status === 'completed') run.size -= stored('the result', run.result).size;
+  run.result = undefined;
+  run.error = undefined;
+  setStatus(turn, run, 'ready');
+}
+
+/** Puts a run that has ended among those that are kept, and drops the oldest beyond the limits. */
+export function keep({ shard }: Turn, run: Run): void {
+  if (isUnsettled(run)) {
+    const line = lineOf(shard, run);
+    line.unsettled ??= new Set();
+    line.unsettled.add(run.key);
+  }
+  if (run.isPinned) return;
   const kept = keptOf(shard, run);
   kept.keys.add(run.key);
   kept.size += run.size;
@@ -155,14 +260,15 @@ export function endRun(
     const [oldest = run.key] = kept.keys;
     // However large the run is, its caller can still ask for the result.
     if (oldest === run.key) return;
-    removeRun(shard, shard.runs.get(oldest) as Run);
+    removeRun(shard, indexedRun(shard, oldest));
   }
 }
 
+/** The reverse of `keep`. */
 export function unkeep(shard: Shard, run: Run): void {
   const kept = keptOf(shard, run);
-  kept.keys.delete(run.key);
-  kept.size -= run.size;
+  if (kept.keys.delete(run.key)) kept.size -= run.size;
+  lineOf(shard, run).unsettled?.delete(run.key);
 }
 
 function keptOf(shard: Shard, { status }: Run): Kept {

@@ -2,11 +2,15 @@
 // keys. A shard has the indexes of its own runs, so that one command takes or renews many of them.
 
 import { crc32 } from 'node:zlib';
+import { must } from '../../base/assert.ts';
 import { type CommandContext, type Schema, unchecked } from '../../index.ts';
-import type { Problem } from '../values.ts';
+import { type Problem, problemSizeOf } from '../problems.ts';
 
 /** For messages, for clients, and in the option `machines`. */
 export const serviceName = 'workflows';
+
+/** The present version of the service. A worker learns from each claim which one it talks to. */
+export const serviceVersion = 2;
 
 /** Logs are replayed with these numbers, so they change only with a new version of the service. */
 export const limits = {
@@ -15,7 +19,16 @@ export const limits = {
   runSizeMax: 16 * 1_048_576,
   /** What an entry counts besides its name and value. */
   entrySize: 128,
+  /** The unread signals of one run. */
   signalsMax: 1_000,
+  /** The idempotency keys of signals that one run remembers. */
+  signalKeysMax: 10_000,
+  /** The running steps of one run that its worker shows. */
+  shownStepsMax: 100,
+  /** The remaining effects that a run carries over when it continues as new. */
+  carriedMax: 100,
+  /** The timers that one command cancels. Others fire, and find no wait. */
+  cancelledTimersMax: 2_000,
   /** The failed runs that a shard keeps, and separately the other finished ones. */
   keptCountMax: 2_048,
   keptSizeMax: 4 * 1_048_576,
@@ -31,6 +44,7 @@ export const limits = {
   batchSize: 262_144,
 } as const;
 
+/** In the order in which they are shown. */
 export const runStatuses = [
   'ready',
   'running',
@@ -43,40 +57,81 @@ export const runStatuses = [
 
 /** A `ready` run waits for a worker, and a `stuck` one for other code or for an operator. */
 export type RunStatus = (typeof runStatuses)[number];
+/** The statuses of a run that has ended. */
 export type EndStatus = 'completed' | 'failed' | 'cancelled';
 
+/** What a function can ask for. A `place` is the wait for a limit of concurrency. */
 export const kinds = ['step', 'sleep', 'signal', 'call', 'child', 'place'] as const;
+/** One of `kinds`. */
+export type Kind = (typeof kinds)[number];
 /** After an entry of these kinds, a run only undoes its steps. */
 export const stopKinds = ['failure', 'cancel'] as const;
-export type Kind = (typeof kinds)[number];
-
 /**
- * What has happened to one name of a run. A wait has one entry as it begins, and one as it ends.
+ * Entries that the function never gets. Each tells something about the name in its `target`:
+ *
+ * - `lost`: an attempt may have taken effect, and its outcome is not in the history.
+ * - `late`: an attempt has succeeded after it was given up. The note has its result.
+ * - `unused`: it has taken effect, but the function has returned without its result.
  */
+export const noteKinds = ['lost', 'late', 'unused'] as const;
+/** One of `noteKinds`. */
+export type NoteKind = (typeof noteKinds)[number];
+
+/** What has happened to one name. A wait has one entry as it begins, and one as it ends. */
 export interface Change {
+  /** Empty for a stop or a note. */
   readonly name: string;
-  readonly kind: Kind | (typeof stopKinds)[number];
+  readonly kind: Kind | (typeof stopKinds)[number] | NoteKind;
   /** A step is `waiting` after a failed attempt, and `due` for the next. */
   readonly state: 'waiting' | 'due' | 'done' | 'failed';
-  /** The result; the input of a call or child; the details of a refusal; the limit of a place. */
+  /**
+   * The result; the input of a call or child; the details of a refusal; the limit of a place; the
+   * problem that has failed a child. Of a failure, the names that a retry might forget.
+   */
   readonly value?: unknown;
   readonly error?: Problem | undefined;
   /** The signal, service, workflow or place that is waited for, or the step that failed the run. */
   readonly target?: string | undefined;
   readonly command?: string | undefined;
+  /** The version of the service from which the code has taken the command. Default: 1. */
+  readonly version?: number | undefined;
   /** The key of a call, or the id of a child. */
   readonly key?: string | undefined;
   /** When a wait ends. A worker may give `afterMs` instead. */
   readonly dueMs?: number | undefined;
   readonly afterMs?: number | undefined;
   readonly hasUndo?: boolean | undefined;
+  /** The worst of what remains of a child that has failed, was cancelled or was undone. */
+  readonly left?: RemainingEffect['reason'] | 'nothing' | undefined;
+  /** Why a child that has failed cannot be retried. */
+  readonly obstacle?: string | undefined;
   readonly size: number;
 }
 
+/** A change as the history has it. */
 export interface Entry extends Change {
   readonly atMs: number;
-  /** It follows what a retry has removed, so the function may take another way now. */
+  /**
+   * The function need not ask for it: it follows what a retry has removed, so the function may take
+   * another way now. Notes have this too, so that workers of release 0.4.0 pass over them.
+   */
   readonly isOptional?: boolean;
+}
+
+/** Something that a run has done, or may have done, and that an operator should know of. */
+export interface RemainingEffect {
+  /** Of the step, call or child. Absent for any step that had begun at a forced cancellation. */
+  readonly name?: string | undefined;
+  /**
+   * - `no-undo`: it has taken effect, and has no undo.
+   * - `not-undone`: it has taken effect, and its undo has failed or has not run.
+   * - `unknown`: it may have taken effect. It timed out, was aborted, or was lost with its worker.
+   *
+   * A child that has not completed, or was undone, has the worst reason of what it has left.
+   */
+  readonly reason: 'no-undo' | 'not-undone' | 'unknown';
+  /** The run of a child, as `WORKFLOW/ID`; the command of a call, as `SERVICE.NAME`. */
+  readonly target?: string | undefined;
 }
 
 /** Where the answer to a wait goes. */
@@ -86,13 +141,31 @@ export interface Address {
   readonly name: string;
 }
 
+/** A signal that no wait has taken. Version 1 has not stored its time. */
+export interface UnreadSignal {
+  readonly name: string;
+  readonly value: unknown;
+  readonly size: number;
+  readonly atMs?: number;
+}
+
+/** The signal waits that may take a signal, by the last word of the run's worker. */
+export interface Listening {
+  /** At most one for each signal. */
+  readonly waits: readonly string[];
+  /** Those of them that must not overtake an unread signal of another name. */
+  readonly yielding?: readonly string[] | undefined;
+}
+
+/** There may be millions, so an optional field is set only in the runs that need it. */
 export interface Run {
   /** `WORKFLOW/ID`. */
   readonly key: string;
   /** Sorts by the time of the start, and is never used again, unlike an id. */
   readonly uid: string;
-  /** The `uid` at first. A retry rewrites the history, and draws another. */
+  /** The `uid` at first. Whatever rewrites the history draws another. */
   stamp: string;
+  /** Of the start. */
   readonly input: unknown;
   readonly inputSize: number;
   readonly startedAtMs: number;
@@ -100,33 +173,85 @@ export interface Run {
   /** When the status last changed. */
   sinceMs: number;
   history: Entry[];
-  /** Bytes of the input, the history, the signals and the result. */
+  /** Bytes of the input, the history, the signals, the progress and the result. */
   size: number;
-  /** The entries of the waits that have not ended. */
+  /**
+   * The entries of the waits that have not ended. Invariant: not empty, and a run that has ended
+   * has only calls and children here.
+   */
   waits: Entry[] | undefined;
-  /** What has happened while a worker holds the run. It follows that worker's next changes. */
+  /**
+   * What has happened while a worker holds the run. It follows that worker's next changes.
+   * Invariant: only a `running` run has it.
+   */
   arrived?: Entry[] | undefined;
-  signals?: { readonly name: string; readonly value: unknown; readonly size: number }[] | undefined;
+  /** Oldest first. */
+  signals?: UnreadSignal[] | undefined;
+  /** Oldest first. */
+  signalKeys?: Set<string>;
+  /** Absent if the run's last worker was of release 0.4.0: then every open wait takes signals. */
+  listening?: Listening | undefined;
+  /** A sleep or timeout is due, but a signal that came before it may have to be read first. */
+  hasOverdue?: boolean;
+  /** The calls that have come back because their service lacks the version, and why. */
+  earlyCalls?: Map<string, { readonly reason: string; isSent: boolean }> | undefined;
   /** The workers that have fallen silent since the run's last progress. */
   lossCount: number;
   /** How often it has been stuck since then, or since the last review or retry. */
   stuckCount?: number;
   /** How often a retry has begun a step anew, which gives it another idempotency key. */
-  repeats?: Map<string, number>;
-  readonly parent?: Address;
+  repeats?: Map<string, number> | undefined;
+  /** The last retry was forced, and so are those of the children that it resumes. */
+  isRetryForced?: boolean;
+  /** Present once the run has continued as new. */
+  continuation?: Continuation;
+  /** What the function has last published. */
+  progress?: { readonly value: unknown; readonly size: number };
+  /** The wait that gets the run's outcome. */
+  parent?: Address;
+  /** Its parent may still undo it, so once it has completed, it is not among the `Kept`. */
+  isPinned?: boolean;
   /** The limit of concurrency at which the run holds or awaits a place. */
   place?: string | undefined;
+  /** Its history has a failure or a cancellation. */
   isStopping?: boolean;
+  /** Its open children have been told of that. */
+  hasStoppedChildren?: boolean;
+  /** It was cancelled with `force`, so nothing may run its undos. */
+  isForced?: boolean;
   result?: unknown;
   /** Why it has failed, or is stuck. */
   error?: string | undefined;
 }
 
+/** What takes the place of the start in a run that has continued as new. */
+export interface Continuation {
+  /** For the idempotency keys, because the names of the steps repeat. */
+  readonly uid: string;
+  readonly input: unknown;
+  readonly inputSize: number;
+  /** What the earlier histories have left, newest last. */
+  readonly remaining: readonly RemainingEffect[];
+}
+
+/** A step that a worker has begun. */
+export interface RunningStep {
+  readonly name: string;
+  readonly sinceMs: number;
+  readonly hasTimeout: boolean;
+}
+
+/** A worker's hold on a run. */
 export interface Lease {
   readonly token: number;
   /** The checks that a lease lasts. */
   readonly checkCount: number;
+  /** The checks since the worker was last heard. */
   missedCount: number;
+  /** As the worker has last told, oldest first. */
+  steps?: readonly RunningStep[] | undefined;
+  /** A signal or an overdue timer waits for the worker's next write. */
+  hasBacklog?: boolean;
 }
 
 /** The indexes of one workflow in one shard. They have the keys of runs, oldest first. */
@@ -134,8 +259,13 @@ export interface Line {
   readonly counts: Record<RunStatus, number>;
   readonly ready: Set<string>;
   readonly stuck: Set<string>;
+  /** The ended runs with an effect that has an undo, and that remains or may remain. */
+  unsettled?: Set<string>;
+  /** The runs that have `earlyCalls`. */
+  early?: Set<string>;
 }
 
+/** Ended runs, oldest first, and their bytes. */
 export interface Kept {
   readonly keys: Set<string>;
   size: number;
@@ -148,6 +278,7 @@ export interface Places {
   readonly queue: Map<string, Address>;
 }
 
+/** The runs of one key of the service. `invariants.ts` checks how its indexes relate to them. */
 export interface Shard {
   readonly runs: Map<string, Run>;
   readonly lines: Map<string, Line>;
@@ -159,6 +290,7 @@ export interface Shard {
   readonly places: Map<string, Places>;
 }
 
+/** The shards by their keys. */
 export type State = Map<string, Shard>;
 
 /** What queries and findings read of a shard. Version 1 has it too. */
@@ -179,8 +311,11 @@ export interface Ending {
   readonly result?: unknown;
   readonly isPartial?: boolean;
   readonly error?: string | undefined;
+  /** What the function or its step has thrown. */
+  readonly problem?: Problem | undefined;
 }
 
+/** What workers and callers listen to. */
 export const events: {
   /** The shard had no ready run of this workflow, and now has. */
   readonly ready: Schema<string>;
@@ -189,6 +324,7 @@ export const events: {
   readonly ended: Schema<Ending>;
 } = { ready: unchecked(), arrived: unchecked(), ended: unchecked() };
 
+/** Of the service's commands. */
 export type Context = CommandContext<typeof events>;
 
 /** One command at work in its shard. */
@@ -197,6 +333,17 @@ export interface Turn {
   readonly context: Context;
 }
 
+/** The run of a key that an index of its shard has. */
+export function indexedRun(shard: AnyShard, key: string): Run {
+  return must(runAt(shard, key), 'the indexes of a shard have only its runs');
+}
+
+/** The indexes of a run's workflow. */
+export function lineOf({ lines }: AnyShard, { key }: Run): Line {
+  return must(lines.get(nameOf(key).workflow), 'the workflow of a kept run has a line');
+}
+
+/** The shard with this key, which is added if it is new. */
 export function shardIn(state: State, key: string): Shard {
   const known = state.get(key);
   if (known !== undefined) return known;
@@ -216,19 +363,23 @@ export function shardIn(state: State, key: string): Shard {
 /** The prefix lets a token of the port cover the workflows and nothing else. */
 export const shardKeys = Array.from({ length: limits.shardCount }, (_, at) => `workflows:${at}`);
 
+/** The key of the shard that has a run or a place. It must never change. */
 export function shardOf(text: string): string {
-  return shardKeys[crc32(text) % limits.shardCount] as string;
+  return must(shardKeys[crc32(text) % limits.shardCount], 'every remainder has a shard');
 }
 
+/** How callers name a run. */
 export interface RunName {
   readonly workflow: string;
   readonly id: string;
 }
 
+/** `WORKFLOW/ID`. */
 export function keyOf({ workflow, id }: RunName): string {
   return `${workflow}/${id}`;
 }
 
+/** The reverse of `keyOf`: the name of a workflow has no slash. */
 export function nameOf(key: string): RunName {
   const at = key.indexOf('/');
   return { workflow: key.slice(0, at), id: key.slice(at + 1) };
@@ -237,18 +388,62 @@ export function nameOf(key: string): RunName {
 /** Begins the name of a step's undo. */
 export const undoPrefix = 'undo:';
 
+/** The key that a token needs to read what one run publishes. No shard has such a key. */
+export function tokenKeyOf(name: RunName): string {
+  return `${serviceName}:${keyOf(name)}`;
+}
+
+/** Whether a name is that of an undo. */
+export function isUndo(name: string): boolean {
+  return name.startsWith(undoPrefix);
+}
+
+/** The name of the step that an undo belongs to. Any other name stays as it is. */
+export function stepOf(name: string): string {
+  return isUndo(name) ? name.slice(undoPrefix.length) : name;
+}
+
+/** Whether a run with this status has ended. */
 export function isEnd(status: string): status is EndStatus {
   return status === 'completed' || status === 'failed' || status === 'cancelled';
 }
 
+/** See `stopKinds`. */
 export function isStop({ kind }: Change): boolean {
   return kind === 'failure' || kind === 'cancel';
 }
 
+/** See `noteKinds`. */
+export function isNote({ kind }: Change): boolean {
+  return kind === 'lost' || kind === 'late' || kind === 'unused';
+}
+
+/** Whether something of this kind can change the world outside of its run. */
+export function hasEffect({ kind }: Pick<Change, 'kind'>): boolean {
+  return kind === 'step' || kind === 'call' || kind === 'child';
+}
+
+/** Whether an entry is the outcome that the function gets. */
 export function isFinal({ state }: Change): boolean {
   return state === 'done' || state === 'failed';
 }
 
+/**
+ * Whether a step has succeeded with a result that could not be stored. Every stored value counts
+ * some bytes, even `undefined`, so this tells it in the histories of all releases.
+ */
+export function lacksResult({ name, kind, state, size }: Change): boolean {
+  return kind === 'step' && state === 'done' && size === sizeOf(name);
+}
+
+/** A note without a value. */
+export function noteOf(kind: NoteKind, target: string | undefined, hasUndo?: boolean): Change {
+  const size = sizeOf(target ?? '');
+  return { name: '', kind, state: 'done', target, ...(hasUndo && { hasUndo }), size };
+}
+
+/** The bytes that an entry counts. */
 export function sizeOf(name: string, valueSize = 0, error?: Problem): number {
-  return limits.entrySize + name.length + valueSize + (error?.message.length ?? 0);
+  const errorSize = error === undefined ? 0 : problemSizeOf(error);
+  return limits.entrySize + name.length + valueSize + errorSize;
 }

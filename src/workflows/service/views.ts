@@ -1,20 +1,29 @@
 // What the queries of the service, and the answers to workers, show of runs.
 
+import { must } from '../../base/assert.ts';
 import type { Listing } from './inputs.ts';
+import { remainingOf, targetOf } from './remaining.ts';
 import {
+  type AnyShard,
   type Ending,
   type Entry,
   isEnd,
+  isFinal,
+  isNote,
   isStop,
   type Kind,
   limits,
+  lineOf,
   nameOf,
+  type RemainingEffect,
   type Run,
+  type RunningStep,
   type RunStatus,
   runStatuses,
   type Shards,
 } from './state.ts';
 
+/** A run in a list. */
 export interface RunSummary {
   readonly workflow: string;
   readonly id: string;
@@ -26,16 +35,21 @@ export interface RunSummary {
   readonly waitsFor?: string | undefined;
   /** Why it has failed, or is stuck. */
   readonly error?: string | undefined;
+  /** It has failed or was cancelled, and has yet to finish its undos. */
+  readonly isStopping?: true;
+  /** It has ended, and something that has an undo remains or may remain. `inspect` names it. */
+  readonly isUnsettled?: true;
   /** For the option `before`. */
   readonly cursor: string;
 }
 
+/** A step or wait of a run. */
 export interface StepSummary {
   /** An undo has `undo:` before the name of its step. */
   readonly name: string;
   /** A `place` is the wait for a limit of concurrency. */
   readonly kind: Kind;
-  readonly status: 'waiting' | 'due' | 'done' | 'failed';
+  readonly status: 'running' | 'waiting' | 'due' | 'done' | 'failed';
   /** When it got this status. */
   readonly sinceMs: number;
   /** When a sleep, a timeout or the wait for the next attempt ends. */
@@ -44,26 +58,47 @@ export interface StepSummary {
   readonly target?: string | undefined;
   /** The attempts of a step that have failed. */
   readonly failureCount: number;
+  /** The attempts that may have run without leaving an outcome, mostly because a worker died. */
+  readonly lostCount?: number;
+  /** An attempt has succeeded after it was given up. `result` is that attempt's. */
+  readonly isLate?: true;
   readonly result?: unknown;
-  /** Of the last failed attempt. */
+  /** Of the last failed attempt; or why a call waits for its service. */
   readonly error?: string | undefined;
 }
 
+/** A run as `inspect` gives it. */
 export interface RunDetails extends RunSummary {
   readonly input: unknown;
   readonly result?: unknown;
-  /** A step is listed once its first attempt has ended. */
+  /** What the function has last published. */
+  readonly progress?: unknown;
+  /** A step that runs is listed within about a second. */
   readonly steps: readonly StepSummary[];
   /** The names of the signals that no `waitFor` has taken, oldest first. */
   readonly unreadSignals: readonly string[];
+  /**
+   * Of a run that has failed or was cancelled: all that has taken effect, or may have, and is not
+   * undone. Of any other: only those effects that its function has returned without.
+   */
+  readonly remaining: readonly RemainingEffect[];
 }
 
+/** What a token for one run can read of it. */
+export interface Published {
+  readonly status: RunStatus;
+  readonly progress?: unknown;
+}
+
+/** How many runs a workflow has in each status. */
 export type RunCounts = { readonly workflow: string } & Readonly<Record<RunStatus, number>>;
 
 /** The end of a history, and its whole length. */
 export interface Tail {
   readonly length: number;
   readonly entries: readonly Entry[];
+  /** A write may bring a signal or an overdue timer. */
+  readonly hasBacklog?: boolean;
 }
 
 /** A run as a worker needs it. */
@@ -75,7 +110,10 @@ export interface Script extends Tail {
   readonly repeats?: ReadonlyMap<string, number> | undefined;
 }
 
+/** A run that a worker has taken. */
 export interface Claim extends Script {
+  /** Of the service. Version 1 leaves it out. */
+  readonly version?: number | undefined;
   readonly token: number;
   /** A step may have been running on a worker that has fallen silent. */
   readonly wasLost: boolean;
@@ -88,82 +126,134 @@ const tailSize = 4_096;
 export function tailOf({ history }: Run, from = 0, sizeMax: number = tailSize): Tail {
   let at = history.length;
   for (let size = 0; at > from; at--) {
-    size += (history[at - 1] as Entry).size;
+    size += must(history[at - 1], 'a history has no gaps').size;
     if (size > sizeMax) break;
   }
   return { length: history.length, entries: history.slice(at) };
 }
 
+/** A run with the end of its history. */
 export function scriptOf(run: Run): Script {
-  const { key, uid, stamp, input, repeats } = run;
+  const { key, stamp, repeats } = run;
+  const { uid, input } = run.continuation ?? run;
   return { run: key, uid, stamp, input, repeats, ...tailOf(run) };
 }
 
+/** The entries from `from` on that fit into one answer. */
 export function pageOf({ history }: Run, from: number): Entry[] {
   let end = from;
   for (let size = 0; end < history.length && size < limits.batchSize; end++)
-    size += (history[end] as Entry).size;
+    size += must(history[end], 'a history has no gaps').size;
   return history.slice(from, end);
 }
 
-export function endingOf({ key, stamp, status, result, error }: Run): Ending | undefined {
-  return isEnd(status) ? { run: key, stamp, status, result, error } : undefined;
+/** Undefined if the run has not ended. */
+export function endingOf({ key, stamp, status, result, error, history }: Run): Ending | undefined {
+  if (!isEnd(status)) return undefined;
+  const problem = status === 'failed' ? history.find(isStop)?.error : undefined;
+  return { run: key, stamp, status, result, error, ...(problem && { problem }) };
 }
 
-function summaryOf({ key, status, startedAtMs, sinceMs, waits, error, uid }: Run): RunSummary {
-  const waitsFor = waits?.[0]?.name;
-  return { ...nameOf(key), status, startedAtMs, sinceMs, waitsFor, error, cursor: uid };
+/** The answer of the query `published`. */
+export function publishedOf({ status, progress }: Run): Published {
+  return { status, progress: progress?.value };
 }
 
-export function detailsOf(run: Run): RunDetails {
-  const steps = new Map<string, StepSummary>();
-  for (const entry of [...run.history, ...(run.arrived ?? [])]) {
-    if (isStop(entry)) continue;
-    const { name, state, error } = entry;
-    const before = steps.get(name);
-    steps.set(name, {
-      name,
-      kind: entry.kind as Kind,
-      status: state,
-      sinceMs: entry.atMs,
-      dueMs: entry.dueMs,
-      target: before?.target ?? targetOf(entry),
-      failureCount: (before?.failureCount ?? 0) + Number(error !== undefined),
-      result: state === 'done' ? entry.value : undefined,
-      error: error?.message ?? before?.error,
-    });
-  }
+function summaryOf(run: Run, shard: AnyShard): RunSummary {
+  const { key, status, startedAtMs, sinceMs, error, uid } = run;
   return {
-    ...summaryOf(run),
-    input: run.input,
-    result: run.result,
-    steps: [...steps.values()],
-    unreadSignals: run.signals?.map(({ name }) => name) ?? [],
+    ...nameOf(key),
+    status,
+    startedAtMs,
+    sinceMs,
+    waitsFor: isEnd(status) ? undefined : awaitedIn(run, shard),
+    error,
+    ...(run.isStopping && !isEnd(status) && { isStopping: true }),
+    ...(lineOf(shard, run).unsettled?.has(key) && { isUnsettled: true }),
+    cursor: uid,
   };
 }
 
-function targetOf({ kind, target, command, key }: Entry): string | undefined {
-  if (kind === 'child') return `${target}/${key}`;
-  return kind === 'call' ? `${target}.${command}` : undefined;
+function awaitedIn({ key, waits, listening }: Run, { leases }: AnyShard): string | undefined {
+  const counts = ({ name, kind }: Entry): boolean =>
+    kind !== 'signal' || listening === undefined || listening.waits.includes(name);
+  return leases.get(key)?.steps?.[0]?.name ?? waits?.find(counts)?.name;
+}
+
+/** The answer of the query `inspect`. */
+export function detailsOf(run: Run, shard: AnyShard): RunDetails {
+  const { continuation, progress } = run;
+  return {
+    ...summaryOf(run, shard),
+    input: (continuation ?? run).input,
+    result: run.result,
+    ...(progress && { progress: progress.value }),
+    steps: stepsOf(run, shard.leases.get(run.key)?.steps ?? []),
+    unreadSignals: run.signals?.map(({ name }) => name) ?? [],
+    remaining: isEnd(run.status) ? remainingOf(run) : (continuation?.remaining ?? []),
+  };
+}
+
+function stepsOf(run: Run, running: readonly RunningStep[]): StepSummary[] {
+  const steps = new Map<string, StepSummary>();
+  const known = (name: string, sinceMs: number): StepSummary =>
+    steps.get(name) ?? { name, kind: 'step', status: 'due', sinceMs, failureCount: 0 };
+  const ended = new Set<string>();
+  for (const entry of [...run.history, ...(run.arrived ?? [])]) {
+    const name = isNote(entry) ? entry.target : entry.name;
+    if (name === undefined || isStop(entry)) continue;
+    steps.set(name, withEntry(known(name, entry.atMs), entry));
+    if (!isNote(entry) && isFinal(entry)) ended.add(name);
+  }
+  // A renewal may have been overtaken by the write with the step's outcome.
+  for (const { name, sinceMs } of running)
+    if (!ended.has(name)) steps.set(name, { ...known(name, sinceMs), status: 'running', sinceMs });
+  for (const [name, { reason }] of run.earlyCalls ?? [])
+    steps.set(name, { ...known(name, run.sinceMs), error: reason });
+  return [...steps.values()];
+}
+
+function withEntry(before: StepSummary, entry: Entry): StepSummary {
+  const { kind, state, error } = entry;
+  if (kind === 'lost') return { ...before, lostCount: (before.lostCount ?? 0) + 1 };
+  if (kind === 'late') return { ...before, isLate: true, result: entry.value };
+  if (kind === 'unused' || kind === 'failure' || kind === 'cancel') return before;
+  return {
+    ...before,
+    kind,
+    status: state,
+    sinceMs: entry.atMs,
+    dueMs: entry.dueMs,
+    target: before.target ?? targetOf(entry),
+    failureCount: before.failureCount + Number(error !== undefined),
+    result: state === 'done' ? entry.value : before.result,
+    error: error?.message ?? before.error,
+  };
 }
 
 const usualLimit = 100;
 
+/** The newest runs of one partition that fit a listing. */
 export function listOf(state: Shards, listing: Listing): RunSummary[] {
-  const { workflow, status, before = '~', limit = usualLimit } = listing;
+  const { workflow, status, unsettled, before = '~', limit = usualLimit } = listing;
   const prefix = workflow === undefined ? '' : `${workflow}/`;
-  const found = [...state.values()].flatMap(({ runs }) => {
+  const found = [...state.values()].flatMap((shard) => {
+    const fits = (run: Run): boolean =>
+      (status === undefined || run.status === status) &&
+      run.key.startsWith(prefix) &&
+      run.uid < before &&
+      (!unsettled || lineOf(shard, run).unsettled?.has(run.key) === true);
     const fitting: Run[] = [];
-    for (const run of runs.values())
-      if ((status ?? run.status) === run.status && run.key.startsWith(prefix) && run.uid < before)
-        fitting.push(run);
+    for (const run of shard.runs.values()) if (fits(run)) fitting.push(run);
     // They are in the order of their starts, but the cursors of one millisecond are not.
     const oldestMs = fitting.at(-limit)?.startedAtMs ?? 0;
-    return fitting.slice(fitting.findLastIndex((run) => run.startedAtMs < oldestMs) + 1);
+    const from = fitting.findLastIndex((run) => run.startedAtMs < oldestMs) + 1;
+    return fitting.slice(from).map((run) => summaryOf(run, shard));
   });
-  return newest([found.map(summaryOf)], listing);
+  return newest([found], listing);
 }
 
+/** Joins the lists of all partitions. */
 export function newest(parts: RunSummary[][], { limit = usualLimit }: Listing): RunSummary[] {
   return parts
     .flat()
@@ -171,6 +261,7 @@ export function newest(parts: RunSummary[][], { limit = usualLimit }: Listing): 
     .slice(0, limit);
 }
 
+/** The counts of one partition. */
 export function countsOf(state: Shards): RunCounts[] {
   return added(
     Array.from(state.values(), ({ lines }) =>
@@ -179,6 +270,7 @@ export function countsOf(state: Shards): RunCounts[] {
   );
 }
 
+/** Joins the counts of several shards or partitions. */
 export function added(parts: RunCounts[][]): RunCounts[] {
   const sums = Array.from(
     Map.groupBy(parts.flat(), ({ workflow }) => workflow),
@@ -193,6 +285,7 @@ export function added(parts: RunCounts[][]): RunCounts[] {
 /** For a worker that begins to listen: a shard with unfinished runs, and its ready workflows. */
 export type Backlog = readonly [shard: string, ready: readonly string[]];
 
+/** Those of one partition. */
 export function backlogsOf(state: Shards): Backlog[] {
   return [...state]
     .filter(([, { runs, failed, finished }]) => runs.size > failed.keys.size + finished.keys.size)

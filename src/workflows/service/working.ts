@@ -1,21 +1,44 @@
-// The commands of workers, and the timers. A worker writes only under the token of its lease.
+// The commands of workers, and the checks of their leases. A worker changes a run only under the
+// token of its lease. Without one, it can only hand in the result of an attempt.
 
-import { ownProblem, stored } from '../values.ts';
-import type { Renew, Save, Take } from './inputs.ts';
-import { type Answer, keptOf, sendFor } from './messages.ts';
+import { assert } from '../../base/assert.ts';
+import { type Stored, stored } from '../values.ts';
+import type { Late, Renew, Running, Save, Take } from './inputs.ts';
+import { releaseChildren } from './messages.ts';
+import { accountsOf, effectsIn } from './remaining.ts';
 import {
+  arrive,
+  closeWaits,
   endRun,
-  endWait,
   entryOf,
   lease,
+  noteUnused,
   planCheck,
+  reopen,
   setStatus,
   setTimer,
   takeArrived,
 } from './runs.ts';
-import { type Entry, isEnd, limits, nameOf, type Run, sizeOf, type Turn } from './state.ts';
+import { hasBacklog, serveBacklog } from './signals.ts';
+import {
+  hasEffect,
+  indexedRun,
+  isEnd,
+  isNote,
+  isUndo,
+  limits,
+  nameOf,
+  type Run,
+  type RunningStep,
+  runAt,
+  serviceVersion,
+  stepOf,
+  type Turn,
+} from './state.ts';
 import { type Claim, scriptOf, type Tail, tailOf } from './views.ts';
+import { beginWait, endOrphans, stopWaits } from './waits.ts';
 
+/** The answer to `take`. */
 export interface Taken {
   readonly claims: readonly Claim[];
   /** Otherwise an event announces the next ready run. */
@@ -24,131 +47,201 @@ export interface Taken {
 
 /** Takes the runs that have been ready for longest. */
 export function take(turn: Turn, { workflows, count, leaseMs }: Take): Taken {
-  const { runs, lines } = turn.shard;
-  const queues = workflows.flatMap((name) => lines.get(name)?.ready ?? []);
+  const { shard } = turn;
+  const queues = workflows.flatMap((name) => shard.lines.get(name)?.ready ?? []);
   const claims: Claim[] = [];
   for (let size = 0; ; ) {
     let oldest: Run | undefined;
-    for (const [key = ''] of queues) {
-      const run = runs.get(key);
+    for (const [key] of queues) {
+      const run = key === undefined ? undefined : indexedRun(shard, key);
       if (run !== undefined && run.sinceMs < (oldest?.sinceMs ?? Infinity)) oldest = run;
     }
     if (oldest === undefined || claims.length === count || size >= limits.batchSize)
       return { claims, hasMore: oldest !== undefined };
     const token = lease(turn, oldest, leaseMs);
     const script = scriptOf(oldest);
-    claims.push({ ...script, token, wasLost: oldest.lossCount > 0 });
-    size = script.entries.reduce((sum, entry) => sum + entry.size, size + oldest.inputSize);
+    const wasLost = oldest.lossCount > 0;
+    claims.push({ ...script, ...backlogOf(oldest), token, wasLost, version: serviceVersion });
+    size += (oldest.continuation ?? oldest).inputSize;
+    for (const entry of script.entries) size += entry.size;
   }
 }
 
+function backlogOf(run: Run): Pick<Tail, 'hasBacklog'> {
+  return hasBacklog(run) ? { hasBacklog: true } : {};
+}
+
+/** The answer to `save`: what follows the worker's changes in the history. */
 export interface Saved extends Tail {
   /** The run does not get the status that was asked for, if the worker has news to look at. */
   readonly isHeld: boolean;
 }
 
-/** @returns what follows the changes in the history; undefined if the worker has lost the run */
+/** Writes a worker's changes, and renews its lease. @returns undefined if it has lost the run */
 export function save(turn: Turn, given: Save): Saved | undefined {
-  const { changes, status, error } = given;
-  const run = turn.shard.runs.get(given.run);
+  const { status, error } = given;
+  const run = runAt(turn.shard, given.run);
   const held = turn.shard.leases.get(given.run);
   if (run === undefined || held?.token !== given.token) return undefined;
-  const { value: result, size } = stored('the result', given.result);
+  assert(run.status === 'running', 'a run with a lease is running');
+  // These may throw, so they come before the first change.
+  const result = stored('the result', given.result);
+  const progress = given.progress && stored('the progress', given.progress.value);
+  const nextInput = given.next && stored('the input', given.next.input);
   held.missedCount = 0;
-  if (changes.length > 0 || status === 'waiting') {
+  held.steps = runningStepsOf(turn, given.running);
+  if (held.hasBacklog) held.hasBacklog = false;
+  if (progress !== undefined) publish(run, progress);
+  append(turn, run, given);
+  const from = run.history.length;
+  if (status === 'running' || hasNews(run, given)) {
+    takeArrived(run);
+    return { isHeld: true, ...tailOf(run, from), ...backlogOf(run) };
+  }
+  if (isEnd(status)) endRun(turn, run, { status, result: result.value, error }, result.size);
+  else if (status === 'stuck') setStuck(turn, run, given);
+  else if (nextInput !== undefined) continueAsNew(turn, run, nextInput);
+  else setStatus(turn, run, status);
+  return { isHeld: false, length: from, entries: [] };
+}
+
+function append(turn: Turn, run: Run, { changes, status, listening }: Save): void {
+  // The note of a lost attempt is no progress: the step may end the next worker too.
+  if (status === 'waiting' || changes.some((change) => !isNote(change))) {
     run.lossCount = 0;
-    run.stuckCount &&= 0;
+    resetStuckCount(run);
   }
   for (const change of changes) {
     const entry = entryOf(turn, run, change);
     run.history.push(entry);
     if (entry.state === 'waiting') beginWait(turn, run, entry);
   }
-  const from = run.history.length;
-  const hasNews =
-    status === 'waiting'
-      ? run.arrived !== undefined
-      : status === 'completed' && run.isStopping === true;
-  if (status === 'running' || hasNews) {
-    takeArrived(run);
-    return { isHeld: true, ...tailOf(run, from) };
-  }
-  if (isEnd(status)) endRun(turn, run, { status, result, error }, size);
-  else setStatus(turn, run, status);
-  if (status === 'stuck') {
-    run.error = error;
-    run.stuckCount = (run.stuckCount ?? 0) + 1;
-    // During a deployment, the next worker may have other code.
-    if (run.stuckCount <= limits.stuckCountMax)
-      setTimer(turn, run, '', turn.context.timeMs + 2 ** run.stuckCount * 500);
-  }
-  return { isHeld: false, length: from, entries: [] };
+  if (run.isStopping) stopWaits(turn, run);
+  if (run.isStopping && status === 'waiting' && !awaitsAnswer(run)) endOrphans(turn, run);
+  // The code of a stuck run does not know which waits the run has.
+  if (status !== 'stuck' && (listening ?? run.listening) !== undefined) run.listening = listening;
+  if (status === 'running' || status === 'waiting') serveBacklog(turn, run);
 }
 
-function beginWait(turn: Turn, run: Run, wait: Entry): void {
-  if (run.waits === undefined) run.waits = [wait];
-  else run.waits.push(wait);
-  const error = sendFor(turn, run, wait);
-  if (error !== undefined)
-    return endWait(turn, run, wait, { state: 'failed', error, size: sizeOf(wait.name, 0, error) });
-  const at = run.signals?.findIndex(({ name }) => name === wait.target) ?? -1;
-  const [signal] = wait.kind === 'signal' && at >= 0 ? (run.signals?.splice(at, 1) ?? []) : [];
-  if (signal !== undefined) {
-    run.size -= signal.size;
-    endWait(turn, run, wait, { state: 'done', value: signal.value, size: signal.size });
-  } else if (wait.dueMs !== undefined) setTimer(turn, run, wait.name, wait.dueMs);
+function awaitsAnswer({ waits = [], arrived }: Run): boolean {
+  return arrived !== undefined || waits.some(hasEffect);
 }
 
-/** An answer comes too late if the run has ended, or was retried. */
-export function answer(turn: Turn, given: Answer): void {
-  const run = turn.shard.runs.get(given.run);
-  const wait = run?.waits?.find(({ name }) => name === given.name);
-  if (run?.stamp !== given.stamp || wait === undefined) return;
-  const kept = keptOf(given);
-  endWait(turn, run, wait, { ...kept, size: sizeOf(wait.name, kept.size, kept.error) });
+/** Whether something has arrived that may change what the worker wants for the run. */
+function hasNews({ arrived, isStopping }: Run, { status, next }: Save): boolean {
+  if (status === 'completed' || next !== undefined) return isStopping === true;
+  return status !== 'ready' && status !== 'stuck' && arrived !== undefined;
 }
 
-/** @returns for each lease whether something has arrived for its run; null if it is lost */
-export function renew({ shard }: Turn, { leases }: Renew): (boolean | null)[] {
-  return leases.map(([key, token]) => {
+function runningStepsOf(
+  { context }: Turn,
+  running: readonly Running[] | undefined,
+): RunningStep[] | undefined {
+  return running?.map(([name, ageMs, hasTimeout]) => ({
+    name,
+    sinceMs: context.timeMs - ageMs,
+    hasTimeout,
+  }));
+}
+
+function publish(run: Run, progress: Stored): void {
+  run.size += progress.size - (run.progress?.size ?? 0);
+  run.progress = progress;
+}
+
+function setStuck(turn: Turn, run: Run, { error, hasLostWork }: Save): void {
+  setStatus(turn, run, 'stuck');
+  run.error = error;
+  if (hasLostWork) run.lossCount = Math.max(run.lossCount, 1);
+  run.stuckCount = (run.stuckCount ?? 0) + 1;
+  // During a deployment, the next worker may have other code.
+  if (run.stuckCount <= limits.stuckCountMax)
+    setTimer(turn, run, '', turn.context.timeMs + 2 ** run.stuckCount * 500);
+}
+
+function resetStuckCount(run: Run): void {
+  if (run.stuckCount !== undefined) run.stuckCount = 0;
+}
+
+/** Empties the history. The id, the parent, the place, the progress and the signals stay. */
+function continueAsNew(turn: Turn, run: Run, { value: input, size: inputSize }: Stored): void {
+  closeWaits(turn, run);
+  const { arrived = [], continuation: before } = run;
+  setStatus(turn, run, 'ready');
+  noteUnused(turn, run, arrived);
+  releaseChildren(turn, run);
+  const remaining = [...(before?.remaining ?? []), ...effectsIn(run.history, true)];
+  for (const { size } of run.history) run.size -= size;
+  run.size += inputSize - (before?.inputSize ?? 0);
+  run.stamp = turn.context.newId();
+  run.continuation = {
+    uid: run.stamp,
+    input,
+    inputSize,
+    remaining: remaining.slice(-limits.carriedMax),
+  };
+  run.history = [];
+  run.waits = undefined;
+  run.repeats = undefined;
+  run.lossCount = 0;
+  run.hasStoppedChildren = false;
+  run.isRetryForced = false;
+}
+
+/**
+ * Notes the result of an attempt that came too late, so that the step need not run again, and can
+ * be undone. A run that has failed or was cancelled goes back to its undos for that.
+ */
+export function late(turn: Turn, { run: key, uid, repeat, change }: Late): void {
+  const run = runAt(turn.shard, key);
+  const { name, value, hasUndo, size } = change;
+  // Otherwise the step has another idempotency key by now, and this result is not its own.
+  if (run === undefined || (run.continuation ?? run).uid !== uid) return;
+  if ((run.repeats?.get(stepOf(name)) ?? 0) !== repeat) return;
+  const account = accountsOf([...run.history, ...(run.arrived ?? [])]).get(stepOf(name));
+  if (isUndo(name) ? account?.isUndone : account?.isTaken) return;
+  const mustUndo = hasUndo === true && run.isStopping === true && !run.isForced;
+  if (mustUndo && isEnd(run.status)) reopen(turn, run);
+  arrive(turn, run, { name: '', kind: 'late', state: 'done', target: name, value, hasUndo, size });
+}
+
+/** @returns for each lease whether its worker should write, to get news; null if it is lost */
+export function renew(turn: Turn, { leases }: Renew): (boolean | null)[] {
+  const { shard } = turn;
+  return leases.map(([key, token, running]) => {
     const held = shard.leases.get(key);
     if (held?.token !== token) return null;
     held.missedCount = 0;
-    return shard.runs.get(key)?.arrived !== undefined;
+    held.steps = runningStepsOf(turn, running);
+    return held.hasBacklog === true || indexedRun(shard, key).arrived !== undefined;
   });
 }
 
 /** Leases count checks and not time, so an outage of the cluster costs them only one. */
 export function check(turn: Turn): void {
-  const { shard, context } = turn;
+  const { shard } = turn;
   let lapsedCount = 0;
   for (const [key, held] of shard.leases) {
-    if (++held.missedCount <= held.checkCount || ++lapsedCount > limits.batchCountMax) continue;
-    const run = shard.runs.get(key) as Run;
-    const count = ++run.lossCount;
-    if (count >= limits.lossesMax) {
-      setStatus(turn, run, 'stuck');
-      run.error = `${count} workers in a row have fallen silent with this run; a step may end or block its process. Retry the run once that is corrected`;
-    } else if (count > 1) {
-      // One run may kill its workers, and the others must get away from it.
-      setStatus(turn, run, 'waiting');
-      setTimer(turn, run, '', context.timeMs + context.random() * 2 ** count * 500);
-    } else setStatus(turn, run, 'ready');
+    held.missedCount += 1;
+    if (held.missedCount <= held.checkCount || lapsedCount === limits.batchCountMax) continue;
+    lapsedCount += 1;
+    lapse(turn, indexedRun(shard, key));
   }
   if (shard.leases.size > 0) planCheck(turn);
 }
 
-export function due(turn: Turn, { run: key, name }: { run: string; name: string }): void {
-  const run = turn.shard.runs.get(key);
-  if (name === '' && (run?.status === 'waiting' || run?.status === 'stuck'))
-    setStatus(turn, run, 'ready');
-  const wait = run?.waits?.find((each) => each.name === name);
-  if (run === undefined || wait === undefined) return;
-  if (wait.kind === 'signal') {
-    const error = ownProblem('WAIT_TIMEOUT', `the signal "${wait.target}" has not come in time`);
-    endWait(turn, run, wait, { state: 'failed', error, size: sizeOf(name, 0, error) });
-  } else
-    endWait(turn, run, wait, { state: wait.kind === 'step' ? 'due' : 'done', size: sizeOf(name) });
+function lapse(turn: Turn, run: Run): void {
+  const { context } = turn;
+  run.lossCount += 1;
+  const count = run.lossCount;
+  if (count >= limits.lossesMax) {
+    setStatus(turn, run, 'stuck');
+    run.error = `${count} workers in a row have fallen silent with this run; a step may end or block its process. Retry the run once that is corrected`;
+  } else if (count > 1) {
+    // One run may kill its workers, and the others must get away from it.
+    setStatus(turn, run, 'waiting');
+    setTimer(turn, run, '', context.timeMs + context.random() * 2 ** count * 500);
+  } else setStatus(turn, run, 'ready');
 }
 
 /** The runs of a shard that a review looks at, and those of them that it wakes. */
@@ -156,26 +249,28 @@ const reviewLimits = { seenMax: 50_000, wokenMax: 64 } as const;
 
 /**
  * A new worker may mean new code. The stuck runs try it, and so does one of the runs that wait at
- * each place: if the code is gone, that shows now and not when they are due.
+ * each point of the code: if that point is gone, it shows now and not when they are due.
  */
 export function review(turn: Turn): void {
-  const { runs, lines, leases } = turn.shard;
+  const { shard } = turn;
+  const { runs, lines, leases } = shard;
   for (const { stuck } of lines.values())
     for (const key of stuck) {
-      const run = runs.get(key) as Run;
+      const run = indexedRun(shard, key);
       if (run.lossCount < limits.lossesMax) setStatus(turn, run, 'ready');
     }
   // A worker with the old code may take a run first, or hold it now, so the tries begin anew.
   for (const index of [leases, ...Array.from(lines.values(), ({ ready }) => ready)])
-    for (const key of index.keys()) (runs.get(key) as Run).stuckCount &&= 0;
-  const places = new Set<string>();
+    for (const key of index.keys()) resetStuckCount(indexedRun(shard, key));
+  const points = new Set<string>();
   let seenCount = 0;
   for (const run of runs.values()) {
-    if (++seenCount > reviewLimits.seenMax || places.size === reviewLimits.wokenMax) return;
+    seenCount += 1;
+    if (seenCount > reviewLimits.seenMax || points.size === reviewLimits.wokenMax) return;
     if (run.status !== 'waiting' || run.lossCount > 0) continue;
     // Names in loops differ by a number.
-    const place = `${nameOf(run.key).workflow}/${run.waits?.[0]?.name.replace(/\d+/g, '')}`;
-    if (!places.has(place)) setStatus(turn, run, 'ready');
-    places.add(place);
+    const point = `${nameOf(run.key).workflow}/${run.waits?.[0]?.name.replace(/\d+/g, '')}`;
+    if (!points.has(point)) setStatus(turn, run, 'ready');
+    points.add(point);
   }
 }

@@ -1,50 +1,62 @@
-// One attempt at a step: its context, its timeout, and the entry that tells how it has ended.
+// One attempt at a step: its context, its timeout, and the entry that tells how it has ended. An
+// attempt that is given up cannot be stopped, so it may still succeed later.
 
+import { must } from '../../base/assert.ts';
 import { type Clock, KommanderError, type Timer } from '../../index.ts';
 import type { StepContext } from '../definition.ts';
 import { msOf } from '../options.ts';
+import { isInDoubt, problemOf } from '../problems.ts';
 import { type Change, sizeOf } from '../service/state.ts';
 import type { Script } from '../service/views.ts';
-import { problemOf, stored } from '../values.ts';
+import { stored } from '../values.ts';
 import { presentStep, type Task, uniqueIdOf } from './tasks.ts';
 
 const defaults = { attempts: 5, backoff: 1_000 } as const;
 const backoffMsMax = 3_600_000;
 
+/** How an attempt has ended. */
+export type Outcome = { readonly value: unknown } | { readonly error: unknown };
+
+/** What an attempt needs of its execution. */
+export interface Owner {
+  readonly clock: Clock;
+  /** Called once for each attempt, and never from `begin`. */
+  onEnd(attempt: StepAttempt): void;
+  /** An attempt that was given up has succeeded. */
+  onLate(task: Task, value: unknown): void;
+  onMistake(task: Task, error: unknown): void;
+}
+
+/** One call of a step's function. */
 export class StepAttempt {
   readonly task: Task;
+  /** Counts from 1. */
   readonly number: number;
-  outcome: { readonly value: unknown } | { readonly error: unknown } | undefined;
+  readonly beganMs: number;
+  outcome: Outcome | undefined;
+  readonly #owner: Owner;
   /** Most steps never look at their signal, and one costs more than the rest of an attempt. */
   #aborting: AbortController | undefined;
+  /** Gives the attempt up. */
+  #timer: Timer | undefined;
+  #limitMs = Infinity;
 
-  readonly #onMistake: (error: unknown) => void;
-
-  constructor(task: Task, number: number, onMistake: (error: unknown) => void) {
-    this.#onMistake = onMistake;
+  constructor(owner: Owner, task: Task, number: number) {
+    this.#owner = owner;
     this.task = task;
     this.number = number;
+    this.beganMs = owner.clock.monotonicMs();
   }
 
-  /** Calls `onEnd` once, and never at once. */
-  begin(clock: Clock, script: Script, onEnd: () => void): void {
+  /** Calls the step's function. */
+  begin(script: Script): void {
     const { task } = this;
     const { timeout } = task.options ?? {};
-    const present = { task: task as Task | undefined, fail: this.#onMistake };
-    let timer: Timer | undefined;
-    const end = (outcome: StepAttempt['outcome']): void => {
-      if (this.outcome !== undefined) return;
-      this.outcome = outcome;
-      timer?.cancel();
-      onEnd();
-    };
     if (timeout !== undefined) {
       const timeoutMs = msOf(timeout);
-      timer = clock.setTimer(timeoutMs, () => {
+      this.limit(timeoutMs, () => {
         const message = `the step "${task.name}" has not ended within ${timeoutMs} ms`;
-        const error = new KommanderError(message, { code: 'WAIT_TIMEOUT', details: { timeoutMs } });
-        end({ error });
-        this.abort(error);
+        return new KommanderError(message, { code: 'WAIT_TIMEOUT', details: { timeoutMs } });
       });
     }
     const signal = (): AbortSignal => this.#controller().signal;
@@ -57,56 +69,104 @@ export class StepAttempt {
         return signal();
       },
     };
+    const fail = (error: Error): void => this.#owner.onMistake(task, error);
+    const present = { task: task as Task | undefined, fail };
     presentStep
       .run(present, async () => await task.work?.(context))
       .finally(() => {
         present.task = undefined;
       })
       .then(
-        (value) => end({ value }),
-        (error: unknown) => end({ error }),
+        (value) =>
+          this.outcome === undefined ? this.#end({ value }) : this.#owner.onLate(task, value),
+        // Whatever an aborted step throws, its request may have been on its way.
+        (error: unknown) => this.#end({ error: this.#aborting?.signal.reason ?? error }),
       );
   }
 
+  /** Asks the step to stop. The attempt goes on until it does. */
   abort(reason: Error): void {
     this.#controller().abort(reason);
   }
 
+  /** Aborts the step, and ends the attempt without waiting for it. */
+  giveUp(reason: Error): void {
+    this.#end({ error: reason });
+    this.abort(reason);
+  }
+
+  /** Gives the attempt up after this time, unless that is planned for an earlier one. */
+  limit(afterMs: number, reasonOf: () => Error): void {
+    const { clock } = this.#owner;
+    const limitMs = clock.monotonicMs() + afterMs;
+    if (limitMs >= this.#limitMs) return;
+    this.#limitMs = limitMs;
+    this.#timer?.cancel();
+    this.#timer = clock.setTimer(afterMs, () => this.giveUp(reasonOf()));
+  }
+
   /** The entry for an attempt that has ended. */
   change(mayRetry: boolean): Change {
-    const { task, number, outcome = { value: undefined } } = this;
-    const { name, kind, options = {} } = task;
-    if ('value' in outcome) {
-      const done = { name, kind, state: 'done', ...(task.undo && { hasUndo: true }) } as const;
-      try {
-        const { value, size } = stored(`the result of the step "${name}"`, outcome.value);
-        return { ...done, value, size: sizeOf(name, size) };
-      } catch (error) {
-        // The step still counts as done, so that it is undone.
-        this.#onMistake(error);
-        return { ...done, size: sizeOf(name) };
-      }
-    }
+    const { task } = this;
+    const outcome = must(this.outcome, 'only an attempt that has ended has an entry');
+    if ('value' in outcome)
+      return successOf(task, outcome.value, (error) => this.#owner.onMistake(task, error));
+    const { name, kind } = task;
     const error = problemOf(outcome.error);
-    const failed = { name, kind, state: 'failed', error, size: sizeOf(name, 0, error) } as const;
-    const { attempts = defaults.attempts, backoff = defaults.backoff, retryIf } = options;
-    try {
-      if (!mayRetry || number >= attempts || (retryIf && !retryIf(outcome.error))) return failed;
-    } catch (thrown) {
-      this.#onMistake(thrown);
-      return failed;
-    }
-    const firstMs = msOf(backoff);
-    const doubledMs = firstMs * 2 ** Math.min(number - 1, 32);
-    return {
-      ...failed,
-      state: 'waiting',
-      afterMs: Math.max(firstMs, Math.min(doubledMs, backoffMsMax)),
+    const size = sizeOf(name, 0, error);
+    const failed = {
+      name,
+      kind,
+      error,
+      size,
+      ...(task.undo && isInDoubt(error) && { hasUndo: true }),
     };
+    if (!mayRetry || !this.#deservesRetry(outcome.error)) return { ...failed, state: 'failed' };
+    const firstMs = msOf(task.options?.backoff ?? defaults.backoff);
+    const doubledMs = firstMs * 2 ** Math.min(this.number - 1, 32);
+    const afterMs = Math.max(firstMs, Math.min(doubledMs, backoffMsMax));
+    return { ...failed, state: 'waiting', afterMs };
+  }
+
+  #deservesRetry(error: unknown): boolean {
+    const { attempts = defaults.attempts, retryIf } = this.task.options ?? {};
+    try {
+      return this.number < attempts && (retryIf === undefined || retryIf(error));
+    } catch (thrown) {
+      this.#owner.onMistake(this.task, thrown);
+      return false;
+    }
+  }
+
+  #end(outcome: Outcome): void {
+    if (this.outcome !== undefined) return;
+    this.outcome = outcome;
+    this.#timer?.cancel();
+    this.#owner.onEnd(this);
   }
 
   #controller(): AbortController {
     this.#aborting ??= new AbortController();
     return this.#aborting;
+  }
+}
+
+/**
+ * The entry of a step that has succeeded. If its result cannot be stored, the step still counts as
+ * done, so that it is undone.
+ */
+export function successOf(
+  task: Task,
+  result: unknown,
+  onUnstorable?: (error: unknown) => void,
+): Change {
+  const { name, kind } = task;
+  const done = { name, kind, state: 'done', ...(task.undo && { hasUndo: true }) } as const;
+  try {
+    const { value, size } = stored(`the result of the step "${name}"`, result);
+    return { ...done, value, size: sizeOf(name, size) };
+  } catch (error) {
+    onUnstorable?.(error);
+    return { ...done, size: sizeOf(name) };
   }
 }

@@ -2,52 +2,92 @@
 // The function gets a step's result before it is durable, so the write can also carry what the
 // function does next, such as its end. But no step begins until all before it is durable.
 
+import { assert } from '../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../index.ts';
 import type { Workflow } from '../definition.ts';
 import { type Link, pauseMs } from '../link.ts';
-import type { Save } from '../service/inputs.ts';
-import { type Change, isEnd, isFinal, limits, sizeOf, undoPrefix } from '../service/state.ts';
+import { isBug, problemLimits, problemOf } from '../problems.ts';
+import type { Running, Save } from '../service/inputs.ts';
+import {
+  type Change,
+  isEnd,
+  isUndo,
+  lacksResult,
+  limits,
+  noteOf,
+  serviceVersion,
+  sizeOf,
+} from '../service/state.ts';
 import type { Claim, Tail } from '../service/views.ts';
-import { errorOf, problemOf, stored, valueLimits } from '../values.ts';
-import { StepAttempt } from './attempt.ts';
+import type { Saved } from '../service/working.ts';
+import { sequelsOf, untriedUndosOf, unusedOf } from './accounting.ts';
+import { type Owner, StepAttempt, successOf } from './attempt.ts';
+import { handIn } from './late-results.ts';
 import { Replay } from './replay.ts';
-import type { Task } from './tasks.ts';
+import { errorAt, type Reporter } from './reporting.ts';
+import { presentStep, type Task } from './tasks.ts';
+import { Undos } from './undos.ts';
+
+/** Milliseconds for which a run that has stopped waits for a step, before it begins its undos. */
+export const stopLimits = {
+  /** For a step that the cancellation has aborted. */
+  abortedMs: 10_000,
+  /** For any other that has no timeout. */
+  runningMs: 600_000,
+} as const;
 
 /** What an execution needs of its worker. */
 export interface Host {
   readonly link: Link;
+  readonly reporter: Reporter;
   readonly leaseMs: number;
   readonly isStopping: boolean;
-  report(error: unknown, run?: string, step?: string): void;
 }
 
-type Next = Pick<Save, 'status' | 'result' | 'error'>;
+type Next = Pick<Save, 'status' | 'result' | 'error' | 'next' | 'hasLostWork'>;
 
+/** Another worker would meet these too, after it had run the steps again. */
+const unwritable: ReadonlySet<string> = new Set(['INVALID_ARGUMENT', 'ENTRY_TOO_LARGE']);
+
+/** It lasts for as long as the worker holds the run, or keeps its function while it waits. */
 export class Execution {
   readonly replay: Replay;
   claim: Claim;
   /** When the last write was sent that the service has taken as a renewal. */
   confirmedMs = 0;
+  /** Until then it may go on without a confirmed lease, because the process was blocked. */
+  reprievedUntilMs = 0;
   readonly #host: Host;
+  readonly #workflow: Workflow;
+  readonly #owner: Owner;
+  readonly #undos: Undos;
   readonly #running = new Set<StepAttempt>();
-  readonly #ended: StepAttempt[] = [];
+  /** The outcomes that the function has yet to get. A change is a late result. */
+  readonly #ended: (StepAttempt | Change)[] = [];
   /** The changes that the function knows of, and the service does not. */
   #unsaved: Change[] = [];
   #unsavedSize = 0;
-  /** Steps that a lost worker may have run. They must run again before they can be undone. */
-  #inDoubt = new Set<Task>();
-  /** The tasks that remain to be undone, the next one last. */
-  #undos: Task[] | undefined;
-  readonly #undoErrors: string[] = [];
+  /** The steps that the service was last told of. */
+  #shown: readonly Running[] = [];
+  #hasNotedUnused = false;
   #hasNews = false;
   #isLost = false;
+  #mayHaveEnded = false;
   #wake: (() => void) | undefined;
 
   constructor(host: Host, workflow: Workflow, claim: Claim) {
     this.#host = host;
+    this.#workflow = workflow;
     this.claim = claim;
     this.replay = new Replay(workflow, claim);
-    this.replay.onMistake = () => this.wake();
+    this.replay.onNews = () => this.wake();
+    this.#undos = new Undos(this.replay, (change) => this.#record(change));
+    this.#owner = {
+      clock: host.link.clock,
+      onEnd: (attempt) => this.#onEnd(attempt),
+      onLate: (task, value) => this.#onLate(task, value),
+      onMistake: (task, error) => this.replay.fail(error, task.name),
+    };
   }
 
   get isWorking(): boolean {
@@ -60,12 +100,50 @@ export class Execution {
     this.#wake?.();
   }
 
-  lose(reason: string): void {
-    const error = new KommanderError(`the worker has lost the run ${this.claim.run}: ${reason}`, {
+  /** An event says that the run has ended. It may be older than the claim, so a write checks it. */
+  checkEnded(): void {
+    this.#mayHaveEnded = true;
+    this.wake(true);
+  }
+
+  /** Whether a step has run for this long, and the service has not been told of it. */
+  hasUnshownStep(ageMs: number): boolean {
+    const [oldest] = this.#running;
+    if (oldest === undefined || this.#host.link.clock.monotonicMs() - oldest.beganMs < ageMs)
+      return false;
+    return !this.#shown.some(([name]) => name === oldest.task.name);
+  }
+
+  /** The oldest steps that run, and those that are about to, for a write or a renewal. */
+  showSteps(): readonly Running[] {
+    const nowMs = this.#host.link.clock.monotonicMs();
+    const shown: Running[] = [];
+    const show = ({ name, options }: Task, ageMs: number): void =>
+      void shown.push([name, Math.floor(ageMs), options?.timeout !== undefined]);
+    for (const { task, beganMs } of this.#running)
+      if (shown.length < limits.shownStepsMax) show(task, nowMs - beganMs);
+    for (const task of this.replay.fresh)
+      if (shown.length < limits.shownStepsMax && task.work !== undefined) show(task, 0);
+    this.#shown = shown;
+    return shown;
+  }
+
+  /**
+   * Aborts the steps, and writes nothing more under the lease. Their results are still handed in.
+   *
+   * @param isExpected the application has asked for it, and needs no report
+   */
+  lose(reason: string, isExpected = false): void {
+    if (this.#isLost) return;
+    const { run } = this.claim;
+    const error = new KommanderError(`the worker has lost the run ${run}: ${reason}`, {
       code: 'LEASE_LOST',
       details: { reason },
     });
     this.#isLost = true;
+    const [oldest] = this.#running;
+    if (oldest !== undefined && !isExpected)
+      this.#host.reporter.ofRun({ error, run, step: oldest.task.name, isNotable: true });
     for (const attempt of this.#running) attempt.abort(error);
     this.wake();
   }
@@ -77,120 +155,223 @@ export class Execution {
    * @throws why the service has not answered
    */
   async drive(claim: Claim, sentMs: number): Promise<boolean> {
-    const { replay } = this;
-    [this.claim, this.confirmedMs] = [claim, sentMs];
-    await this.#catchUp(claim);
-    if (claim.wasLost) this.#inDoubt = new Set(replay.fresh);
+    assert(!this.#isLost && !this.isWorking, 'only an execution at rest takes a claim');
+    this.claim = claim;
+    this.confirmedMs = sentMs;
+    this.#shown = [];
+    try {
+      await this.#catchUp(claim);
+      if (claim.wasLost) this.#noteLostSteps();
+      return await this.#work();
+    } catch (error) {
+      this.lose('the service does not answer');
+      throw error;
+    } finally {
+      if (this.#isLost) this.#handInUnsaved();
+    }
+  }
+
+  async #work(): Promise<boolean> {
     while (!this.#isLost) {
       this.#plan();
       if (this.#unsaved.length === 0) this.#beginSteps();
-      while (this.#ended.length > 0 && this.#unsavedSize < limits.batchSize) {
-        this.#noteEnd(this.#ended.shift() as StepAttempt);
-        await replay.advance();
+      while (this.#unsavedSize < limits.batchSize) {
+        const ended = this.#ended.shift();
+        if (ended === undefined) break;
+        this.#record(ended instanceof StepAttempt ? this.#changeOf(ended) : ended);
+        await this.replay.advance();
         this.#plan();
       }
       if (this.#isLost) break;
       const next = this.#next();
-      if (next === undefined) {
+      if (next === undefined)
         await new Promise<void>((resolve) => {
           this.#wake = resolve;
         });
-      } else if (!(await this.#save(next))) return !this.#isLost && next.status === 'waiting';
+      else if (!(await this.#save(next))) return !this.#isLost && next.status === 'waiting';
     }
     return false;
   }
 
+  /** Version 1 of the service keeps no notes, and lacks some features. */
+  get #isFirstVersion(): boolean {
+    return this.claim.version !== serviceVersion;
+  }
+
   async #catchUp(tail: Tail): Promise<void> {
     const { replay } = this;
-    if (tail.length > replay.length) {
+    const { length } = replay.records.entries;
+    if (tail.length > length) {
       const entries = await this.#patiently(() =>
-        this.#host.link.entriesOf(this.claim, replay.length, tail),
+        this.#host.link.entriesOf(this.claim, length, tail),
       );
       if (entries === undefined) return this.lose('it was removed or retried');
       for (const entry of entries) replay.note(entry);
+      // What the function now waits for may be among the unread signals.
+      if (tail.hasBacklog) this.#hasNews = true;
     }
     await replay.advance();
   }
 
-  #record(change: Change): void {
+  #record(given: Change): void {
+    // The function must get now what it will get in a replay, and version 1 drops the fields.
+    const { error } = given;
+    const change =
+      this.#isFirstVersion && error?.fields
+        ? { ...given, error: { ...error, fields: undefined } }
+        : given;
     this.replay.note(change);
     this.#unsaved.push(change);
     this.#unsavedSize += change.size;
   }
 
-  #noteEnd(attempt: StepAttempt): void {
-    const { replay } = this;
+  /** The last worker may have run whatever is due now. Nobody knows with what outcome. */
+  #noteLostSteps(): void {
+    const { fresh, records } = this.replay;
+    if (this.replay.mismatch() !== undefined) return;
+    for (const { name, work, undo } of fresh) {
+      if (work === undefined) continue;
+      if (this.#isFirstVersion) records.lost.add(name);
+      else this.#record(noteOf('lost', name, undo !== undefined));
+    }
+  }
+
+  #onEnd(attempt: StepAttempt): void {
+    this.#running.delete(attempt);
+    this.#ended.push(attempt);
+    if (this.#isLost) this.#handInUnsaved();
+    else this.wake();
+  }
+
+  #changeOf(attempt: StepAttempt): Change {
+    const { records, isOver } = this.replay;
     const { task, outcome } = attempt;
-    if (outcome && 'error' in outcome) this.#host.report(outcome.error, this.claim.run, task.name);
-    const mayRetry = isUndo(task) || (replay.stop === undefined && !replay.isOver);
-    const hasRoom = replay.size < (isUndo(task) ? 2 : 1) * limits.runSizeMax;
-    this.#record(attempt.change(mayRetry && hasRoom));
+    const isOfUndo = isUndo(task.name);
+    const mayRetry = isOfUndo || (records.stop === undefined && !isOver);
+    const hasRoom = records.size < (isOfUndo ? 2 : 1) * limits.runSizeMax;
+    const change = attempt.change(mayRetry && hasRoom);
+    if (outcome !== undefined && 'value' in outcome) {
+      if (lacksResult(change)) this.#undos.unstored.set(task.name, outcome.value);
+    } else if (change.error !== undefined && !this.#hasReturned) {
+      const report = { error: outcome?.error, run: this.claim.run, step: task.name };
+      this.#host.reporter.ofRun({ ...report, isNotable: isBug(change.error) });
+    }
+    return change;
+  }
+
+  #onLate(task: Task, value: unknown): void {
+    this.#handIn(successOf(task, value));
+    if (task.undo === undefined) return;
+    const error = new Error(
+      `the step "${task.name}" has succeeded after it was given up; inspect shows whether its effect remains`,
+    );
+    this.#host.reporter.ofRun({ error, run: this.claim.run, step: task.name, isNotable: true });
+  }
+
+  #handInUnsaved(): void {
+    // A write that is under way may still read the old list.
+    const unsaved = this.#unsaved;
+    this.#unsaved = [];
+    for (const change of unsaved)
+      if (change.kind === 'step' && change.state === 'done') this.#handIn(change);
+    for (const ended of this.#ended.splice(0))
+      if (ended instanceof StepAttempt && ended.outcome !== undefined && 'value' in ended.outcome)
+        this.#handIn(successOf(ended.task, ended.outcome.value));
+  }
+
+  #handIn(change: Change): void {
+    const { link, reporter } = this.#host;
+    // The caller may be within a step, where commands are refused.
+    presentStep
+      .run(undefined, () => handIn(link, this.claim, change))
+      .catch((error: unknown) => reporter.ofService(error));
+  }
+
+  get #hasReturned(): boolean {
+    const { result, nextInput, mistake, records } = this.replay;
+    return (result ?? nextInput) !== undefined && (mistake ?? records.stop) === undefined;
+  }
+
+  /** Why the run must wait for other code, on this worker or on the nodes. */
+  #obstacle(): string | undefined {
+    const { newFeature, records } = this.replay;
+    const mismatch = this.replay.mismatch();
+    if (mismatch !== undefined || newFeature === undefined) return mismatch;
+    if (!this.#isFirstVersion || records.stop !== undefined) return undefined;
+    return `${newFeature} needs version ${serviceVersion} of the service "workflows", which comes when all nodes run this release. The run goes on then`;
   }
 
   /** Records a failure and new waits, and leaves in `fresh` only the steps that may begin. */
   #plan(): void {
     const { replay } = this;
-    if (replay.mismatch() !== undefined) return replay.fresh.clear();
+    if (this.#obstacle() !== undefined) return replay.fresh.clear();
     const failure = replay.mistake ?? replay.thrown;
-    if (replay.stop === undefined && failure !== undefined) {
-      const size = sizeOf('', 0, failure.error);
-      this.#record({ name: '', kind: 'failure', state: 'failed', ...failure, size });
+    if (replay.records.stop === undefined && failure !== undefined) {
+      const { error, target } = failure;
+      const value = sequelsOf(replay);
+      const size = sizeOf(value.join(), 0, error);
+      this.#record({ name: '', kind: 'failure', state: 'failed', error, target, value, size });
     }
-    if (replay.stop !== undefined) this.#planUndo();
-    else if (replay.isOver) replay.fresh.clear();
+    if (replay.records.stop !== undefined) this.#planUndo();
+    else if (replay.isOver) this.#planReturn();
     for (const { name, kind, wait, undo } of replay.fresh)
       if (wait !== undefined && this.#unsavedSize < limits.batchSize)
         this.#record({ name, kind, state: 'waiting', ...wait, ...(undo && { hasUndo: true }) });
   }
 
+  /** The function has returned, so whatever still runs has lost a race. */
+  #planReturn(): void {
+    this.replay.fresh.clear();
+    for (const attempt of this.#running)
+      attempt.giveUp(aborted('the run has ended without this step'));
+    if (this.#ended.length > 0 || this.#hasNotedUnused || this.#isFirstVersion) return;
+    this.#hasNotedUnused = true;
+    for (const name of unusedOf(this.replay, this.#workflow.removed))
+      this.#record(noteOf('unused', name));
+  }
+
   #planUndo(): void {
-    const { fresh, records, open, undoable, stop } = this.replay;
-    for (const task of fresh)
-      if (!isUndo(task) && !(task.work && task.undo && this.#inDoubt.has(task))) fresh.delete(task);
-    if (stop?.kind === 'cancel')
-      for (const attempt of this.#running)
-        if (!attempt.task.undo && !isUndo(attempt.task))
-          attempt.abort(new KommanderError('the run was cancelled', { code: 'ABORTED' }));
+    const { fresh, records } = this.replay;
+    // A lost step must run again, because only its result lets it be undone.
+    const mustRun = ({ name, work, undo }: Task): boolean =>
+      isUndo(name) || (!!work && !!undo && records.lost.has(name) && !records.late.has(name));
+    for (const task of fresh) if (!mustRun(task)) fresh.delete(task);
+    for (const attempt of this.#running) this.#limitAfterStop(attempt);
     if (this.#running.size + this.#ended.length + fresh.size > 0) return;
-    // Whether a call must be undone is known only from its answer.
-    if (this.#undos === undefined)
-      for (const { entry } of records.values())
-        if (entry.kind === 'call' && !isFinal(entry) && !isUndo(entry)) return;
-    const positionOf = ({ name }: Task): number => records.get(name)?.position ?? 0;
-    this.#undos ??= undoable
-      .filter(({ name }) => records.get(name)?.entry.state === 'done')
-      .sort((one, other) => positionOf(one) - positionOf(other));
-    for (let task = this.#undos.at(-1); task?.undo; task = this.#undos.at(-1)) {
-      const name = undoPrefix + task.name;
-      const { entry } = records.get(name) ?? {};
-      if (entry === undefined || !isFinal(entry)) {
-        const { value } = stored('the result', records.get(task.name)?.entry.value);
-        if (!open.has(name)) this.replay.add(task.undo(value));
-        return;
-      }
-      if (entry.state === 'failed')
-        this.#undoErrors.push(`the undo of "${task.name}" has failed: ${entry.error?.message}`);
-      open.delete(name);
-      this.#undos.pop();
-    }
+    // Only its answer tells whether a call or child must be undone. Version 1 stops no child before
+    // its parent has ended.
+    for (const { kind } of records.unanswered.values())
+      if (kind === 'call' || !this.#isFirstVersion) return;
+    this.#undos.advance();
+  }
+
+  /** A step with an undo is not aborted, because its outcome would then be unknown. */
+  #limitAfterStop(attempt: StepAttempt): void {
+    const { name, undo, options } = attempt.task;
+    if (isUndo(name)) return;
+    const reason = (): Error => aborted('the step had not ended long after its run had stopped');
+    if (this.replay.records.stop?.kind === 'cancel' && undo === undefined) {
+      attempt.abort(aborted('the run was cancelled'));
+      attempt.limit(stopLimits.abortedMs, reason);
+    } else if (options?.timeout === undefined) attempt.limit(stopLimits.runningMs, reason);
   }
 
   #beginSteps(): void {
     const { fresh, records } = this.replay;
     if (fresh.size === 0 || this.#host.isStopping || this.#isStale()) return;
     for (const task of fresh) {
-      const attempt = new StepAttempt(
-        task,
-        (records.get(task.name)?.failureCount ?? 0) + 1,
-        (error) => this.replay.fail(error, task.name),
-      );
+      assert(task.work !== undefined, 'every wait is recorded before a step begins');
       fresh.delete(task);
+      const late = records.late.get(task.name);
+      if (late !== undefined) {
+        this.#ended.push(late.entry);
+        continue;
+      }
+      const number = (records.get(task.name)?.failureCount ?? 0) + 1;
+      const attempt = new StepAttempt(this.#owner, task, number);
       this.#running.add(attempt);
-      attempt.begin(this.#host.link.clock, this.claim, () => {
-        this.#running.delete(attempt);
-        this.#ended.push(attempt);
-        this.wake();
-      });
+      attempt.begin(this.claim);
+      if (records.stop !== undefined) this.#limitAfterStop(attempt);
     }
   }
 
@@ -201,58 +382,100 @@ export class Execution {
 
   /** The next write, if one is needed. */
   #next(): Next | undefined {
-    const { replay } = this;
+    const { fresh, progress } = this.replay;
     const { isStopping } = this.#host;
     if (this.#running.size + this.#ended.length === 0) {
-      const error = replay.mismatch();
+      const error = this.#obstacle();
       if (error !== undefined) return { status: 'stuck', error };
-      if (replay.fresh.size === 0) return this.#ending() ?? { status: 'waiting' };
+      if (fresh.size === 0) return this.#ending() ?? { status: 'waiting' };
       if (isStopping) return { status: 'ready' };
     }
-    const hasWork = this.#hasNews || (replay.fresh.size > 0 && !isStopping);
+    const hasProgress = progress !== undefined && !this.#isFirstVersion;
+    const hasWork = this.#hasNews || hasProgress || (fresh.size > 0 && !isStopping);
     return this.#unsaved.length > 0 || hasWork ? { status: 'running' } : undefined;
   }
 
   #ending(): Next | undefined {
-    const { stop, result } = this.replay;
+    const { records, result, nextInput } = this.replay;
+    const { stop } = records;
+    if (stop === undefined && nextInput !== undefined)
+      return { status: 'ready', next: { input: nextInput.value } };
     if (stop === undefined) return result && { status: 'completed', result: result.value };
-    if (this.#undos?.length !== 0) return undefined;
-    if (stop.kind === 'cancel' && this.#undoErrors.length === 0) return { status: 'cancelled' };
+    if (!this.#undos.isFinished) return undefined;
+    const failures = this.#undos.failures();
+    if (stop.kind === 'cancel' && failures.length === 0) return { status: 'cancelled' };
     const step = stop.target === undefined ? '' : `at "${stop.target}": `;
     const cause = stop.error === undefined ? 'it was cancelled' : step + stop.error.message;
-    const error = [cause, ...this.#undoErrors].join('; ');
-    return { status: 'failed', error: error.slice(0, 4 * valueLimits.errorLengthMax) };
+    const error = [cause, ...failures, ...untriedUndosOf(this.replay)].join('; ');
+    return { status: 'failed', error: error.slice(0, 4 * problemLimits.messageLengthMax) };
   }
 
   /** @returns whether the worker still holds the run */
   async #save(wanted: Next): Promise<boolean> {
     const { link } = this.#host;
-    const { run, token, stamp } = this.claim;
-    const changes = this.#unsaved;
+    const { run, token } = this.claim;
+    const write = this.#writeOf(wanted);
     const sentMs = link.clock.monotonicMs();
-    [this.#unsaved, this.#unsavedSize, this.#hasNews] = [[], 0, false];
     let next = wanted;
-    const saved = await this.#patiently(() =>
-      link.service.save({ run, token, changes, ...next }),
-    ).catch((error: unknown) => {
-      if (!isKommanderError(error) || !unwritable.has(error.code)) throw error;
-      this.lose('its progress cannot be written');
-      next = {
-        status: 'stuck',
-        error: `its progress cannot be written: ${problemOf(error).message}`,
-      };
-      return link.service.save({ run, token, changes: [], ...next });
-    });
-    if (saved === undefined) this.lose('its lease has ended');
-    else if (saved.isHeld) {
+    const saved: Saved | undefined = await this.#patiently(() => link.service.save(write)).catch(
+      (error: unknown) => {
+        if (!isKommanderError(error) || !unwritable.has(error.code)) throw error;
+        this.#unsaved = [];
+        this.lose('its progress cannot be written');
+        const problem = `its progress cannot be written: ${problemOf(error).message}`;
+        next = { status: 'stuck', error: problem, hasLostWork: true };
+        return link.service.save({ run, token, changes: [], ...next });
+      },
+    );
+    if (saved === undefined) {
+      this.lose(
+        this.#mayHaveEnded ? 'it was cancelled' : 'its lease has ended',
+        this.#mayHaveEnded,
+      );
+      return false;
+    }
+    this.#unsaved = [];
+    this.#unsavedSize = 0;
+    if (saved.isHeld) {
+      if (!this.#hasNews) this.#mayHaveEnded = false;
       this.confirmedMs = Math.max(this.confirmedMs, sentMs);
       await this.#catchUp(saved);
-    } else {
-      const { status, result, error } = next;
-      if (error !== undefined) this.#host.report(errorOf({ name: 'Error', message: error }), run);
-      if (isEnd(status)) link.tell({ name: 'ended', data: { run, stamp, status, result, error } });
+    } else this.#announce(next);
+    return saved.isHeld;
+  }
+
+  #writeOf(next: Next): Save {
+    const { replay } = this;
+    const { run, token } = this.claim;
+    const running = next.status === 'running' ? this.showSteps() : [];
+    const listening = replay.listening(running.length + this.#ended.length > 0);
+    const progress = this.#isFirstVersion ? undefined : replay.progress;
+    if (progress !== undefined) replay.progress = undefined;
+    this.#hasNews = false;
+    return {
+      run,
+      token,
+      changes: this.#unsaved,
+      ...next,
+      ...(running.length > 0 && { running }),
+      ...(listening && { listening }),
+      ...(progress && { progress: { value: progress.value } }),
+    };
+  }
+
+  /** Tells this process what it would otherwise learn from an event, or not at all. */
+  #announce({ status, result, error }: Next): void {
+    const { link, reporter } = this.#host;
+    const { run, stamp } = this.claim;
+    const { mistake, thrown, records } = this.replay;
+    if (error !== undefined) {
+      const { cause } = mistake ?? thrown ?? {};
+      const isNotable = status === 'stuck' || cause !== undefined;
+      reporter.ofRun({ error: errorAt(error, cause), run, isNotable });
     }
-    return saved?.isHeld === true;
+    if (!isEnd(status)) return;
+    const problem = status === 'failed' ? records.stop?.error : undefined;
+    link.tell({ name: 'ended', data: { run, stamp, status, result, error, problem } });
   }
 
   /**
@@ -262,24 +485,21 @@ export class Execution {
    * @returns undefined if the run is lost first
    */
   async #patiently<Result>(call: () => Promise<Result>): Promise<Result | undefined> {
-    const { link, leaseMs } = this.#host;
+    const { link, reporter, leaseMs } = this.#host;
     for (let waitMs = pauseMs; !this.#isLost; waitMs = Math.min(2 * waitMs, leaseMs)) {
       try {
         return await call();
       } catch (error) {
         // A write that has committed would add its changes twice.
         if (!isKommanderError(error) || !error.retryable || error.mayHaveCommitted) throw error;
-        this.#host.report(error);
+        reporter.ofService(error);
       }
-      await new Promise<void>((resolve) => link.clock.setTimer(waitMs, resolve));
+      await link.pause(waitMs);
     }
     return undefined;
   }
 }
 
-/** Another worker would meet these too, after it had run the steps again. */
-const unwritable: ReadonlySet<string> = new Set(['INVALID_ARGUMENT', 'ENTRY_TOO_LARGE']);
-
-function isUndo({ name }: { readonly name: string }): boolean {
-  return name.startsWith(undoPrefix);
+function aborted(message: string): KommanderError {
+  return new KommanderError(message, { code: 'ABORTED' });
 }

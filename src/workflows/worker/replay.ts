@@ -2,13 +2,38 @@
 // order of the history, and runs until it waits again; so races end as they first did. Nothing here
 // runs a step or writes.
 
-import { systemClock } from '../../index.ts';
+import { must } from '../../base/assert.ts';
 import type { Workflow } from '../definition.ts';
-import { type Change, isFinal, isStop, limits, undoPrefix } from '../service/state.ts';
+import { errorOf, type Problem, problemOf } from '../problems.ts';
+import {
+  type Change,
+  hasEffect,
+  isFinal,
+  isNote,
+  isStop,
+  isUndo,
+  type Listening,
+  lacksResult,
+  limits,
+} from '../service/state.ts';
 import type { Script } from '../service/views.ts';
-import { errorOf, invalid, type Problem, problemOf, type Stored, stored } from '../values.ts';
-import { Answer, checkName, flowOf, placeName, placeOf, presentStep, type Task } from './tasks.ts';
+import { invalid, type Stored, stored } from '../values.ts';
+import { Answer, type Scene } from './answer.ts';
+import type { FanOut } from './fan-out.ts';
+import { Listeners } from './listeners.ts';
+import { type Noted, Records } from './records.ts';
+import { catchUnhandled, drained } from './rounds.ts';
+import {
+  type Asked,
+  checkName,
+  flowOf,
+  placeName,
+  placeOf,
+  presentStep,
+  type Task,
+} from './tasks.ts';
 
+/** Beyond these, a run fails. */
 export const taskLimits = {
   /** The steps and waits of one run. */
   countMax: 10_000,
@@ -16,46 +41,44 @@ export const taskLimits = {
   openMax: 2_000,
 } as const;
 
-/** The last entry of a name. */
-interface Recorded {
-  readonly entry: Change;
-  readonly position: number;
-  readonly failureCount: number;
-}
-
-interface Asked {
-  readonly task: Task;
-  readonly answer: Answer;
-  /** How many outcomes the function had had when it asked. */
-  readonly round: number;
-}
-
+/** Why a run fails. */
 export interface Failure {
   readonly error: Problem;
   /** The name that a retry runs again. */
   readonly target?: string | undefined;
+  /** What was thrown, with its stack. Undefined if it is the error of a step or wait. */
+  readonly cause?: unknown;
 }
 
+/** One run's function, and how far it has come. */
 export class Replay {
-  readonly records = new Map<string, Recorded>();
+  readonly records = new Records();
   /** What has been asked for, and has had no outcome. */
   readonly open = new Map<string, Asked>();
   /** Those of them that have to begin, or to be tried again. Whoever begins one deletes it. */
   readonly fresh = new Set<Task>();
-  readonly undoable: Task[] = [];
-  /** The entries that have been noted, and their bytes. */
-  length = 0;
-  size = 0;
-  /** The failure or cancellation in the history. The function gets nothing that follows it. */
-  stop: Change | undefined;
+  /** The steps, calls and children that the function has asked for, in that order. */
+  readonly effects: Asked[] = [];
+  /** The round in which the function has got the outcome of each name. */
+  readonly outcomeRounds = new Map<string, number>();
   result: Stored | undefined;
+  /** The input with which the function wants to continue as new. */
+  nextInput: Stored | undefined;
   thrown: Failure | undefined;
   /** A wrong use of `flow`. The function is not told, so it cannot catch it. */
   mistake: Failure | undefined;
-  onMistake: (() => void) | undefined;
+  /** What has been published, until the execution takes it. */
+  progress: Stored | undefined;
+  /** Something that the function has done, and that version 1 of the service cannot serve. */
+  newFeature: string | undefined;
+  /** Called when a running step has made a mistake, or has published. */
+  onNews: (() => void) | undefined;
 
   readonly #workflow: Workflow;
   #script: Script | undefined;
+  readonly #scene: Scene = { round: 0, called: new WeakSet() };
+  readonly #listeners = new Listeners(this.#scene);
+  readonly #fanOuts: Pick<FanOut<never, unknown>, 'tryBegin'>[] = [];
   readonly #names = new Set<string>();
   /** The names in the history that the function has yet to ask for. */
   readonly #unasked = new Set<string>();
@@ -63,41 +86,37 @@ export class Replay {
   /** The errors that the function has been given, and the names of their steps. */
   readonly #errors = new Map<unknown, string>();
   /** The outcomes for which nobody waited when they came. */
-  readonly #forgotten: [name: string, answer: Answer | undefined][] = [];
+  readonly #unawaited: Asked[] = [];
+  /** The outcome of the present round. */
+  #trigger: Asked | undefined;
   #lastFailed: string | undefined;
   #otherKind: string | undefined;
-  #round = 0;
   /** The function may use `flow` only in answer to an outcome. */
-  #isListening = false;
+  #isInRound = false;
 
   constructor(workflow: Workflow, script: Script) {
     this.#workflow = workflow;
     this.#script = script;
   }
 
+  /** Whether the function has ended, in whatever way. */
   get isOver(): boolean {
-    return (this.result ?? this.thrown ?? this.mistake) !== undefined;
+    return (this.result ?? this.nextInput ?? this.thrown ?? this.mistake) !== undefined;
   }
 
   /** Takes the next entry of the history. */
-  note(entry: Change & { readonly isOptional?: boolean }): void {
+  note(entry: Noted): void {
     const { name, state } = entry;
-    const position = this.length++;
-    this.size += entry.size;
-    if (isStop(entry)) {
-      this.stop ??= entry;
-      return;
-    }
-    const failureCount =
-      (this.records.get(name)?.failureCount ?? 0) + Number(entry.error !== undefined);
-    this.records.set(name, { entry, position, failureCount });
+    this.records.add(entry);
+    if (isStop(entry) || isNote(entry)) return;
     const task = this.open.get(name)?.task;
-    if (task !== undefined) this.fresh[state === 'due' ? 'add' : 'delete'](task);
-    if (name.startsWith(undoPrefix)) return;
+    if (task !== undefined && state === 'due') this.fresh.add(task);
+    else if (task !== undefined) this.fresh.delete(task);
+    if (isUndo(name)) return;
     const isOptional =
       entry.isOptional || name === placeName || this.#workflow.removed?.includes(name);
     if (!isOptional && !this.#names.has(name)) this.#unasked.add(name);
-    if (isFinal(entry) && this.stop === undefined) this.#undelivered.set(name, entry);
+    if (isFinal(entry) && this.records.stop === undefined) this.#undelivered.set(name, entry);
   }
 
   /** Gives the function all the outcomes that it waits for. */
@@ -107,10 +126,13 @@ export class Replay {
     if (script !== undefined) await this.#inRound(() => void this.#run(script));
     while (!this.isOver) {
       const entry = this.#nextOutcome();
-      if (entry === undefined) break;
-      if (entry.state === 'failed') await this.#deliverError(entry);
-      else if (entry.error === undefined) await this.#deliver(entry);
-      else this.fail(`"${entry.name}": ${entry.error.message}`);
+      if (entry === undefined) {
+        if (this.#unasked.size === 0 || !(await this.#tryWidening())) break;
+      } else if (entry.state === 'failed') await this.#deliverError(entry);
+      else if (entry.error !== undefined) this.fail(`"${entry.name}": ${entry.error.message}`);
+      else if (lacksResult(entry))
+        this.fail(`the result of the step "${entry.name}" could not be stored`, entry.name);
+      else await this.#deliver(entry);
     }
     if (this.open.size === 0 && !this.isOver)
       this.fail('the function awaits something other than a step or wait; put that into flow.step');
@@ -120,113 +142,168 @@ export class Replay {
   mismatch(): string | undefined {
     const [missing] = this.#unasked;
     if (missing === undefined && this.#otherKind === undefined) return undefined;
-    const asked = [...this.open.keys()].find((name) => !this.records.has(name));
-    const problem = (this.mistake ?? this.thrown)?.error.message;
-    const instead = problem ? `fails (${problem})` : asked ? `asks for "${asked}"` : 'does without';
-    return `${this.#otherKind ?? `the run has "${missing}" in its history, but the code ${instead}`}. Either a deployment has changed the workflow: put the step back, list it in the option removed, or guard a new one with flow.hasPassed. Or the function depends on something outside of its steps, such as Date.now`;
+    const problem =
+      this.#otherKind ?? `the run has "${missing}" in its history, but the code ${this.#instead()}`;
+    return `${problem}. Either a deployment has changed the workflow: put the step back, list it in the option removed, or guard a new one with flow.hasPassed. Or the function depends on something outside of its steps, such as Date.now`;
   }
 
+  /** The waits that may take a signal now; undefined if the run has never waited for one. */
+  listening(hasRunningSteps: boolean): Listening | undefined {
+    const { hasSignalWaits, stop, unanswered, backingOff } = this.records;
+    if (!hasSignalWaits) return undefined;
+    if (this.isOver || stop !== undefined) return { waits: [] };
+    const hasCalls = [...unanswered.values()].some(({ kind }) => kind === 'call');
+    return this.#listeners.listening(hasRunningSteps || hasCalls || backingOff.size > 0);
+  }
+
+  /** Fails the run for a mistake, unless it has made one before. */
   fail(problem: unknown, target?: string): void {
-    const error = problemOf(typeof problem === 'string' ? invalid(problem) : problem);
-    this.mistake ??= { error, target };
-    this.onMistake?.();
+    const cause = typeof problem === 'string' ? invalid(problem) : problem;
+    this.mistake ??= { error: problemOf(cause), target, cause };
+    this.onNews?.();
   }
 
   /** Opens a task. The execution does so for undos. */
-  add(task: Task): Answer {
-    const answer = new Answer();
-    const { entry } = this.records.get(task.name) ?? {};
-    this.open.set(task.name, { task, answer, round: this.#round });
+  add(task: Task): Asked {
+    const asked = { task, answer: new Answer<unknown>(this.#scene), round: this.#scene.round };
+    const entry = this.records.get(task.name)?.entry;
+    this.open.set(task.name, asked);
     if (entry === undefined || entry.state === 'due') this.fresh.add(task);
     else if (entry.kind !== task.kind)
       this.#otherKind = `"${task.name}" is a ${entry.kind} in the history, but a ${task.kind} in the code`;
-    if (task.undo !== undefined) this.undoable.push(task);
-    return answer;
+    return asked;
+  }
+
+  #instead(): string {
+    const failure = this.mistake ?? this.thrown;
+    if (failure !== undefined) return `fails (${failure.error.message})`;
+    const asked = [...this.open.keys()].find((name) => !this.records.has(name));
+    return asked === undefined ? 'does without' : `asks for "${asked}"`;
   }
 
   async #run(script: Script): Promise<void> {
     const workflow = this.#workflow;
     const flow = flowOf({
       script,
-      ask: (name, make) => this.#ask(name, make),
+      ask: (name, make) => this.#guarded(name, () => this.#ask(name, make)),
+      map: (make) =>
+        this.#guarded('flow.map', () => {
+          const fanOut = make();
+          this.#fanOuts.push(fanOut);
+          return fanOut.run();
+        }),
+      continueAsNew: (input) =>
+        this.#guarded('flow.continueAsNew', () => this.#continueAsNew(input)),
+      publish: (value) => this.#publish(value),
       hasPassed: (name) => !this.records.has(name) && this.#unasked.size > 0,
     });
     try {
       const { value: input } = stored('the input', script.input);
       if (workflow.concurrency !== undefined && !flow.hasPassed(placeName))
-        await this.#ask(placeName, () => placeOf(workflow, input));
+        await this.#guarded(placeName, () => this.#ask(placeName, () => placeOf(workflow, input)));
       const result = await workflow.body(flow, input as never);
       this.#checkAwaited();
       this.result = stored('the result of the workflow', result);
     } catch (error) {
       const own = this.#errors.get(error) ?? this.#errors.get((error as Error | undefined)?.cause);
-      this.thrown = { error: problemOf(error), target: own ?? this.#lastFailed };
+      const cause = this.#errors.has(error) ? undefined : error;
+      this.thrown = { error: problemOf(error), target: own ?? this.#lastFailed, cause };
     }
   }
 
-  #ask(name: string, make: () => Task): Promise<never> {
+  /** Runs a method of `flow`. A mistake in it fails the run, and its promise stays pending. */
+  #guarded(name: string, method: () => Promise<unknown>): Promise<never> {
     const outer = presentStep.getStore()?.task;
     try {
       checkName(name);
       if (outer !== undefined)
         throw invalid(`"${name}" is inside the step "${outer.name}"; use flow only between steps`);
-      this.#checkRoom(name);
-      const task = make();
-      if (task.kind === 'signal' && !this.records.has(name)) this.#checkSoleWait(task);
-      this.#names.add(name);
-      this.#unasked.delete(name);
-      return this.add(task);
+      if (!this.#isInRound)
+        throw invalid(
+          `before "${name}", the function has awaited something other than a step or wait; put that into flow.step`,
+        );
+      return method() as Promise<never>;
     } catch (error) {
       this.fail(error, outer?.name);
       // The outer step must end. Elsewhere nobody might catch the error.
-      const answer = new Answer();
-      if (outer !== undefined) reject(answer, error);
+      const answer = new Answer(this.#scene);
+      if (outer !== undefined) answer.fail(error);
       return answer;
     }
   }
 
+  #ask(name: string, make: () => Task): Promise<unknown> {
+    this.#checkRoom(name);
+    const task = make();
+    if (this.#trigger !== undefined) this.#listeners.noteReaction(this.#trigger);
+    if (!this.records.has(name)) this.#checkNew(task);
+    this.#names.add(name);
+    this.#unasked.delete(name);
+    const asked = this.add(task);
+    if (hasEffect(task)) this.effects.push(asked);
+    if (task.kind === 'signal') this.#listeners.add(asked);
+    return asked.answer;
+  }
+
   #checkRoom(name: string): void {
     const { countMax, openMax } = taskLimits;
-    if (!this.#isListening)
-      throw invalid(
-        `before "${name}", the function has awaited something other than a step or wait; put that into flow.step`,
-      );
     if (this.#names.has(name))
       throw invalid(
         `two steps or waits have the name "${name}"; in a loop, add a number or an id to the name`,
       );
     if (this.records.has(name)) return;
-    if (this.open.size >= openMax)
-      throw invalid(`a run may have ${openMax} steps and waits at one time; begin fewer at once`);
-    if (this.#names.size >= countMax || this.size > limits.runSizeMax)
+    if (this.open.size >= openMax && this.#wantedCount() >= openMax)
       throw invalid(
-        `a run may have ${countMax} steps and waits, with ${limits.runSizeMax} bytes together; divide the work among several runs`,
+        `a run may have ${openMax} steps and waits at one time; begin fewer at once, as flow.map does`,
+      );
+    if (this.#names.size >= countMax || this.records.size > limits.runSizeMax)
+      throw invalid(
+        `a run may have ${countMax} steps and waits, with ${limits.runSizeMax} bytes together; divide the work among several runs, or let a loop call flow.continueAsNew`,
       );
   }
 
-  /**
-   * A wait that has lost a race stays open, and would take a signal that comes before the next wait
-   * begins. That is rare, so the pattern is refused in every run.
-   */
-  #checkSoleWait({ name, wait }: Task): void {
-    for (const { task, round } of this.open.values())
-      if (task.kind === 'signal' && task.wait?.target === wait?.target && round < this.#round)
-        throw invalid(
-          `"${name}" waits for the signal "${wait?.target}", which the earlier wait "${task.name}" could still take. After a race, await the earlier promise again, or use the option timeout instead; give parallel branches signals of their own`,
-        );
+  /** A loop of races leaves sleeps and waits behind, which need no work when the run ends. */
+  #wantedCount(): number {
+    const isWanted = (asked: Asked): boolean =>
+      hasEffect(asked.task) || !this.#listeners.hasLost(asked);
+    return [...this.open.values()].filter(isWanted).length;
   }
 
-  /** A step that has lost a race was awaited, and asked for in an earlier round. */
+  #checkNew({ name, kind, wait, undo }: Task): void {
+    if (kind === 'child' && undo !== undefined) this.newFeature = `the undo of the child "${name}"`;
+    if (kind === 'signal' && this.#listeners.checkNew(name, wait?.target ?? name))
+      this.newFeature = `the wait "${name}", which follows one that has lost a race`;
+  }
+
+  #continueAsNew(input: unknown): Promise<never> {
+    const nextInput = stored('the input of continueAsNew', input);
+    this.#checkAwaited();
+    this.nextInput ??= nextInput;
+    this.newFeature = 'flow.continueAsNew';
+    return new Answer(this.#scene);
+  }
+
+  #publish(value: unknown): void {
+    try {
+      this.progress = stored('the published value', value);
+      this.onNews?.();
+    } catch (error) {
+      this.fail(error);
+    }
+  }
+
+  /** What has lost a race was awaited, but what the last round has begun beside it was not. */
   #checkAwaited(): void {
-    for (const { task, answer, round } of this.open.values())
-      if (
-        !answer.isAwaited ||
-        (round === this.#round && task.kind !== 'sleep' && task.kind !== 'signal')
-      )
-        this.#forgotten.push([task.name, undefined]);
-    const [name] = this.#forgotten.find(([, answer]) => !answer?.isAwaited) ?? [];
-    if (name !== undefined)
-      this.fail(`the function has returned without awaiting "${name}"; write await before it`);
+    const isForgotten = ({ task, answer, round }: Asked): boolean =>
+      answer.lastRound === undefined ||
+      (round === this.#scene.round && hasEffect(task) && answer.attention !== 'lost');
+    const forgotten =
+      this.#unawaited.find(({ answer }) => answer.lastRound === undefined) ??
+      [...this.open.values()].find(isForgotten);
+    if (forgotten !== undefined)
+      this.fail(
+        `the function has returned without awaiting "${forgotten.task.name}"; write await before it`,
+      );
   }
 
   #nextOutcome(): Change | undefined {
@@ -234,22 +311,36 @@ export class Replay {
     return undefined;
   }
 
-  #deliver(entry: Change, error?: Error): Promise<void> {
-    const { name, value } = entry;
-    const { answer } = this.open.get(name) as Asked;
+  /** If a deployment has lowered the concurrency of a `flow.map`, its history is ahead of it. */
+  async #tryWidening(): Promise<boolean> {
+    let hasBegun = false;
+    await this.#inRound(() => {
+      hasBegun = this.#fanOuts.toReversed().some((fanOut) => fanOut.tryBegin());
+    });
+    return hasBegun;
+  }
+
+  #deliver({ name, value }: Change, error?: Error): Promise<void> {
+    const asked = must(this.open.get(name), 'only what is open gets an outcome');
+    const { task, answer } = asked;
     this.open.delete(name);
     this.#undelivered.delete(name);
-    this.#lastFailed = error && name;
-    if (!answer.isAwaited) this.#forgotten.push([name, answer]);
-    return this.#inRound(() =>
-      error ? reject(answer, error) : answer.settling.resolve(stored('the result', value).value),
-    );
+    if (task.kind === 'signal') this.#listeners.delete(asked);
+    this.#lastFailed = error === undefined ? undefined : name;
+    if (answer.lastRound === undefined) this.#unawaited.push(asked);
+    return this.#inRound(() => {
+      this.#trigger = asked;
+      this.outcomeRounds.set(name, this.#scene.round);
+      if (error === undefined) answer.fulfil(stored('the result', value).value);
+      else answer.fail(error);
+    });
   }
 
   /** A rejection that the function leaves unhandled would end the process, and all its runs. */
   async #deliverError(entry: Change): Promise<void> {
-    const error = errorOf(entry.error ?? problemOf(undefined), entry.value);
-    const { name } = entry;
+    const { name, kind, value } = entry;
+    const cause = kind === 'child' && value !== undefined ? errorOf(value as Problem) : value;
+    const error = errorOf(entry.error ?? problemOf(undefined), cause);
     this.#errors.set(error, name);
     const release = catchUnhandled(error, () =>
       this.fail(
@@ -264,40 +355,11 @@ export class Replay {
   async #inRound(begin: () => void): Promise<void> {
     // What is under way must not pass for an answer to this round.
     await drained();
-    this.#round += 1;
-    this.#isListening = true;
+    this.#scene.round += 1;
+    this.#isInRound = true;
     begin();
     await drained();
-    this.#isListening = false;
+    this.#isInRound = false;
+    this.#trigger = undefined;
   }
-}
-
-function reject({ settling }: Answer, error: unknown): void {
-  settling.promise.catch(() => {});
-  settling.reject(error);
-}
-
-/** Node.js runs a tick only when no microtask is left, unless it is in a tick already. */
-async function drained(): Promise<void> {
-  await Promise.resolve();
-  await new Promise((resolve) => process.nextTick(resolve));
-}
-
-const caught = new Map<unknown, () => void>();
-
-function onUnhandled(reason: unknown): void {
-  const own = caught.get(reason) ?? caught.get((reason as Error | undefined)?.cause);
-  if (own !== undefined) own();
-  else if (process.listenerCount('unhandledRejection') === 1) throw reason;
-}
-
-/** @returns what ends it, after the turn in which Node.js reports such rejections */
-function catchUnhandled(error: Error, onCaught: () => void): () => Promise<void> {
-  if (caught.size === 0) process.on('unhandledRejection', onUnhandled);
-  caught.set(error, onCaught);
-  return async () => {
-    await new Promise<void>((resolve) => systemClock.defer(resolve));
-    caught.delete(error);
-    if (caught.size === 0) process.off('unhandledRejection', onUnhandled);
-  };
 }

@@ -1,5 +1,5 @@
-// What a function asks for through its `flow`: the checks of the arguments, and the promise that it
-// gets.
+// What a function asks for through its `flow`: the checks of the arguments, and the tasks that come
+// of them.
 
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { createHash } from 'node:crypto';
@@ -7,10 +7,13 @@ import * as v from 'valibot';
 import { addressOf } from '../../index.ts';
 import type { Flow, StepContext, StepOptions, Workflow } from '../definition.ts';
 import { aDuration, aFlag, aFunction, checkOptions, msOf, type Rule, whole } from '../options.ts';
+import { problemOf } from '../problems.ts';
 import { stepName } from '../service/inputs.ts';
-import { type Change, type Kind, nameOf, sizeOf, undoPrefix } from '../service/state.ts';
+import { type Change, type Kind, nameOf, sizeOf, stepOf, undoPrefix } from '../service/state.ts';
 import type { Script } from '../service/views.ts';
-import { invalid, problemOf, stored } from '../values.ts';
+import { invalid, stored } from '../values.ts';
+import type { Answer } from './answer.ts';
+import { FanOut } from './fan-out.ts';
 
 /** A step, which the worker runs, or a wait, which the service ends. */
 export interface Task {
@@ -20,10 +23,26 @@ export interface Task {
   readonly options?: StepOptions<never>;
   readonly wait?: Pick<
     Change,
-    'target' | 'command' | 'key' | 'value' | 'afterMs' | 'dueMs' | 'size'
+    'target' | 'command' | 'version' | 'key' | 'value' | 'afterMs' | 'dueMs' | 'size'
   >;
-  /** Makes the task that undoes this one. */
-  readonly undo?: ((result: unknown) => Task) | undefined;
+  /** Makes the task that undoes this one. Throws if this code cannot undo what was done. */
+  readonly undo?: ((done: Done) => Task) | undefined;
+}
+
+/** What the history says of a task that has succeeded. */
+export interface Done {
+  /** Of a call or child, the entry with its address and input. */
+  readonly sent: Change;
+  /** Undefined if it could not be stored, and the worker that had it is gone. */
+  readonly result: { readonly value: unknown } | undefined;
+}
+
+/** A task that the function has asked for. */
+export interface Asked {
+  readonly task: Task;
+  readonly answer: Answer<unknown>;
+  /** How many outcomes the function had had when it asked. */
+  readonly round: number;
 }
 
 /** The step within which the present code runs. What outlasts its attempt has no `task`. */
@@ -44,10 +63,13 @@ export function refuseInStep(command: string): void {
   throw error;
 }
 
+/** What a `flow` needs of its replay. Each `make` throws for a mistake in the arguments. */
 export interface Asker {
   readonly script: Script;
-  /** @param make throws for a mistake in the arguments */
   ask(name: string, make: () => Task): Promise<never>;
+  map(make: () => FanOut<never, unknown>): Promise<never>;
+  continueAsNew(input: unknown): Promise<never>;
+  publish(value: unknown): void;
   hasPassed(name: string): boolean;
 }
 
@@ -61,10 +83,15 @@ const stepRules: Record<keyof StepOptions, Rule> = {
 };
 const waitRules: Record<string, Rule> = { timeout: aDuration, signal: [stepName, 'a name'] };
 
+/** The items of a `flow.map` that are under way at one time. */
+const fanOutLimits = { byDefault: 10, max: 1_000 } as const;
+
+/** The first argument of a workflow's function. */
 export function flowOf(asker: Asker): Flow {
   return {
     id: nameOf(asker.script.run).id,
-    step: (name, work, options) => asker.ask(name, () => stepOf(name, work, options)),
+    step: (name, work, options) =>
+      asker.ask(name, () => stepTaskOf(asker.script, { name, work, options })),
     sleep: (name, until) => asker.ask(name, () => sleepOf(name, until)),
     waitFor: (name, options = {}) =>
       asker.ask(name, () => {
@@ -76,16 +103,30 @@ export function flowOf(asker: Asker): Flow {
     call: (name, command, input, options = {}) =>
       asker.ask(name, () => {
         checkOptions(`the call "${name}"`, options, { undo: aFunction });
+        const task = callOf(name, command, input);
+        if (!('undo' in options)) return task;
         // A misspelt command is undefined, and must not pass for a call without an undo.
-        const undo = 'undo' in options ? callOf(undoPrefix + name, options.undo, input) : undefined;
-        return { ...callOf(name, command, input), undo: undo && (() => undo) };
+        callOf(undoPrefix + name, options.undo, input);
+        return { ...task, undo: ({ sent }) => undoOfCall(task, options.undo, sent) };
       }),
-    child: (name, workflow, input) =>
+    child: (name, workflow, input, options = {}) =>
       asker.ask(name, () => {
         if (workflow?.kind !== 'workflow') throw invalid(`the child "${name}" needs a workflow`);
+        checkOptions(`the child "${name}"`, options, { undo: aFlag });
         const address = { target: workflow.name, key: uniqueIdOf(asker.script, name) };
-        return { name, kind: 'child', wait: { ...address, ...messageOf(name, input) } };
+        const wait = { ...address, ...messageOf(name, input) };
+        return { name, kind: 'child', wait, undo: options.undo ? undoOfChild : undefined };
       }),
+    map: (items, each, options = {}) =>
+      asker.map(() => {
+        if (typeof items?.[Symbol.iterator] !== 'function' || typeof each !== 'function')
+          throw invalid('flow.map takes a list of items, and then a function');
+        checkOptions('flow.map', options, { concurrency: whole(1, fanOutLimits.max) });
+        const { concurrency = fanOutLimits.byDefault } = options;
+        return new FanOut<never, unknown>([...items] as never[], each, concurrency);
+      }),
+    continueAsNew: (input) => asker.continueAsNew(input),
+    publish: (value) => asker.publish(value),
     hasPassed: (name) => asker.hasPassed(name),
   };
 }
@@ -93,6 +134,7 @@ export function flowOf(asker: Asker): Flow {
 /** The name of the wait for a limit of concurrency. */
 export const placeName = 'concurrency:';
 
+/** The wait with which a run of a workflow with `concurrency` begins. */
 export function placeOf({ name, concurrency, concurrencyKey }: Workflow, input: unknown): Task {
   const key = concurrencyKey === undefined ? '-' : concurrencyKey(input as never);
   if (!v.is(stepName, key))
@@ -101,14 +143,31 @@ export function placeOf({ name, concurrency, concurrencyKey }: Workflow, input: 
   return { name: placeName, kind: 'place', wait };
 }
 
+/** All copies of the package give a command its service and version under this key. */
+const commandKey = Symbol.for('kommander.command');
+
 function callOf(name: string, given: unknown, input: unknown): Task {
   const message = messageOf(name, input);
   try {
     const { service: target, command, key } = addressOf(given, input);
-    return { name, kind: 'call', wait: { target, command, key, ...message } };
+    const { version } = (Reflect.get(Object(given), commandKey) ?? {}) as { version?: number };
+    return { name, kind: 'call', wait: { target, command, version, key, ...message } };
   } catch (error) {
     throw invalid(`the call "${name}": ${problemOf(error).message.replace(/^send: /, '')}`);
   }
+}
+
+/** The undo gets the input that was sent, and not what the present code computes. */
+function undoOfCall({ name, wait }: Task, undo: unknown, sent: Change): Task {
+  if (sent.target !== wait?.target || sent.command !== wait?.command)
+    throw invalid(
+      `the run has called ${sent.target}.${sent.command}, but the code now has the undo of ${wait?.target}.${wait?.command}; retry the run with code that has the earlier call`,
+    );
+  return callOf(undoPrefix + name, undo, sent.value);
+}
+
+function undoOfChild({ sent: { name, target, key } }: Done): Task {
+  return { name: undoPrefix + name, kind: 'child', wait: { target, key, size: envelopeSize } };
 }
 
 /** What the addresses of a message count. */
@@ -119,7 +178,7 @@ function messageOf(name: string, input: unknown): Pick<Change, 'value' | 'size'>
   return { value, size: size + envelopeSize };
 }
 
-/** @throws INVALID_ARGUMENT */
+/** Checks the name that the function gives a step or wait. @throws INVALID_ARGUMENT */
 export function checkName(name: unknown): void {
   if (!v.is(stepName, name) || name.startsWith(undoPrefix))
     throw invalid(
@@ -127,18 +186,31 @@ export function checkName(name: unknown): void {
     );
 }
 
-function stepOf(name: string, work: Task['work'], options: StepOptions<never> = {}): Task {
+function stepTaskOf(
+  script: Script,
+  given: {
+    readonly name: string;
+    readonly work: Task['work'];
+    readonly options: StepOptions<never> | undefined;
+  },
+): Task {
+  const { name, work, options = {} } = given;
   if (typeof work !== 'function')
     throw invalid(`the step "${name}" needs a function; write () => work(), and not work()`);
   checkOptions(`the step "${name}"`, options, stepRules);
   const { undo } = options;
-  const undoOf = (result: unknown): Task => ({
+  if (undo === undefined) return { name, kind: 'step', work, options };
+  const undoOf = ({ result }: Done): Task => ({
     name: undoPrefix + name,
     kind: 'step',
-    work: async (context) => void (await undo?.(result as never, context)),
     options,
+    async work(context) {
+      // A step may run again with its own key, and then gives the result of its first effect.
+      const again = (): unknown => work({ ...context, idempotencyKey: uniqueIdOf(script, name) });
+      await undo((result === undefined ? await again() : result.value) as never, context);
+    },
   });
-  return { name, kind: 'step', work, options, undo: undo && undoOf };
+  return { name, kind: 'step', work, options, undo: undoOf };
 }
 
 function sleepOf(name: string, until: unknown): Task {
@@ -150,33 +222,6 @@ function sleepOf(name: string, until: unknown): Task {
 
 /** Providers take only short keys of ASCII. Runs outlast releases, so this must never change. */
 export function uniqueIdOf({ uid, repeats }: Script, name: string): string {
-  const step = name.startsWith(undoPrefix) ? name.slice(undoPrefix.length) : name;
-  const hash = createHash('sha256').update(`${uid} ${repeats?.get(step) ?? 0} ${name}`);
+  const hash = createHash('sha256').update(`${uid} ${repeats?.get(stepOf(name)) ?? 0} ${name}`);
   return hash.digest('hex').slice(0, 32);
-}
-
-/** A promise that knows whether somebody waits for it. */
-export class Answer implements Promise<never> {
-  readonly [Symbol.toStringTag] = 'Promise';
-  readonly settling = Promise.withResolvers<unknown>();
-  isAwaited = false;
-
-  // biome-ignore lint/suspicious/noThenProperty: `await` skips that of a native promise.
-  then<Value = never, Other = never>(
-    onValue?: ((value: never) => Value | PromiseLike<Value>) | null,
-    onError?: ((error: unknown) => Other | PromiseLike<Other>) | null,
-  ): Promise<Value | Other> {
-    this.isAwaited = true;
-    return (this.settling.promise as Promise<never>).then(onValue, onError);
-  }
-
-  catch<Other = never>(
-    onError?: ((error: unknown) => Other | PromiseLike<Other>) | null,
-  ): Promise<Other> {
-    return this.then(undefined, onError);
-  }
-
-  finally(onEnd?: (() => void) | null): Promise<never> {
-    return this.then(undefined).finally(onEnd);
-  }
 }

@@ -1,29 +1,33 @@
 // A worker: takes ready runs when it hears of them, and renews their leases. Every write of a run
 // renews its lease, and those in long steps are renewed together.
 
+import { must } from '../../base/assert.ts';
 import { guardCommands } from '../../index.ts';
 import type { WorkerOptions } from '../api.ts';
 import type { Workflow } from '../definition.ts';
-import { isClosed, type Link, type News, pauseMs } from '../link.ts';
+import { type Link, type News, pauseMs } from '../link.ts';
 import { aFunction, checkOptions, whole } from '../options.ts';
 import { leaseMsMax } from '../service/inputs.ts';
 import type { Started } from '../service/operating.ts';
 import { keyOf, limits, nameOf, type RunName, shardOf } from '../service/state.ts';
 import type { Claim } from '../service/views.ts';
-import { problemOf } from '../values.ts';
 import { Execution, type Host } from './execution.ts';
+import { Reporter } from './reporting.ts';
 import { presentStep, refuseInStep } from './tasks.ts';
 
 /** The waiting runs whose functions a worker keeps, so that they go on without a replay. */
 export const parkedLimits = { countMax: 1_000, sizeMax: 64 * 1_048_576 } as const;
 /** How often a worker looks at its leases in the time of one. */
 const looksPerLease = 12;
+/** A step that has run for this long is shown to the service. It also bounds the time of a look. */
+const shownAfterMs = 500;
 
+/** Works on the runs of some workflows, until it is stopped. */
 export class RunWorker implements Host {
   readonly link: Link;
+  readonly reporter: Reporter;
   readonly leaseMs: number;
   readonly #workflows: ReadonlyMap<string, Workflow>;
-  readonly #onError: WorkerOptions['onError'];
   readonly #held = new Map<string, Execution>();
   /** The one that has waited for longest comes first. */
   readonly #parked = new Map<string, Execution>();
@@ -36,7 +40,6 @@ export class RunWorker implements Host {
   /** The places of runs, and of claims that are under way. */
   #usedCount = 0;
   #isLookPlanned = false;
-  #warnedMs = -Infinity;
   #stopped: PromiseWithResolvers<void> | undefined;
   #isAbandoned = false;
   readonly #onStopped: () => void;
@@ -55,7 +58,7 @@ export class RunWorker implements Host {
     this.link = link;
     this.leaseMs = options.leaseMs ?? 6_000;
     this.#workflows = workflows;
-    this.#onError = options.onError;
+    this.reporter = new Reporter(link.clock, options.onError);
     this.#concurrency = options.concurrency ?? 100;
     const life = link.clock.keepAlive?.();
     const stopListening = link.listen((news) => presentStep.run(undefined, () => this.#hear(news)));
@@ -84,13 +87,13 @@ export class RunWorker implements Host {
     this.#usedCount += 1;
     try {
       const started = await this.link.service.start({ ...name, input, leaseMs: this.leaseMs });
-      const { stamp, token } = started;
+      const { stamp, token, version } = started;
       const script = { run: keyOf(name), uid: stamp, stamp, input, length: 0, entries: [] };
       // A step of another run may be the caller.
       if (token !== undefined)
         presentStep.run(
           undefined,
-          () => void this.#drive({ ...script, token, wasLost: false }, sentMs),
+          () => void this.#drive({ ...script, token, version, wasLost: false }, sentMs),
         );
       return started;
     } finally {
@@ -103,7 +106,7 @@ export class RunWorker implements Host {
     const stopped = this.#stopped ?? Promise.withResolvers<void>();
     const abandon = (): void => {
       this.#isAbandoned = true;
-      for (const execution of this.#held.values()) execution.lose('it has stopped');
+      for (const execution of this.#held.values()) execution.lose('it has stopped', true);
       stopped.resolve();
     };
     const { timeoutMs = 30_000 } = patience;
@@ -116,29 +119,15 @@ export class RunWorker implements Host {
     this.#onStopped();
   }
 
-  report(error: unknown, run?: string, step?: string): void {
-    const nowMs = this.link.clock.monotonicMs();
-    if (run === undefined && isClosed(error)) return;
-    try {
-      if (this.#onError)
-        return this.#onError(error, run === undefined ? run : { ...nameOf(run), step });
-      if (run !== undefined || nowMs - this.#warnedMs < 60_000) return;
-      this.#warnedMs = nowMs;
-      process.emitWarning(`a worker cannot reach its workflows: ${problemOf(error).message}`);
-    } catch (thrown) {
-      process.emitWarning(`onError of a worker has thrown: ${problemOf(thrown).message}`);
-    }
-  }
-
   #hear(news: News): void {
-    if (news.name === 'error') this.report(news.data);
+    if (news.name === 'error') this.reporter.ofService(news.data);
     else if (news.name === 'arrived') this.#held.get(news.data)?.wake(true);
     else if (news.name === 'ready' && this.#workflows.has(news.data)) this.#hinted.add(news.key);
     else if (news.name === 'ended') {
       const { run, stamp, status } = news.data;
       if (this.#parked.get(run)?.claim.stamp === stamp) this.#unpark(run);
       const held = status === 'cancelled' ? this.#held.get(run) : undefined;
-      if (held?.claim.stamp === stamp && held.isWorking) held.lose('it was cancelled');
+      if (held?.claim.stamp === stamp && held.isWorking) held.checkEnded();
     } else if (news.name === 'begun')
       for (const [shard, ready] of news.data) {
         if (ready.some((name) => this.#workflows.has(name))) this.#hinted.add(shard);
@@ -152,7 +141,7 @@ export class RunWorker implements Host {
   #review(shard: string): void {
     if (this.isStopping) return;
     this.link.service.review({ shard }).catch((error: unknown) => {
-      this.report(error);
+      this.reporter.ofService(error);
       this.link.clock.setTimer(pauseMs, () => this.#review(shard));
     });
   }
@@ -183,7 +172,7 @@ export class RunWorker implements Host {
       for (const claim of claims) void this.#drive(claim, sentMs);
       if (hasMore) this.#hinted.add(shard);
     } catch (error) {
-      this.report(error);
+      this.reporter.ofService(error);
       link.clock.setTimer(pauseMs, () => {
         this.#hinted.add(shard);
         this.#free(0);
@@ -197,7 +186,10 @@ export class RunWorker implements Host {
     if (this.#isAbandoned) return;
     const { run } = claim;
     const parked = this.#unpark(run);
-    const workflow = this.#workflows.get(nameOf(run).workflow) as Workflow;
+    const workflow = must(
+      this.#workflows.get(nameOf(run).workflow),
+      'a worker claims only its own',
+    );
     const execution =
       parked?.claim.stamp === claim.stamp ? parked : new Execution(this, workflow, claim);
     this.#held.get(run)?.lose('its lease has ended');
@@ -205,8 +197,7 @@ export class RunWorker implements Host {
     this.#usedCount += 1;
     this.#planLook();
     const isWaiting = await execution.drive(claim, sentMs).catch((error: unknown) => {
-      execution.lose('the service does not answer');
-      this.report(error);
+      this.reporter.ofService(error);
     });
     if (this.#held.get(run) === execution) {
       this.#held.delete(run);
@@ -217,7 +208,7 @@ export class RunWorker implements Host {
 
   #park(run: string, execution: Execution): void {
     this.#parked.set(run, execution);
-    this.#parkedSize += execution.replay.size;
+    this.#parkedSize += execution.replay.records.size;
     for (const oldest of this.#parked.keys()) {
       if (this.#parked.size <= parkedLimits.countMax && this.#parkedSize <= parkedLimits.sizeMax)
         return;
@@ -228,30 +219,43 @@ export class RunWorker implements Host {
   #unpark(run: string): Execution | undefined {
     const execution = this.#parked.get(run);
     this.#parked.delete(run);
-    this.#parkedSize -= execution?.replay.size ?? 0;
+    this.#parkedSize -= execution?.replay.records.size ?? 0;
     return execution;
   }
 
   #planLook(): void {
     if (this.#held.size === 0 || this.#isLookPlanned) return;
     this.#isLookPlanned = true;
-    this.link.clock.setTimer(this.leaseMs / looksPerLease, () => {
+    const { clock } = this.link;
+    const afterMs = Math.min(this.leaseMs / looksPerLease, shownAfterMs);
+    const plannedMs = clock.monotonicMs() + afterMs;
+    clock.setTimer(afterMs, () => {
       this.#isLookPlanned = false;
-      this.#look();
+      this.#look(plannedMs);
       this.#planLook();
     });
   }
 
   /** Steps are aborted before the service can give their runs to another worker. */
-  #look(): void {
+  #look(plannedMs: number): void {
+    const { leaseMs } = this;
     const nowMs = this.link.clock.monotonicMs();
-    const looksOf = ({ confirmedMs }: Execution): number =>
-      ((nowMs - confirmedMs) / this.leaseMs) * looksPerLease;
+    const lookMs = leaseMs / looksPerLease;
     const due: Execution[] = [];
     for (const execution of this.#held.values()) {
-      if (looksOf(execution) >= looksPerLease - 1 && execution.isWorking)
-        execution.lose('its lease could not be renewed');
-      else if (looksOf(execution) >= 2) due.push(execution);
+      const endMs = execution.confirmedMs + leaseMs;
+      // If the process was blocked past the end of a lease, it is too late to be early. The service
+      // may have been blocked with it, so it is asked first.
+      if (plannedMs < endMs && endMs <= nowMs) execution.reprievedUntilMs = nowMs + leaseMs / 2;
+      if (nowMs >= Math.max(endMs - lookMs, execution.reprievedUntilMs) && execution.isWorking)
+        execution.lose(
+          'its lease could not be renewed; a step may block the process for too long, or the cluster is out of reach',
+        );
+      else if (
+        nowMs - execution.confirmedMs >= 2 * lookMs ||
+        execution.hasUnshownStep(shownAfterMs)
+      )
+        due.push(execution);
     }
     for (const [shard, own] of Map.groupBy(due, ({ claim }) => shardOf(claim.run)))
       if (!this.#renewing.has(shard)) void this.#renew(shard, own, nowMs);
@@ -259,7 +263,9 @@ export class RunWorker implements Host {
 
   /** Never rejects. */
   async #renew(shard: string, executions: readonly Execution[], sentMs: number): Promise<void> {
-    const leases = executions.map(({ claim }) => [claim.run, claim.token] as const);
+    const leases = executions.map(
+      (each) => [each.claim.run, each.claim.token, each.showSteps()] as const,
+    );
     this.#renewing.add(shard);
     try {
       const answers = await this.link.service.renew({ shard, leases });
@@ -270,7 +276,7 @@ export class RunWorker implements Host {
         if (answers[at] === true) execution.wake(true);
       }
     } catch (error) {
-      this.report(error);
+      this.reporter.ofService(error);
     }
     this.#renewing.delete(shard);
   }

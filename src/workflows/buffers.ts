@@ -1,0 +1,45 @@
+// The port carries a Buffer as a plain Uint8Array. So a call or an answer of the service lists
+// which of its byte arrays are Buffers, and the other side turns these back. A peer of release
+// 0.4.0 ignores the list.
+
+import { types } from 'node:util';
+
+/** The positions of the Buffers among the byte arrays of a message. */
+interface Marked {
+  readonly buffers?: readonly number[] | undefined;
+}
+
+/** The message with the list of its Buffers, if it has any. */
+export function markBuffers<Message>(message: Message): Message {
+  const buffers = bytesIn(message).flatMap((bytes, at) => (Buffer.isBuffer(bytes) ? at : []));
+  return buffers.length === 0 ? message : { ...message, buffers };
+}
+
+/** The message without its list. The listed byte arrays become Buffers in place. */
+export function restoreBuffers<Message>(message: Message): Message {
+  if ((message as Marked | undefined)?.buffers === undefined) return message;
+  const { buffers, ...rest } = message as Marked;
+  const listed = new Set(buffers);
+  for (const [at, bytes] of bytesIn(rest).entries())
+    if (listed.has(at)) Object.setPrototypeOf(bytes, Buffer.prototype as object);
+  return rest as Message;
+}
+
+/** Whether a value has a Buffer anywhere. */
+export function hasBuffers(value: unknown): boolean {
+  return bytesIn(value).some((bytes) => Buffer.isBuffer(bytes));
+}
+
+/** Properties are sorted, because a schema may change their order. The value must have no cycle. */
+function bytesIn(value: unknown): Uint8Array[] {
+  const found: Uint8Array[] = [];
+  const pending = [value];
+  while (pending.length > 0) {
+    const next = pending.pop();
+    if (typeof next !== 'object' || next === null) continue;
+    if (types.isUint8Array(next)) found.push(next);
+    else if (Symbol.iterator in next) for (const item of next as unknown[]) pending.push(item);
+    else for (const name of Object.keys(next).sort()) pending.push(Reflect.get(next, name));
+  }
+  return found;
+}

@@ -1,0 +1,124 @@
+// What a run keeps of an error, and the error that a function gets in its place, both when it first
+// runs and when it is replayed.
+
+import { type ErrorCode, KommanderError } from '../index.ts';
+
+/** The bounds of what is kept. Lengths are in characters. */
+export const problemLimits = {
+  messageLengthMax: 1_024,
+  /** The messages of an error and of its causes that are joined. */
+  causesMax: 4,
+  fieldsMax: 16,
+  /** Of a name, a code, and the name of a field. */
+  nameLengthMax: 100,
+  fieldLengthMax: 256,
+} as const;
+
+/** A property of an error that is kept. Objects are not: they often hold requests and secrets. */
+export type Field = string | number | boolean | null;
+
+/** What is kept of an error. */
+export interface Problem {
+  readonly name: string;
+  readonly message: string;
+  readonly code?: string | undefined;
+  readonly refusal?: string | undefined;
+  /** Further properties, such as `status` or a numeric `code`. Of a KommanderError, its details. */
+  readonly fields?: Readonly<Record<string, Field>> | undefined;
+}
+
+/** The errors that JavaScript throws for a mistake in a program. */
+const bugClasses = new Map<string, ErrorConstructor>([
+  ['TypeError', TypeError],
+  ['RangeError', RangeError],
+  ['ReferenceError', ReferenceError],
+  ['SyntaxError', SyntaxError],
+]);
+
+/** The properties that are no fields. */
+const reservedNames = new Set(['name', 'message', 'stack', 'cause', 'refusal', '__proto__']);
+
+/** What is kept of anything that was thrown. Never throws. */
+export function problemOf(thrown: unknown): Problem {
+  const short = (text: unknown): string | undefined =>
+    typeof text === 'string' ? text.slice(0, problemLimits.nameLengthMax) : undefined;
+  try {
+    const { name, code, details } = Object(thrown) as KommanderError;
+    const fields = name === 'KommanderError' ? fieldsOf(details) : fieldsOf(thrown);
+    return {
+      name: short(name) ?? 'Error',
+      message: messageOf(thrown).slice(0, problemLimits.messageLengthMax),
+      code: short(code),
+      refusal: short(details?.refusal),
+      ...(fields && { fields }),
+    };
+  } catch {
+    // A getter of the application has thrown.
+    return { name: 'Error', message: 'an error that has no text' };
+  }
+}
+
+/** A problem that the function gets as a KommanderError. */
+export function ownProblem(code: ErrorCode, message: string, refusal?: string): Problem {
+  return { name: 'KommanderError', message, code, refusal };
+}
+
+/** The error that a function gets in place of the one that was thrown. */
+export function errorOf({ name, message, code, refusal, fields }: Problem, cause?: unknown): Error {
+  if (name === 'KommanderError' && code !== undefined) {
+    const details = { ...fields, ...(refusal !== undefined && { refusal }) };
+    const options = { code: code as ErrorCode, details, cause, mayHaveCommitted: false };
+    return new KommanderError(message, options);
+  }
+  const error = new (bugClasses.get(name) ?? Error)(message);
+  return Object.assign(error, { name }, code === undefined ? {} : { code }, fields);
+}
+
+/** Whether an error tells of a mistake in the program, and not of a decision or an outage. */
+export function isBug({ name, code }: Problem): boolean {
+  return bugClasses.has(name) || code === 'INVALID_ARGUMENT' || code === 'INVALID_OPTION';
+}
+
+/** Whether an attempt has ended without its outcome being known, so that it may have had effect. */
+export function isInDoubt(problem: Problem | undefined): boolean {
+  if (problem?.name !== 'KommanderError') return false;
+  return problem.code === 'WAIT_TIMEOUT' || problem.code === 'ABORTED';
+}
+
+/** What a problem adds to the size of its entry. */
+export function problemSizeOf({ message, fields }: Problem): number {
+  return message.length + (fields === undefined ? 0 : JSON.stringify(fields).length);
+}
+
+function messageOf(thrown: unknown): string {
+  const { message = thrown, cause } = Object(thrown) as { message?: unknown; cause?: unknown };
+  const texts = [String(message)];
+  let next = cause as { message?: unknown; cause?: unknown } | undefined;
+  for (let count = 1; count < problemLimits.causesMax && next; count++) {
+    const text = typeof next === 'string' ? next : next.message;
+    if (typeof text === 'string') texts.push(text);
+    next = next.cause as typeof next;
+  }
+  return texts.join('; caused by ') || String(thrown);
+}
+
+function fieldsOf(source: unknown): Record<string, Field> | undefined {
+  if (typeof source !== 'object' || source === null) return undefined;
+  const { code } = source as { code?: unknown };
+  // The code of a DOMException is not its own property, and a text has its place in the problem.
+  const properties = Object.entries({
+    ...source,
+    code: typeof code === 'string' ? undefined : code,
+  });
+  const kept = properties
+    .filter(([name]) => !reservedNames.has(name) && name.length <= problemLimits.nameLengthMax)
+    .filter((property): property is [string, Field] => isField(property[1]))
+    .sort(([one], [other]) => Number(other === 'code') - Number(one === 'code'))
+    .slice(0, problemLimits.fieldsMax);
+  return kept.length === 0 ? undefined : Object.fromEntries(kept);
+}
+
+function isField(value: unknown): value is Field {
+  if (typeof value === 'string') return value.length <= problemLimits.fieldLengthMax;
+  return Number.isFinite(value) || typeof value === 'boolean' || value === null;
+}

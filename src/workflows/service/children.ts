@@ -1,0 +1,101 @@
+// What a child does with the messages of its parent. A name in the parent stands for one run of the
+// child for good: a retry of the parent resumes that run, so that the child repeats nothing.
+
+import { ownProblem } from '../problems.ts';
+import { isSameValue } from '../values.ts';
+import {
+  answerParent,
+  type ChildCall,
+  type ChildStart,
+  type Release,
+  releaseChildren,
+  sendAnswer,
+  sendRelease,
+} from './messages.ts';
+import { cancel, newRun, remove, resume } from './operating.ts';
+import { remainingOf } from './remaining.ts';
+import { hasFailedUndos, obstacleToRetry } from './rewinding.ts';
+import { keep, reopen, setStatus, unkeep } from './runs.ts';
+import { isEnd, keyOf, type Run, type RunName, runAt, type Turn } from './state.ts';
+
+/** Starts a child, or goes on with the run that an earlier history of the parent has started. */
+export function startChild(turn: Turn, given: ChildStart): void {
+  const known = runAt(turn.shard, keyOf(given));
+  if (known !== undefined && isSameValue(known.input, given.input))
+    return resumeChild(turn, known, given);
+  const obstacle = obstacleToNewRun(known, given);
+  if (obstacle !== undefined) return refuse(turn, given, `cannot run again: ${obstacle}`);
+  if (known !== undefined) remove(turn, known);
+  const run = newRun(turn, given);
+  run.parent = given.parent;
+  if (given.hasUndo) run.isPinned = true;
+  setStatus(turn, run, 'ready');
+}
+
+/** A new run has new idempotency keys, and so would repeat whatever the earlier one has left. */
+function obstacleToNewRun(
+  earlier: Run | undefined,
+  { hasRun, force }: ChildStart,
+): string | undefined {
+  if (earlier !== undefined && !isEnd(earlier.status))
+    return 'its earlier run, with another input, has not ended yet';
+  if (force) return undefined;
+  const advice = 'a retry with force starts it anew';
+  if (earlier === undefined)
+    return hasRun
+      ? `its earlier run may have left effects, and is no longer kept; ${advice}`
+      : undefined;
+  if (earlier.status !== 'completed' && remainingOf(earlier).length === 0) return undefined;
+  return `its input has changed, and its earlier run has left effects; ${advice}`;
+}
+
+function resumeChild(turn: Turn, run: Run, given: ChildStart): void {
+  const { parent, hasUndo = false, force = false } = given;
+  const hasStopped = run.status === 'failed' || run.status === 'cancelled';
+  const obstacle = hasStopped && !force ? obstacleToRetry(run) : undefined;
+  if (obstacle !== undefined) return refuse(turn, given, `cannot be retried: ${obstacle}`);
+  run.parent = parent;
+  if (hasStopped) resume(turn, run, force);
+  setPinned(turn, run, hasUndo);
+  if (run.status === 'completed') answerParent(turn, run);
+}
+
+/** Has a completed child undo its steps. It answers when it is cancelled, or an undo has failed. */
+export function undoChild(turn: Turn, given: ChildCall): void {
+  const run = runAt(turn.shard, keyOf(given));
+  if (run === undefined) return refuse(turn, given, 'is no longer kept');
+  run.parent = given.parent;
+  if (run.status === 'completed') reopen(turn, run);
+  if (!isEnd(run.status)) cancel(turn, run, {});
+  else if (hasFailedUndos(run)) resume(turn, run, false);
+  else answerParent(turn, run);
+}
+
+/** The parent of a run has stopped or ended. */
+export function abandon(turn: Turn, name: RunName): void {
+  const run = runAt(turn.shard, keyOf(name));
+  if (run !== undefined) cancel(turn, run, {});
+}
+
+/** Lets children be dropped like other runs. Those that they have kept in turn follow. */
+export function release(turn: Turn, { workflow, ids }: Release): void {
+  const children = ids.map((id) => ({ workflow, id }));
+  for (const [at, child] of children.entries()) {
+    const run = runAt(turn.shard, keyOf(child));
+    if (!run?.isPinned || run.status !== 'completed') continue;
+    setPinned(turn, run, false);
+    // What one command may send is bounded, so the rest goes into another message.
+    if (releaseChildren(turn, run)) return sendRelease(turn, children.slice(at + 1));
+  }
+}
+
+function setPinned(turn: Turn, run: Run, isPinned: boolean): void {
+  if (isEnd(run.status)) unkeep(turn.shard, run);
+  run.isPinned = isPinned;
+  if (isEnd(run.status)) keep(turn, run);
+}
+
+function refuse(turn: Turn, { workflow, parent }: ChildCall, problem: string): void {
+  const error = ownProblem('WORKFLOW_FAILED', `the child ${workflow} ${problem}`);
+  sendAnswer(turn, { ...parent, state: 'failed', error });
+}

@@ -1,0 +1,47 @@
+// The rules that hold between the runs of a shard and its indexes after every command. Checking
+// them reads the whole shard, so only tests and the simulator do.
+
+import { assert } from '../../base/assert.ts';
+import { isEnd, isFinal, isStop, nameOf, type Run, runStatuses, type Shard } from './state.ts';
+
+/** @throws AssertionError */
+export function checkShard(shard: Shard): void {
+  const runs = [...shard.runs.values()];
+  for (const run of runs) checkRun(shard, run);
+  const running = runs.filter(({ status }) => status === 'running');
+  assert(shard.leases.size === running.length, 'only running runs have leases');
+  for (const [workflow, line] of shard.lines) {
+    const own = runs.filter(({ key }) => nameOf(key).workflow === workflow);
+    for (const status of runStatuses) {
+      const count = own.filter((run) => run.status === status).length;
+      assert(line.counts[status] === count, 'a line counts the runs of each status');
+    }
+    assert(line.ready.size === line.counts.ready, 'a line has exactly its ready runs');
+    assert(line.stuck.size === line.counts.stuck, 'a line has exactly its stuck runs');
+  }
+  for (const { keys, size } of [shard.failed, shard.finished]) {
+    const sum = runs.reduce((all, run) => (keys.has(run.key) ? all + run.size : all), 0);
+    assert(size === sum, 'the size of the kept runs is the sum of theirs');
+  }
+}
+
+function checkRun(shard: Shard, run: Run): void {
+  const { key, status, waits } = run;
+  const entries = [...run.history, ...(run.arrived ?? [])];
+  const isKept = shard.failed.keys.has(key) || shard.finished.keys.has(key);
+  assert(shard.leases.has(key) === (status === 'running'), 'a running run has a lease');
+  assert(run.arrived === undefined || status === 'running', 'only a held run has arrivals');
+  assert(isKept === (isEnd(status) && !run.isPinned), 'an ended run is kept or pinned');
+  assert((run.isStopping === true) === entries.some(isStop), 'a run stops by an entry');
+  assert(waits?.length !== 0, 'a run without waits has no list of them');
+  const last = new Map(entries.map((entry) => [entry.name, entry]));
+  for (const { name, kind } of waits ?? []) {
+    assert(last.get(name)?.state === 'waiting', 'an open wait has no outcome');
+    assert(!isEnd(status) || kind === 'call' || kind === 'child', 'an ended run only has answers');
+  }
+  const outcomes = entries.filter((entry) => entry.name !== '' && isFinal(entry));
+  assert(
+    new Set(outcomes.map(({ name }) => name)).size === outcomes.length,
+    'a name has one outcome',
+  );
+}

@@ -1,0 +1,149 @@
+// Reads from a history what a run has done to the world, and which of that remains. It needs no
+// code of the workflow, so it also serves runs that were cancelled with force.
+
+import { isInDoubt } from '../problems.ts';
+import {
+  type Change,
+  hasEffect,
+  isFinal,
+  isNote,
+  isUndo,
+  type RemainingEffect,
+  type Run,
+  stepOf,
+} from './state.ts';
+
+/** What is known of one step, call or child. */
+export interface Account {
+  target: string | undefined;
+  hasUndo: boolean;
+  /** It has succeeded. */
+  isTaken: boolean;
+  /** An attempt may have succeeded unseen. */
+  isInDoubt: boolean;
+  /** A call or child has been sent, and has not answered. */
+  isOpen: boolean;
+  /** The function has done without its result. */
+  isUnused: boolean;
+  isUndone: boolean;
+  left: Change['left'];
+}
+
+/** The accounts by name, in the order of the history. That of an unnamed step has no name. */
+export function accountsOf(history: readonly Change[]): Map<string | undefined, Account> {
+  const accounts = new Map<string | undefined, Account>();
+  for (const entry of history) {
+    if (!hasEffect(entry) && !isNote(entry)) continue;
+    const subject = isNote(entry) ? entry.target : entry.name;
+    const name = subject && stepOf(subject);
+    const account = accounts.get(name) ?? newAccount();
+    accounts.set(name, account);
+    if (subject !== undefined && isUndo(subject)) bookUndo(account, entry);
+    else book(account, entry);
+  }
+  return accounts;
+}
+
+/**
+ * What remains of a run's present history. If its function has returned, that is only what the
+ * function does not know of, because the rest is what the run was for.
+ */
+export function effectsIn(history: readonly Change[], hasReturned: boolean): RemainingEffect[] {
+  return [...accountsOf(history)].flatMap(([name, account]) => {
+    const reason = reasonOf(account, hasReturned);
+    const { target } = account;
+    return reason === undefined ? [] : { name, reason, ...(target && { target }) };
+  });
+}
+
+/** What remains of a run that has ended. */
+export function remainingOf({ history, status, continuation }: Run): RemainingEffect[] {
+  return [...(continuation?.remaining ?? []), ...effectsIn(history, status === 'completed')];
+}
+
+/** The one reason that stands for all that a child has left. */
+export function worstOf(remaining: readonly RemainingEffect[]): NonNullable<Change['left']> {
+  const has = (reason: string): boolean => remaining.some((each) => each.reason === reason);
+  return (['not-undone', 'unknown', 'no-undo'] as const).find(has) ?? 'nothing';
+}
+
+/**
+ * Whether a run that has ended needs an operator. An undo is how the code says that an effect
+ * matters. What a child has left is the child's to report.
+ */
+export function isUnsettled({ history, status }: Run): boolean {
+  if (!history.some(({ hasUndo }) => hasUndo)) return false;
+  return [...accountsOf(history).values()].some(
+    (account) =>
+      account.hasUndo &&
+      account.left === undefined &&
+      reasonOf(account, status === 'completed') !== undefined,
+  );
+}
+
+/** Why something remains; undefined if it does not. */
+export function reasonOf(
+  account: Account,
+  hasReturned: boolean,
+): RemainingEffect['reason'] | undefined {
+  const { isTaken, isUndone, left } = account;
+  if (isTaken && !isUndone) {
+    if (hasReturned && !account.isUnused) return undefined;
+    return account.hasUndo ? 'not-undone' : 'no-undo';
+  }
+  if (!isTaken && (account.isInDoubt || account.isOpen)) return 'unknown';
+  return left === 'nothing' ? undefined : left;
+}
+
+/** The run of a child, or the command of a call, from the entry that begins it. */
+export function targetOf({ kind, state, target, command, key }: Change): string | undefined {
+  if (state !== 'waiting') return undefined;
+  if (kind === 'child') return `${target}/${key}`;
+  return kind === 'call' ? `${target}.${command}` : undefined;
+}
+
+function newAccount(): Account {
+  return {
+    target: undefined,
+    hasUndo: false,
+    isTaken: false,
+    isInDoubt: false,
+    isOpen: false,
+    isUnused: false,
+    isUndone: false,
+    left: undefined,
+  };
+}
+
+function book(account: Account, entry: Change): void {
+  const { kind, state, error } = entry;
+  account.hasUndo ||= entry.hasUndo === true;
+  account.target ??= targetOf(entry);
+  if (kind === 'lost') account.isInDoubt = true;
+  else if (kind === 'unused') account.isUnused = true;
+  else if (kind === 'late') {
+    account.isUnused ||= !account.isTaken;
+    account.isTaken = true;
+  } else if (state === 'done') {
+    account.isTaken = true;
+    account.isUnused = false;
+  } else if (kind === 'step') account.isInDoubt ||= isInDoubt(error);
+  if (kind === 'call' || kind === 'child') account.isOpen = !isFinal(entry);
+  if (kind === 'child' && state === 'failed') bookFailedChild(account, entry);
+}
+
+function bookFailedChild(account: Account, { left, error }: Change): void {
+  if (left !== undefined) {
+    account.left = left;
+    account.isInDoubt = false;
+  } else if (error?.code === 'WORKFLOW_FAILED') {
+    // Under version 1, a child has not told what it has left.
+    account.isInDoubt = true;
+  }
+}
+
+function bookUndo(account: Account, { kind, state, left }: Change): void {
+  if (kind === 'lost' || state !== 'done') return;
+  account.isUndone = true;
+  account.left = left;
+}

@@ -1,0 +1,138 @@
+// What a retry does to the history of a run, and when that cannot be safe. If an undo has failed,
+// the retry only repeats it. Otherwise the run goes forward again: what has failed or was undone
+// leaves the history, and all other outcomes stay.
+
+import { accountsOf, reasonOf } from './remaining.ts';
+import {
+  type Change,
+  type Entry,
+  hasEffect,
+  isFinal,
+  isNote,
+  isStop,
+  isUndo,
+  lacksResult,
+  noteOf,
+  type Run,
+  stepOf,
+} from './state.ts';
+
+/** The names that a refusal lists. */
+const namedMax = 3;
+
+/** Whether a retry would only repeat undos. */
+export function hasFailedUndos({ history }: Run): boolean {
+  return failedUndosIn(history).size > 0;
+}
+
+/** Why going forward again could move a wrong amount; undefined if it could not. */
+export function obstacleToRetry(run: Run): string | undefined {
+  const { history } = run;
+  if (hasFailedUndos(run)) return undefined;
+  const call = run.waits?.find(({ kind }) => kind === 'call');
+  if (call !== undefined) return `its call "${call.name}" has not been answered yet`;
+  const sequels = sequelsIn(history).slice(0, namedMax);
+  if (sequels.length > 0)
+    return `on its way to the failure it has done ${sequels.map((name) => `"${name}"`).join(', ')}, which may be a compensation, and which a retry would neither undo nor take into account`;
+  const dropped = droppedIn(history);
+  const child = history.find(({ name, obstacle }) => obstacle !== undefined && dropped.has(name));
+  return child && `its child "${child.name}" cannot be retried: ${child.obstacle}`;
+}
+
+/** Removes from the history what is to run again. */
+export function rewind(run: Run, timeMs: number): void {
+  const failedUndos = failedUndosIn(run.history);
+  run.isStopping = failedUndos.size > 0;
+  if (run.isStopping) return drop(run, ({ name }) => failedUndos.has(name));
+  const dropped = droppedIn(run.history);
+  const accounts = accountsOf(run.history);
+  const children = new Set(
+    run.history.filter(({ kind }) => kind === 'child').map(({ name }) => name),
+  );
+  const isOfUndone = ({ target = '' }: Entry): boolean =>
+    dropped.has(stepOf(target)) && accounts.get(stepOf(target))?.isUndone === true;
+  drop(run, (entry) => {
+    if (isNote(entry)) return entry.kind === 'unused' || isOfUndone(entry);
+    return isStop(entry) || dropped.has(entry.name);
+  });
+  for (const name of dropped) {
+    const account = accounts.get(name);
+    if (account === undefined) continue;
+    // A step that was not undone keeps its idempotency key, because it may have taken effect. A
+    // child always keeps its id, so that the same run is resumed.
+    if (account.isUndone && !children.has(name)) {
+      run.repeats ??= new Map();
+      run.repeats.set(name, (run.repeats.get(name) ?? 0) + 1);
+    }
+    if (reasonOf(account, false) === undefined) continue;
+    // The entries that have told of this effect are gone.
+    const note = noteOf('lost', name, account.hasUndo);
+    run.history.push({ ...note, atMs: timeMs, isOptional: true });
+    run.size += note.size;
+  }
+}
+
+function lastEntriesIn(history: readonly Entry[]): Entry[] {
+  const named = history.filter(({ name }) => name !== '');
+  return [...new Map(named.map((entry) => [entry.name, entry])).values()];
+}
+
+function failedUndosIn(history: readonly Entry[]): Set<string> {
+  const undos = lastEntriesIn(history).filter(({ name }) => isUndo(name));
+  return new Set(undos.filter(({ state }) => state !== 'done').map(({ name }) => name));
+}
+
+/** The names that run again when the run goes forward. */
+function droppedIn(history: readonly Entry[]): Set<string> {
+  const stopAt = history.findIndex(isStop);
+  const dropped = new Set<string>();
+  const { target } = history[stopAt] ?? {};
+  if (target !== undefined) dropped.add(target);
+  // The function has not seen these failures, and the stop may have caused them.
+  for (const { name, state } of stopAt === -1 ? [] : history.slice(stopAt + 1))
+    if (state === 'failed' && name !== '') dropped.add(name);
+  const last = lastEntriesIn(history);
+  for (const entry of last)
+    if (!isFinal(entry) || entry.kind === 'place' || lacksResult(entry)) dropped.add(entry.name);
+  // A failure that the function has caught stays, even if a late result of its step was undone.
+  const caught = new Set(
+    last
+      .filter(({ name, state }) => state === 'failed' && !dropped.has(name))
+      .map(({ name }) => name),
+  );
+  for (const { name } of last)
+    if (isUndo(name) && !caught.has(stepOf(name))) dropped.add(name).add(stepOf(name));
+  return dropped;
+}
+
+/**
+ * What the function has done because of the outcomes that a retry replaces, such as a refund in a
+ * `catch`. The worker has listed it in the failure. A worker of release 0.4.0 has not; then all
+ * counts that lies between the failed step and the failure of the run.
+ */
+function sequelsIn(history: readonly Entry[]): string[] {
+  const stopAt = history.findIndex(isStop);
+  const { value, target }: Partial<Change> = history[stopAt] ?? {};
+  if (Array.isArray(value)) return value.map(String);
+  if (target === undefined) return [];
+  const failedAt = history.findLastIndex(({ name }) => name === target);
+  const earlier = new Set(history.slice(0, failedAt + 1).map(({ name }) => name));
+  const accounts = accountsOf(history);
+  const later = history
+    .slice(failedAt + 1, stopAt)
+    .filter((entry) => hasEffect(entry) && !earlier.has(entry.name));
+  return [...new Set(later.map(({ name }) => name))].filter((name) => {
+    const account = accounts.get(name);
+    return account !== undefined && reasonOf(account, false) !== undefined;
+  });
+}
+
+function drop(run: Run, isDropped: (entry: Entry) => boolean): void {
+  let isOptional = false;
+  run.history = run.history.flatMap((entry) => {
+    if (!isDropped(entry)) return isOptional ? { ...entry, isOptional } : entry;
+    isOptional = true;
+    run.size -= entry.size;
+    return [];
+  });
+}

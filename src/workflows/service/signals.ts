@@ -1,0 +1,173 @@
+// Signals, and their order. A run has one queue for all names. A signal leaves it only when the
+// function has seen everything before it, and only for a wait that the worker says is listening. So
+// no signal overtakes another, and none goes to a wait that has lost a race.
+
+import type { Refusal } from '../../index.ts';
+import { ownProblem } from '../problems.ts';
+import { stored } from '../values.ts';
+import type { KeyedSignal, Signal } from './inputs.ts';
+import { endWait } from './runs.ts';
+import {
+  type Entry,
+  isEnd,
+  limits,
+  type Run,
+  sizeOf,
+  type Turn,
+  type UnreadSignal,
+} from './state.ts';
+
+type Refused = Refusal<'RUN_ENDED' | 'TOO_MANY_SIGNALS', undefined>;
+
+/** A signal, and the wait that may take it. */
+interface Match {
+  readonly signal: UnreadSignal;
+  readonly wait: Entry;
+}
+
+/** Accepts a signal for a run. */
+export function signal(turn: Turn, run: Run, { name, data }: Signal): undefined | Refused {
+  const { context } = turn;
+  if (isEnd(run.status)) return context.refuse('RUN_ENDED');
+  const { value, size: valueSize } = stored('the data of the signal', data);
+  const accepted = { name, value, size: sizeOf(name, valueSize), atMs: context.timeMs };
+  const wait = takerOf(run, name);
+  if (wait !== undefined) {
+    endWait(turn, run, wait, { state: 'done', value, size: accepted.size });
+    return undefined;
+  }
+  if (run.signals?.length === limits.signalsMax || run.size + accepted.size > limits.runSizeMax)
+    return context.refuse('TOO_MANY_SIGNALS');
+  run.signals ??= [];
+  run.signals.push(accepted);
+  run.size += accepted.size;
+  if (run.waits?.some((each) => isFor(each, name))) callWorker(turn, run);
+  return undefined;
+}
+
+/** Accepts a signal, unless one with this name and key was accepted before. */
+export function signalOnce(turn: Turn, run: Run, given: KeyedSignal): undefined | Refused {
+  const key = JSON.stringify([given.name, given.idempotencyKey]);
+  if (run.signalKeys?.has(key)) return undefined;
+  // A refusal throws, so a refused signal does not use its key up.
+  signal(turn, run, given);
+  run.signalKeys ??= new Set();
+  run.signalKeys.add(key);
+  run.size += key.length;
+  const [oldest = key] = run.signalKeys;
+  if (run.signalKeys.size > limits.signalKeysMax) {
+    run.signalKeys.delete(oldest);
+    run.size -= oldest.length;
+  }
+  return undefined;
+}
+
+/** The wait that takes a new signal at once. */
+function takerOf(run: Run, name: string): Entry | undefined {
+  // An earlier wait may be one that a deployment has removed, and whose end nobody awaits.
+  if (run.listening === undefined) return run.waits?.findLast((wait) => isFor(wait, name));
+  if (!isAtRest(run)) return undefined;
+  return listenerOf(run, name, { isOldest: !run.signals?.length });
+}
+
+/** Whether the function has seen its whole history, so that `listening` is still true. */
+function isAtRest({ status, lossCount }: Run): boolean {
+  return status === 'waiting' && lossCount === 0;
+}
+
+function listenerOf(
+  { waits, listening }: Run,
+  name: string,
+  { isOldest }: { readonly isOldest: boolean },
+): Entry | undefined {
+  const wait = waits?.find((each) => isFor(each, name) && listening?.waits.includes(each.name));
+  return isOldest || !listening?.yielding?.includes(wait?.name ?? '') ? wait : undefined;
+}
+
+function isFor({ kind, target }: Entry, name: string): boolean {
+  return kind === 'signal' && target === name;
+}
+
+/** Has the worker that holds a run write soon, and so say which waits are listening. */
+function callWorker({ shard, context }: Turn, run: Run): void {
+  const held = shard.leases.get(run.key);
+  if (held === undefined || held.hasBacklog) return;
+  held.hasBacklog = true;
+  context.emit('arrived', run.key);
+}
+
+/** Ends a sleep or a timeout, unless a signal that came before it may have to be read first. */
+export function timeOut(turn: Turn, run: Run, wait: Entry): void {
+  const mayWait = run.listening !== undefined && run.status !== 'waiting';
+  if (!mayWait || !hasBacklog(run)) return endTimed(turn, run, wait);
+  run.hasOverdue = true;
+  callWorker(turn, run);
+}
+
+/** Whether a write of the worker may bring it a signal or an overdue timer. */
+export function hasBacklog({ hasOverdue, signals, waits }: Run): boolean {
+  if (hasOverdue) return true;
+  if (!signals?.length) return false;
+  const names = new Set(signals.map(({ name }) => name));
+  return waits?.some(({ kind, target = '' }) => kind === 'signal' && names.has(target)) === true;
+}
+
+/**
+ * Called when a worker has written. Gives the function the next signal, or the timers that were due
+ * before it. It gets one signal at a time, because each may change what it listens for.
+ */
+export function serveBacklog(turn: Turn, run: Run): void {
+  if (run.listening === undefined) return serveAll(turn, run);
+  if (run.arrived !== undefined) return;
+  const match = nextMatch(run);
+  const signalMs = match === undefined ? Infinity : (match.signal.atMs ?? 0);
+  const hasEndedTimers = endOverdue(turn, run, signalMs);
+  if (match !== undefined && !hasEndedTimers) give(turn, run, match);
+}
+
+/** A worker of release 0.4.0 does not say which waits are listening. */
+function serveAll(turn: Turn, run: Run): void {
+  if (!hasBacklog(run)) return;
+  for (const wait of run.waits?.slice() ?? []) {
+    const signal = run.signals?.find(({ name }) => isFor(wait, name));
+    if (signal !== undefined) give(turn, run, { signal, wait });
+  }
+  endOverdue(turn, run, Infinity);
+}
+
+function nextMatch(run: Run): Match | undefined {
+  const tried = new Set<string>();
+  for (const signal of run.signals ?? []) {
+    if (tried.has(signal.name)) continue;
+    const wait = listenerOf(run, signal.name, { isOldest: tried.size === 0 });
+    if (wait !== undefined) return { signal, wait };
+    tried.add(signal.name);
+  }
+  return undefined;
+}
+
+function give(turn: Turn, run: Run, { signal, wait }: Match): void {
+  run.signals?.splice(run.signals.indexOf(signal), 1);
+  run.size -= signal.size;
+  endWait(turn, run, wait, { state: 'done', value: signal.value, size: signal.size });
+}
+
+/** Ends the overdue timers that were due before a time. @returns whether there were any */
+function endOverdue(turn: Turn, run: Run, beforeMs: number): boolean {
+  if (!run.hasOverdue) return false;
+  const dueOf = ({ dueMs = Infinity }: Entry): number => dueMs;
+  const overdue = (run.waits ?? [])
+    .filter((wait) => wait.kind !== 'step' && dueOf(wait) <= turn.context.timeMs)
+    .sort((one, other) => dueOf(one) - dueOf(other));
+  const ending = overdue.filter((wait) => dueOf(wait) < beforeMs).slice(0, limits.batchCountMax);
+  for (const wait of ending) endTimed(turn, run, wait);
+  run.hasOverdue = ending.length < overdue.length;
+  return ending.length > 0;
+}
+
+function endTimed(turn: Turn, run: Run, wait: Entry): void {
+  const { name, kind, target } = wait;
+  if (kind === 'sleep') return endWait(turn, run, wait, { state: 'done', size: sizeOf(name) });
+  const error = ownProblem('WAIT_TIMEOUT', `the signal "${target}" has not come in time`);
+  endWait(turn, run, wait, { state: 'failed', error, size: sizeOf(name, 0, error) });
+}

@@ -1,0 +1,174 @@
+// The waits of a run, from their beginning to the timer or answer that ends them. Signals have a
+// file of their own.
+
+import { ownProblem } from '../problems.ts';
+import { stored } from '../values.ts';
+import {
+  type Answer,
+  type Outcome,
+  sendFor,
+  sendRelease,
+  stopChildren,
+  unavailable,
+} from './messages.ts';
+import {
+  arrive,
+  dropEarlyCalls,
+  endWait,
+  forgetEarlyCall,
+  notBegun,
+  setStatus,
+  setTimer,
+} from './runs.ts';
+import { timeOut } from './signals.ts';
+import {
+  type Address,
+  type Context,
+  type Entry,
+  isEnd,
+  isFinal,
+  isUndo,
+  lineOf,
+  type Run,
+  runAt,
+  sizeOf,
+  type Turn,
+} from './state.ts';
+
+/** A call that has come too early is sent again after a quarter of the time that it has waited. */
+const resendLimits = { share: 0.25, msMin: 500, msMax: 30_000 } as const;
+
+/** The text of the error may differ between replicas, so no state has it. */
+const thrown = ownProblem(
+  'COMMAND_FAILED',
+  "the command has thrown; the nodes' log event message-failed has its error",
+);
+
+/** Opens the wait of an entry that a worker has written. */
+export function beginWait(turn: Turn, run: Run, wait: Entry): void {
+  if (run.waits === undefined) run.waits = [wait];
+  else run.waits.push(wait);
+  if (wait.dueMs !== undefined) setTimer(turn, run, wait.name, wait.dueMs);
+  else send(turn, run, wait);
+}
+
+function send(turn: Turn, run: Run, wait: Entry): void {
+  // A worker may ask for more before it has heard of a cancellation.
+  if (isUnwanted(run, wait)) return endWait(turn, run, wait, notBegun(wait));
+  const error = sendFor(turn, run, wait);
+  if (error !== undefined)
+    endWait(turn, run, wait, { state: 'failed', error, size: sizeOf(wait.name, 0, error) });
+}
+
+function isUnwanted(run: Run, { name, kind }: Entry): boolean {
+  if (kind !== 'call' && kind !== 'child') return false;
+  return isEnd(run.status) || (run.isStopping === true && !isUndo(name));
+}
+
+/** A run has failed or was cancelled: nothing that it has asked for may begin any more. */
+export function stopWaits(turn: Turn, run: Run): void {
+  stopChildren(turn, run);
+  if (run.earlyCalls !== undefined) dropEarlyCalls(turn, run, (name) => !isUndo(name));
+}
+
+/**
+ * Before its undos, a worker waits for all children. If a run was retried while one of
+ * them was open, no answer can reach it any more, and the outcome stays unknown. The run must have
+ * no open child.
+ */
+export function endOrphans(turn: Turn, run: Run): void {
+  const error = ownProblem('ABORTED', 'the run had ended before the answer came');
+  for (const entry of new Map(run.history.map((each) => [each.name, each])).values()) {
+    const { name, kind } = entry;
+    if (kind === 'child' && !isFinal(entry))
+      arrive(turn, run, {
+        name,
+        kind,
+        state: 'failed',
+        error,
+        left: 'unknown',
+        size: sizeOf(name, 0, error),
+      });
+  }
+}
+
+/** The timer of a wait has fired. One that has outlasted its wait does nothing. */
+export function due(turn: Turn, { run: key, name }: Pick<Address, 'run' | 'name'>): void {
+  const run = runAt(turn.shard, key);
+  if (name === '' && (run?.status === 'waiting' || run?.status === 'stuck'))
+    setStatus(turn, run, 'ready');
+  const wait = run?.waits?.find((each) => each.name === name);
+  if (run === undefined || wait === undefined) return;
+  const early = run.earlyCalls?.get(name);
+  if (early?.isSent === false) {
+    early.isSent = true;
+    send(turn, run, wait);
+  } else if (wait.dueMs !== undefined && wait.dueMs <= turn.context.timeMs) {
+    if (wait.kind === 'step') endWait(turn, run, wait, { state: 'due', size: sizeOf(name) });
+    else timeOut(turn, run, wait);
+  }
+}
+
+/** The open wait at an address. An answer to a history that was rewritten since finds none. */
+function waitAt({ shard }: Turn, to: Address): { run: Run; wait: Entry } | undefined {
+  const run = runAt(shard, to.run);
+  const wait = run?.waits?.find(({ name }) => name === to.name);
+  return run?.stamp === to.stamp && wait !== undefined ? { run, wait } : undefined;
+}
+
+/** Ends a wait with the outcome of its call, child or place. */
+export function answer(turn: Turn, given: Answer): void {
+  const found = waitAt(turn, given);
+  const canUndo = found !== undefined && !isEnd(found.run.status);
+  if (given.pinned !== undefined && !canUndo) sendRelease(turn, [given.pinned]);
+  if (found === undefined) return;
+  const { run, wait } = found;
+  const { size, ...kept } = keptOf(given);
+  forgetEarlyCall(turn, run, wait.name);
+  endWait(turn, run, wait, { ...kept, size: sizeOf(wait.name, size, kept.error) });
+}
+
+/** What the run can keep of an answer. The details of a refusal may hold errors. */
+function keptOf({ state, value, error, left, obstacle }: Answer): Outcome & { size: number } {
+  const kept = { state, error, ...(left && { left }), ...(obstacle && { obstacle }) };
+  try {
+    return { ...kept, ...stored('the result', value) };
+  } catch {
+    return { ...kept, error: error ?? unavailable, size: 0 };
+  }
+}
+
+/** Runs as `onReply` of a call. */
+export function reply(turn: Turn, to: Address): void {
+  const { refusal } = turn.context;
+  if (refusal?.code !== '_TOO_EARLY') return answer(turn, { ...to, ...outcomeIn(turn.context) });
+  const found = waitAt(turn, to);
+  if (found !== undefined) postpone(turn, found.run, found.wait, String(refusal.details));
+}
+
+/** The call has not run, because its service lacks the version so far. Only this run waits. */
+function postpone(turn: Turn, run: Run, wait: Entry, reason: string): void {
+  if (isUnwanted(run, wait)) {
+    forgetEarlyCall(turn, run, wait.name);
+    return endWait(turn, run, wait, notBegun(wait));
+  }
+  run.earlyCalls ??= new Map();
+  run.earlyCalls.set(wait.name, { reason, isSent: false });
+  const line = lineOf(turn.shard, run);
+  line.early ??= new Set();
+  line.early.add(run.key);
+  const { timeMs } = turn.context;
+  const { share, msMin, msMax } = resendLimits;
+  const pauseMs = Math.min(Math.max(share * (timeMs - wait.atMs), msMin), msMax);
+  setTimer(turn, run, wait.name, timeMs + pauseMs);
+}
+
+function outcomeIn({ refusal, result }: Context): Outcome {
+  if (refusal === undefined) return { state: 'done', value: result };
+  const { code, details } = refusal;
+  if (code === 'RESULT_UNAVAILABLE') return { state: 'done', error: unavailable };
+  if (code === 'COMMAND_FAILED') return { state: 'failed', error: thrown };
+  const reason = code === 'INVALID_ARGUMENT' && typeof details === 'string' ? `: ${details}` : '';
+  const error = ownProblem('COMMAND_REFUSED', `the command was refused: ${code}${reason}`, code);
+  return { state: 'failed', error, value: details };
+}

@@ -1,0 +1,26 @@
+// Hands in the result of an attempt that its run no longer waits for. Without it, the step would
+// run again, or its effect could not be undone.
+
+import { isKommanderError } from '../../index.ts';
+import { type Link, pauseMs } from '../link.ts';
+import { type Change, serviceVersion, stepOf } from '../service/state.ts';
+import type { Claim } from '../service/views.ts';
+
+/** The pauses double, so these last about four minutes. After that, the outcome stays unknown. */
+export const handInsMax = 10;
+
+/** The service ignores a result that it has, so the call may be repeated. @throws its last error */
+export async function handIn(link: Link, claim: Claim, change: Change): Promise<void> {
+  if (claim.version !== serviceVersion) return;
+  const { run, uid, repeats } = claim;
+  const repeat = repeats?.get(stepOf(change.name)) ?? 0;
+  for (let count = 1; ; count++) {
+    try {
+      return await link.service.late({ run, uid, repeat, change });
+    } catch (error) {
+      const mayPass = isKommanderError(error) && (error.retryable || error.mayHaveCommitted);
+      if (!mayPass || count === handInsMax) throw error;
+    }
+    await link.pause(pauseMs * 2 ** (count - 1));
+  }
+}

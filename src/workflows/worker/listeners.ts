@@ -1,0 +1,125 @@
+// Decides which of a function's open waits may take a signal. A wait that has lost a race takes
+// none until it is awaited again, so a loop may keep its waits or begin new ones, and loses
+// nothing. The service only follows this decision, so it may change between releases.
+
+import type { Listening } from '../service/state.ts';
+import { invalid } from '../values.ts';
+import type { Scene } from './answer.ts';
+import type { Asked } from './tasks.ts';
+
+/**
+ * A race is not seen where an asynchronous function stands between it and the wait. Then a signal
+ * is held back on a guess, but only while the run is busy, and for at most this many of its
+ * outcomes.
+ */
+export const guessedRoundsMax = 100;
+
+/** `yields`: the wait takes a signal only if no unread one is older. */
+type Stance = 'listens' | 'yields' | 'deaf';
+
+/** The open signal waits of one function. */
+export class Listeners {
+  readonly #scene: Scene;
+  /** By the name of their signal, oldest first. */
+  readonly #waits = new Map<string, Set<Asked>>();
+  /**
+   * By the round in which a sleep or signal wait was begun: the round in which its outcome has made
+   * the function go on. The other waits that began with it have probably lost a race to it.
+   */
+  readonly #passed = new Map<number, number>();
+  /**
+   * The waits that have probably lost, and the round in which a later one has taken their signal.
+   */
+  readonly #replaced = new Map<Asked, number>();
+  #signalRound = 0;
+
+  constructor(scene: Scene) {
+    this.#scene = scene;
+  }
+
+  /** The function has asked for something in answer to this outcome. */
+  noteReaction({ task, round }: Asked): void {
+    if (task.kind === 'sleep' || task.kind === 'signal') this.#passed.set(round, this.#scene.round);
+  }
+
+  /**
+   * Refuses a new wait if an earlier one for its signal may still be wanted, because it is unclear
+   * which of them should get it.
+   *
+   * @returns whether it follows waits that have lost
+   * @throws INVALID_ARGUMENT
+   */
+  checkNew(name: string, signal: string): boolean {
+    const earlier = this.#earlierWaitsFor(signal);
+    const wanted = earlier.find((each) => !this.hasLost(each) && !this.#isPassed(each));
+    if (wanted === undefined) return earlier.length > 0;
+    throw invalid(
+      `"${name}" waits for the signal "${signal}", which the earlier wait "${wanted.task.name}" could still take. Await that one instead, or give parallel branches signals of their own`,
+    );
+  }
+
+  add(asked: Asked): void {
+    const signal = signalOf(asked);
+    for (const earlier of this.#earlierWaitsFor(signal))
+      if (this.#isPassed(earlier)) this.#replaced.set(earlier, this.#scene.round);
+    this.#waits.set(signal, (this.#waits.get(signal) ?? new Set()).add(asked));
+  }
+
+  /** The wait has got its outcome. */
+  delete(asked: Asked): void {
+    this.#waits.get(signalOf(asked))?.delete(asked);
+    this.#replaced.delete(asked);
+    this.#signalRound = this.#scene.round;
+  }
+
+  /** Whether the function has left a wait behind, and has not come back to it. */
+  hasLost(asked: Asked): boolean {
+    const { attention, lastRound = 0 } = asked.answer;
+    return attention === 'lost' || lastRound < (this.#replaced.get(asked) ?? 0);
+  }
+
+  /** @param isBusy a step or call is under way, after which the function may wait anew */
+  listening(isBusy: boolean): Listening {
+    const waits: string[] = [];
+    const yielding: string[] = [];
+    for (const own of this.#waits.values()) {
+      const stances = Array.from(own, (asked) => ({
+        asked,
+        stance: this.#stanceOf(asked, isBusy),
+      }));
+      const first =
+        stances.find(({ stance }) => stance === 'listens') ??
+        stances.findLast(({ stance }) => stance === 'yields');
+      if (first !== undefined) waits.push(first.asked.task.name);
+      if (first?.stance === 'yields') yielding.push(first.asked.task.name);
+    }
+    return yielding.length === 0 ? { waits } : { waits, yielding };
+  }
+
+  #stanceOf(asked: Asked, isBusy: boolean): Stance {
+    const { task, answer, round } = asked;
+    // A wait with a name of its own is one of several for its signal, as in a loop.
+    const hasSuccessors = task.name !== signalOf(asked);
+    if (this.hasLost(asked)) {
+      // Its callback may set a flag that the function reads without awaiting the wait again.
+      const mayBePolled = answer.hasCallback && !hasSuccessors && !this.#replaced.has(asked);
+      return mayBePolled && this.#waits.get(task.name)?.size === 1 ? 'yields' : 'deaf';
+    }
+    const sinceRound = Math.max(this.#passed.get(round) ?? round, this.#signalRound);
+    if (!isBusy || this.#scene.round - sinceRound >= guessedRoundsMax) return 'listens';
+    if (this.#isPassed(asked)) return hasSuccessors ? 'deaf' : 'yields';
+    return answer.attention === 'none' ? 'yields' : 'listens';
+  }
+
+  #isPassed({ answer, round }: Asked): boolean {
+    return answer.lastRound !== undefined && answer.lastRound < (this.#passed.get(round) ?? 0);
+  }
+
+  #earlierWaitsFor(signal: string): Asked[] {
+    return [...(this.#waits.get(signal) ?? [])].filter(({ round }) => round < this.#scene.round);
+  }
+}
+
+function signalOf({ task }: Asked): string {
+  return task.wait?.target ?? task.name;
+}

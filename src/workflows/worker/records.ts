@@ -1,0 +1,82 @@
+// The history of a run as its worker looks things up in it: by name. It knows nothing of the code.
+
+import { type Change, isFinal, isNote, isStop, isUndo } from '../service/state.ts';
+
+/** An entry as the service sends it, or a change that the worker is about to write. */
+export type Noted = Change & { readonly isOptional?: boolean };
+
+/** The entries of one name. */
+export interface Recorded {
+  /** Of a call or child, it has the input that was sent. */
+  readonly first: Noted;
+  readonly entry: Noted;
+  /** Of `entry` in the history. */
+  readonly position: number;
+  readonly failureCount: number;
+}
+
+/** The history of one run. */
+export class Records {
+  readonly entries: Noted[] = [];
+  /** Bytes of the entries. */
+  size = 0;
+  /** The failure or cancellation. The function gets nothing that follows it. */
+  stop: Change | undefined;
+  /** The steps whose last attempt has left no outcome. */
+  readonly lost = new Set<string>();
+  /** The results that came too late, as the entries that they would have had in time. */
+  readonly late = new Map<string, Pick<Recorded, 'entry' | 'position'>>();
+  /** The calls and children that have not answered, without the undos. */
+  readonly unanswered = new Map<string, Change>();
+  /** The steps that wait for their next attempt. */
+  readonly backingOff = new Set<string>();
+  hasSignalWaits = false;
+  readonly #byName = new Map<string, Recorded>();
+
+  get(name: string): Recorded | undefined {
+    return this.#byName.get(name);
+  }
+
+  has(name: string): boolean {
+    return this.#byName.has(name);
+  }
+
+  /** The entry by which a step, call or child has succeeded, in time or not. */
+  successOf(name: string): Pick<Recorded, 'entry' | 'position'> | undefined {
+    const recorded = this.#byName.get(name);
+    return recorded?.entry.state === 'done' ? recorded : this.late.get(name);
+  }
+
+  /** Takes the next entry. */
+  add(entry: Noted): void {
+    const position = this.entries.push(entry) - 1;
+    this.size += entry.size;
+    if (isStop(entry)) this.stop ??= entry;
+    else if (isNote(entry)) this.#addNote(entry, position);
+    else this.#addNamed(entry, position);
+  }
+
+  #addNote({ kind, target: name, value, hasUndo, size }: Noted, position: number): void {
+    if (name === undefined) return;
+    if (kind === 'lost') this.lost.add(name);
+    if (kind !== 'late') return;
+    const entry: Change = { name, kind: 'step', state: 'done', value, hasUndo, size };
+    this.late.set(name, { entry, position });
+  }
+
+  #addNamed(entry: Noted, position: number): void {
+    const { name, kind, state, error } = entry;
+    const { first = entry, failureCount: before = 0 } = this.#byName.get(name) ?? {};
+    const failureCount = error === undefined ? before : before + 1;
+    this.#byName.set(name, { first, entry, position, failureCount });
+    if (kind === 'signal') this.hasSignalWaits = true;
+    else if (kind === 'step') {
+      if (state !== 'due') this.lost.delete(name);
+      if (state === 'waiting') this.backingOff.add(name);
+      else this.backingOff.delete(name);
+    } else if ((kind === 'call' || kind === 'child') && !isUndo(name)) {
+      if (isFinal(entry)) this.unanswered.delete(name);
+      else this.unanswered.set(name, entry);
+    }
+  }
+}

@@ -1,0 +1,34 @@
+// Lets a function run until it waits again, and keeps a rejection that it leaves unhandled from
+// ending the process.
+
+import { systemClock } from '../../index.ts';
+
+/** Node.js runs a tick only when no microtask is left, unless it is in a tick already. */
+export async function drained(): Promise<void> {
+  await Promise.resolve();
+  await new Promise((resolve) => process.nextTick(resolve));
+}
+
+/** One listener serves all runs of the process, because Node.js warns of more than ten. */
+const caught = new Map<unknown, () => void>();
+
+/**
+ * Calls `onCaught` if this error, or one that it has caused, is left unhandled.
+ *
+ * @returns what ends it, after the turn in which Node.js reports such rejections
+ */
+export function catchUnhandled(error: Error, onCaught: () => void): () => Promise<void> {
+  if (caught.size === 0) process.on('unhandledRejection', onUnhandled);
+  caught.set(error, onCaught);
+  return async () => {
+    await new Promise<void>((resolve) => systemClock.defer(resolve));
+    caught.delete(error);
+    if (caught.size === 0) process.off('unhandledRejection', onUnhandled);
+  };
+}
+
+function onUnhandled(reason: unknown): void {
+  const own = caught.get(reason) ?? caught.get((reason as Error | undefined)?.cause);
+  if (own !== undefined) own();
+  else if (process.listenerCount('unhandledRejection') === 1) throw reason;
+}

@@ -1,0 +1,89 @@
+// The undos of a run that has failed or was cancelled: one at a time, last first, and each with
+// what the history says was done.
+
+import { must } from '../../base/assert.ts';
+import { problemOf } from '../problems.ts';
+import { type Change, isFinal, lacksResult, sizeOf, undoPrefix } from '../service/state.ts';
+import { stored } from '../values.ts';
+import type { Replay } from './replay.ts';
+import type { Task } from './tasks.ts';
+
+/** The undos of one run on one worker. */
+export class Undos {
+  /** The results that could not be stored. Only the worker that has run the step has them. */
+  readonly unstored = new Map<string, unknown>();
+  readonly #replay: Replay;
+  readonly #record: (change: Change) => void;
+  /** What remains to be undone, the next one last. */
+  #pending: Task[] | undefined;
+  /** The late results that `#pending` includes. */
+  #lateCount = 0;
+
+  /** @param record adds a change to the history */
+  constructor(replay: Replay, record: (change: Change) => void) {
+    this.#replay = replay;
+    this.#record = record;
+  }
+
+  /** Whether every undo has succeeded, or has failed for good. */
+  get isFinished(): boolean {
+    return this.#pending?.length === 0 && this.#lateCount === this.#replay.records.late.size;
+  }
+
+  /** A sentence for each undo that has failed, in their order. */
+  failures(): string[] {
+    return this.#replay.records.entries
+      .filter(({ name, state }) => name.startsWith(undoPrefix) && state === 'failed')
+      .map(
+        ({ name, error }) =>
+          `the undo of "${name.slice(undoPrefix.length)}" has failed: ${error?.message}`,
+      );
+  }
+
+  /** Opens the next undo, unless one is open. Nothing else of the run may be under way. */
+  advance(): void {
+    const { records, open } = this.#replay;
+    if (this.#pending === undefined || this.#lateCount !== records.late.size)
+      this.#pending = this.#list();
+    for (let task = this.#pending.at(-1); task !== undefined; task = this.#pending.at(-1)) {
+      const name = undoPrefix + task.name;
+      const entry = records.get(name)?.entry;
+      const hasEnded = entry !== undefined && isFinal(entry);
+      if (!hasEnded && (open.has(name) || this.#tryOpening(task))) return;
+      open.delete(name);
+      this.#pending.pop();
+    }
+  }
+
+  #list(): Task[] {
+    const { records, effects } = this.#replay;
+    this.#lateCount = records.late.size;
+    const positionOf = ({ name }: Task): number => {
+      const entry = records.get(undoPrefix + name)?.entry;
+      // An undo that has begun is finished before that of a late result begins.
+      if (entry !== undefined && !isFinal(entry)) return Number.MAX_SAFE_INTEGER;
+      return records.successOf(name)?.position ?? 0;
+    };
+    return effects
+      .map(({ task }) => task)
+      .filter(({ name, undo }) => undo !== undefined && records.successOf(name) !== undefined)
+      .sort((one, other) => positionOf(one) - positionOf(other));
+  }
+
+  /** An undo that cannot be made is recorded as failed, so that a retry can make it. */
+  #tryOpening({ name: own, kind, undo }: Task): boolean {
+    const { records } = this.#replay;
+    const { entry } = must(records.successOf(own), 'only what has succeeded is undone');
+    const kept = this.unstored.has(own) ? { value: this.unstored.get(own) } : undefined;
+    try {
+      const result = lacksResult(entry) ? kept : stored('the result', entry.value);
+      const sent = records.get(own)?.first ?? entry;
+      this.#replay.add(must(undo, 'it was listed for its undo')({ sent, result }));
+      return true;
+    } catch (thrown) {
+      const [name, error] = [undoPrefix + own, problemOf(thrown)];
+      this.#record({ name, kind, state: 'failed', error, size: sizeOf(name, 0, error) });
+      return false;
+    }
+  }
+}
