@@ -19,9 +19,10 @@ import { compacted } from '../support/snapshot-cluster.ts';
 import { until } from '../support/until.ts';
 
 const mib = 1_048_576;
-const limitBytes = 100 * mib;
+const limitBytes = 25 * mib;
+const percent = limitBytes / 100;
 
-/** A capture of it counts for about 2 MiB. */
+/** A capture of it counts for about 2 % of the limit. */
 const initial = () => ({ ballast: 'x'.repeat(mib), counter: { count: 0 } });
 const counter = defineMachine({ initial, apply: (state, _command: null) => ++state.counter.count });
 
@@ -93,14 +94,14 @@ test('writes go on during a checkpoint and a comparison, which show the state at
 
 for (const limit of ['heapBytes', 'residentBytes'])
   test(`writes wait for a checkpoint if ${limit} leaves no room for a capture (slow)`, async () => {
-    const { cluster, goesOnDuring } = await gatedCluster({ [limit]: 57 * mib });
+    const { cluster, goesOnDuring } = await gatedCluster({ [limit]: 57 * percent });
     await using _ = cluster;
     assert.deepEqual(await goesOnDuring(() => cluster.node('a').checkpoint(1)), [false]);
     assert.ok(compacted(cluster, 'b') > 0);
   });
 
 test('the captures of a node share its room, and give it back (slow)', async () => {
-  const { cluster, goesOnDuring } = await gatedCluster({ heapBytes: 55 * mib }, 2);
+  const { cluster, goesOnDuring } = await gatedCluster({ heapBytes: 55 * percent }, 2);
   await using _ = cluster;
   const checkpoints = (first: number, second: number) => async () => {
     await cluster.node('a').checkpoint(first);

@@ -6,7 +6,7 @@ import type { CapturedState, StateStore } from '../state/state-store.ts';
 import { Capture } from '../table/capture.ts';
 
 /** A smaller state is written in a few milliseconds, so its capture is dropped. */
-const capturedBytesMin = 1_048_576;
+const capturedBytesMin = 262_144;
 
 export interface Section {
   readonly store: StateStore<object>;

@@ -38,16 +38,18 @@ export interface Head {
 }
 
 /**
- * The memory that is counted for each part. It covers the copy, the writing of the table, and the
- * part itself, which the capture keeps alive if a command replaces it.
+ * The memory that is counted for each part: its copy, the writing of the table, and a quarter of
+ * the part itself, which the capture keeps alive if a command replaces it. Commands seldom replace
+ * more while the table is written. If they replace all, it still fits, because a capture gets only
+ * half of the room below a limit that is well short of a full heap.
  */
-const countedBytes = { cell: 32, character: 2, row: 112 } as const;
+const countedBytes = { cell: 16, character: 0.5, row: 80 } as const;
 /** The cells that one step copies, in about a millisecond. */
 const stepCells = 2 * stepWork;
 /** The bytes of a byte array that are copied in one step. */
 const stepBytes = 1_048_576;
 /** An object that counts for more bytes than this is never copied twice. */
-const repeatedBytesMax = 4_096;
+const repeatedBytesMax = 2_048;
 /** One in 2 to this power of the other objects is remembered, which reveals sharing and cycles. */
 const sampleBits = 5;
 /** Each time a cycle or a shared subtree is met, this many more inner objects are remembered. */
@@ -58,7 +60,7 @@ const recentHeadsMax = 8;
 const listHead: Head = { kind: 'Array', protection: undefined, keys: undefined };
 
 export class Capture {
-  /** An upper estimate of the memory that the capture needs until its table is written. */
+  /** An estimate of the memory that the capture needs until its table is written. */
   heldBytes = 0;
   /** By row: the object, which may have changed since. */
   readonly objects: Items<object> = new Items();
