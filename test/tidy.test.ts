@@ -152,7 +152,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'recipes/http/group',
   ],
   // As a user's code, with two utilities that know nothing of a node.
-  workflows: ['index', 'client/with-recipes', 'base/assert', 'base/durations'],
+  workflows: ['index', 'client/with-recipes', 'base/assert', 'base/durations', 'base/wording'],
   'recipes/http': ['index', 'base', 'net/index', 'http', 'client/protocol/', 'recipes'],
   dashboard: ['index', 'http', 'recipes', 'workflows/index'],
   // As the server, whose options it reads.

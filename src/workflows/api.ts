@@ -15,8 +15,8 @@ export interface WaitOptions {
 /** Of the calls that start a run. */
 export interface StartOptions {
   /**
-   * Up to 256 characters. While a run of the workflow with this id is kept, a start with the same
-   * input starts nothing. Default: a new UUID.
+   * Up to 256 characters. Until the workflow's `idLifetime` has passed since the end of a run with
+   * this id, a start with the same input starts nothing. Default: a new UUID.
    */
   readonly id?: string | undefined;
 }
@@ -89,7 +89,9 @@ export interface Workflows extends AsyncDisposable {
     workflow: Named<Input, Result>,
     ...given: Given<NoInfer<Input>, StartOptions & WaitOptions>
   ): Promise<Result>;
-  /** Waits for the end of a run. @throws WORKFLOW_FAILED, WAIT_TIMEOUT, ABORTED */
+  /**
+   * Waits for the end of a run. @throws WORKFLOW_FAILED, WAIT_TIMEOUT, ABORTED, RESULT_UNAVAILABLE
+   */
   result<Result>(
     workflow: Named<never, Result>,
     id: string,

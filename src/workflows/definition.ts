@@ -2,7 +2,7 @@
 
 import * as v from 'valibot';
 import type { CallOf, Refusal } from '../index.ts';
-import { aFunction, checkOptions, whole } from './options.ts';
+import { aDuration, aFunction, checkOptions, msOf, whole } from './options.ts';
 import { type Start, stepName, workflowName, workflowNames } from './service/inputs.ts';
 import { serviceName, tokenKeyOf } from './service/state.ts';
 import { invalid } from './values.ts';
@@ -134,6 +134,11 @@ export interface WorkflowOptions<Input = never> {
   readonly concurrency?: number;
   /** Gives each key, such as a customer, a `concurrency` of its own. Up to 200 characters. */
   readonly concurrencyKey?: (input: Input) => string;
+  /**
+   * For how long after a run's end its id prevents a second start, at least. A start that names the
+   * workflow by a text has the default. Default: `'7d'`.
+   */
+  readonly idLifetime?: Duration;
   /** The names of steps and waits that unfinished runs may have, but the code no longer has. */
   readonly removed?: readonly string[];
 }
@@ -165,11 +170,19 @@ export function defineWorkflow<Input = void, Result = void>(
     name: [workflowName, workflowNames],
     concurrency: whole(1, 1_000_000),
     concurrencyKey: aFunction,
+    idLifetime: aDuration,
     removed: [v.array(stepName), 'a list of names'],
   });
   if (options.concurrencyKey !== undefined && options.concurrency === undefined)
     throw invalid(`the workflow ${options.name} has concurrencyKey, so it needs concurrency too`);
-  const starting = (id: string, input: Input): Start => ({ workflow: options.name, id, input });
+  const { name, idLifetime } = options;
+  const lifetime = idLifetime === undefined ? {} : { idLifetimeMs: msOf(idLifetime) };
+  const starting = (id: string, input: Input): Start => ({
+    workflow: name,
+    id,
+    input,
+    ...lifetime,
+  });
   const reading: Workflow['reading'] = (id) => ({
     service: serviceName,
     read: [tokenKeyOf({ workflow: options.name, id })],

@@ -7,8 +7,9 @@ import { isKommanderError, KommanderError, type KommanderNode } from '../index.t
 import type { Workflows } from './api.ts';
 import { byName, type Workflow } from './definition.ts';
 import { Link } from './link.ts';
-import { aFlag, checkOptions, type Rule, whole } from './options.ts';
+import { aFlag, checkOptions, msOf, type Rule, whole } from './options.ts';
 import { Results } from './results.ts';
+import type { Start } from './service/inputs.ts';
 import type { Started } from './service/operating.ts';
 import { keyOf, type RunName } from './service/state.ts';
 import type { RunSummary } from './service/views.ts';
@@ -43,7 +44,17 @@ export function openWorkflows(source: KommanderNode | Client): Workflows {
     throw invalid('give a workflow or its name, and then the id of a run');
   }
 
-  async function start(name: RunName, given: unknown): Promise<Started> {
+  /**
+   * No request can come again with an id that is drawn here, so such an id need not be remembered.
+   */
+  function starting(workflow: Workflow | string, id: string | undefined): Start {
+    const name = named(workflow, id ?? randomUUID());
+    if (id === undefined) return { ...name, idLifetimeMs: 0 };
+    const lifetime = typeof workflow === 'string' ? undefined : workflow.idLifetime;
+    return lifetime === undefined ? name : { ...name, idLifetimeMs: msOf(lifetime) };
+  }
+
+  async function start(name: Start, given: unknown): Promise<Started> {
     const { value: input } = stored('the input', given);
     const worker = [...workers].find((each) => each.hasPlaceFor(name.workflow));
     return await explained(name, worker?.start(name, input) ?? service.start({ ...name, input }));
@@ -67,13 +78,13 @@ export function openWorkflows(source: KommanderNode | Client): Workflows {
     },
     async start(workflow, ...[input, given = {}]) {
       checkOptions('start', given, startRules);
-      const name = named(workflow, given.id ?? randomUUID());
+      const name = starting(workflow, given.id);
       await start(name, input);
       return name.id;
     },
     async run(workflow, ...[input, given = {}]) {
       checkOptions('run', given, runRules);
-      const name = named(workflow, given.id ?? randomUUID());
+      const name = starting(workflow, given.id);
       return (await results.wait(keyOf(name), given, () => start(name, input))) as never;
     },
     async result(workflow, id, given = {}) {

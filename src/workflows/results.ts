@@ -89,6 +89,7 @@ export class Results {
 
   #note(waiter: Waiter, answer: Started | undefined): void {
     if (answer === undefined) return waiter.end({ thrown: noSuchRun(waiter.run) });
+    if (answer.ending?.isPartial) return waiter.end({ thrown: resultGone(waiter.run) });
     if (answer.ending !== undefined) return waiter.end(answer.ending);
     waiter.stamp = answer.stamp;
     if (waiter.mustAsk) this.#ask(waiter);
@@ -120,6 +121,13 @@ function failureOf({ run, status, error, problem }: Ending): KommanderError {
     details: { workflow, runId: id, runStatus: status },
     cause: problem && errorOf(problem),
   });
+}
+
+function resultGone(run: string): KommanderError {
+  return new KommanderError(
+    `the run ${run} has completed, and its result is no longer kept; nothing was started. Keep a result that is needed for long in a service`,
+    { code: 'RESULT_UNAVAILABLE' },
+  );
 }
 
 function noSuchRun(run: string): KommanderError {

@@ -16,7 +16,8 @@ import { cancel, newRun, remove, resume } from './operating.ts';
 import { remainingOf } from './remaining.ts';
 import { hasFailedUndos, obstacleToRetry } from './rewinding.ts';
 import { keep, reopen, setStatus, unkeep } from './runs.ts';
-import { isEnd, keyOf, type Run, type RunName, runAt, type Turn } from './state.ts';
+import { runAt } from './shard-runs.ts';
+import { isEnd, keyOf, type Run, type RunName, type Turn } from './state.ts';
 
 /** Starts a child, or goes on with the run that an earlier history of the parent has started. */
 export function startChild(turn: Turn, given: ChildStart): void {

@@ -1,8 +1,10 @@
 // The findings and gauges of the service. The work grows with the workflows and with the runs that
 // workers hold, not with the runs that wait.
 
+import { durationText } from '../../base/wording.ts';
 import type { Health, QueryContext } from '../../index.ts';
-import { indexedRun, type Line, nameOf, runStatuses, type Shards } from './state.ts';
+import { indexedRun } from './shard-runs.ts';
+import { type Line, nameOf, runStatuses, type Shards } from './state.ts';
 import { countsOf, type RunCounts } from './views.ts';
 
 /** After how many milliseconds something is a finding. A deployment must not cause one. */
@@ -90,12 +92,15 @@ export function healthOf(state: Shards, { timeMs }: QueryContext): Health | unde
     },
   ];
   return {
-    findings: troubles.flatMap((trouble) =>
-      all
-        .filter(trouble.concerns)
-        .slice(0, findingsPerKindMax)
-        .map((counts) => findingOf(trouble, counts)),
-    ),
+    findings: [
+      ...droppedIds(state, timeMs),
+      ...troubles.flatMap((trouble) =>
+        all
+          .filter(trouble.concerns)
+          .slice(0, findingsPerKindMax)
+          .map((counts) => findingOf(trouble, counts)),
+      ),
+    ],
     gauges: all
       .slice(0, seriesCountMax)
       .flatMap((counts) => [
@@ -119,6 +124,28 @@ function findingOf(
     evidence: [present.map((status) => `${counts[status]} ${status}`).join(', ')],
     nextStep: `\`kommander runs list ${counts.workflow} ${flags}\` lists them. ${advice}`,
   };
+}
+
+/** It lasts for as long as an id that was dropped should still have prevented a start. */
+function droppedIds(state: Shards, timeMs: number): Health['findings'] {
+  const [last] = [...state.values()]
+    .flatMap(({ ids }) =>
+      ids?.dropped !== undefined && ids.dropped.untilMs > timeMs ? ids.dropped : [],
+    )
+    .sort((one, other) => other.atMs - one.atMs);
+  if (last === undefined) return [];
+  const [agoText, earlyText] = [timeMs - last.atMs, last.untilMs - last.atMs].map(durationText);
+  return [
+    {
+      cause: 'run-ids-dropped',
+      severity: 'warning',
+      summary:
+        'the memory for the ids of finished runs is full, so an id prevents a second start for less than its lifetime',
+      evidence: [`the last was dropped ${agoText} ago, ${earlyText} before its time`],
+      nextStep:
+        'Give the busiest workflows a shorter `idLifetime`, and start runs without an id where no request can be repeated.',
+    },
+  ];
 }
 
 /** How long the first ready run of each workflow has waited. */

@@ -60,6 +60,8 @@ export interface Start extends RunName {
   readonly input?: unknown;
   /** Claims the run for the caller's worker. */
   readonly leaseMs?: number | undefined;
+  /** For how long after the run's end its id prevents a start. Default: seven days. */
+  readonly idLifetimeMs?: number | undefined;
 }
 
 /** Gives data to one wait of a run. */
@@ -198,7 +200,12 @@ const byShard = (input: { readonly shard: string }): string => input.shard;
 /** The options of the public commands and queries. */
 export const inputs = {
   start: options<Start>(
-    withValues({ ...named, input: data, leaseMs: v.optional(leaseMs) }),
+    withValues({
+      ...named,
+      input: data,
+      leaseMs: v.optional(leaseMs),
+      idLifetimeMs: v.optional(count(2 ** 42)),
+    }),
     byName,
   ),
   signal: options<Signal>(withValues({ ...named, name: stepName, data }), byName),

@@ -2,11 +2,12 @@
 // them reads the whole shard, so only tests and the simulator do.
 
 import { assert } from '../../base/assert.ts';
+import { indexedRun } from './shard-runs.ts';
 import { isEnd, isFinal, isStop, nameOf, type Run, runStatuses, type Shard } from './state.ts';
 
 /** @throws AssertionError */
 export function checkShard(shard: Shard): void {
-  const runs = [...shard.runs.values()];
+  const runs = Array.from(shard.runs.keys(), (key) => indexedRun(shard, key));
   for (const run of runs) checkRun(shard, run);
   const running = runs.filter(({ status }) => status === 'running');
   assert(shard.leases.size === running.length, 'only running runs have leases');

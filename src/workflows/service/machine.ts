@@ -7,9 +7,10 @@ import { abandon, release, startChild, undoChild } from './children.ts';
 import { healthOf } from './health.ts';
 import { type Forcible, inputs } from './inputs.ts';
 import type { Entering, Leaving } from './messages.ts';
-import { cancel, remove, retry, start } from './operating.ts';
+import { cancel, free, retry, start } from './operating.ts';
 import { enter, leave } from './places.ts';
 import { ofRun, queries } from './queries.ts';
+import { runAt, sweep, withOpenRuns } from './shard-runs.ts';
 import { signal, signalOnce } from './signals.ts';
 import {
   type Context,
@@ -17,7 +18,6 @@ import {
   keyOf,
   type Run,
   type RunName,
-  runAt,
   type State,
   serviceName,
   serviceVersion,
@@ -35,7 +35,10 @@ type Handler<Input, Result> = (state: State, input: Input, context: Context) => 
 function inShard<Input, Result>(
   work: (turn: Turn, input: Input) => Result,
 ): Handler<Input, Result> {
-  return (state, input, context) => work({ shard: shardIn(state, context.key), context }, input);
+  return (state, input, context) => {
+    const turn = { shard: shardIn(state, context.key), context };
+    return withOpenRuns(turn, () => work(turn, input));
+  };
 }
 
 /** For a command whose answer has values of the application. */
@@ -48,12 +51,10 @@ function withValues<Input, Result>(
 function withRun<Input extends RunName, Result>(
   work: (turn: Turn, run: Run, input: Input) => Result,
 ): Handler<Input, Result | Refusal<'NO_SUCH_RUN', undefined>> {
-  return (state, input, context) => {
-    const shard = state.get(context.key);
-    const run = shard && runAt(shard, keyOf(input));
-    if (shard === undefined || run === undefined) return context.refuse('NO_SUCH_RUN');
-    return work({ shard, context }, run, input);
-  };
+  return inShard((turn, input: Input) => {
+    const run = runAt(turn.shard, keyOf(input));
+    return run === undefined ? turn.context.refuse('NO_SUCH_RUN') : work(turn, run, input);
+  });
 }
 
 const byName = { key: (name: RunName): string => shardOf(keyOf(name)) };
@@ -80,13 +81,14 @@ const machine = defineMachine({
       inputs.forcible,
       withRun((turn, run, given: Forcible) => retry(turn, run, given)),
     ),
-    remove: command({ ...inputs.named, frees: true }, withRun(remove)),
+    remove: command({ ...inputs.named, frees: true }, inShard(free)),
     take: command(inputs.take, withValues(take)),
     save: command(inputs.save, withValues(save)),
     late: command(inputs.late, inShard(late)),
     renew: command({ ...inputs.renew, frees: true }, inShard(renew)),
     review: command(inputs.review, inShard(review)),
     check: command({ key: (shard: string) => shard }, inShard(check)),
+    sweep: command({ key: (shard: string) => shard }, inShard(sweep)),
     due: command(byRun, inShard(due)),
     startChild: command(byName, inShard(startChild)),
     undoChild: command(byName, inShard(undoChild)),

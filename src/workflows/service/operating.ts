@@ -2,22 +2,24 @@
 
 import type { Refusal } from '../../index.ts';
 import { isSameValue, stored } from '../values.ts';
+import { forgetId, recalledId } from './ids.ts';
 import type { Forcible, Start } from './inputs.ts';
 import { releaseChildren } from './messages.ts';
 import { hasFailedUndos, obstacleToRetry, rewind } from './rewinding.ts';
 import { addRun, arrive, endRun, entryOf, lease, removeRun, reopen, setStatus } from './runs.ts';
+import { runAt } from './shard-runs.ts';
 import {
   type Ending,
   isEnd,
   keyOf,
   noteOf,
   type Run,
-  runAt,
+  type RunName,
   serviceVersion,
   sizeOf,
   type Turn,
 } from './state.ts';
-import { endingOf } from './views.ts';
+import { endingOf, progressOfId } from './views.ts';
 import { stopWaits } from './waits.ts';
 
 /** The answer to a start. */
@@ -36,6 +38,11 @@ export function start(turn: Turn, given: Start): Started | Refusal<'OTHER_INPUT'
   if (known !== undefined)
     return isSameValue(known.input, given.input)
       ? { stamp: known.stamp, ending: endingOf(known) }
+      : turn.context.refuse('OTHER_INPUT');
+  const recalled = recalledId(turn.shard.ids, keyOf(given), turn.context.timeMs);
+  if (recalled !== undefined)
+    return recalled.hasInput(stored('the input', given.input).value)
+      ? progressOfId(keyOf(given), recalled.outcome)
       : turn.context.refuse('OTHER_INPUT');
   const run = newRun(turn, given);
   if (given.leaseMs !== undefined)
@@ -62,6 +69,7 @@ export function newRun({ shard, context }: Turn, given: Start): Run {
     size: sizeOf(key, size),
     waits: undefined,
     lossCount: 0,
+    ...(given.idLifetimeMs !== undefined && { idLifetimeMs: given.idLifetimeMs }),
   };
   addRun(shard, run);
   return run;
@@ -136,6 +144,18 @@ export function resume(turn: Turn, run: Run, isForced: boolean): void {
 function forgiveLosses(run: Run): void {
   run.lossCount = Math.min(run.lossCount, 1);
   if (run.stuckCount !== undefined) run.stuckCount = 0;
+}
+
+/** Frees an id for a new start. @returns whether its run had ended */
+export function free(turn: Turn, name: RunName): boolean | Refusal<'NO_SUCH_RUN', undefined> {
+  const { shard, context } = turn;
+  const key = keyOf(name);
+  const run = runAt(shard, key);
+  if (run !== undefined) return remove(turn, run);
+  if (recalledId(shard.ids, key, context.timeMs) === undefined)
+    return context.refuse('NO_SUCH_RUN');
+  forgetId(shard.ids, key);
+  return true;
 }
 
 /** Deletes a run. @returns whether it had ended, and so is deleted */

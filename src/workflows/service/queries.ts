@@ -2,16 +2,10 @@
 
 import { query, unchecked } from '../../index.ts';
 import { markBuffers } from '../buffers.ts';
+import { recalledId } from './ids.ts';
 import { inputs, listing } from './inputs.ts';
-import {
-  type AnyShard,
-  keyOf,
-  type Run,
-  type RunName,
-  runAt,
-  type Shards,
-  shardOf,
-} from './state.ts';
+import { runAt } from './shard-runs.ts';
+import { type AnyShard, keyOf, type Run, type RunName, type Shards, shardOf } from './state.ts';
 import {
   added,
   type Backlog,
@@ -21,7 +15,9 @@ import {
   endingOf,
   listOf,
   newest,
+  type Progress,
   pageOf,
+  progressOfId,
   scriptOf,
 } from './views.ts';
 
@@ -40,6 +36,13 @@ function viewOf<Answer>(state: Shards, key: string, view: View<Answer>): Answer 
   return shard && run && view(run, shard);
 }
 
+function progressOf(state: Shards, key: string, timeMs: number): Progress | undefined {
+  const kept = viewOf(state, key, (run) => ({ stamp: run.stamp, ending: endingOf(run) }));
+  if (kept !== undefined) return kept;
+  const recalled = recalledId(state.get(shardOf(key))?.ids, key, timeMs);
+  return recalled && progressOfId(key, recalled.outcome);
+}
+
 /** For the option `queries` of each version. */
 export const queries = {
   inspect: query(
@@ -50,9 +53,8 @@ export const queries = {
     inputs.named,
     ofRun((run) => markBuffers(scriptOf(run))),
   ),
-  progress: query(
-    inputs.named,
-    ofRun((run) => markBuffers({ stamp: run.stamp, ending: endingOf(run) })),
+  progress: query(inputs.named, (state: Shards, name, { timeMs }) =>
+    markBuffers(progressOf(state, keyOf(name), timeMs)),
   ),
   history: query(inputs.history, (state: Shards, { run: key, from }) =>
     viewOf(state, key, (run) => markBuffers({ stamp: run.stamp, entries: pageOf(run, from) })),

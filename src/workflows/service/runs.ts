@@ -5,14 +5,15 @@ import { assert, must } from '../../base/assert.ts';
 import { hasBuffers } from '../buffers.ts';
 import { ownProblem } from '../problems.ts';
 import { stored } from '../values.ts';
+import { idLimits, noIds, rememberId } from './ids.ts';
 import { answerParent, leavePlace, releaseChildren, stopChildren } from './messages.ts';
 import { isUnsettled } from './remaining.ts';
+import { indexedRun } from './shard-runs.ts';
 import {
   type Change,
   type EndStatus,
   type Entry,
   hasEffect,
-  indexedRun,
   isEnd,
   isNote,
   isStop,
@@ -246,7 +247,8 @@ export function reopen(turn: Turn, run: Run): void {
 }
 
 /** Puts a run that has ended among those that are kept, and drops the oldest beyond the limits. */
-export function keep({ shard }: Turn, run: Run): void {
+export function keep(turn: Turn, run: Run): void {
+  const { shard } = turn;
   if (isUnsettled(run)) {
     const line = lineOf(shard, run);
     line.unsettled ??= new Set();
@@ -254,14 +256,28 @@ export function keep({ shard }: Turn, run: Run): void {
   }
   if (run.isPinned) return;
   const kept = keptOf(shard, run);
+  // A run that is beyond the limit by itself displaces no other. It stays until the next one ends,
+  // so that its caller can ask for the result.
+  if (kept.size > limits.keptSizeMax)
+    evict(turn, must([...kept.keys].at(-1), 'a run has that size'));
   kept.keys.add(run.key);
   kept.size += run.size;
-  while (kept.keys.size > limits.keptCountMax || kept.size > limits.keptSizeMax) {
-    const [oldest = run.key] = kept.keys;
-    // However large the run is, its caller can still ask for the result.
-    if (oldest === run.key) return;
-    removeRun(shard, indexedRun(shard, oldest));
+  const sizeMax = limits.keptSizeMax + (run.size > limits.keptSizeMax ? run.size : 0);
+  while (kept.keys.size > limits.keptCountMax || kept.size > sizeMax) {
+    const [oldest] = kept.keys;
+    evict(turn, must(oldest, 'the limits have room for one run'));
   }
+}
+
+/** Deletes a kept run, but not its id. A child has none of its own: its parent starts it again. */
+function evict({ shard, context }: Turn, key: string): void {
+  const run = indexedRun(shard, key);
+  const { status, input, result, idLifetimeMs = idLimits.usualLifetimeMs } = run;
+  removeRun(shard, run);
+  if (run.parent !== undefined || !isEnd(status)) return;
+  shard.ids ??= noIds();
+  const untilMs = run.sinceMs + idLifetimeMs;
+  rememberId(shard.ids, { key, status, input, result, untilMs }, context.timeMs);
 }
 
 /** The reverse of `keep`. */

@@ -5,6 +5,7 @@ import { crc32 } from 'node:zlib';
 import { must } from '../../base/assert.ts';
 import { type CommandContext, type Schema, unchecked } from '../../index.ts';
 import { type Problem, problemSizeOf } from '../problems.ts';
+import type { Ids } from './ids.ts';
 
 /** For messages, for clients, and in the option `machines`. */
 export const serviceName = 'workflows';
@@ -203,6 +204,8 @@ export interface Run {
   repeats?: Map<string, number> | undefined;
   /** The last retry was forced, and so are those of the children that it resumes. */
   isRetryForced?: boolean;
+  /** For how long after its end its id prevents a start. Absent for the usual time. */
+  readonly idLifetimeMs?: number;
   /** Present once the run has continued as new. */
   continuation?: Continuation;
   /** What the function has last published. */
@@ -223,6 +226,11 @@ export interface Run {
   /** Why it has failed, or is stuck. */
   error?: string | undefined;
 }
+
+/**
+ * A run that waits, in three lines of JSON: its `uid`, the name of its first wait, and the rest.
+ */
+export type PackedRun = string;
 
 /** What takes the place of the start in a run that has continued as new. */
 export interface Continuation {
@@ -280,7 +288,14 @@ export interface Places {
 
 /** The runs of one key of the service. `invariants.ts` checks how its indexes relate to them. */
 export interface Shard {
-  readonly runs: Map<string, Run>;
+  /** Reach them through `shard-runs.ts`. */
+  readonly runs: Map<string, Run | PackedRun>;
+  /** Only while a command runs: the keys of the runs that it has asked for. */
+  opened?: Set<string> | undefined;
+  /** Absent until the packing of the runs of version 1 has begun. */
+  isSwept?: true;
+  /** Of the finished runs that are no longer kept. */
+  ids?: Ids;
   readonly lines: Map<string, Line>;
   /** Invariant: has exactly the runs that are `running`. */
   readonly leases: Map<string, Lease>;
@@ -294,16 +309,14 @@ export interface Shard {
 export type State = Map<string, Shard>;
 
 /** What queries and findings read of a shard. Version 1 has it too. */
-export type AnyShard = Pick<Shard, 'runs' | 'lines' | 'leases' | 'failed' | 'finished'>;
+export type AnyShard = Pick<
+  Shard,
+  'runs' | 'opened' | 'ids' | 'lines' | 'leases' | 'failed' | 'finished'
+>;
 /** The state of any version. */
 export type Shards = ReadonlyMap<string, AnyShard>;
 
-/** The run with this key, if it is kept. */
-export function runAt(shard: AnyShard, key: string): Run | undefined {
-  return shard.runs.get(key);
-}
-
-/** How a run has ended. An event leaves out a large result. */
+/** How a run has ended. An event, and a remembered id, leave out a large result. */
 export interface Ending {
   readonly run: string;
   readonly stamp: string;
@@ -333,11 +346,6 @@ export interface Turn {
   readonly context: Context;
 }
 
-/** The run of a key that an index of its shard has. */
-export function indexedRun(shard: AnyShard, key: string): Run {
-  return must(runAt(shard, key), 'the indexes of a shard have only its runs');
-}
-
 /** The indexes of a run's workflow. */
 export function lineOf({ lines }: AnyShard, { key }: Run): Line {
   return must(lines.get(nameOf(key).workflow), 'the workflow of a kept run has a line');
@@ -349,6 +357,7 @@ export function shardIn(state: State, key: string): Shard {
   if (known !== undefined) return known;
   const shard: Shard = {
     runs: new Map(),
+    isSwept: true,
     lines: new Map(),
     leases: new Map(),
     lastToken: 0,

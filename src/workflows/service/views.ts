@@ -1,8 +1,11 @@
 // What the queries of the service, and the answers to workers, show of runs.
 
 import { must } from '../../base/assert.ts';
+import type { Outcome } from './ids.ts';
 import type { Listing } from './inputs.ts';
+import { statusOf, uidOf } from './packed-runs.ts';
 import { remainingOf, targetOf } from './remaining.ts';
+import { indexedRun } from './shard-runs.ts';
 import {
   type AnyShard,
   type Ending,
@@ -84,6 +87,12 @@ export interface RunDetails extends RunSummary {
   readonly remaining: readonly RemainingEffect[];
 }
 
+/** Which life of its id a run is, and how it has ended if it has. */
+export interface Progress {
+  readonly stamp: string;
+  readonly ending: Ending | undefined;
+}
+
 /** What a token for one run can read of it. */
 export interface Published {
   readonly status: RunStatus;
@@ -152,6 +161,12 @@ export function endingOf({ key, stamp, status, result, error, history }: Run): E
   if (!isEnd(status)) return undefined;
   const problem = status === 'failed' ? history.find(isStop)?.error : undefined;
   return { run: key, stamp, status, result, error, ...(problem && { problem }) };
+}
+
+/** What a start, and the query `progress`, tell of a run of which only the id is remembered. */
+export function progressOfId(run: string, outcome: Outcome): Progress {
+  const error = outcome.status === 'failed' ? 'the reason is no longer kept' : undefined;
+  return { stamp: '', ending: { run, stamp: '', ...outcome, error } };
 }
 
 /** The answer of the query `published`. */
@@ -235,20 +250,26 @@ const usualLimit = 100;
 
 /** The newest runs of one partition that fit a listing. */
 export function listOf(state: Shards, listing: Listing): RunSummary[] {
-  const { workflow, status, unsettled, before = '~', limit = usualLimit } = listing;
+  const { workflow, status, unsettled, before, limit = usualLimit } = listing;
   const prefix = workflow === undefined ? '' : `${workflow}/`;
   const found = [...state.values()].flatMap((shard) => {
-    const fits = (run: Run): boolean =>
-      (status === undefined || run.status === status) &&
-      run.key.startsWith(prefix) &&
-      run.uid < before &&
-      (!unsettled || lineOf(shard, run).unsettled?.has(run.key) === true);
-    const fitting: Run[] = [];
-    for (const run of shard.runs.values()) if (fits(run)) fitting.push(run);
+    const fitting: string[] = [];
+    for (const [key, run] of shard.runs) {
+      const fits =
+        (status === undefined || statusOf(run) === status) &&
+        key.startsWith(prefix) &&
+        (before === undefined || uidOf(run) < before) &&
+        (!unsettled || shard.lines.get(nameOf(key).workflow)?.unsettled?.has(key) === true);
+      if (fits) fitting.push(key);
+    }
     // They are in the order of their starts, but the cursors of one millisecond are not.
-    const oldestMs = fitting.at(-limit)?.startedAtMs ?? 0;
-    const from = fitting.findLastIndex((run) => run.startedAtMs < oldestMs) + 1;
-    return fitting.slice(from).map((run) => summaryOf(run, shard));
+    const runs: Run[] = [];
+    for (const key of fitting.reverse()) {
+      const run = indexedRun(shard, key);
+      if (run.startedAtMs < (runs[limit - 1]?.startedAtMs ?? 0)) break;
+      runs.push(run);
+    }
+    return runs.map((run) => summaryOf(run, shard));
   });
   return newest([found], listing);
 }

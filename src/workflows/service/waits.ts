@@ -20,6 +20,7 @@ import {
   setStatus,
   setTimer,
 } from './runs.ts';
+import { runAt } from './shard-runs.ts';
 import { timeOut } from './signals.ts';
 import {
   type Address,
@@ -30,7 +31,6 @@ import {
   isUndo,
   lineOf,
   type Run,
-  runAt,
   sizeOf,
   type Turn,
 } from './state.ts';

@@ -5,6 +5,7 @@ import { assert } from '../../base/assert.ts';
 import { type Stored, stored } from '../values.ts';
 import type { Late, Renew, Running, Save, Take } from './inputs.ts';
 import { releaseChildren } from './messages.ts';
+import { firstWaitOf } from './packed-runs.ts';
 import { accountsOf, effectsIn } from './remaining.ts';
 import {
   arrive,
@@ -19,10 +20,10 @@ import {
   setTimer,
   takeArrived,
 } from './runs.ts';
+import { indexedRun, runAt } from './shard-runs.ts';
 import { hasBacklog, serveBacklog } from './signals.ts';
 import {
   hasEffect,
-  indexedRun,
   isEnd,
   isNote,
   isUndo,
@@ -30,7 +31,6 @@ import {
   nameOf,
   type Run,
   type RunningStep,
-  runAt,
   serviceVersion,
   stepOf,
   type Turn,
@@ -264,13 +264,13 @@ export function review(turn: Turn): void {
     for (const key of index.keys()) resetStuckCount(indexedRun(shard, key));
   const points = new Set<string>();
   let seenCount = 0;
-  for (const run of runs.values()) {
+  for (const [key, run] of runs) {
     seenCount += 1;
     if (seenCount > reviewLimits.seenMax || points.size === reviewLimits.wokenMax) return;
-    if (run.status !== 'waiting' || run.lossCount > 0) continue;
+    if (typeof run === 'object' && (run.status !== 'waiting' || run.lossCount > 0)) continue;
     // Names in loops differ by a number.
-    const point = `${nameOf(run.key).workflow}/${run.waits?.[0]?.name.replace(/\d+/g, '')}`;
-    if (!points.has(point)) setStatus(turn, run, 'ready');
+    const point = `${nameOf(key).workflow}/${firstWaitOf(run).replace(/\d+/g, '')}`;
+    if (!points.has(point)) setStatus(turn, indexedRun(shard, key), 'ready');
     points.add(point);
   }
 }

@@ -51,6 +51,7 @@ export const findingCauses = [
   'queue-paused',
   'runs-stranded',
   'runs-failed',
+  'run-ids-dropped',
   'service-unhealthy',
   'version-held-back',
   'edit-not-frozen',

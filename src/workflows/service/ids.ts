@@ -1,0 +1,164 @@
+// Remembers the ids of finished runs that are no longer kept, so that they prevent a second start
+// for their whole lifetime. There may be millions, so each is a line of 31 to 87 characters in one
+// of a shard's 1,024 texts: no object for the collector to trace, or for a checkpoint to capture.
+
+import { hash } from 'node:crypto';
+import { assert } from '../../base/assert.ts';
+import { canonicalText, valueIn, valueText } from './value-text.ts';
+
+/** Logs are replayed with these numbers, so they change only with a new version of the service. */
+export const idLimits = {
+  /** Seven days. */
+  usualLifetimeMs: 604_800_000,
+  pageCount: 1_024,
+  /** Characters of all lines of a shard. */
+  sizeMax: 8_388_608,
+  /** Characters of a result that is remembered with its id. */
+  resultLengthMax: 56,
+} as const;
+
+/** The ids of one shard. */
+export interface Ids {
+  /**
+   * By a hash of the run's key. Invariant: the lines of a page ascend by the end of their lives.
+   */
+  readonly pages: Map<number, string>;
+  /** Invariant: the characters of all pages. */
+  size: number;
+  /** The id that `sizeMax` has dropped last: when that was, and when its life would have ended. */
+  dropped?: { readonly atMs: number; readonly untilMs: number };
+}
+
+/** How the run of a remembered id has ended. */
+export interface Outcome {
+  readonly status: keyof typeof statusLetters;
+  readonly result?: unknown;
+  /** The result was too large to be remembered. */
+  readonly isPartial?: boolean;
+}
+
+/** A run that is about to be deleted. */
+export interface Remembered extends Outcome {
+  readonly key: string;
+  readonly input: unknown;
+  readonly untilMs: number;
+}
+
+const statusLetters = { completed: 'c', failed: 'f', cancelled: 'x' } as const;
+const partialLetter = 'p';
+
+/**
+ * Where the fields of a line begin, after its line feed. They are 96 bits of a hash of the key, 36
+ * bits of one of the input, the last second of the id's life in base 36, a letter and the result.
+ */
+const fields = { input: 17, until: 23, status: 30, result: 31 } as const;
+
+export function noIds(): Ids {
+  return { pages: new Map(), size: 0 };
+}
+
+/** The id must not be remembered already. Its page loses the ids whose lives have ended. */
+export function rememberId(ids: Ids, run: Remembered, timeMs: number): void {
+  if (run.untilMs <= timeMs) return;
+  const { page, head } = placeOf(run.key);
+  const line = lineOf(head, run);
+  const before = ids.pages.get(page) ?? '';
+  let from = 0;
+  for (; from < before.length; from = endOf(before, from)) {
+    const untilMs = untilMsAt(before, from);
+    if (untilMs <= timeMs) continue;
+    if (ids.size - from + line.length <= idLimits.sizeMax) break;
+    ids.dropped = { atMs: timeMs, untilMs };
+  }
+  let at = before.length;
+  for (const untilMs = untilMsAt(line, 0); at > from; ) {
+    const previous = before.lastIndexOf('\n', at - 1);
+    if (untilMsAt(before, previous) <= untilMs) break;
+    at = previous;
+  }
+  // Unlike `+`, this makes a text that does not keep the former page alive.
+  setPage(ids, page, [before.slice(from, at), line, before.slice(at)].join(''));
+}
+
+/** Undefined if the id is free, as far as these ids know. */
+export function recalledId(
+  ids: Ids | undefined,
+  key: string,
+  timeMs: number,
+): { readonly outcome: Outcome; hasInput(input: unknown): boolean } | undefined {
+  const found = ids && find(ids, key);
+  if (found === undefined) return undefined;
+  const line = found.text.slice(found.at, endOf(found.text, found.at));
+  if (untilMsAt(line, 0) <= timeMs) return undefined;
+  const hasInput = (input: unknown): boolean => line.startsWith(inputHashOf(input), fields.input);
+  return { outcome: outcomeIn(line), hasInput };
+}
+
+/** Also deletes an id whose life has ended. */
+export function forgetId(ids: Ids | undefined, key: string): void {
+  const found = ids && find(ids, key);
+  if (ids === undefined || found === undefined) return;
+  const { page, text, at } = found;
+  setPage(ids, page, [text.slice(0, at), text.slice(endOf(text, at))].join(''));
+}
+
+function find(ids: Ids, key: string): { page: number; text: string; at: number } | undefined {
+  const { page, head } = placeOf(key);
+  const text = ids.pages.get(page) ?? '';
+  const at = text.indexOf(head);
+  return at === -1 ? undefined : { page, text, at };
+}
+
+function setPage(ids: Ids, page: number, text: string): void {
+  ids.size += text.length - (ids.pages.get(page)?.length ?? 0);
+  assert(ids.size >= text.length, 'Invariant: size counts all pages');
+  if (text === '') ids.pages.delete(page);
+  else ids.pages.set(page, text);
+}
+
+function placeOf(key: string): { readonly page: number; readonly head: string } {
+  const digest = hash('sha256', key, 'buffer');
+  const page = digest.readUInt16BE(12) % idLimits.pageCount;
+  return { page, head: `\n${digest.toString('base64', 0, 12)}` };
+}
+
+function inputHashOf(input: unknown): string {
+  return hash('sha256', canonicalText(input), 'base64').slice(0, fields.until - fields.input);
+}
+
+function lineOf(head: string, { input, untilMs, status, result }: Remembered): string {
+  const until = Math.ceil(untilMs / 1_000).toString(36);
+  assert(until.length <= fields.status - fields.until, 'a life ends before the year 4000');
+  const text = result === undefined ? '' : shortTextOf(result);
+  const outcome = text === undefined ? partialLetter : statusLetters[status] + text;
+  return head + inputHashOf(input) + until.padStart(fields.status - fields.until, '0') + outcome;
+}
+
+/** One character beyond ASCII could double the memory of a whole page. */
+function shortTextOf(result: unknown): string | undefined {
+  const { resultLengthMax } = idLimits;
+  const escaped = (character: string): string =>
+    `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
+  const text = valueText(result, resultLengthMax)?.replace(/[^ -~]/g, escaped);
+  if (text === undefined || text.length > resultLengthMax) return undefined;
+  // V8 keeps two bytes for each character of a text that was made from one that needed them.
+  return Buffer.from(text, 'latin1').toString('latin1');
+}
+
+function outcomeIn(line: string): Outcome {
+  const letter = line.charAt(fields.status);
+  if (letter === partialLetter) return { status: 'completed', isPartial: true };
+  if (letter === statusLetters.failed) return { status: 'failed' };
+  if (letter === statusLetters.cancelled) return { status: 'cancelled' };
+  const text = line.slice(fields.result);
+  return { status: 'completed', result: text === '' ? undefined : valueIn(text) };
+}
+
+function untilMsAt(text: string, at: number): number {
+  return Number.parseInt(text.slice(at + fields.until, at + fields.status), 36) * 1_000;
+}
+
+function endOf(text: string, at: number): number {
+  const next = text.indexOf('\n', at + 1);
+  return next === -1 ? text.length : next;
+}

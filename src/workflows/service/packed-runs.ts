@@ -1,0 +1,139 @@
+// A run that waits is kept as one text. There may be millions of them, and as objects they would
+// take twice the memory, and ten times as long to capture for a checkpoint. The text is part of the
+// state, so its form changes only with a new version of the service.
+
+import { must } from '../../base/assert.ts';
+import type { Entry, PackedRun, Run } from './state.ts';
+import { valueIn, valueText } from './value-text.ts';
+
+/**
+ * A larger run stays as it is, because packing it again at each of its waits would take too long.
+ */
+export const packLimits = { sizeMax: 16_384, valueCountMax: 4_096 } as const;
+
+type Rest = Record<string, unknown>;
+type PackedEntry = [
+  Entry['name'],
+  Entry['kind'],
+  Entry['state'],
+  size: number,
+  atMs: number,
+  Rest?,
+];
+type Fields = [
+  startedAtMs: number,
+  sinceMs: number,
+  size: number,
+  inputSize: number,
+  history: PackedEntry[],
+  waits: number[],
+  rest: Rest,
+];
+
+/**
+ * Undefined for a run that is not packed. Times count from its start, and waits are places in its
+ * history.
+ */
+export function packed(run: Run): PackedRun | undefined {
+  if (run.status !== 'waiting' || run.lossCount > 0 || run.size > packLimits.sizeMax)
+    return undefined;
+  const {
+    key: _key,
+    status: _status,
+    lossCount: _lossCount,
+    uid,
+    stamp,
+    startedAtMs,
+    sinceMs,
+    size,
+    inputSize,
+    history,
+    waits = [],
+    ...rest
+  } = run;
+  const places = waits.map((wait) => history.indexOf(wait));
+  if (places.includes(-1)) return undefined;
+  const fields: Fields = [
+    startedAtMs,
+    sinceMs - startedAtMs,
+    size,
+    inputSize,
+    history.map((entry) => packedEntry(entry, startedAtMs)),
+    places,
+    definedIn({ ...rest, stamp: stamp === uid ? undefined : stamp }) ?? {},
+  ];
+  const text = valueText(fields, packLimits.valueCountMax);
+  // Unlike `+`, this makes one string and not a tree of them.
+  return text && [JSON.stringify(uid), JSON.stringify(waits[0]?.name ?? ''), text].join('\n');
+}
+
+/** The reverse of `packed`, except that a field which was undefined is absent. */
+export function unpacked(key: string, text: PackedRun): Run {
+  // A slice would keep the whole text alive, for as long as a timer has the uid in its id.
+  const uid = JSON.parse(text.slice(0, text.indexOf('\n'))) as string;
+  const fields = valueIn(text.slice(text.lastIndexOf('\n') + 1)) as Fields;
+  const [startedAtMs, sinceMs, size, inputSize, entries, places, rest] = fields;
+  const history = entries.map(
+    ([name, kind, state, size, atMs, more]): Entry => ({
+      name,
+      kind,
+      state,
+      size,
+      atMs: startedAtMs + atMs,
+      ...more,
+    }),
+  );
+  const waits = places.map((at) => must(history[at], 'the waits of a run are in its history'));
+  return {
+    key,
+    uid,
+    stamp: uid,
+    input: undefined,
+    inputSize,
+    startedAtMs,
+    status: 'waiting',
+    sinceMs: startedAtMs + sinceMs,
+    history,
+    size,
+    waits: waits.length === 0 ? undefined : waits,
+    lossCount: 0,
+    ...rest,
+  };
+}
+
+/** For a search through all runs, which must not unpack them. */
+export function uidOf(run: Run | PackedRun): string {
+  return typeof run === 'string' ? run.slice(1, run.indexOf('\n') - 1) : run.uid;
+}
+
+/** Likewise. */
+export function statusOf(run: Run | PackedRun): Run['status'] {
+  return typeof run === 'string' ? 'waiting' : run.status;
+}
+
+/** Likewise: the name of the first wait, as JSON. */
+export function firstWaitOf(run: Run | PackedRun): string {
+  if (typeof run !== 'string') return JSON.stringify(run.waits?.[0]?.name ?? '');
+  const from = run.indexOf('\n') + 1;
+  return run.slice(from, run.indexOf('\n', from));
+}
+
+function packedEntry(
+  { name, kind, state, size, atMs, ...rest }: Entry,
+  startMs: number,
+): PackedEntry {
+  const entry: PackedEntry = [name, kind, state, size, atMs - startMs];
+  const more = definedIn(rest);
+  if (more !== undefined) entry.push(more);
+  return entry;
+}
+
+function definedIn(fields: Rest): Rest | undefined {
+  let defined: Rest | undefined;
+  for (const name of Object.keys(fields)) {
+    if (fields[name] === undefined) continue;
+    defined ??= {};
+    defined[name] = fields[name];
+  }
+  return defined;
+}

@@ -1,0 +1,60 @@
+// How commands and queries reach the runs of a shard, which are packed while they wait. A command
+// unpacks those that it asks for, and they are packed again when it ends. A query gets a copy.
+
+import { must } from '../../base/assert.ts';
+import { packed, unpacked } from './packed-runs.ts';
+import type { AnyShard, Run, Turn } from './state.ts';
+
+/** The runs of version 1 are packed in the background, so many in each shard per pause. */
+const sweepLimits = { countMax: 200, pauseMs: 1_000 } as const;
+
+/** The run with this key, if it is kept. */
+export function runAt(shard: AnyShard, key: string): Run | undefined {
+  const kept = shard.runs.get(key);
+  const run = typeof kept === 'string' ? unpacked(key, kept) : kept;
+  if (run === undefined || shard.opened === undefined) return run;
+  shard.opened.add(key);
+  if (run !== kept) shard.runs.set(key, run);
+  return run;
+}
+
+/** The run of a key that an index of its shard has. */
+export function indexedRun(shard: AnyShard, key: string): Run {
+  return must(runAt(shard, key), 'the indexes of a shard have only its runs');
+}
+
+/** Runs one command. Throws what it throws. */
+export function withOpenRuns<Result>(turn: Turn, work: () => Result): Result {
+  const { shard } = turn;
+  const opened = new Set<string>();
+  shard.opened = opened;
+  try {
+    const result = work();
+    if (!shard.isSwept) planSweep(turn);
+    shard.isSwept = true;
+    return result;
+  } finally {
+    shard.opened = undefined;
+    for (const key of opened) tryPack(shard, key);
+  }
+}
+
+/** Packs some of the runs that version 1 has left. A migration would hold all runs up for that. */
+export function sweep(turn: Turn): void {
+  let count = 0;
+  for (const key of turn.shard.runs.keys()) {
+    if (tryPack(turn.shard, key)) count += 1;
+    if (count === sweepLimits.countMax) return planSweep(turn);
+  }
+}
+
+function planSweep({ context }: Turn): void {
+  context.setTimer('sweep', { afterMs: sweepLimits.pauseMs }, 'sweep', context.key);
+}
+
+function tryPack({ runs }: AnyShard, key: string): boolean {
+  const run = runs.get(key);
+  const text = typeof run === 'object' ? packed(run) : undefined;
+  if (text !== undefined) runs.set(key, text);
+  return text !== undefined;
+}
