@@ -75,8 +75,9 @@ export async function getObject<Value>(
 
 /** @throws MalformedBytesError */
 async function unpackObject(name: string, bytes: Uint8Array): Promise<Uint8Array> {
+  if (bytes.byteLength < headBytes) throw new MalformedBytesError('it is cut short');
   if (Buffer.compare(bytes.subarray(0, magic.byteLength), magic) !== 0)
-    throw new MalformedBytesError('it is encrypted, or has the format of another version');
+    throw new MalformedBytesError('it is no object of a backup, or a later release has written it');
   const packed = bytes.subarray(headBytes);
   if (!checksumOf(name, packed).equals(bytes.subarray(magic.byteLength, headBytes)))
     throw new MalformedBytesError('its checksum does not match');

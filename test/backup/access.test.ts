@@ -100,6 +100,11 @@ test('the server and the commands take the key and the endpoint, and say how the
     restored.stdout,
     /restored a single node.*\n.*\n {2}kommander serve --node-id local/,
   );
+  assert.match(restored.stdout, /overdue timers.*\n.* restore with --read-only\n/);
+  const past = ['--data', join(directory, 'past'), '--backup-key-file', keyFile, '--read-only'];
+  assert.match((await runCommand([...restore, ...past])).stdout, /this copy is read-only/);
+  await using copy = await openNode({ data: join(directory, 'past'), logger() {} });
+  assert.equal(copy.status().readOnly, true);
   const typo = await list({}, '--from', `${bucket}s`);
   assert.match(typo.stderr, /there is no backup in s3:.*shops: .*check the path/);
   const nothing = await runCommand(['backup', 'check', '--from', join(directory, 'typo')]);
@@ -138,6 +143,23 @@ test('the server and the commands take the key and the endpoint, and say how the
   const read = (more: object) => readServeOptions({ flags: { ...held, ...more }, environment: {} });
   assert.equal(read({ backupTo: bucket }).backupHeldBytesMax, 2 ** 31);
   assert.throws(() => read({}), /--backup-held-bytes-max has no effect without --backup-to/);
+});
+
+test('serve --check refuses a place that a start would refuse', async () => {
+  const check = [
+    'serve',
+    '--check',
+    '--node-id',
+    'a',
+    '--members',
+    'a=127.0.0.1:1',
+    '--wal',
+    'memory',
+  ];
+  const { code, stderr } = await runCommand([...check, '--backup-to', 's3://no/such bucket']);
+  assert.deepEqual([code, /no valid name of a bucket/.test(stderr)], [2, true], stderr);
+  const valid = await runCommand([...check, '--backup-to', 'backups', '--backup-interval', '1m']);
+  assert.equal(valid.code, 0, valid.stderr);
 });
 
 test('a refused command names the flag, and says how it has read a time', async (t) => {

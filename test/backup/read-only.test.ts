@@ -3,6 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { inspect } from 'node:util';
 import { z } from 'zod';
 import { command, defineMachine, query, restoreBackup } from '../../src/index.ts';
 import { openRecipes, recipeMachine } from '../../src/recipes/index.ts';
@@ -97,6 +98,20 @@ async function actorsOn(copy: NodeCluster): Promise<string[]> {
   await copy.drive(Promise.all([consuming, recipes.close(), flows.close()]));
   return [...acted].sort();
 }
+
+test('members that were restored differently say so when they refuse each other (slow)', async () => {
+  const from = await busyBackup();
+  const settings = { ...pace, machines: { ...builtIn, tally: v1 } };
+  await using cluster = nodeCluster({ nodes: 2, partitions: 1, machine: undefined, settings });
+  for (const { nodeId, disk } of cluster.seats.values()) {
+    const [wal, members] = [disk.attach(systemClock), membersOf(cluster)];
+    await restoreBackup({ from, readOnly: nodeId === 'b', wal, nodeId, members });
+    await cluster.open(nodeId);
+  }
+  await cluster.run(3_000);
+  const told = inspect(cluster.seat('a').observed, { depth: 4 });
+  assert.match(told, /restored read-only from the cut of about 2026-.*the same --at/);
+});
 
 test('nothing acts on a read-only copy, and everything on an ordinary one (slow)', async () => {
   const from = await busyBackup();

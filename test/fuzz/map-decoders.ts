@@ -1,6 +1,7 @@
 // The decoders that are described by codecs: the partition map, its entries in logs, and the calls
 // between nodes.
 
+import { bundleCodec } from '../../src/backup/bundles.ts';
 import { layoutCodec, recordCodec } from '../../src/backup/format.ts';
 import { type Codec, decode, encode } from '../../src/base/codec.ts';
 import { type MapCommand, nextMap } from '../../src/cluster/map-commands.ts';
@@ -116,6 +117,7 @@ export const mapDecoders: readonly Decoder[] = [
     ],
   ]),
   described('backup-record', recordCodec, [sampleRecord]),
+  described('backup-bundle', bundleCodec, [[Uint8Array.of(1, 2), Uint8Array.of(3)]]),
   described('backup-layout', layoutCodec, [sampleLayout]),
   described('doubts', doubtsCodec, [
     [{ partitionId: 1, sinceIndex: 9, facts: doubt, contradicted: ['b'] }],

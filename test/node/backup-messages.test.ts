@@ -2,9 +2,7 @@
 // Slow: transfers run for several cuts, and each cut is restored.
 
 import assert from 'node:assert/strict';
-import { syncBuiltinESMExports } from 'node:module';
-import { type TestContext, test } from 'node:test';
-import zlib from 'node:zlib';
+import { test } from 'node:test';
 import { sleep } from '../../src/base/sleep.ts';
 import { openSource } from '../../src/offline/backup/opening.ts';
 import { restoreBackup } from '../../src/offline/backup/restore.ts';
@@ -14,6 +12,7 @@ import { systemClock } from '../../src/time/system-clock.ts';
 import { decodeMessageStep, messagesType } from '../../src/typed/service/messages/formats.ts';
 import { membersOf } from '../support/backups.ts';
 import { audit, bankIn } from '../support/bank.ts';
+import { compressInline } from '../support/inline-zlib.ts';
 import { type MemoryStore, memoryStore } from '../support/memory-store.ts';
 import { namedCluster } from '../support/named-cluster.ts';
 import { nodeCluster } from '../support/node-cluster.ts';
@@ -21,21 +20,6 @@ import { nodeCluster } from '../support/node-cluster.ts';
 const partitions = 3;
 /** Senders forget their received messages once per tick, so long ticks leave many unconfirmed. */
 const pace = { tickMs: 200, electionTicks: 5 };
-
-/** The thread pool would let real time decide when a database is stored. */
-function compressInline(t: TestContext): void {
-  const { mock } = t.mock.method(
-    zlib,
-    'deflateRaw',
-    (bytes: Uint8Array, _: object, done: zlib.CompressCallback) =>
-      done(null, zlib.deflateRawSync(bytes)),
-  );
-  syncBuiltinESMExports();
-  t.after(() => {
-    mock.restore();
-    syncBuiltinESMExports();
-  });
-}
 
 /** The transfers that the log of a cut has credited, and those that their senders still keep. */
 async function countsAt(from: MemoryStore, at: Date) {
