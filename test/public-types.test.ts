@@ -62,6 +62,22 @@ test('the compiler points at the field of a definition that is wrong (slow)', as
   assert.match(complaints, /'keyd'.*'keyed'.*'verson'.*'version'/s);
 });
 
+test('a generic function can set a timer by name, and a command still has its input checked (slow)', async () => {
+  const complaints = await complaintsAbout(`import type { CommandContext } from 'kommander';
+    interface Inputs { release: { seats: number }; remind: string }
+    export function later<Name extends keyof Inputs>(context: CommandContext, name: Name, input: Inputs[Name]): void {
+      context.setTimer(name, { afterMs: 1 }, name, input);
+    }
+    export function passOn(context: CommandContext, ...given: Parameters<CommandContext['setTimer']>): void {
+      context.setTimer(...given);
+    }
+    export function wrong(context: CommandContext, remind: (state: object, text: string) => void): void {
+      context.setTimer('id', { afterMs: 1 }, remind, 7);
+    }`);
+  assert.deepEqual(complaints.match(/(?<=^main\.ts\()\d+/gm), ['10'], complaints);
+  assert.match(complaints, /'number' is not assignable to parameter of type 'string'/);
+});
+
 test('a module can export the ready-made services among its own (slow)', async () => {
   const complaints = await complaintsAbout(`import { recipeMachine } from 'kommander/recipes';
     import { workflowMachine } from 'kommander/workflows';

@@ -62,11 +62,16 @@ type Sending<Input> = undefined extends Input
   ? [input?: Input, options?: SendOptions<Input>]
   : [input: Input, options?: SendOptions<Input>];
 
-type Timing<Target> = Target extends string
-  ? [input?: unknown]
-  : undefined extends InputOf<Target>
+/** Where `Target` may be a name, it is one tuple, so that the parameters can be passed on. */
+type Timing<Target> = [Extract<Target, string>] extends [never]
+  ? TimerInput<Target>
+  : [input?: unknown];
+
+type TimerInput<Target> = Target extends unknown
+  ? undefined extends InputOf<Target>
     ? [input?: InputOf<Target>]
-    : [input: InputOf<Target>];
+    : [input: InputOf<Target>]
+  : never;
 
 /** What a command may use besides its state. All of it is equal on every replica. */
 export interface CommandContext<Events = unknown> {
