@@ -8,7 +8,7 @@ import { copyOf } from '../typed/data/copy.ts';
 import type { AnyDefinition } from '../typed/definition.ts';
 import { defineMachine } from '../typed/machine.ts';
 import { storageOf } from '../typed/service/store.ts';
-import { absentFields } from '../typed/state/absent-fields.ts';
+import { type AbsentField, absentFields } from '../typed/state/absent-fields.ts';
 import { bundleName, joinedSql, type VersionsRecord } from './record.ts';
 
 /** A result of `defineMachine`. */
@@ -109,18 +109,19 @@ function afterSql(sql: string, own: AnyDefinition['migrate']): AnyDefinition['mi
 
 /** A field that is new in `initial` gets its initial value, unless `migrate` has given it one. */
 function addingFields(
-  { initial, migrate: own }: AnyDefinition,
+  { initial, migrate: own, stateCodec }: AnyDefinition,
   previous: AnyDefinition,
 ): AnyDefinition['migrate'] {
-  const added = absentFields(initial(), previous.initial());
-  if (added.length === 0 || typeof own === 'string') return own;
+  const added = (): AbsentField[] => absentFields(initial(), previous.initial());
+  if (added().length === 0 || typeof own === 'string') return own;
   return (earlier) => {
     const state = own?.(earlier) ?? earlier;
-    for (const { path, value } of added) {
+    for (const { path, value } of added()) {
       const holder = path.slice(0, -1).reduce<unknown>((each, name) => Object(each)[name], state);
       const name = path.at(-1) as string;
-      // `initial` may return objects that all partitions would share.
-      if (isObject(holder) && !(name in holder)) Reflect.set(holder, name, copyOf(value));
+      if (!isObject(holder) || name in holder) continue;
+      // `initial` may return objects that all partitions would share. Only data can be copied.
+      Reflect.set(holder, name, stateCodec === undefined ? copyOf(value) : value);
     }
     return state;
   };

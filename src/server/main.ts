@@ -18,6 +18,8 @@ if (process.argv[2] === 'serve') takeSignals();
 if (isSupported(process.versions.node)) {
   const { runCommandLine } = await import('../cli/command-line.ts');
   await runCommandLine(process.argv, import.meta.filename);
+  // Freezing has loaded the application's modules, whose timers would keep the process alive.
+  if (process.argv[2] === 'freeze') process.stdout.write('', () => process.exit());
 } else {
   process.stderr.write(
     `kommander needs Node.js ${nodeVersionMin.join('.')} or newer; this is ${process.versions.node} (${process.execPath})\n`,

@@ -16,7 +16,7 @@ import { answerOf, answerTo } from './service/answering.ts';
 import { applyEntry, type Replica } from './service/applying.ts';
 import { commandIn, commandOf, entryOf, isFreeing, refusedArgument } from './service/calls.ts';
 import { forgetChanges } from './service/changes.ts';
-import { checkCode, latestCodeIds, noteCode } from './service/code-ids.ts';
+import { latestCodeIds, noteCode } from './service/code-ids.ts';
 import { passes } from './service/commands.ts';
 import { checkServiceInvariants } from './service/invariants.ts';
 import { blockerOf, isCrowded } from './service/journal.ts';
@@ -211,7 +211,6 @@ function stateMachineOf(
       forgetChanges(instance);
       instance.restoring = (async () => {
         await store.methods.restore(data);
-        checkCode(versions, store.header);
         noteLackedFields(replica);
         instance.restoring = undefined;
       })();

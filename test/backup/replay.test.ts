@@ -338,3 +338,22 @@ test('the replay goes on after a gap, and may begin but not end in one (slow)', 
   assert.equal(await resultsIn(store, { since: inGap }), '5 6,6 8');
   await assert.rejects(resultsIn(store, { at: inGap }), /within a gap/);
 });
+
+test('both definitions get the caller of a command (slow)', async () => {
+  const store = memoryStore();
+  const signed = defineMachine({
+    initial: () => ({}),
+    commands: { whoAmI: (_state, _input: void, context) => context.caller },
+  });
+  await using cluster = await testCluster({
+    nodes: 1,
+    machines: { signed },
+    backup: { to: store },
+  });
+  while (cluster.node().status().backup?.newestCutMs === undefined) await cluster.advance(1_000);
+  await cluster.node().service(signed).whoAmI(undefined, { caller: 'ada' });
+  await cluster.advance(10_000);
+  const check = { from: signed, to: signed, backup: { from: store }, machine: 'signed' };
+  const { commandCount, differences } = await checkDeployment(check);
+  assert.deepEqual([commandCount, differences], [1, []]);
+});

@@ -15,6 +15,7 @@ import { systemClock } from '../../time/system-clock.ts';
 import { copyOf } from '../data/copy.ts';
 import { finishedInTurns, lettingGo, type Steps } from '../data/steps.ts';
 import type { Instance } from '../instance.ts';
+import { checkCode } from '../service/code-ids.ts';
 import { checkedHeader, firstHeader, type Header } from '../service/header.ts';
 import type { JournalRecord, ServiceStore, StoreMethods } from '../service/store.ts';
 import {
@@ -270,6 +271,7 @@ export class MemoryStore implements ServiceStore {
     if (kept === undefined && !versionAt(this.#versions, 1).isPlain) throw otherKind('without');
     const header = kept === undefined ? firstHeader(1) : checkedHeader(kept?.header);
     if (kept !== undefined && this.#isPlain(header)) throw otherKind('with');
+    checkCode(this.#versions, header);
     if (kept !== undefined && ![kept.timers, kept.journal].every(Array.isArray))
       throw new MalformedBytesError('the timers or the journal of a service are not lists');
     const timers = new TimerHeap(kept?.timers);

@@ -17,17 +17,28 @@ export function noteCode(versions: Versions, header: Header): void {
 }
 
 /**
- * Called when a state is read. A definition that is written by hand has no id, and is trusted.
+ * Called when a state is read. Unlike that of `versionAt`, the error names no version, and so ends
+ * the start of a node: a wrong deployment then stops at its first node, and not after the last. A
+ * definition that is written by hand is trusted.
  *
  * @throws APPLY_FAILED
  */
-export function checkCode(versions: Versions, { code }: Header): void {
+export function checkCode(versions: Versions, header: Header): void {
+  if (versions.newest.definition._code === undefined || header.version === 0) return;
+  const problem = problemOf(versions, header);
+  if (problem !== undefined)
+    throw new FreeKommanderError(`${problem}. ${beginAnew}`, { code: 'APPLY_FAILED' });
+}
+
+function problemOf(versions: Versions, { version, code }: Header): string | undefined {
+  const { oldest, newest } = versions;
+  if (version > newest.number)
+    return `the state is in version ${version}, but the frozen versions end at ${newest.number}. Nothing is lost: deploy the newer code. To undo a deployment, keep its folder of versions, put the earlier source back, and freeze that as a new version`;
+  if (version < oldest.number)
+    return `the state is in version ${version}, but the frozen versions begin at ${oldest.number}. Nothing is lost: first deploy a commit that still has that version`;
   const own = code && idAt(versions, code.version);
-  if (code === undefined || own === undefined || own === code.id) return;
-  throw new FreeKommanderError(
-    `the state was made by another version ${code.version} (${code.id}) than this node has (${own}): two branches have frozen that number, or it was replaced after its switch. Nothing is lost: take the folder of versions that was deployed, freeze your edits on top of it, and deploy that. ${beginAnew}`,
-    { code: 'APPLY_FAILED', details: { version: code.version } },
-  );
+  if (code === undefined || own === undefined || own === code.id) return undefined;
+  return `the state was made by another version ${code.version} (${code.id}) than this node has (${own}): two branches have frozen that number, or it was replaced after its switch. Nothing is lost: take the folder of versions that was deployed, freeze your edits on top of it, and deploy that`;
 }
 
 /** For the agenda. An id depends on all frozen versions before it. */

@@ -56,18 +56,10 @@ export function versionAt({ all, oldest, newest }: Versions, number: number): Ve
     number > newest.number
       ? `this node's code ends at version ${newest.number}; deploy the newer code`
       : `this node's code begins at version ${oldest.number}; put the earlier definition back as \`previous\``;
-  const further =
-    newest.definition._code === undefined ? '' : `. ${frozenAdvice(number > newest.number)}`;
   throw new FreeKommanderError(
-    `the partition needs version ${number} of its machine, but ${advice} and restart the node. Nothing is lost${further}`,
+    `the partition needs version ${number} of its machine, but ${advice} and restart the node. Nothing is lost`,
     { code: 'APPLY_FAILED', details: { version: number } },
   );
-}
-
-function frozenAdvice(isLater: boolean): string {
-  return isLater
-    ? 'To undo a deployment, keep its folder of versions, put the earlier source back, and freeze that as a new version'
-    : 'Your version control has the frozen versions that were removed';
 }
 
 /** The versions whose migrations lead from one version to a later one. @throws as `versionAt` */

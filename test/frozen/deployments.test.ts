@@ -1,0 +1,387 @@
+// Services with frozen versions on nodes: the deployments that teams make, and their mistakes.
+// Slow: every case runs esbuild, and only nodes in real time run frozen code.
+
+import assert from 'node:assert/strict';
+import { rmSync } from 'node:fs';
+import { type TestContext, test } from 'node:test';
+import type { KommanderNode, StartOptions } from '../../src/index.ts';
+import { readServeOptions } from '../../src/server/options/serve.ts';
+import { openServer } from '../../src/server/serve/serve.ts';
+import { newFolder } from '../cli/support.ts';
+import { freePorts } from '../support/ports.ts';
+import { until } from '../support/until.ts';
+import { type AnyService, counter, importOf, Project, tables } from './project.ts';
+
+/** The copy of the package that the projects import. */
+const built: string = 'kommander';
+const { openNode } = (await import(built)) as typeof import('../../src/index.ts');
+const { checkDeployment, testCluster } = (await import(
+  `${built}/testing`
+)) as typeof import('../../src/testing/index.ts');
+
+const withSql = ['--migrations', '@/sql'];
+const patient = { timeoutMs: 50_000 };
+
+function call(node: KommanderNode, service: AnyService, name: string, input?: unknown) {
+  const methods = node.service(service) as never as Record<string, (...all: unknown[]) => unknown>;
+  return Promise.resolve(methods[name]?.(input, patient));
+}
+
+/** Waits until the only service has this version, and its replicas need no earlier one. */
+function reached(node: KommanderNode, version: number): Promise<void> {
+  return until(
+    async () => (await node.upgradeStatus()).machines?.[0]?.neededVersion === version,
+    20,
+  );
+}
+
+/** Starts the project's service on the same directory each time, for as long as `use` takes. */
+function starter(t: TestContext, options: Partial<StartOptions>) {
+  const data = newFolder(t);
+  return async <Result>(
+    project: Project,
+    use: (node: KommanderNode, shop: AnyService, warnings: string[]) => Promise<Result>,
+  ): Promise<Result> => {
+    const { shop } = await project.deployed();
+    const warnings: string[] = [];
+    const logger: StartOptions['logger'] = ({ level, name }) => {
+      if (level === 'warn') warnings.push(name);
+    };
+    const node = await openNode({ data, machines: { shop }, logger, tickMs: 10, ...options });
+    try {
+      return await use(node, shop, warnings);
+    } finally {
+      await node.close();
+    }
+  };
+}
+
+const deployedNode = { nodeId: 'a', members: ['a'], listen: '127.0.0.1:0' };
+const adding = (version: number) => async (node: KommanderNode, shop: AnyService) => {
+  await call(node, shop, 'state').catch(() => {});
+  if (version > 1) await reached(node, version);
+  return await call(node, shop, 'add', `user ${version}`);
+};
+
+for (const worker of [false, true]) {
+  test(`a deployed node runs the frozen code, and reports an edit${worker ? ', in a worker thread' : ''}`, async (t) => {
+    const project = new Project(t, counter);
+    await project.freeze();
+    project.edit('step.ts', '1', '10');
+    await project.freeze();
+    project.edit('step.ts', '10', '200');
+    const start = starter(t, { ...deployedNode, worker });
+    await start(project, async (node, shop, warnings) => {
+      assert.equal(await call(node, shop, 'add'), 10);
+      assert.ok(warnings.includes('edit-not-frozen'));
+      const { findings } = await node.explain();
+      const finding = findings.find(({ cause }) => cause === 'edit-not-frozen');
+      assert.match(String(finding?.evidence), /step\.ts has changed/);
+    });
+    project.edit('shop.ts', 'commands: {', 'commands: { clear: () => 0,');
+    await assert.rejects(
+      start(project, adding(2)),
+      /"clear", which is not in its frozen version 2/,
+    );
+    await project.freeze();
+    project.edit('step.ts', 'export', '// A comment.\nexport');
+    await start(project, async (node, shop, warnings) => {
+      assert.equal(await adding(3)(node, shop), 210);
+      assert.ok(!warnings.includes('edit-not-frozen'));
+    });
+  });
+}
+
+test('a development node and a test cluster run the source, but a node with a backup does not', async (t) => {
+  const project = new Project(t, counter);
+  await project.freeze();
+  project.edit('step.ts', '1', '7');
+  assert.equal(await starter(t, {})(project, adding(1)), 7);
+  assert.equal(await starter(t, { backup: { to: newFolder(t) } })(project, adding(1)), 1);
+  const { shop } = await project.deployed();
+  await using cluster = await testCluster({ nodes: 1, machines: { shop } });
+  assert.equal(await call(cluster.node(), shop, 'add'), 7);
+});
+
+test('kommander serve runs the source only with --watch', async (t) => {
+  const project = new Project(t, counter);
+  project.edit(
+    'shop.ts',
+    'add: (state) => (state.total += step)',
+    'add: command({ public: true }, () => step)',
+  );
+  await project.freeze();
+  project.edit('step.ts', '1', '7');
+  for (const watch of [false, true]) {
+    const [listen, http] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
+    const flags = { machines: project.path('shop.ts'), wal: 'memory', listen, http, watch };
+    const server = await openServer(readServeOptions({ flags, environment: {} }), () => {});
+    t.after(() => server.close());
+    const answer = await fetch(`http://${http}/v1/services/shop/add`, { method: 'POST' });
+    assert.equal(await answer.json(), watch ? 7 : 1);
+  }
+});
+
+for (const [kind, files, flags, file, texts] of [
+  ['memory', counter, [], 'step.ts', ['1', '2', '3']],
+  ['SQLite', tables, withSql, 'shop.ts', ['Rome', 'Oslo', 'Lima']],
+] as const) {
+  test(`a state in ${kind} refuses another branch's version and an old commit, and rolls forward`, async (t) => {
+    const start = starter(t, deployedNode);
+    const old = new Project(t, files);
+    await old.freeze(...flags);
+    const [main, branch] = [old.copy(), old.copy()];
+    main.edit(file, texts[0], texts[1]);
+    branch.edit(file, texts[0], texts[2]);
+    for (const each of [main, branch]) await each.freeze();
+    await start(old, adding(1));
+    await start(main, adding(2));
+
+    await assert.rejects(start(branch, adding(2)), /made by another version 2/);
+    await assert.rejects(start(old, adding(1)), /freeze that as a new version/);
+    main.write(file, old.read(file));
+    await main.freeze();
+    const record = JSON.parse(main.read('shop.versions/versions.json'));
+    const pruned = main.copy();
+    const versions = record.versions.slice(2);
+    pruned.write('shop.versions/versions.json', JSON.stringify({ ...record, versions }));
+    await assert.rejects(start(pruned, adding(3)), /the frozen versions begin at 3/);
+    assert.equal(await start(main, adding(3)), kind === 'memory' ? 1 + 2 + 1 : 1);
+  });
+}
+
+test('a cluster does not switch while its nodes have different code under one number', async (t) => {
+  const old = new Project(t, counter);
+  await old.freeze();
+  const [main, branch] = [old.copy(), old.copy()];
+  main.edit('step.ts', '1', '20');
+  branch.edit('step.ts', '1', '30');
+  for (const each of [main, branch]) await each.freeze();
+  // The branch has gone on, so only the version before its newest collides.
+  branch.edit('step.ts', '30', '40');
+  await branch.freeze();
+  const [first, second] = [await old.deployed(), await main.deployed()];
+  await using cluster = await testCluster({ machines: first });
+  await call(cluster.node(), first.shop, 'add');
+  await cluster.restart('c', { machines: await branch.deployed() });
+  for (const id of ['a', 'b']) await cluster.restart(id, { machines: second });
+  await cluster.advance(10_000);
+  assert.equal(await call(cluster.node('a'), second.shop, 'add'), 2);
+  const [status] = (await cluster.node('a').upgradeStatus()).machines ?? [];
+  assert.equal(status?.heldBackBy.find(({ reason }) => reason === 'otherCode')?.nodeId, 'c');
+
+  await cluster.restart('c', { machines: second });
+  await cluster.advance(10_000);
+  assert.equal(await call(cluster.node('a'), second.shop, 'add'), 22);
+});
+
+test('several versions are deployed at once, with each migration run once, and old ones can go', async (t) => {
+  const project = new Project(t, counter);
+  await project.freeze();
+  const start = starter(t, { ...deployedNode, http: { listen: '127.0.0.1:0' } });
+  await start(project, adding(1));
+  const migrate = 'migrate(state) { state.total *= 100; },';
+  project.edit('shop.ts', '...versions,', `...versions, ${migrate}`);
+  await project.freeze();
+  project.edit('shop.ts', migrate, '');
+  project.edit('shop.ts', 'limits: {}', 'limits: { daily: 5 }, refunds: 0');
+  await project.freeze();
+  project.edit('shop.ts', '...versions,', '...versions, migrate(state) { state.refunds += 3; },');
+  await project.freeze();
+  const expected = { total: 101, limits: { daily: 5 }, refunds: 3 };
+  await start(project, async (node, shop) => {
+    await adding(4)(node, shop);
+    assert.deepEqual(await call(node, shop, 'state'), expected);
+    assert.match(
+      await project.freeze('--prune', '--url', `${node.http?.url}`),
+      /removed: 1, 2, 3$/,
+    );
+  });
+  assert.deepEqual(await start(project, (node, shop) => call(node, shop, 'state')), expected);
+});
+
+/** As drizzle-kit rebuilds a table. With foreign keys on, it would delete all posts. */
+const rebuild = `PRAGMA foreign_keys=OFF;--> statement-breakpoint
+CREATE TABLE \`__new_users\` (\`name\` text PRIMARY KEY NOT NULL, \`city\` text NOT NULL);
+--> statement-breakpoint
+INSERT INTO \`__new_users\`("name", "city") SELECT "name", "city" FROM \`users\`;--> statement-breakpoint
+DROP TABLE \`users\`;--> statement-breakpoint
+ALTER TABLE \`__new_users\` RENAME TO \`users\`;--> statement-breakpoint
+PRAGMA foreign_keys=ON;`;
+
+test('a folder of migrations gives a new cluster the same rows as an old one, also after a merge', async (t) => {
+  const project = new Project(t, tables);
+  await project.freeze(...withSql);
+  const first = await project.deployed();
+  project.write(
+    'sql/0002_seed.sql',
+    "INSERT INTO users VALUES ('ada', 'Bath'); INSERT INTO posts VALUES ('ada')",
+  );
+  project.write('sql/0003_rebuild.sql', rebuild);
+  await project.freeze();
+  project.write('sql/0001_merged.sql', "UPDATE users SET city = city || '!'");
+  const migrate = `migrate(db) { db.run("UPDATE users SET city = city || '?'"); },`;
+  await project.freeze();
+  const third = await project.deployed();
+  project.write('sql/0004_more.sql', "UPDATE users SET city = city || '.'");
+  project.edit('shop.ts', '...versions,', `...versions, ${migrate}`);
+  await project.freeze();
+  const fourth = await project.deployed();
+
+  await using fresh = await testCluster({ nodes: 1, machines: third });
+  await using grown = await testCluster({ nodes: 1, machines: first });
+  await call(grown.node(), first.shop, 'add', 'bob');
+  await grown.restart('a', { machines: fourth });
+  await grown.advance(10_000);
+  assert.deepEqual(await call(fresh.node(), third.shop, 'rows', 'users'), [
+    { name: 'ada', city: 'Bath!' },
+  ]);
+  assert.deepEqual(await call(fresh.node(), third.shop, 'rows', 'posts'), [{ author: 'ada' }]);
+  assert.deepEqual(await call(grown.node(), fourth.shop, 'rows', 'posts'), [{ author: 'ada' }]);
+  assert.deepEqual(await call(grown.node(), fourth.shop, 'rows', 'users'), [
+    { name: 'bob', city: 'Rome!.?' },
+    { name: 'ada', city: 'Bath!.?' },
+  ]);
+});
+
+test('a migration that fails on the real rows is replaced, and keeps its id', async (t) => {
+  const project = new Project(t, tables);
+  await project.freeze(...withSql);
+  const first = await project.deployed();
+  await using cluster = await testCluster({ nodes: 1, machines: first });
+  for (const name of ['ada', 'bob']) await call(cluster.node(), first.shop, 'add', name);
+  project.write('sql/0001_city.sql', 'CREATE UNIQUE INDEX by_city ON users (city)');
+  await project.freeze();
+  await cluster.restart('a', { machines: await project.deployed() });
+  await cluster.advance(10_000);
+  const statusNow = async () => (await cluster.node().upgradeStatus()).machines?.[0];
+  assert.equal((await statusNow())?.heldBackBy[0]?.reason, 'migration');
+
+  const idNow = (): unknown =>
+    JSON.parse(project.read('shop.versions/versions.json')).versions[1].id;
+  const id = idNow();
+  project.edit('sql/0001_city.sql', 'UNIQUE ', '');
+  assert.equal(await project.freeze('--replace', '2'), 'shop is frozen as version 2');
+  assert.equal(idNow(), id);
+  await cluster.restart('a', { machines: await project.deployed() });
+  await cluster.advance(10_000);
+  assert.equal((await statusNow())?.versions[0]?.version, 2);
+  project.edit('shop.ts', 'Rome', 'Oslo');
+  await project.freeze('--replace', '2');
+  assert.notEqual(idNow(), id);
+});
+
+test('versions by hand become the first frozen one, with a codec that all share', async (t) => {
+  const byHand = `import { defineMachine } from 'kommander';
+    const resultCodec = {
+      encode: (value) => Buffer.from(JSON.stringify(value)),
+      decode: (bytes) => JSON.parse(Buffer.from(bytes).toString()),
+    };
+    const initial = () => ({ total: 0 });
+    const first = defineMachine({ initial, resultCodec, commands: { add: (state) => (state.total += 1) } });
+    export const shop = defineMachine({
+      version: 2, previous: first, migrate(state) { state.total *= 10; },
+      initial, resultCodec, commands: { add: (state) => (state.total += 2) },
+    });`;
+  const start = starter(t, deployedNode);
+  await start(
+    new Project(t, { 'shop.ts': `${byHand.split('export')[0]} export { first as shop };` }),
+    adding(1),
+  );
+  const project = new Project(t, {
+    'shop.ts': `${importOf('versions', 'shop.versions/index.mjs')}${byHand}`,
+  });
+  project.edit('shop.ts', 'version: 2', '...versions, version: 2');
+  assert.equal(await project.freeze(), 'shop is frozen as version 2');
+  project.edit(
+    'shop.ts',
+    'version: 2, previous: first, migrate(state) { state.total *= 10; },',
+    '',
+  );
+  project.edit('shop.ts', '+= 2', '+= 3');
+  await project.freeze();
+  assert.equal(await start(project, adding(3)), 13);
+});
+
+test('services of one module send each other messages, and a migration of one leaves the other as it is', async (t) => {
+  const project = new Project(t, {
+    'sql/0.sql': 'CREATE TABLE orders (id TEXT PRIMARY KEY, state TEXT)',
+    'shop.ts': `import { command, defineMachine, query } from 'kommander';
+      import { sqlite } from 'kommander/sqlite';
+      ${importOf('schema, versions', 'shop.versions/index.js')}
+      ${importOf('versions as bankVersions', 'bank.versions/index.js')}
+      export const shop = defineMachine({
+        ...versions, name: 'shop', initial: sqlite({ schema, keys: { orders: 'id' } }),
+        commands: {
+          order: command({ key: String }, (db, id, context) => { context.send(bank.commands.pay, id); }),
+          paid: command({ key: String }, (db, id) => { db.run("INSERT INTO orders (id, state) VALUES (?, 'paid')", id); }),
+        },
+        queries: { state: query({ key: String }, (db, id) => db.get('SELECT state FROM orders WHERE id = ?', id)?.state) },
+      });
+      export const bank = defineMachine({
+        ...bankVersions, name: 'bank', initial: () => ({}),
+        commands: { pay(state, id, context) { context.send(shop.commands.paid, id); } },
+      });`,
+  });
+  await project.refuses(/begin it with one of bank=, shop=/, ...withSql);
+  await project.freeze('--migrations', 'shop=@/sql');
+  project.write('sql/1.sql', 'ALTER TABLE orders ADD note TEXT');
+  assert.equal(await project.freeze(), 'bank stays at version 1\nshop is frozen as version 2');
+  await project.freeze('--check');
+  rmSync(project.path('sql'), { recursive: true });
+
+  const machines = await project.deployed<'shop' | 'bank'>();
+  await using node = await openNode({ ...deployedNode, data: newFolder(t), machines, logger() {} });
+  await call(node, machines.shop, 'order', 'o1');
+  await until(async () => (await call(node, machines.shop, 'state', 'o1')) === 'paid');
+});
+
+test('one partition without keys becomes several with keys, and keeps its rows', async (t) => {
+  const project = new Project(t, tables);
+  await project.freeze(...withSql);
+  const first = await project.deployed();
+  await using cluster = await testCluster({ machines: first });
+  const names = Array.from({ length: 20 }, (_, at) => `user ${at}`);
+  await Promise.all(names.map((name) => call(cluster.node(), first.shop, 'add', name)));
+  await assert.rejects(cluster.node().splitPartition(first.shop));
+
+  const keys = "initial: sqlite({ schema, keys: { users: 'name', posts: 'author' } }),";
+  project.edit(
+    'shop.ts',
+    '{ versions }',
+    "{ sqlite } from 'kommander/sqlite'; import { schema, versions }",
+  );
+  project.edit('shop.ts', '...versions,', `...versions, ${keys}`);
+  await project.refuses(/"add" without a key/);
+  project.edit('shop.ts', 'add: (db', 'add: command({ key: String }, (db');
+  project.edit('shop.ts', '.changes,', '.changes),');
+  project.edit('shop.ts', 'rows: (db', 'rows: query({ combine: (parts) => parts }, (db');
+  project.edit('shop.ts', '({ ...row }))', 'row.name))');
+  await project.freeze();
+  const second = await project.deployed();
+  for (const id of cluster.nodeIds) await cluster.restart(id, { machines: second });
+  await cluster.advance(10_000);
+  await cluster.node().splitPartition(second.shop);
+
+  const parts = (await call(cluster.node(), second.shop, 'rows', 'users')) as string[][];
+  assert.deepEqual(
+    parts.map(({ length }) => length > 0),
+    [true, true],
+  );
+  assert.deepEqual(parts.flat().sort(), names.toSorted());
+  for (const name of names)
+    await assert.rejects(call(cluster.node(), second.shop, 'add', name), /UNIQUE/);
+  await cluster.node().mergePartitions(second.shop);
+  assert.equal(await call(cluster.node(), second.shop, 'add', 'ada'), 1);
+});
+
+test('checkDeployment takes the frozen version before the newest', async (t) => {
+  const project = new Project(t, counter);
+  await project.freeze();
+  project.edit('step.ts', '1', '2');
+  project.write('shop.ts', `${project.read('shop.ts')} export const deployed = versions.previous;`);
+  await project.freeze();
+  const { shop, deployed } = await project.deployed<'shop' | 'deployed'>();
+  const load = (node: KommanderNode, machine: object) => call(node, machine as AnyService, 'add');
+  await checkDeployment({ from: deployed, to: shop, load });
+});
