@@ -14,12 +14,14 @@ import { test } from 'node:test';
 import {
   complaintsOfCompiler,
   fencesOf,
+  fileOf,
   filesBefore,
   inDirectory,
   isRun,
   programsOf,
   read,
   root,
+  walletPages,
 } from './support/pages.ts';
 
 const languages: ReadonlySet<string> = new Set(['ts', 'typescript', 'js', 'mjs', 'javascript']);
@@ -98,6 +100,8 @@ const examples: readonly Example[] = pages.flatMap((page) => {
   const others = fences
     // `npm run test:package` installs the packages that some files need, and runs those files.
     .filter((fence) => !isRun(fence) && !fence.mark.includes('needs='))
+    // `docs-wallet.test.ts` compiles the files of the wallet, some of which a command writes.
+    .filter((fence) => !walletPages.includes(page) || fileOf(fence) === undefined)
     .map(
       ({ mark, text }, at): Example => ({
         // The files of a page may import each other.
@@ -108,9 +112,15 @@ const examples: readonly Example[] = pages.flatMap((page) => {
     );
   const own = [...programs, ...others];
   const imported = own.some(({ text }) => text.includes(" from './")) ? filesBefore(page) : [];
-  const earlier = [...imported].map(
-    ([file, text]): Example => ({ name: `${name}/${path.parse(file).name}`, language: 'ts', text }),
-  );
+  const earlier = [...imported]
+    .filter(([file]) => file.endsWith('.ts'))
+    .map(
+      ([file, text]): Example => ({
+        name: `${name}/${path.parse(file).name}`,
+        language: 'ts',
+        text,
+      }),
+    );
   // A file of the page itself is written later, and replaces an earlier one of its name.
   return [...earlier, ...own];
 });

@@ -5,8 +5,6 @@
 // code. They use the built package: `npm test` builds first.
 
 import assert from 'node:assert/strict';
-import { writeFile } from 'node:fs/promises';
-import path from 'node:path';
 import { test } from 'node:test';
 import { singleServer } from './server/in-process.ts';
 import {
@@ -21,6 +19,7 @@ import {
   runProgram,
   walletPages,
   withFreePorts,
+  writeInto,
 } from './support/pages.ts';
 
 /** The number of fragments in a guide that are compiled only. */
@@ -66,7 +65,7 @@ for (const guide of guides) {
           ...filesOf(guide),
           ['program.ts', text] as const,
         ])
-          await writeFile(path.join(directory, name), file);
+          await writeInto(directory, name, file);
         const printed = await runProgram(directory, 'program.ts');
         // A program of tests prints a report with times; it has failed if one of them has.
         if (!text.includes("'node:test'")) assert.equal(printed, program.output);

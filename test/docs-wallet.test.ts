@@ -1,18 +1,31 @@
 // The pages that build the wallet are followed as a reader follows them: in one directory, writing
-// each ```ts file=NAME and typing each line of ```sh run in turn. The ```text output behind such a
-// fence is what its lines print, … for anything. They use the built package: `npm test` builds
-// first.
+// each fence that is marked file=NAME, or making the edits of such a ```diff, and typing each line
+// of ```sh run in turn. The ```text output behind such a fence is what its lines print, … for
+// anything. They use the built package: `npm test` builds first.
 // Slow: it starts and restarts clusters of processes.
 
 import assert from 'node:assert/strict';
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { writeFile } from 'node:fs/promises';
+import { readFile } from 'node:fs/promises';
 import { connect } from 'node:net';
 import path from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
-import { endOf, fencesOf, inDirectory, isLike, read, root, walletPages } from './support/pages.ts';
+import {
+  complaintsOfCompiler,
+  endOf,
+  fencesOf,
+  fileOf,
+  filesOf,
+  inDirectory,
+  isLike,
+  read,
+  root,
+  textAfter,
+  walletPages,
+  writeInto,
+} from './support/pages.ts';
 import { freePorts } from './support/ports.ts';
 import { quickStart } from './support/quick-start.ts';
 import { skipWithout } from './support/registry-servers.ts';
@@ -29,10 +42,25 @@ interface Reader {
   readonly terminals: Map<string, Terminal>;
 }
 
-test('a reader builds the wallet, runs it on three processes, deploys a second version and undoes a mistake', {
+/** Those of the first page's `tsc --init`. */
+const compilerOptions = {
+  module: 'nodenext',
+  target: 'esnext',
+  types: ['node'],
+  declaration: true,
+  strict: true,
+  noUncheckedIndexedAccess: true,
+  exactOptionalPropertyTypes: true,
+  verbatimModuleSyntax: true,
+  skipLibCheck: true,
+  allowImportingTsExtensions: true,
+  noEmit: true,
+};
+
+test('a reader builds the wallet on three processes, edits it in place, undoes a mistake and divides it by keys', {
   skip: skipWithout('bash', 'curl'),
   // A dozen nodes start in turn, which takes long on a busy computer.
-  timeout: 240_000,
+  timeout: 360_000,
 }, async () => {
   await inDirectory(async (cwd) => {
     const ports = await freePorts(8);
@@ -46,7 +74,11 @@ test('a reader builds the wallet, runs it on three processes, deploys a second v
     const env = { ...Object.fromEntries(others), ...own, NODE_TEST_CONTEXT: undefined };
     const reader: Reader = { cwd, env, terminals: new Map() };
     try {
-      for (const page of walletPages) await follow(reader, moved(read(page)));
+      await writeInto(cwd, 'tsconfig.json', JSON.stringify({ compilerOptions }));
+      for (const page of walletPages) {
+        await follow(reader, moved(read(page)));
+        if (filesOf(page).size > 0) assert.equal(complaintsOfCompiler(cwd, []), '', page);
+      }
       // Ctrl-C ends a node in order even while a client keeps it busy.
       await Promise.all(ports.slice(0, 4).map(keepBusy));
       await interrupt(reader, [...reader.terminals.keys()]);
@@ -58,9 +90,14 @@ test('a reader builds the wallet, runs it on three processes, deploys a second v
 
 async function follow(reader: Reader, page: string): Promise<void> {
   const fences = fencesOf(page);
-  for (const [at, { language, mark, text }] of fences.entries()) {
-    const [, file] = /^file=(\S+)$/.exec(mark) ?? [];
-    if (file !== undefined) await writeFile(path.join(reader.cwd, file), text);
+  for (const [at, fence] of fences.entries()) {
+    const { language, mark, text } = fence;
+    const file = fileOf(fence);
+    if (file !== undefined) {
+      const earlier =
+        language === 'diff' ? await readFile(path.join(reader.cwd, file), 'utf8') : '';
+      await writeInto(reader.cwd, file, textAfter(fence, earlier));
+    }
     if (language !== 'sh' || mark !== 'run') continue;
     let printed = '';
     for (const line of text.trimEnd().split('\n')) printed += await type(reader, line);

@@ -1,9 +1,10 @@
 // The documentation as tests take it: its pages, their fenced code, and a place where that runs as
 // a user's does.
 
+import assert from 'node:assert/strict';
 import { type ChildProcess, execFile, spawnSync } from 'node:child_process';
 import { globSync, readFileSync } from 'node:fs';
-import { mkdir, mkdtemp, rm } from 'node:fs/promises';
+import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { freePorts } from './ports.ts';
@@ -132,14 +133,40 @@ export async function runProgram(directory: string, file: string): Promise<strin
   return stdout;
 }
 
-/** The fences of a page that are marked `file=NAME`, by name. */
+/** The name in a mark `file=NAME`. */
+export function fileOf({ mark }: Fence): string | undefined {
+  return /^file=(\S+)/.exec(mark)?.[1];
+}
+
+/**
+ * The text of a file after a fence. A `diff` edits the earlier text: each of its hunks, which lines
+ * `@@` divide, must fit in exactly one place.
+ */
+export function textAfter({ language, text }: Fence, earlier = ''): string {
+  if (language !== 'diff') return text;
+  let edited = earlier;
+  for (const hunk of text.split(/^@@\n/m)) {
+    const without = (sign: string): string =>
+      hunk.replace(/^(.)(.*\n)/gm, (_, first: string, rest: string) =>
+        first === sign ? '' : rest,
+      );
+    const parts = `\n${edited}`.split(`\n${without('+')}`);
+    assert.equal(parts.length, 2, `these lines are in the file once:\n${without('+')}`);
+    edited = parts.join(`\n${without('-')}`).slice(1);
+  }
+  return edited;
+}
+
+/** The files that a page writes or edits, by name, as they are at its end. */
 export function filesOf(page: string): Map<string, string> {
-  return new Map(
-    fencesOf(read(page)).flatMap(({ mark, text }): [string, string][] => {
-      const name = /^file=(\S+)/.exec(mark)?.[1];
-      return name === undefined ? [] : [[name, text]];
-    }),
-  );
+  const files = new Map<string, string>();
+  for (const fence of fencesOf(read(page))) {
+    const name = fileOf(fence);
+    if (name === undefined) continue;
+    const isFirstEdit = fence.language === 'diff' && !files.has(name);
+    files.set(name, textAfter(fence, (isFirstEdit ? filesBefore(page) : files).get(name)));
+  }
+  return files;
 }
 
 /** The files that a page's examples may import: those of the wallet so far, or of its start. */
@@ -147,6 +174,13 @@ export function filesBefore(page: string): Map<string, string> {
   const at = walletPages.indexOf(page);
   const earlier = at < 0 ? [firstPage] : walletPages.slice(0, at);
   return new Map(earlier.flatMap((each) => [...filesOf(each)]));
+}
+
+/** Writes a file whose name may begin with a folder. */
+export async function writeInto(directory: string, name: string, text: string): Promise<void> {
+  const file = path.join(directory, name);
+  await mkdir(path.dirname(file), { recursive: true });
+  await writeFile(file, text);
 }
 
 /** Whether a text is what a page shows, where `…` stands for anything. */
