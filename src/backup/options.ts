@@ -1,5 +1,6 @@
 // Checks the option `backup`, and makes its store.
 
+import { millisecondsIn } from '../base/durations.ts';
 import { type OptionTable, settingsOf, type TestRule } from '../base/option-table.ts';
 import {
   accessOptionTable,
@@ -19,7 +20,6 @@ export interface BackupSettings extends OpenedStore {
   readonly timeoutMs: number;
 }
 
-const unitsMs: Readonly<Record<string, number>> = { s: 1e3, m: 6e4, h: 36e5, d: 864e5 };
 const keepMs = { min: 10_000, max: 3_650 * 864e5 } as const;
 const intervalMs = { min: 1_000, max: 600_000 } as const;
 
@@ -70,6 +70,5 @@ export async function backupSettings(given: BackupOptions, clock: Clock): Promis
 
 function millisecondsOf(time: unknown): number {
   if (typeof time !== 'string') return typeof time === 'number' ? time : Number.NaN;
-  const [, count, unit = ''] = /^(\d+(?:\.\d+)?) ?([smhd])$/.exec(time) ?? [];
-  return Number(count) * (unitsMs[unit] ?? Number.NaN);
+  return millisecondsIn(time) ?? Number.NaN;
 }

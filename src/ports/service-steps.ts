@@ -31,6 +31,8 @@ export interface Agenda {
   readonly hasName?: boolean;
   /** Only a service of `defineMachine` has it, once rows have been imported. */
   readonly hasImports?: boolean;
+  /** Only the service of the workflows has it. Its version 2 ends the way back to generation 7. */
+  readonly isWorkflows?: boolean;
   /**
    * When the first timer is due, in milliseconds since 1970; 0 if the log's time has reached it.
    */

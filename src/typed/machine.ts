@@ -236,6 +236,9 @@ function stateMachineOf(
   };
 }
 
+/** The service of the workflows has this mark on its definition. */
+const workflowsKey = Symbol.for('kommander.workflows');
+
 function agendaOf(replica: Replica): Agenda {
   const { versions, store } = replica;
   const { header, timers, splitObstacle } = store;
@@ -257,6 +260,7 @@ function agendaOf(replica: Replica): Agenda {
     isBuiltIn: versions.newest.definition.builtIn === true,
     ...(versions.newest.definition.health && { hasHealth: true }),
     ...(versions.newest.definition.name !== undefined && { hasName: true }),
+    ...(workflowsKey in versions.newest.definition && { isWorkflows: true }),
     ...(header.imports !== undefined && { hasImports: true }),
     dueMs: dueMs && stampMsFor(header, dueMs),
     correctedBeforeMs: correctedBeforeMs(header),

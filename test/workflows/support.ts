@@ -1,11 +1,14 @@
 // A test cluster with the service of the workflows, and waits in its time.
 
 import assert from 'node:assert/strict';
-import type { MachineFactory } from '../../src/index.ts';
+import { after, afterEach, before, beforeEach } from 'node:test';
+import { command, defineMachine, type MachineFactory, query } from '../../src/index.ts';
 import { type TestCluster, testCluster } from '../../src/testing/index.ts';
 import {
+  openWorkflows,
   type RunDetails,
   type RunStatus,
+  type Worker,
   type Workflow,
   type Workflows,
   workflowMachine,
@@ -16,6 +19,60 @@ export function workflowCluster(
   machines: Record<string, MachineFactory> = {},
 ): Promise<TestCluster> {
   return testCluster({ nodes, machines: { workflows: workflowMachine, ...machines } });
+}
+
+export interface Payment {
+  readonly account: string;
+  readonly cents: number;
+}
+
+const byAccount = { key: ({ account }: Payment) => account };
+
+/** Balances begin at 0, and may be negative. */
+export const bank = defineMachine({
+  name: 'bank',
+  initial: () => new Map<string, number>(),
+  keyed: true,
+  commands: {
+    deposit: command(byAccount, (balances, { account, cents }) => {
+      balances.set(account, (balances.get(account) ?? 0) + cents);
+    }),
+    withdraw: command(byAccount, (balances, { account, cents }) => {
+      balances.set(account, (balances.get(account) ?? 0) - cents);
+    }),
+  },
+  queries: {
+    balance: query({ key: (id: string) => id }, (balances, id) => balances.get(id) ?? 0),
+  },
+});
+
+/** What the tests of one file share. */
+export interface Stage {
+  cluster: TestCluster;
+  flows: Workflows;
+  /** What the workers of the present test have reported. */
+  errors: Error[];
+  work(...workflows: Workflow[]): Worker;
+  balanceOf(account: string): Promise<number>;
+}
+
+/** One node with the bank for a file, and new workers for each of its tests. */
+export function sharedStage(): Stage {
+  const stage = {
+    work: (...all) =>
+      stage.flows.work(all, { onError: (error) => stage.errors.push(error as Error) }),
+    balanceOf: (account) => stage.cluster.node().service(bank).balance(account),
+  } as Stage;
+  before(async () => {
+    stage.cluster = await workflowCluster(1, { bank });
+  });
+  beforeEach(() => {
+    stage.flows = openWorkflows(stage.cluster.node());
+    stage.errors = [];
+  });
+  afterEach(() => stage.flows.close({ timeoutMs: 0 }));
+  after(() => stage.cluster.close());
+  return stage;
 }
 
 export async function until(cluster: TestCluster, isSo: () => unknown): Promise<void> {

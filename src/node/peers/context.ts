@@ -32,6 +32,8 @@ export interface Releases {
   hasSkips: boolean;
   /** Whether a replica on this node has the marks of an import. */
   hasImports: boolean;
+  /** Whether a replica on this node has version 2 of the workflows. */
+  hasLaterWorkflows: boolean;
   /** Where this node had moved before its upgrade. */
   readonly inheritedEndpoint: Endpoint | undefined;
 }

@@ -121,6 +121,11 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
     title: 'imports of rows',
     stored: { isUsed: ({ releases }) => releases.hasImports },
   },
+  workflows: {
+    generation: 8,
+    title: 'version 2 of the workflows',
+    stored: { isUsed: ({ releases }) => releases.hasLaterWorkflows },
+  },
   // An earlier release cannot read merged records. What the nodes remember of a backup, it ignores.
   backups: { generation: 8, title: 'merged records in continuous backups', stored: {} },
   trials: { generation: 8, title: 'taking turns in the trials of migrations' },

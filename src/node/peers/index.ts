@@ -50,6 +50,7 @@ export {
   noteGatedVersion,
   noteImportsUsed,
   noteJournalUpgraded,
+  noteLaterWorkflows,
   noteLedgerUsed,
   noteServicesUsed,
   noteSkipsUsed,

@@ -26,6 +26,7 @@ export function storedReleases(opening: Opening, meta: Metadata): Releases {
     hasGatedVersion: false,
     hasSkips: false,
     hasImports: false,
+    hasLaterWorkflows: false,
     inheritedEndpoint: inheritedEndpointOf(opening, meta),
   };
 }
@@ -120,6 +121,11 @@ export function noteJournalUpgraded({ releases }: Peers): void {
 /** A replica on this node has imported rows, by entries at which an earlier release would stop. */
 export function noteImportsUsed({ releases }: Peers): void {
   releases.hasImports = true;
+}
+
+/** A replica on this node has a version of the workflows that generation 7 lacks. */
+export function noteLaterWorkflows({ releases }: Peers): void {
+  releases.hasLaterWorkflows = true;
 }
 
 /** This node has a skipped entry, which an earlier release would apply. */

@@ -61,7 +61,11 @@ const byName = { key: (name: RunName): string => shardOf(keyOf(name)) };
 const byRun = { key: ({ run }: { readonly run: string }): string => shardOf(run) };
 const byShard = { key: ({ shard }: { readonly shard: string }): string => shard };
 
+/** The versions of this service come with releases, so `holdGeneration` must hold them too. */
+const releaseMark: object = { [Symbol.for('kommander.workflows')]: true };
+
 const machine = defineMachine({
+  ...releaseMark,
   name: serviceName,
   version: serviceVersion,
   previous: firstVersion,

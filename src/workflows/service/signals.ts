@@ -99,7 +99,8 @@ function callWorker({ shard, context }: Turn, run: Run): void {
 /** Ends a sleep or a timeout, unless a signal that came before it may have to be read first. */
 export function timeOut(turn: Turn, run: Run, wait: Entry): void {
   const mayWait = run.listening !== undefined && run.status !== 'waiting';
-  if (!mayWait || !hasBacklog(run)) return endTimed(turn, run, wait);
+  const hasEarlier = run.hasOverdue || (run.signals?.length ?? 0) > 0;
+  if (!mayWait || !hasEarlier) return endTimed(turn, run, wait);
   run.hasOverdue = true;
   callWorker(turn, run);
 }

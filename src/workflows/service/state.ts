@@ -269,7 +269,7 @@ export interface Line {
   readonly stuck: Set<string>;
   /** The ended runs with an effect that has an undo, and that remains or may remain. */
   unsettled?: Set<string>;
-  /** The runs that have `earlyCalls`. */
+  /** The runs with `earlyCalls` that have waited for long. */
   early?: Set<string>;
 }
 

@@ -37,6 +37,8 @@ import {
 
 /** A call that has come too early is sent again after a quarter of the time that it has waited. */
 const resendLimits = { share: 0.25, msMin: 500, msMax: 30_000 } as const;
+/** From then on it is a finding. A deployment should not cause one. */
+const reportedAfterMs = 60_000;
 
 /** The text of the error may differ between replicas, so no state has it. */
 const thrown = ownProblem(
@@ -154,10 +156,12 @@ function postpone(turn: Turn, run: Run, wait: Entry, reason: string): void {
   }
   run.earlyCalls ??= new Map();
   run.earlyCalls.set(wait.name, { reason, isSent: false });
-  const line = lineOf(turn.shard, run);
-  line.early ??= new Set();
-  line.early.add(run.key);
   const { timeMs } = turn.context;
+  if (timeMs - wait.atMs >= reportedAfterMs) {
+    const line = lineOf(turn.shard, run);
+    line.early ??= new Set();
+    line.early.add(run.key);
+  }
   const { share, msMin, msMax } = resendLimits;
   const pauseMs = Math.min(Math.max(share * (timeMs - wait.atMs), msMin), msMax);
   setTimer(turn, run, wait.name, timeMs + pauseMs);

@@ -75,6 +75,12 @@ export class Answer<Value = never> extends Promise<Value> {
     return this.#derived !== undefined;
   }
 
+  /** Whether it is known to take part in a `Promise.race`, or its like, that is not decided. */
+  get isInContest(): boolean {
+    const isOpen = this.#contests?.some((contest) => !this.#isDecided(contest));
+    return isOpen === true || this.#derived?.some(({ isInContest }) => isInContest) === true;
+  }
+
   /** It counts what the function has done with the promises that were made of this one. */
   get attention(): Attention {
     if (this.#awaitCount > 0 || this.#hasWon) return 'awaited';

@@ -298,7 +298,7 @@ export class Execution {
     const mismatch = this.replay.mismatch();
     if (mismatch !== undefined || newFeature === undefined) return mismatch;
     if (!this.#isFirstVersion || records.stop !== undefined) return undefined;
-    return `${newFeature} needs version ${serviceVersion} of the service "workflows", which comes when all nodes run this release. The run goes on then`;
+    return `${newFeature} needs version ${serviceVersion} of the service "workflows", which comes when all nodes run this release. A new worker or a retry then lets the run go on`;
   }
 
   /** Records a failure and new waits, and leaves in `fresh` only the steps that may begin. */

@@ -107,7 +107,8 @@ export class Listeners {
     }
     const sinceRound = Math.max(this.#passed.get(round) ?? round, this.#signalRound);
     if (!isBusy || this.#scene.round - sinceRound >= guessedRoundsMax) return 'listens';
-    if (this.#isPassed(asked)) return hasSuccessors ? 'deaf' : 'yields';
+    if (this.#isPassed(asked) && hasSuccessors) return 'deaf';
+    if (this.#isPassed(asked) && !answer.isInContest) return 'yields';
     return answer.attention === 'none' ? 'yields' : 'listens';
   }
 

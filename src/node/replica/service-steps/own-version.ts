@@ -9,7 +9,9 @@ import {
   noteGatedVersion,
   noteImportsUsed,
   noteJournalUpgraded,
+  noteLaterWorkflows,
   noteServicesUsed,
+  obstaclesOf,
 } from '../../peers/index.ts';
 import { factoryOf, isBorrowed, nameOfMachine } from '../../shared/index.ts';
 import { lackedVersion } from '../machine-failed.ts';
@@ -50,6 +52,7 @@ export function noteVersion(replicas: Replicas, partition: Partition, agenda: Ag
   };
   partition.versioning.facts = agenda;
   if (agenda.journal === 'upgraded') noteJournalUpgraded(replicas.peers);
+  if (agenda.isWorkflows && agenda.version > 1) noteLaterWorkflows(replicas.peers);
   if (agenda.hasImports === true) noteImportsUsed(replicas.peers);
   if (agenda.isBuiltIn && agenda.version > ungatedVersionMax) noteGatedVersion(replicas.peers);
   if (agenda.version === known) return;
@@ -92,7 +95,11 @@ export function machineNameOf(replicas: Replicas, { id }: Partition): string {
 
 /** The version at which this node holds a partition, if it does. */
 export function heldVersionOf(replicas: Replicas, partition: Partition): number | undefined {
-  const { holdVersions } = replicas.settings;
+  const { holdVersions, nodeId } = replicas.settings;
+  if (partition.versioning?.facts.isWorkflows) {
+    const own = obstaclesOf(replicas.peers, 'workflows').find((each) => each.nodeId === nodeId);
+    if (own?.reason === 'hold') return 1;
+  }
   return holdVersions.size === 0 ? undefined : holdVersions.get(machineNameOf(replicas, partition));
 }
 

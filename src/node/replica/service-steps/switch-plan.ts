@@ -224,7 +224,7 @@ function limitOf(
     return [
       heldVersion,
       'holdVersions',
-      `holds version ${heldVersion}; restart it without holdVersions to end the way back`,
+      `holds version ${heldVersion}; restart it without holdVersions and holdGeneration to end the way back`,
     ];
   return [newestVersion, 'olderCode', `runs version ${newestVersion}; deploy the newer code there`];
 }

@@ -28,6 +28,7 @@ export type FeatureName =
   | 'trials'
   | 'backups'
   | 'imports'
+  | 'workflows'
   | 'messages'
   | 'outcomes';
 

@@ -1,0 +1,210 @@
+// Signals keep their order, and none is lost to a race, in whichever way a loop is written.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { defineWorkflow, type Flow } from '../../src/workflows/index.ts';
+import { guessedRoundsMax } from '../../src/workflows/worker/listeners.ts';
+import { Replay, taskLimits } from '../../src/workflows/worker/replay.ts';
+import { reached, sharedStage, until } from './support.ts';
+
+const stage = sharedStage();
+const hourMs = 3_600_000;
+let count = 0;
+
+type Reserve = (at: number) => Promise<unknown>;
+
+const carts: Record<string, (flow: Flow, reserve: Reserve) => Promise<string[]>> = {
+  async 'begins new waits in each turn'(flow, reserve) {
+    const items: string[] = [];
+    for (let at = 0; ; at++) {
+      const item = await Promise.race([
+        flow.waitFor(`checkout ${at}`, { signal: 'checkout' }).then(() => undefined),
+        flow.waitFor<string>(`add ${at}`, { signal: 'add' }),
+        flow.sleep(`idle ${at}`, '1h30m').then(() => undefined),
+      ]);
+      if (item === undefined) return items;
+      await reserve(at);
+      items.push(item);
+    }
+  },
+  async 'keeps the wait that has lost'(flow, reserve) {
+    const items: string[] = [];
+    const checkout = flow.waitFor('checkout').then(() => undefined);
+    await flow.step('load', () => {});
+    for (let at = 0; ; at++) {
+      const item = await Promise.race([
+        flow.waitFor<string>(`add ${at}`, { signal: 'add' }),
+        checkout,
+      ]);
+      if (item === undefined) return items;
+      await reserve(at);
+      items.push(item);
+    }
+  },
+  async 'sets a flag'(flow, reserve) {
+    const cart = { items: [] as string[], isOpen: true };
+    const checkout = flow.waitFor('checkout').then(() => {
+      cart.isOpen = false;
+    });
+    for (let at = 0; cart.isOpen; at++) {
+      const item = await Promise.race([
+        checkout,
+        flow.waitFor<string>(`add ${at}`, { signal: 'add' }),
+      ]);
+      if (item === undefined) continue;
+      await reserve(at);
+      cart.items.push(item);
+    }
+    return cart.items;
+  },
+  async 'waits in functions of its own'(flow, reserve) {
+    const items: string[] = [];
+    const next = async (signal: string, at: number) => ({
+      signal,
+      data: await flow.waitFor<string>(`${signal} ${at}`, { signal }),
+    });
+    for (let at = 0; ; at++) {
+      const { signal, data } = await Promise.race([next('checkout', at), next('add', at)]);
+      if (signal === 'checkout') return items;
+      await reserve(at);
+      items.push(data);
+    }
+  },
+};
+
+for (const [style, body] of Object.entries(carts))
+  for (const sent of ['before its start', 'during a step', 'while it has no worker'])
+    test(`a cart that ${style} gets all that was sent ${sent}`, async () => {
+      const { flows } = stage;
+      const stock = Promise.withResolvers<void>();
+      const cart = defineWorkflow(`cart-${++count}`, (flow) =>
+        body(flow, (at) => flow.step(`reserve ${at}`, () => stock.promise)),
+      );
+      const id = await flows.start(cart);
+      if (sent !== 'before its start') {
+        const worker = stage.work(cart);
+        await reached(stage, [cart, id], 'waiting');
+        if (sent !== 'during a step') await worker.stop();
+      }
+      for (const item of ['apple', 'bread', 'cheese']) await flows.signal(cart, id, 'add', item);
+      await flows.signal(cart, id, 'checkout');
+      await flows.signal(cart, id, 'add', 'too late');
+      stock.resolve();
+      stage.work(cart);
+      const { result, unreadSignals } = await reached(stage, [cart, id], 'completed');
+      assert.deepEqual([result, unreadSignals], [['apple', 'bread', 'cheese'], ['add']]);
+    });
+
+test('a reminder loop gets the approval that comes between two of its races', async () => {
+  const approval = defineWorkflow('approval', async (flow) => {
+    for (let day = 1; ; day++) {
+      const answer = await Promise.race([
+        flow.waitFor<string>(`answer ${day}`, { signal: 'answer' }),
+        flow.sleep(`working hours ${day}`, '8h'),
+      ]);
+      if (answer !== undefined) return { answer, day };
+      await flow.step(`remind ${day}`, () => {});
+      await flow.sleep(`night ${day}`, '16h');
+    }
+  });
+  stage.work(approval);
+  const id = await stage.flows.start(approval);
+  await stage.cluster.advance(36 * hourMs);
+  await stage.flows.signal(approval, id, 'answer', 'yes');
+  await stage.cluster.advance(13 * hourMs);
+  assert.deepEqual(await stage.flows.result(approval, id), { answer: 'yes', day: 3 });
+});
+
+test('signals that came before a deadline are read before it, although no worker was there', async () => {
+  const auction = defineWorkflow('auction', async (flow) => {
+    const bids: number[] = [];
+    const end = flow.sleep('end', '1h');
+    for (;;) {
+      const bid = await Promise.race([
+        end,
+        flow.waitFor<number>(`bid ${bids.length}`, { signal: 'bid' }),
+      ]);
+      if (bid === undefined) return bids;
+      bids.push(bid);
+    }
+  });
+  const first = stage.work(auction);
+  const id = await stage.flows.start(auction);
+  await reached(stage, [auction, id], 'waiting');
+  await first.stop();
+  for (const bid of [1, 2, 3]) await stage.flows.signal(auction, id, 'bid', bid);
+  await stage.cluster.advance(2 * hourMs);
+  await stage.flows.signal(auction, id, 'bid', 4);
+  stage.work(auction);
+  assert.deepEqual(await stage.flows.result(auction, id), [1, 2, 3]);
+});
+
+test('an unread signal holds back neither a parallel branch nor a race against a step', async () => {
+  const log: string[] = [];
+  const branches = defineWorkflow('branches', (flow) =>
+    Promise.race([
+      flow.waitFor('stop'),
+      flow.step('long', () => new Promise(() => {})),
+      flow
+        .waitFor('ping')
+        .then(() => flow.step('pong', () => log.push('pong')))
+        .then(() => flow.sleep('rest', '30d')),
+    ]),
+  );
+  stage.work(branches);
+  const id = await stage.flows.start(branches);
+  for (const name of ['misspelt', 'ping']) await stage.flows.signal(branches, id, name);
+  await until(stage.cluster, () => log.length > 0);
+  await stage.flows.signal(branches, id, 'stop');
+  await reached(stage, [branches, id], 'completed');
+});
+
+test('an unread signal holds back the flag of a busy loop only for a while', async () => {
+  const busy = defineWorkflow('busy', async (flow) => {
+    const state = { isStopped: false, turns: 0 };
+    void flow.waitFor('stop').then(() => {
+      state.isStopped = true;
+    });
+    while (!state.isStopped) await flow.step(`turn ${++state.turns}`, () => {});
+    return state.turns;
+  });
+  const id = await stage.flows.start(busy);
+  for (const name of ['misspelt', 'stop']) await stage.flows.signal(busy, id, name);
+  stage.work(busy);
+  assert.equal(await stage.flows.result(busy, id), guessedRoundsMax + 1);
+});
+
+test('a signal with the same name and idempotency key counts once, even after the end', async () => {
+  const votes = defineWorkflow('votes', (flow) =>
+    Promise.all([
+      flow.waitFor('first', { signal: 'vote' }),
+      flow.waitFor('second', { signal: 'vote' }),
+    ]),
+  );
+  stage.work(votes);
+  const id = await stage.flows.start(votes);
+  const vote = (voter: string) =>
+    stage.flows.signal(votes, id, 'vote', voter, { idempotencyKey: voter });
+  for (const voter of ['ada', 'ada', 'bob']) await vote(voter);
+  assert.deepEqual(await stage.flows.result(votes, id), ['ada', 'bob']);
+  await vote('bob');
+  await assert.rejects(vote('cy'), { details: { refusal: 'RUN_ENDED' } });
+});
+
+test('the sleeps that have lost their races do not count as open', async () => {
+  const chatty = defineWorkflow('w', async (flow) => {
+    for (let at = 0; ; at++)
+      await Promise.race([
+        flow.waitFor(`${at}`, { signal: 'line' }),
+        flow.sleep(`idle ${at}`, '1d'),
+      ]);
+  });
+  const replay = new Replay(chatty, { run: 'w/a', uid: '', stamp: '', length: 0, entries: [] });
+  for (let at = 0; at < taskLimits.openMax + 10; at++)
+    replay.note({ name: `${at}`, kind: 'signal', state: 'done', size: 0 });
+  await replay.advance();
+  assert.deepEqual(
+    [replay.mistake, replay.listening(false)],
+    [undefined, { waits: [`${taskLimits.openMax + 10}`] }],
+  );
+});

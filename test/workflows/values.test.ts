@@ -1,0 +1,106 @@
+// Values and errors arrive as they left, and a bug is reported with its stack.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { createClient } from '../../src/client/with-recipes.ts';
+import { type KommanderError, systemClock } from '../../src/index.ts';
+import { defineWorkflow, openWorkflows, workflowMachine } from '../../src/workflows/index.ts';
+import { problemLimits, problemOf } from '../../src/workflows/problems.ts';
+import { Reporter, warningLimits } from '../../src/workflows/worker/reporting.ts';
+import { eventually } from '../server/support.ts';
+import { portCluster, portTokens } from '../support/port-cluster.ts';
+import { reached, sharedStage } from './support.ts';
+
+const stage = sharedStage();
+
+test('a Buffer and a Uint8Array stay what they are, also in a replay through the client (slow)', async (t) => {
+  const http = { listen: '127.0.0.1:0', tokens: [portTokens.full] };
+  await using cluster = await portCluster({
+    a: { machines: { workflows: workflowMachine }, http },
+  });
+  const client = createClient({ urls: [cluster.url('a')], token: portTokens.full });
+  t.after(() => client.close());
+  await using flows = openWorkflows(client);
+  const bytes = {
+    z: Buffer.from('a'),
+    a: [new Uint8Array([1]), new Map([['b', Buffer.from('b')]])],
+  };
+  const child = defineWorkflow('child', async (_flow, input: unknown) => input);
+  const files = defineWorkflow('files', async (flow, input: unknown) => [
+    input,
+    await flow.step('render', () => bytes),
+    await flow.child('child', child, bytes),
+    await flow.waitFor('upload'),
+  ]);
+  const first = flows.work([files, child]);
+  const id = await flows.start(files, bytes);
+  await eventually('it waits', async () => (await flows.inspect(files, id))?.waitsFor === 'upload');
+  await first.stop();
+  await flows.signal(files, id, 'upload', bytes);
+  await using elsewhere = openWorkflows(client);
+  const result = flows.result(files, id);
+  elsewhere.work([files]);
+  assert.deepEqual(await result, [bytes, bytes, bytes, bytes]);
+});
+
+test('the error of a step keeps its class and plain properties, up to its parent and caller', async () => {
+  const properties = { code: 11_000, status: 409, isFinal: true };
+  const insert = (): never => {
+    throw Object.assign(new RangeError('duplicate key'), properties, {
+      request: { password: 'x' },
+    });
+  };
+  const signUp = defineWorkflow('sign-up', (flow) => flow.step('insert', insert, { attempts: 1 }));
+  const seen = (error: unknown): unknown => [error instanceof RangeError, { ...(error as object) }];
+  const parent = defineWorkflow('parent', (flow) =>
+    flow.child('sign-up', signUp, undefined).catch((error: KommanderError) => seen(error.cause)),
+  );
+  stage.work(signUp, parent);
+  const expected = [true, { name: 'RangeError', ...properties }];
+  assert.deepEqual(await stage.flows.run(parent), expected);
+  assert.deepEqual(
+    await stage.flows.run(signUp).catch((error: Error) => seen(error.cause)),
+    expected,
+  );
+});
+
+test('an error keeps a bounded number of short properties, and always its code', () => {
+  const many = Object.fromEntries(Array.from({ length: 50 }, (_, at) => [`field ${at}`, at]));
+  const { fields = {} } = problemOf({ message: 'no', body: 'x'.repeat(300), ...many, code: 7 });
+  assert.deepEqual(
+    [Object.keys(fields).length, fields.code, fields.body],
+    [problemLimits.fieldsMax, 7, undefined],
+  );
+});
+
+function customerOf(order: { customer?: { id: string } }): string {
+  return (order.customer as { id: string }).id;
+}
+const buggy = defineWorkflow('buggy', async (flow) =>
+  customerOf(await flow.step('load', () => ({}))),
+);
+
+test('onError gets the place of a bug in a function', async () => {
+  stage.work(buggy);
+  await reached(stage, [buggy, await stage.flows.start(buggy)], 'failed');
+  assert.match(stage.errors[0]?.stack ?? '', /Cannot read properties.*\n\s+at customerOf /);
+});
+
+test('without onError, a bug is one warning with its stack', async (t) => {
+  const warnings = t.mock.method(process, 'emitWarning', () => {}).mock;
+  stage.flows.work([buggy]);
+  for (const id of ['a', 'b']) await assert.rejects(stage.flows.run(buggy, undefined, { id }));
+  assert.equal(warnings.callCount(), 1);
+  assert.match(
+    JSON.stringify(warnings.calls[0]?.arguments),
+    /buggy\/a.*Cannot read.*at customerOf /,
+  );
+});
+
+test('a worker warns of a bounded number of places at a time', (t) => {
+  const warnings = t.mock.method(process, 'emitWarning', () => {}).mock;
+  const reporter = new Reporter({ ...systemClock, monotonicMs: () => 0 }, undefined);
+  for (let at = 0; at < 2 * warningLimits.placesMax; at++)
+    reporter.ofRun({ error: new Error('no'), run: `w${at}/a`, isNotable: true });
+  assert.equal(warnings.callCount(), warningLimits.placesMax);
+});
