@@ -279,6 +279,17 @@ test('a switch begins anew if another program deletes the write-ahead log', asyn
   assert.deepEqual(await restarted.read(cents), [50, 70]);
 });
 
+test('a switch ends a trial that is under way, which then has no verdict', async (t) => {
+  await using replica = await filled();
+  let switching: Promise<unknown> | undefined;
+  during(t, 'DROP TABLE', () => {
+    switching ??= replica.switchTo(2);
+  });
+  await assert.rejects(async () => replica.machine.tryVersion(2), { code: 'PARTITION_BUSY' });
+  await switching;
+  assert.deepEqual(await replica.read(cents), [50, 70]);
+});
+
 test('closing ends migrations that never would, also those that wait for a process', async (t) => {
   const endless = `WITH RECURSIVE n AS (SELECT 1 FROM posts UNION ALL SELECT 1 FROM n)
     SELECT count(*) FROM n; ${rebuild}`;

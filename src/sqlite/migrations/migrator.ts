@@ -173,10 +173,11 @@ export class Migrator {
         await attempt({ database, span, withRemote: noting, onStep });
         return true;
       } catch (error) {
+        signal.throwIfAborted();
         const isLast = count === migratorLimits.attemptsMax;
         const hasEnded = error instanceof ProcessFailure;
         if (hasEnded && (!error.hasStarted || (isLast && !hasAnswered))) this.#giveUp(error);
-        else if (isLast || signal.reason === error || (!hasEnded && database.log.isAttached()))
+        else if (isLast || (!hasEnded && database.log.isAttached()))
           throw error;
         else await this.#pauseAfter(error, count);
       } finally {
