@@ -167,7 +167,7 @@ export class Migrator {
           }),
         );
       const onStep = (step: string): void => {
-        this.step = step;
+        this.step = step.toWellFormed();
       };
       try {
         await attempt({ database, span, withRemote: noting, onStep });
@@ -177,8 +177,7 @@ export class Migrator {
         const isLast = count === migratorLimits.attemptsMax;
         const hasEnded = error instanceof ProcessFailure;
         if (hasEnded && (!error.hasStarted || (isLast && !hasAnswered))) this.#giveUp(error);
-        else if (isLast || (!hasEnded && database.log.isAttached()))
-          throw error;
+        else if (isLast || (!hasEnded && database.log.isAttached())) throw error;
         else await this.#pauseAfter(error, count);
       } finally {
         this.step = undefined;

@@ -31,9 +31,9 @@ async function tryOnCopy(job: Job, moment: Moment): Promise<boolean> {
     await removeFile(files, files.triedPath);
     await withRemote(async (remote) => {
       try {
-        onStep('copying the database');
         await log.reading(async () => {
           await remote.open(files.path, moment, true);
+          onStep('copying the database');
           await remote.exec(['PRAGMA synchronous = OFF']);
           await remote.run('VACUUM INTO ?', [[files.triedPath]]);
           await remote.close();

@@ -11,7 +11,7 @@ import { demandVersion, gateRefusal, isGated } from './demands.ts';
 import { planFirstSwitch } from './first-switch.ts';
 import { sharedMachineSurvey, sharedSurvey, survey } from './survey.ts';
 import { planSwitch, type SwitchPlan } from './switch-plan.ts';
-import { runningMigrations } from './under-way.ts';
+import { isTrialLong } from './under-way.ts';
 
 /** A call that the version of its partition does not take. */
 export interface EarlyCall {
@@ -72,7 +72,7 @@ const optionalElectionsMax = 5;
 /**
  * Resolves once the partition has left the version, or something blocks that. Writes wait for this,
  * so a member that is silent for a quarter of an election timeout already counts as an obstacle,
- * and so does a long trial in a cluster.
+ * and so does a long trial.
  *
  * @throws NODE_CLOSED
  */
@@ -99,19 +99,6 @@ async function awaitUnblocked(replicas: Replicas, call: EarlyCall): Promise<void
     patientUntilMs = isSilent ? (patientUntilMs ?? deadlineMs) : undefined;
     return nowMs(replicas) >= (patientUntilMs ?? Infinity);
   });
-}
-
-/**
- * A single node has no writes that could go on elsewhere, and begins with its new code if it can.
- */
-function isTrialLong(replicas: Replicas): boolean {
-  const longMs = replicas.settings.electionMs / 2;
-  return (
-    replicas.peers.table.size > 0 &&
-    runningMigrations(replicas).some(
-      ({ stage, elapsedMs }) => stage === 'trial' && elapsedMs >= longMs,
-    )
-  );
 }
 
 /** What blocks a switch that the members can run: a trial, here or in another partition. */

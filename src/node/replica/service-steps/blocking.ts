@@ -168,7 +168,7 @@ export async function notingTrial(
   if (!peerLacks(replicas.peers, nodeId, 'trials') || !hasContact(replicas.peers, nodeId))
     return await asking;
   const silentMsMax = underWayLimits.silentElectionsMax * replicas.settings.electionMs;
-  const begun = { ...trial, silentMsMax, beganMs: nowMs(replicas), step: undefined };
+  const begun = { ...trial, silentMsMax, beganMs: nowMs(replicas), step: undefined, stayCount: 0 };
   notePeerMigrations(replicas, nodeId, [{ ...begun, stage: 'trial' }]);
   const hasPassed = await asking;
   notePeerMigrations(replicas, nodeId, []);

@@ -24,6 +24,9 @@ export const underWayLimits = {
   silentElectionsMax: 600,
 } as const;
 
+/** How often in an election timeout a node looks at its migrations, and tells of them. */
+const reviewsPerElection = 4;
+
 interface Told extends Omit<Migration, 'beganMs'> {
   readonly elapsedMs: number;
 }
@@ -41,6 +44,7 @@ const newsCodec = record<News>({
       stage: choice(['trial', 'switch']),
       silentMsMax: whole,
       step: optional(text),
+      stayCount: whole,
       elapsedMs: whole,
     }),
     underWayLimits.toldMax,
@@ -66,9 +70,9 @@ export const migrationsTopic: Topic<News, News, Replicas> = {
 /** Notes a migration of this node. The peers learn of it by `tellPeers`, or if it lasts. */
 export function beginMigration(
   replicas: Replicas,
-  given: Omit<Migration, 'beganMs' | 'step'>,
+  given: Omit<Migration, 'beganMs' | 'step' | 'stayCount'>,
 ): Migration {
-  const migration = { ...given, beganMs: nowMs(replicas), step: undefined };
+  const migration = { ...given, beganMs: nowMs(replicas), step: undefined, stayCount: 0 };
   replicas.serviceSteps.migrations.add(migration);
   return migration;
 }
@@ -118,7 +122,7 @@ export function tickMigrations(replicas: Replicas): void {
     if (isOver || !peers.table.has(peer) || isRefusing(peers, peer)) ofPeers.delete(peer);
   }
   if (migrations.size + informed.size === 0) return;
-  if (node.tickCount % Math.ceil(settings.electionTicks / 4) !== 0) return;
+  if (node.tickCount % Math.ceil(settings.electionTicks / reviewsPerElection) !== 0) return;
   for (const peer of informed) if (!peers.table.has(peer)) informed.delete(peer);
   for (const migration of migrations) void reviewStep(replicas, migration);
   void tellPeers(replicas);
@@ -130,11 +134,15 @@ async function reviewStep(
   migration: Migration,
 ): Promise<void> {
   const { machine } = partitions.get(migration.partitionId) ?? {};
-  if (serviceSteps.askedForStep.has(migration)) return;
+  if (serviceSteps.askedForStep.has(migration)) {
+    migration.stayCount += 1;
+    return;
+  }
   serviceSteps.askedForStep.add(migration);
   const [answer] = await Promise.allSettled([(async () => await machine?.agenda?.())()]);
-  if (answer.status === 'fulfilled')
-    migration.step = answer.value?._migrations?.step?.toWellFormed();
+  const step = answer.status === 'fulfilled' ? answer.value?._migrations?.step : undefined;
+  const isSame = step !== undefined && step === migration.step;
+  Object.assign(migration, { step, stayCount: isSame ? migration.stayCount + 1 : 0 });
   serviceSteps.askedForStep.delete(migration);
 }
 
@@ -164,6 +172,17 @@ export function busyText(replicas: Replicas, peer: NodeId): string | undefined {
   const { partitionId, version, stage, beganMs } = blocking;
   const forText = durationText(nowMs(replicas) - beganMs);
   return `has been busy for ${forText} with the ${stage === 'trial' ? 'trial of the ' : ''}migration of partition ${partitionId} to version ${version}`;
+}
+
+/**
+ * Whether a trial on any node has stayed at one step for half an election timeout.
+ * Its whole time would not tell: on a busy computer, a process takes that long to start.
+ */
+export function isTrialLong({ serviceSteps }: Replicas): boolean {
+  const { migrations, ofPeers } = serviceSteps;
+  return [...migrations, ...[...ofPeers.values()].flatMap((each) => each.migrations)].some(
+    ({ stage, stayCount }) => stage === 'trial' && stayCount >= reviewsPerElection / 2,
+  );
 }
 
 /** Whether this node is applying a switch to its replica. */

@@ -51,6 +51,8 @@ export interface Migration {
   readonly silentMsMax: number;
   /** What it is doing, if the machine tells. */
   step: string | undefined;
+  /** How often in a row it was found at that step, or its machine had not answered. */
+  stayCount: number;
 }
 
 interface PeerMigrations {
