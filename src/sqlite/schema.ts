@@ -19,7 +19,6 @@ import {
   type CheckedRow,
   firstStage,
   foreignKeyCheck,
-  parentIndexCheck,
   runStages,
   type Stage,
   temporaryCheck,
@@ -152,7 +151,6 @@ export function stagesOf(versions: Versions, { from, to, isTrial }: Span): Stage
       return [
         temporaryCheck,
         definitionsCheck(version),
-        ...(changes.isEmpty ? [] : [parentIndexCheck]),
         ...[...new Set(broken.map(({ child }) => child.table))].map(foreignKeyCheck),
         ...changed.flatMap(rowChecks),
       ];

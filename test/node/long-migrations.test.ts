@@ -224,6 +224,18 @@ test('the status follows the trials and a switch that outlasts every timeout (sl
   assert.equal(bench.ledCounts.length, 3);
 });
 
+test('a node whose switch takes longer than those of its peers does not count as slow (slow)', async () => {
+  await using cluster = await countedCluster();
+  const [quick, slow] = [benchOf(cluster, 'concurrent'), benchOf(cluster, 'concurrent')];
+  slow.switchMs = 100 * electionMs;
+  await quick.deploy('ab');
+  await slow.deploy('c');
+  await cluster.until(() => hasSwitched(cluster), 'the switch on a');
+  await cluster.run(10 * electionMs);
+  assert.ok(cluster.seat('c').observed.some(({ name }) => name === 'replica-lagging'));
+  assert.equal(cluster.node('c').status().lagging, false);
+});
+
 test('a leader that is stopped in the switch starts again without waiting for it (slow)', async () => {
   await using cluster = await countedCluster();
   const bench = benchOf(cluster, 'concurrent');

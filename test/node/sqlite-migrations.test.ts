@@ -9,6 +9,7 @@ import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { after, type TestContext, test } from 'node:test';
 import { command, defineMachine } from '../../src/index.ts';
+import { Connection } from '../../src/sqlite/connection.ts';
 import { type Database, sqlite } from '../../src/sqlite/index.ts';
 import { migratorLimits } from '../../src/sqlite/migrations/migrator.ts';
 import { remoteLimits } from '../../src/sqlite/migrations/remote.ts';
@@ -248,6 +249,19 @@ test('a full disk moves the trial into the database, and makes the switch wait',
   assert.equal(refused.size, 0);
   assert.ok(sizes.every((size) => size <= before));
   assert.deepEqual(await replica.read(cents), [50, 70]);
+});
+
+test('the commit of a process stays if the disk is full just after it', async (t) => {
+  await using replica = await filled();
+  during(t, 'COMMIT', () => {
+    const fail = (): never => {
+      throw Object.assign(new Error('database or disk is full'), { errcode: 13 });
+    };
+    t.mock.method(Connection.prototype, 'step', fail, { times: 1 });
+  });
+  await replica.switchTo(2);
+  await replica.write((db) => db.run('UPDATE posts SET cents = cents + 1'));
+  assert.deepEqual([await versionOf(replica), await replica.read(cents)], [2, [51, 71]]);
 });
 
 test('checkpoints wait for a switch, and one that follows keeps it', async (t) => {

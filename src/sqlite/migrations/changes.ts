@@ -37,22 +37,15 @@ export class Changes {
   /** The conflict resolution REPLACE makes an insert or update delete rows, in triggers too. */
   #isReplacing = false;
   #unread: Iterable<string>;
-  #isEmpty = true;
 
   /** @param definitions the `CREATE` statements of the version before */
   constructor(definitions: Iterable<string>) {
     this.#unread = definitions;
   }
 
-  /** Whether no statement has written a row or changed a definition. */
-  get isEmpty(): boolean {
-    return this.#isEmpty;
-  }
-
   /** Takes a statement that is about to run, however often. */
   note({ tokens, effect }: SqlStatement): void {
     if (effect === 'read' || effect === 'none') return;
-    this.#isEmpty = false;
     if (effect === 'write') return this.#noteWrite(tokens);
     const verb = wordOf(tokens[0]);
     const name = objectOf(tokens, 'table');

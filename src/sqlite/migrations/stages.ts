@@ -33,13 +33,6 @@ export const temporaryCheck: Check = {
     row && `"${String(row.name)}" is temporary, and would be gone after a restart`,
 };
 
-/** SQLite finds a foreign key whose parent lacks a unique index when it compiles the check. */
-export const parentIndexCheck: Check = {
-  sql: 'EXPLAIN PRAGMA main.foreign_key_check',
-  subject: 'the schema',
-  problemOf: () => undefined,
-};
-
 /** It reads every row of the table, or without one of all tables. */
 export function foreignKeyCheck(table?: string): Check {
   const argument = table === undefined ? '' : `('${table.replaceAll("'", "''")}')`;
