@@ -236,7 +236,7 @@ test('a node whose switch takes longer than those of its peers does not count as
   assert.equal(cluster.node('c').status().lagging, false);
 });
 
-test('a leader that is stopped in the switch starts again without waiting for it (slow)', async () => {
+test('a leader that is killed in the switch starts again without waiting for it (slow)', async () => {
   await using cluster = await countedCluster();
   const bench = benchOf(cluster, 'concurrent');
   bench.switchMs = 30 * electionMs;
@@ -244,7 +244,14 @@ test('a leader that is stopped in the switch starts again without waiting for it
   await cluster.until(() => bench.ledCounts.length === 3, 'the last trial');
   await cluster.run(longMs + 3 * electionMs);
   const leader = await cluster.leader(1);
-  await cluster.close(leader);
+  // With a later entry, the log stores that the switch is committed.
+  const { type, data } = v2.encode({ name: 'add', input: { key: 'later' } });
+  cluster
+    .node(leader)
+    .replicate(1, type, data)
+    .catch(() => {});
+  await cluster.run(electionMs);
+  await cluster.crash(leader);
   const beganMs = cluster.time.monotonicMs();
   await bench.deploy(leader);
   assert.ok(cluster.time.monotonicMs() - beganMs < 5 * electionMs);

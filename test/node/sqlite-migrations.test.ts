@@ -269,28 +269,36 @@ test('checkpoints wait for a switch, and one that follows keeps it', async (t) =
   await using replica = await filled();
   const log = commits.mock.calls[0]?.this as WriteAheadLog;
   let checkpointing: Promise<unknown> | undefined;
+  let versionAtTurn: Promise<number> | undefined;
   during(t, 'DROP TABLE', () => {
+    versionAtTurn = log.exclusively(() => versionOf(replica));
     checkpointing = log.checkpoint();
   });
   await replica.switchTo(2);
   await checkpointing;
+  assert.equal(await versionAtTurn, 2);
   await replica.write((db) => db.run('UPDATE posts SET cents = cents + 1'));
   assert.deepEqual(await replica.read(cents), [51, 71]);
 });
 
-test('a switch begins anew if another program deletes the write-ahead log', async (t) => {
-  await using replica = await filled();
-  let isDeleted = false;
-  during(t, 'DROP TABLE', () => {
-    if (!isDeleted)
+test('a switch outlasts the deletion of the write-ahead log by another program', async (t) => {
+  for (const moment of ['open', 'run']) {
+    await using replica = await filled();
+    let isDeleted = false;
+    intercept(t, ({ kind }, ask) => {
+      if (kind !== moment || isDeleted) return ask();
+      isDeleted = true;
       for (const end of ['wal', 'shm'])
         rmSync(join(replica.directory, `partition-1.sqlite-${end}`));
-    isDeleted = true;
-  });
-  await replica.switchTo(2);
-  await replica[Symbol.asyncDispose]();
-  await using restarted = sqliteReplica(second, replica.directory);
-  assert.deepEqual(await restarted.read(cents), [50, 70]);
+      return ask();
+    });
+    await replica.switchTo(2);
+    assert.deepEqual(await replica.read(cents), [50, 70], moment);
+    await replica.machine.appliedIndex();
+    await replica[Symbol.asyncDispose]();
+    await using restarted = sqliteReplica(second, replica.directory);
+    assert.deepEqual(await restarted.read(cents), [50, 70], moment);
+  }
 });
 
 test('a switch ends a trial that is under way, which then has no verdict', async (t) => {

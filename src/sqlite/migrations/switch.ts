@@ -54,6 +54,7 @@ export function switchRemotely(job: Job, given: SwitchEntry): Promise<void> {
     let isWatched = false;
     const adopt: StandIn = () => {
       own.reload();
+      assert(own.summary.index === given.entry.index, 'the node sees the commit of its process');
       own.summary.sums = rehearsal.summary.sums;
       connection.forgetStatements();
       watch(connection, tablesOf(versions, own.summary), own.summary);
@@ -141,7 +142,6 @@ async function commit(
   remote: RemoteConnection,
   { index }: CommittedEntry,
 ): Promise<void> {
-  log.checkAttached();
   const noteNoCommit = log.expectCommit();
   try {
     await remote.exec(['COMMIT']);
