@@ -10,13 +10,13 @@ const placesMax = 8;
 /** If this many of the newest records are damaged, the backup cannot be recognised. */
 const digestsMax = 8;
 /** A larger record is looked for in a listing, and not fetched. */
-export const smallBytesMax = 262_144;
+export const markLimits = { smallBytesMax: 262_144 } as const;
 
 /** The mark of a record that has its entries. */
 export function markOf(place: string, record: BackupRecord): Mark {
   const { sequence, timeMs, logs } = record;
   const byteLength = logs.reduce((sum, { runs }) => sum + runs.byteLength, 0);
-  const isLarge = byteLength > smallBytesMax;
+  const isLarge = byteLength > markLimits.smallBytesMax;
   return { place, sequence, timeMs, digests: [digestOf(record)], isLarge };
 }
 

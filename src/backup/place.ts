@@ -6,7 +6,7 @@ import { isKommanderError, KommanderError } from '../base/errors.ts';
 import { errorCodeOf } from '../base/thrown.ts';
 import type { BackupStore, StoreCall } from '../ports/backup-store.ts';
 import { type BackupRecord, recordName, recordsPrefix, sequenceIn } from './format.ts';
-import { isMarked, markOf, smallBytesMax } from './marks.ts';
+import { isMarked, markLimits, markOf } from './marks.ts';
 import type { Mark } from './memory.ts';
 import { getRecord, namesIn, type Objects } from './objects.ts';
 
@@ -226,7 +226,7 @@ async function hasObject(
   { name, bytes }: { readonly name: string; readonly bytes: Uint8Array },
   call: StoreCall,
 ): Promise<boolean> {
-  if (bytes.byteLength > smallBytesMax)
+  if (bytes.byteLength > markLimits.smallBytesMax)
     return (await store.list(name, { ...call, after: undefined, limit: 1 })).names[0] === name;
   const pieces = await store.get(name, call);
   for await (const _ of pieces ?? []);

@@ -54,6 +54,18 @@ describe('a directory', () => {
     assert.deepEqual(left.sort(), ['.drafts', join('.drafts', 'b'.repeat(32))]);
   });
 
+  test('a directory that has had objects is not made again, nor filled under its mount point', async (t) => {
+    const root = join(await rootFor(t), 'mounted');
+    const [writer, reader] = [directoryStore(root), directoryStore(root)];
+    await writer.putIfAbsent('a/b', Buffer.of(1), call);
+    await reader.list('a/', { ...call, after: undefined, limit: 1 });
+    await rm(root, { recursive: true });
+    await assert.rejects(writer.putIfAbsent('a/c', Buffer.of(1), call), /is it mounted/);
+    await mkdir(root);
+    await assert.rejects(reader.putIfAbsent('a/c', Buffer.of(1), call), /is it mounted/);
+    assert.deepEqual(await readdir(root), []);
+  });
+
   test('a write syncs its file and its folders, also those of a failed attempt', async (t) => {
     const root = await rootFor(t);
     await using sample = await open(root);

@@ -28,14 +28,22 @@ test('the entries of a service are shown as text, and another entry of the type 
 });
 
 test('upgrade status says when the old code may be deleted', () => {
-  const textFor = (neededVersion: number | undefined): string => {
+  const textFor = (neededVersion: number | undefined, backup = {}): string => {
     const nodes = [{ node: 'a', oldestVersion: 1, newestVersion: 2, heldVersion: undefined }];
     const versions = [{ version: 2, partitions: [1] }];
-    const machines = [{ machine: 'shows', nodes, versions, heldBackBy: [], neededVersion }];
+    const machines = [
+      { machine: 'shows', nodes, versions, heldBackBy: [], neededVersion, ...backup },
+    ];
     const wayBack = { generation: 6, endedBy: [], isCertain: true, waitsFor: [] };
     return upgradeText({ nodes: [], features: [], wayBack, machines });
   };
   assert.match(textFor(1), /shows: 1 partition in version 2; a has 1 to 2\n {2}keep the code from/);
   assert.match(textFor(2), /before version 2 may be deleted; only backups from before/);
   assert.match(textFor(undefined), /delete no earlier code/);
+  assert.match(
+    textFor(2, { backupNeededVersion: 1 }),
+    /older cuts .* need the code from version 1/,
+  );
+  assert.match(textFor(2, { backupNeededVersion: 2 }), /no cut .* needs earlier code/);
+  assert.match(textFor(2, { backupNeededVersion: 0 }), /backup needs is not known yet/);
 });

@@ -9,78 +9,22 @@ import type { BackupOptions } from '../../src/index.ts';
 import { memoryLimits } from '../../src/node/api/backup/memory.ts';
 import { checkBackup, listBackup } from '../../src/offline/backup/checking.ts';
 import { restoreBackup } from '../../src/offline/backup/restore.ts';
-import type { Clock } from '../../src/ports/clock.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
 import { backedUp, membersOf, opened, textsOf, write } from '../support/backups.ts';
 import {
-  type CounterCluster,
-  type Counters,
-  counterCluster,
-  counters,
-  keys,
-} from '../support/counter-cluster.ts';
+  backupOf,
+  countsAt,
+  dateOf,
+  fickleStore,
+  restoredAt,
+  settingsFor,
+  textsAt,
+} from '../support/continuous-backups.ts';
+import { type CounterCluster, counterCluster, keys } from '../support/counter-cluster.ts';
 import { withoutSkips } from '../support/earlier-version.ts';
-import { type Hazard, type MemoryStore, memoryStore } from '../support/memory-store.ts';
-import {
-  codeOf,
-  type NodeCluster,
-  type NodeClusterOptions,
-  nodeCluster,
-  text,
-} from '../support/node-cluster.ts';
+import { memoryStore } from '../support/memory-store.ts';
+import { codeOf, nodeCluster, text } from '../support/node-cluster.ts';
 import { nodeDisk } from '../support/node-disk.ts';
-
-/** Long ticks, because these tests let many seconds pass. */
-const pace = { tickMs: 100, electionTicks: 5 };
-
-function settingsFor(to: MemoryStore, more: Partial<BackupOptions> = {}) {
-  return { ...pace, backup: { to, ...more } };
-}
-
-/** A store whose calls fail while `isAway`. */
-function fickleStore(): MemoryStore & { isAway: boolean } {
-  const hazard: Hazard = () => {
-    if (store.isAway) throw new Error('connection refused');
-  };
-  const store = { ...memoryStore(hazard), isAway: false };
-  return store;
-}
-
-const dateOf = ({ time }: { readonly time: Clock }): Date => new Date(time.wallMs());
-
-async function restoredAt(
-  { objects }: MemoryStore,
-  at: Date | undefined,
-  options: NodeClusterOptions = {},
-): Promise<NodeCluster> {
-  const fresh = nodeCluster({ seed: 2, nodes: 1, ...options });
-  const wal = fresh.seat('a').disk.attach(systemClock);
-  const from = memoryStore(undefined, objects);
-  const { partitions } = await restoreBackup({
-    from,
-    at,
-    wal,
-    nodeId: 'a',
-    members: membersOf(fresh),
-  });
-  await fresh.open('a', { partitions });
-  return fresh;
-}
-
-async function textsAt(store: MemoryStore, at?: Date): Promise<readonly string[]> {
-  await using fresh = await restoredAt(store, at);
-  return textsOf(fresh, 'a');
-}
-
-/** The counts that the keys have after a restore. */
-async function countsAt(store: MemoryStore, at: Date): Promise<number[]> {
-  const machines: Counters[] = [];
-  const machine = (_: string, id: number): Counters => (machines[id] ??= counters());
-  await using fresh = await restoredAt(store, at, { machine });
-  return keys.map((key) => machines[fresh.node('a').partitionOf(key)]?.counts.get(key) ?? 0);
-}
-
-const backupOf = (cluster: NodeCluster, nodeId = 'a') => cluster.node(nodeId).status().backup;
 
 test('a backup is restored to a time, ships nothing while idle, and is complete after a close', async () => {
   const store = memoryStore();

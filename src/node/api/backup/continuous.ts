@@ -126,6 +126,9 @@ async function ask(api: Api, continuous: Continuous): Promise<void> {
       api.observe({ level: 'warn', name: 'backup-went-back', fields: { shipper } });
     continuous.progress = progress;
     continuous.logs = logs;
+    // The shipper takes back what it has said of a backup that is lost or damaged.
+    if (progress.isRefused && newestCutMs === undefined)
+      [continuous.currentMs, continuous.newestCutMs] = [continuous.startMs, undefined];
     continuous.currentMs = Math.max(continuous.currentMs, askedMs - ageMs);
     continuous.newestCutMs = newestCutMs ?? continuous.newestCutMs;
     continuous.failure = progress.failure;

@@ -4,6 +4,7 @@
 
 import type { Mark } from '../../../backup/memory.ts';
 import type { Objects } from '../../../backup/objects.ts';
+import { isKommanderError } from '../../../base/errors.ts';
 import { messageOf } from '../../../base/thrown.ts';
 import { partitionOf } from '../../replica/index.ts';
 import { clusterIdOf, messageText, nowMs } from '../../shared/index.ts';
@@ -52,6 +53,8 @@ async function look(api: Api, continuous: Continuous, wanted: Mark | number): Pr
     const isRefused = code.isRefusal(error);
     if (isRefused && !watch.isRefused)
       api.observe({ level: 'error', name: 'backup-not-seen', fields: { error } });
+    // A store that is away, or denies access, still has what it had.
+    if (!isKommanderError(error, 'BACKUP_STORE_FAILED')) watch.agreedMs = undefined;
     watch.seen = undefined;
     watch.failure = messageText(messageOf(error));
     watch.isRefused = isRefused;
@@ -92,7 +95,7 @@ export function noteAgreed(watch: Watch, mark: Mark | undefined, timeMs: number)
  * no reason to think that its place has any cut.
  */
 export function believedUntilMs(api: Api, watch: Watch): number | undefined {
-  const { agreedMs, failure, isRefused } = watch;
-  if (agreedMs === undefined || isRefused) return undefined;
+  const { agreedMs, failure } = watch;
+  if (agreedMs === undefined) return undefined;
   return failure === undefined && nowMs(api) - agreedMs < trustMs ? Infinity : agreedMs;
 }

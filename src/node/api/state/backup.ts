@@ -107,10 +107,11 @@ export interface Watch {
   readonly ended: AbortController;
   /** Of the next look; infinite while one is under way. */
   dueMs: number;
-  /** When the place was last seen to have the cluster's last record. */
+  /** When the place last had the cluster's last record, unless it was seen to differ since. */
   agreedMs: number | undefined;
   /** The mark of that record, unless a later look has failed. */
   seen: Mark | undefined;
+  /** Of the last look. */
   failure: string | undefined;
   isRefused: boolean;
 }
