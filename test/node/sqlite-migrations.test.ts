@@ -15,6 +15,7 @@ import { migratorLimits } from '../../src/sqlite/migrations/migrator.ts';
 import { remoteLimits } from '../../src/sqlite/migrations/remote.ts';
 import { ProcessFailure, SqlProcess } from '../../src/sqlite/processes/sql-process.ts';
 import { WriteAheadLog } from '../../src/sqlite/write-ahead-log.ts';
+import { bytesOfSnapshot } from '../../src/testing/snapshot-bytes.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
 import { anything, type SqliteReplica, sqliteReplica } from '../support/sqlite-replica.ts';
 
@@ -284,6 +285,8 @@ test('checkpoints wait for a switch, and one that follows keeps it', async (t) =
 test('a switch outlasts the deletion of the write-ahead log by another program', async (t) => {
   for (const moment of ['open', 'run']) {
     await using replica = await filled();
+    // After its checkpoint, a process would find the tables even without the log.
+    await bytesOfSnapshot(await replica.machine.snapshot());
     let isDeleted = false;
     intercept(t, ({ kind }, ask) => {
       if (kind !== moment || isDeleted) return ask();
