@@ -2,8 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { KommanderError } from '../../src/index.ts';
 import { defineWorkflow, openWorkflows, workflowMachine } from '../../src/workflows/index.ts';
+import { portCluster } from '../support/port-cluster.ts';
 import { reached, until, workflowCluster } from './support.ts';
 
 test('a worker that is cut off is aborted before another goes on, and writes nothing (slow)', async (t) => {
@@ -64,4 +66,20 @@ test('a step that was lost with its worker runs again before a cancellation undo
   await cluster.advance(8_000);
   await reached({ cluster, flows }, [charge, id], 'cancelled');
   assert.deepEqual(log, [log[0], log[0], 'refund']);
+});
+
+test('a step that blocks the only node for longer than its lease keeps its result (slow)', async () => {
+  await using cluster = await portCluster({ a: { machines: { workflows: workflowMachine } } });
+  await using flows = openWorkflows(cluster.node('a'));
+  let count = 0;
+  const video = defineWorkflow('video', (flow) =>
+    flow.step('render', async () => {
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2_200);
+      await sleep(100);
+      return ++count;
+    }),
+  );
+  flows.work([video], { leaseMs: 2_000, onError() {} });
+  // On a loaded computer the lease may end all the same, and the result is then handed in.
+  assert.equal(await flows.run(video), 1);
 });

@@ -4,12 +4,18 @@ import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
+import { KommanderError } from '../../src/index.ts';
 import { defineWorkflow } from '../../src/workflows/index.ts';
+import { release, startChild } from '../../src/workflows/service/children.ts';
+import type { Save } from '../../src/workflows/service/inputs.ts';
+import { checkShard } from '../../src/workflows/service/invariants.ts';
 import { cancel, retry, start } from '../../src/workflows/service/operating.ts';
-import { signal } from '../../src/workflows/service/signals.ts';
+import { indexedRun } from '../../src/workflows/service/shard-runs.ts';
+import { signal, signalOnce } from '../../src/workflows/service/signals.ts';
 import { limits, type Run, shardIn, type Turn } from '../../src/workflows/service/state.ts';
 import { due } from '../../src/workflows/service/waits.ts';
 import { check, review, save, take } from '../../src/workflows/service/working.ts';
+import { handIn, handInsMax } from '../../src/workflows/worker/late-results.ts';
 import { Replay, taskLimits } from '../../src/workflows/worker/replay.ts';
 import { quickStart } from '../support/quick-start.ts';
 
@@ -124,4 +130,69 @@ test('a rejection that a function leaves unhandled fails its run, and not the pr
     program,
   ]);
   assert.match(stdout, /^"a" has failed \(no\) while nothing awaited it.* 0\n$/);
+});
+
+test('a run remembers a bounded number of keys of signals', () => {
+  const turn = newTurn();
+  const run = started(turn, 'a');
+  const isAccepted = (key: number): boolean => {
+    run.signals = [];
+    signalOnce(turn, run, { workflow: 'w', id: 'a', name: 's', idempotencyKey: `${key}` });
+    return run.signals.length > 0;
+  };
+  for (let key = 0; key <= limits.signalKeysMax; key++) isAccepted(key);
+  assert.deepEqual([isAccepted(1), isAccepted(0)], [false, true]);
+});
+
+/** Takes the only ready run, and writes as a worker of release 0.4.0 does. */
+function write(turn: Turn, run: Run, written: Pick<Save, 'changes' | 'status'>): void {
+  take(turn, { shard: '', workflows: ['w'], count: 1, leaseMs: 2_000 });
+  save(turn, { run: run.key, token: turn.shard.lastToken, ...written });
+  checkShard(turn.shard);
+}
+
+test('a worker that names no listening waits gets signals for all its waits', () => {
+  const turn = newTurn();
+  const run = started(turn, 'a');
+  const send = (name: string) => signal(turn, run, { workflow: 'w', id: 'a', name });
+  const changes = ['early', 'late'].map(
+    (name) => ({ name, kind: 'signal', state: 'waiting', target: name, size: 0 }) as const,
+  );
+  send('early');
+  write(turn, run, { changes, status: 'waiting' });
+  send('late');
+  assert.deepEqual([run.waits, run.signals], [undefined, []]);
+});
+
+test('a child that its parent may undo outlasts the limits, until it is released', () => {
+  const turn = newTurn();
+  Object.assign(turn.context, { send() {} });
+  const parent = { run: 'p/1', stamp: '', name: 'child' };
+  startChild(turn, { workflow: 'w', id: 'child', input: undefined, parent, hasUndo: true });
+  write(turn, indexedRun(turn.shard, 'w/child'), { changes: [], status: 'completed' });
+  const isKeptAfterOthers = (prefix: string): boolean => {
+    for (let at = 0; at < 20; at++)
+      cancel(turn, started(turn, prefix + at, 'x'.repeat(250_000)), {});
+    checkShard(turn.shard);
+    return turn.shard.runs.has('w/child');
+  };
+  assert.equal(isKeptAfterOthers('a'), true);
+  release(turn, { shard: '', workflow: 'w', ids: ['child'] });
+  assert.equal(isKeptAfterOthers('b'), false);
+});
+
+test('a late result is handed in a bounded number of times', async () => {
+  let count = 0;
+  const late = (): Promise<never> => {
+    count += 1;
+    return Promise.reject(
+      new KommanderError('not now', { code: 'STATE_FULL', details: { reason: '' } }),
+    );
+  };
+  const link = { service: { late }, pause: async () => {} };
+  const change = { name: 'a', kind: 'step', state: 'done', size: 0 } as const;
+  await assert.rejects(handIn(link as never, { version: 2 } as never, change), {
+    code: 'STATE_FULL',
+  });
+  assert.equal(count, handInsMax);
 });

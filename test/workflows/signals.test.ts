@@ -95,24 +95,42 @@ for (const [style, body] of Object.entries(carts))
       assert.deepEqual([result, unreadSignals], [['apple', 'bread', 'cheese'], ['add']]);
     });
 
-test('a reminder loop gets the approval that comes between two of its races', async () => {
-  const approval = defineWorkflow('approval', async (flow) => {
-    for (let day = 1; ; day++) {
-      const answer = await Promise.race([
-        flow.waitFor<string>(`answer ${day}`, { signal: 'answer' }),
-        flow.sleep(`working hours ${day}`, '8h'),
-      ]);
-      if (answer !== undefined) return { answer, day };
-      await flow.step(`remind ${day}`, () => {});
-      await flow.sleep(`night ${day}`, '16h');
-    }
+for (const isWrapped of [false, true])
+  test(`a reminder loop gets the approval that comes between two races, by ${isWrapped ? 'a function' : 'a wait'}`, async () => {
+    const approval = defineWorkflow(`approval-${isWrapped}`, async (flow) => {
+      const wait = (day: number) => flow.waitFor<string>(`answer ${day}`, { signal: 'answer' });
+      const ask = isWrapped ? async (day: number) => await wait(day) : wait;
+      for (let day = 1; ; day++) {
+        const answer = await Promise.race([ask(day), flow.sleep(`working hours ${day}`, '8h')]);
+        if (answer !== undefined) return { answer, day };
+        await flow.step(`remind ${day}`, () => {});
+        await flow.sleep(`night ${day}`, '16h');
+      }
+    });
+    stage.work(approval);
+    const id = await stage.flows.start(approval);
+    await stage.cluster.advance(36 * hourMs);
+    await stage.flows.signal(approval, id, 'answer', 'yes');
+    await stage.cluster.advance(13 * hourMs);
+    assert.deepEqual((await reached(stage, [approval, id], 'completed')).result, {
+      answer: 'yes',
+      day: 3,
+    });
   });
-  stage.work(approval);
-  const id = await stage.flows.start(approval);
-  await stage.cluster.advance(36 * hourMs);
-  await stage.flows.signal(approval, id, 'answer', 'yes');
-  await stage.cluster.advance(13 * hourMs);
-  assert.deepEqual(await stage.flows.result(approval, id), { answer: 'yes', day: 3 });
+
+test('a loop of signals is not held back by a loop of timers beside it', async () => {
+  const both = defineWorkflow('both', (flow) => {
+    const listen = async (): Promise<unknown> => await flow.waitFor('line 0', { signal: 'line' });
+    const tick = async (): Promise<never> => {
+      for (let at = 0; ; at++) await flow.sleep(`tick ${at}`, '1h');
+    };
+    return Promise.race([listen(), tick()]);
+  });
+  stage.work(both);
+  const id = await stage.flows.start(both);
+  await stage.cluster.advance(1.5 * hourMs);
+  await stage.flows.signal(both, id, 'line', 'hello');
+  assert.equal((await reached(stage, [both, id], 'completed')).result, 'hello');
 });
 
 test('signals that came before a deadline are read before it, although no worker was there', async () => {

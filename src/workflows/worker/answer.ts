@@ -16,6 +16,10 @@ export interface Scene {
   round: number;
   /** The callbacks of `Promise.race` and its like that have been called. */
   readonly called: WeakSet<object>;
+  /** How many answers take part in each of them, by the callback that rejects it. */
+  readonly contestants: WeakMap<object, number>;
+  /** The last round in which an answer has ended a contest whose other promises were no answers. */
+  soleWinRound?: number;
 }
 
 /** Whether the function waits for an answer, has left it behind in a race, or has done neither. */
@@ -144,9 +148,12 @@ export class Answer<Value = never> extends Promise<Value> {
     this.#awaitCount -= 1;
     this.#contests ??= [];
     this.#contests.push(contest);
+    const { contestants } = this.#scene;
+    contestants.set(onError, (contestants.get(onError) ?? 0) + 1);
     const call = <Given, Called>(callback: (given: Given) => Called, given: Given): Called => {
       this.#hasWon ||= !this.#isDecided(contest);
       this.#scene.called.add(callback);
+      if (contestants.get(onError) === 1) this.#scene.soleWinRound = this.#scene.round;
       return callback(given);
     };
     const onOwnValue = (value: Value): Result | PromiseLike<Result> => call(onValue, value);

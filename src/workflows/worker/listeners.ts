@@ -9,13 +9,21 @@ import type { Asked } from './tasks.ts';
 
 /**
  * A race is not seen where an asynchronous function stands between it and the wait. Then a signal
- * is held back on a guess, but only while the run is busy, and for at most this many of its
- * outcomes.
+ * is held back on a guess, but only while the run will go on without it, and for at most this many
+ * of its outcomes.
  */
 export const guessedRoundsMax = 100;
 
 /** `yields`: the wait takes a signal only if no unread one is older. */
 type Stance = 'listens' | 'yields' | 'deaf';
+
+/** What a function does beside its signal waits. After that, it may wait anew. */
+export interface Activity {
+  /** A step or call is under way. */
+  readonly isBusy: boolean;
+  /** Whether anything is open that ends without a signal, such as a sleep or a child. */
+  readonly willWake: () => boolean;
+}
 
 /** The open signal waits of one function. */
 export class Listeners {
@@ -31,6 +39,8 @@ export class Listeners {
    * The waits that have probably lost, and the round in which a later one has taken their signal.
    */
   readonly #replaced = new Map<Asked, number>();
+  /** Those rounds of `#passed` whose winner has raced promises that were no answers. */
+  readonly #surelyPassed = new Set<number>();
   #signalRound = 0;
 
   constructor(scene: Scene) {
@@ -39,7 +49,9 @@ export class Listeners {
 
   /** The function has asked for something in answer to this outcome. */
   noteReaction({ task, round }: Asked): void {
-    if (task.kind === 'sleep' || task.kind === 'signal') this.#passed.set(round, this.#scene.round);
+    if (task.kind !== 'sleep' && task.kind !== 'signal') return;
+    this.#passed.set(round, this.#scene.round);
+    if (this.#scene.soleWinRound === this.#scene.round) this.#surelyPassed.add(round);
   }
 
   /**
@@ -78,14 +90,14 @@ export class Listeners {
     return attention === 'lost' || lastRound < (this.#replaced.get(asked) ?? 0);
   }
 
-  /** @param isBusy a step or call is under way, after which the function may wait anew */
-  listening(isBusy: boolean): Listening {
+  /** For each signal, the wait that is to get it. */
+  listening(activity: Activity): Listening {
     const waits: string[] = [];
     const yielding: string[] = [];
     for (const own of this.#waits.values()) {
       const stances = Array.from(own, (asked) => ({
         asked,
-        stance: this.#stanceOf(asked, isBusy),
+        stance: this.#stanceOf(asked, activity),
       }));
       const first =
         stances.find(({ stance }) => stance === 'listens') ??
@@ -96,7 +108,7 @@ export class Listeners {
     return yielding.length === 0 ? { waits } : { waits, yielding };
   }
 
-  #stanceOf(asked: Asked, isBusy: boolean): Stance {
+  #stanceOf(asked: Asked, { isBusy, willWake }: Activity): Stance {
     const { task, answer, round } = asked;
     // A wait with a name of its own is one of several for its signal, as in a loop.
     const hasSuccessors = task.name !== signalOf(asked);
@@ -106,7 +118,9 @@ export class Listeners {
       return mayBePolled && this.#waits.get(task.name)?.size === 1 ? 'yields' : 'deaf';
     }
     const sinceRound = Math.max(this.#passed.get(round) ?? round, this.#signalRound);
-    if (!isBusy || this.#scene.round - sinceRound >= guessedRoundsMax) return 'listens';
+    if (this.#scene.round - sinceRound >= guessedRoundsMax) return 'listens';
+    const isSure = this.#surelyPassed.has(round) && this.#isPassed(asked);
+    if (!isBusy && !(isSure && willWake())) return 'listens';
     if (this.#isPassed(asked) && hasSuccessors) return 'deaf';
     if (this.#isPassed(asked) && !answer.isInContest) return 'yields';
     return answer.attention === 'none' ? 'yields' : 'listens';

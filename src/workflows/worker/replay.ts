@@ -76,7 +76,7 @@ export class Replay {
 
   readonly #workflow: Workflow;
   #script: Script | undefined;
-  readonly #scene: Scene = { round: 0, called: new WeakSet() };
+  readonly #scene: Scene = { round: 0, called: new WeakSet(), contestants: new WeakMap() };
   readonly #listeners = new Listeners(this.#scene);
   readonly #fanOuts: Pick<FanOut<never, unknown>, 'tryBegin'>[] = [];
   readonly #names = new Set<string>();
@@ -153,7 +153,12 @@ export class Replay {
     if (!hasSignalWaits) return undefined;
     if (this.isOver || stop !== undefined) return { waits: [] };
     const hasCalls = [...unanswered.values()].some(({ kind }) => kind === 'call');
-    return this.#listeners.listening(hasRunningSteps || hasCalls || backingOff.size > 0);
+    const isBusy = hasRunningSteps || hasCalls || backingOff.size > 0;
+    const willWake = (): boolean =>
+      [...this.open.values()].some(
+        (asked) => asked.task.kind !== 'signal' && !this.#listeners.hasLost(asked),
+      );
+    return this.#listeners.listening({ isBusy, willWake });
   }
 
   /** Fails the run for a mistake, unless it has made one before. */
