@@ -17,7 +17,7 @@ export interface Schema<Given = unknown, Output = Given> {
 
 declare const refusalBrand: unique symbol;
 
-/** For the compiler only: a command that returns `context.refuse(…)` has this refusal. */
+/** For the compiler only: whatever returns `context.refuse(…)` has this refusal. */
 export interface Refusal<Code extends string = string, Details = unknown> {
   readonly [refusalBrand]: { readonly code: Code; readonly details: Details };
 }
@@ -48,8 +48,13 @@ type Described<Each> =
 export type AnswerOf<Query> = Query extends {
   readonly options: { readonly combine?: (parts: never, input: never) => infer Answer };
 }
-  ? Answer
-  : OutcomeOf<Query>;
+  ? Exclude<Answer, Refusal>
+  : ResultOf<Query>;
+
+/** The answer of a query, or one of its refusals. */
+export type QueryAttempt<Query> =
+  | { readonly refusal: undefined; readonly result: AnswerOf<Query> }
+  | RefusalOf<Query>;
 
 /** The result of a command, or one of its refusals. */
 export type Attempt<Command> =

@@ -22,6 +22,12 @@ export const thresholds = {
   removalMs: 600_000,
   /** For how long a bug in `apply`, or a timer that has thrown, is told. */
   bugMs: 3_600_000,
+  /** A query, command or migration is slow from this time on. */
+  slowMs: 250,
+  /** Its finding is a warning if it has held the event loop for so long. */
+  heldMs: 500,
+  /** For how long it is told. */
+  slowToldMs: 600_000,
   /** For how long a continuous backup may lack a write. */
   backupAgeMs: 30_000,
   /** A consumer is stuck when an event has waited so long, or this share of a journal is unread. */

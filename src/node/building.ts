@@ -28,6 +28,7 @@ import { machineMaker } from './machines.ts';
 import type { Peers } from './peers/index.ts';
 import {
   answerTopics,
+  cancelTopic,
   failUnsentCalls,
   newPeers,
   Outbox,
@@ -209,6 +210,7 @@ export async function buildLayers(
     keepAlive,
     closing: undefined,
   };
+  answerTopics(peers, peers, [cancelTopic]);
   answerTopics(peers, replicas, replicaTopics);
   answerTopics(peers, control, controlTopics);
   answerTopics(peers, api, apiTopics);

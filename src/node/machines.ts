@@ -5,9 +5,9 @@ import { invalidOption } from '../base/errors.ts';
 import { partitionBusy } from '../cluster/map-commands.ts';
 import type { MachineFactory, StateMachine } from '../ports/state-machine.ts';
 import type { PartitionId } from '../ports/wal.ts';
-import type { ApplyBug } from '../typed/instance.ts';
+import type { Instance } from '../typed/instance.ts';
 import { instanceOf } from '../typed/machine.ts';
-import { noteBug } from './api/index.ts';
+import { noteBug, noteIncident } from './api/index.ts';
 import { systemMachine } from './control/index.ts';
 import type { Layers } from './layers.ts';
 import { isTemporary } from './own-stores.ts';
@@ -32,7 +32,10 @@ export function machineMaker(layersOf: () => Layers): MachineMaker {
     const { settings, api } = layersOf();
     if (trial?.partitionId === order.partitionId && trial.factory === order.factory)
       return trial.machine;
-    return applicationMachine(settings, order, (bug) => noteBug(api, bug));
+    return applicationMachine(settings, order, {
+      onBug: (bug) => noteBug(api, bug),
+      onIncident: (incident) => noteIncident(api, incident),
+    });
   };
   return {
     machineFor(partitionId) {
@@ -61,11 +64,14 @@ export interface Order {
   readonly factory: MachineFactory | undefined;
 }
 
+/** How a typed machine reports to its node, which may be in another thread. */
+export type MachineListener = Required<Pick<Instance<unknown>, 'onBug' | 'onIncident'>>;
+
 /** @throws INVALID_OPTION, and what the factory throws */
 export function applicationMachine(
   settings: NodeSettings,
   { partitionId, factory }: Order,
-  onBug: (bug: ApplyBug) => void,
+  listener: MachineListener,
 ): StateMachine | undefined {
   const frozen = settings.frozenMachines.get(factory);
   const machine = frozen === undefined ? factory?.(partitionId) : frozen.create(partitionId);
@@ -95,16 +101,17 @@ export function applicationMachine(
     checkNotNamed(settings, partitionId, typed.machine);
   const checkHeap = (imminentBytes: number): void => checkCopyFits(settings, imminentBytes);
   if (typed !== undefined) {
-    Object.assign(typed, { observe: settings.logger, clock: settings.clock, onBug, checkHeap });
+    Object.assign(typed, { observe: settings.logger, clock: settings.clock, checkHeap });
+    Object.assign(typed, listener, { partitionId });
     const given = [...settings.machines, ['', settings.stateMachine] as const];
     // Messages are parsed with the schemas of the code that will run them.
     typed.machines = given.map(([name, each]) => [name, settings.frozenMachines.get(each) ?? each]);
     typed.unfrozenEdit = frozen?.unfrozenEdit;
-    typed.watch = new MachineWatch(settings);
+    typed.watch = new MachineWatch(settings, typed);
     if (!settings.compareReplicas) typed.hasher = undefined;
   }
   if (machine !== undefined && typed?.store !== undefined) {
-    Object.assign(typed, { home: settings.storeHome, partitionId });
+    typed.home = settings.storeHome;
     if (isTemporary(settings.storeHome)) Reflect.deleteProperty(machine, 'appliedIndex');
   }
   return machine;

@@ -3,6 +3,7 @@
 
 import type { DatabaseSync, SQLInputValue, SQLOutputValue, StatementSync } from 'node:sqlite';
 import { FreeKommanderError } from '../base/errors.ts';
+import { systemClock } from '../time/system-clock.ts';
 import { reasonOf } from '../typed/commands/thrown.ts';
 import { loadSqlite, sqliteCodeOf } from '../wal/directory/node-sqlite.ts';
 import { replaceFunctions, type SqlSources } from './functions.ts';
@@ -13,6 +14,7 @@ import {
   isFileSound,
   sharedCodeOf,
 } from './result-codes.ts';
+import type { SelectRunner } from './rows.ts';
 import { checkAllowed, type Role, type SqlStatement, shownSql, statementsOf } from './sql.ts';
 import { temporaryDirectoryOf, useTemporaryDirectory } from './temporary-files.ts';
 
@@ -22,6 +24,8 @@ export interface Scope {
   readonly sources: SqlSources & { readonly key?: string };
   /** In a migration, this is told each statement. */
   readonly changes?: { note(statement: SqlStatement): void };
+  /** In a query, this may run the statements, so that it can stop them. */
+  readonly runner?: SelectRunner;
   /** The iterators that are closed when the run ends. */
   iterators?: Set<Iterator<unknown>>;
 }
@@ -71,6 +75,9 @@ export class Connection {
   readonly #temporaryDirectory: string | undefined;
   /** Whether the virtual tables were found sound since the connection was opened. */
   #wereIndexesChecked = false;
+  /** The last statement of the present run, with all its repetitions in a row, and the slowest. */
+  readonly #latest = { sql: '', elapsedMs: 0 };
+  readonly #slowest = { sql: '', elapsedMs: 0 };
   readonly #own = new Map<string, StatementSync>();
   readonly #prepared: Record<Role, Map<string, Prepared>> = {
     query: new Map(),
@@ -83,6 +90,11 @@ export class Connection {
     this.raw = new (loadSqlite().DatabaseSync)(path);
     this.#temporaryDirectory = temporaryDirectoryOf(path);
     replaceFunctions(this.raw, () => this.scope?.sources ?? { timeMs: 0 });
+  }
+
+  /** The statement that has taken longest in the last command, query or migration. */
+  get slowest(): { readonly sql: string; readonly elapsedMs: number } | undefined {
+    return this.#slowest.elapsedMs > 0 ? this.#slowest : undefined;
   }
 
   /** A statement of the library, which is kept. */
@@ -146,6 +158,8 @@ export class Connection {
     useTemporaryDirectory(this.#temporaryDirectory);
     const outer = this.scope;
     this.scope = scope;
+    this.#latest.elapsedMs = 0;
+    this.#slowest.elapsedMs = 0;
     try {
       return run();
     } finally {
@@ -205,6 +219,26 @@ export class Connection {
       if (!isBug) failedStatements.set(shared, sql);
       throw Object.assign(shared, { code, errcode });
     }
+  }
+
+  /** As `attempt`, and notes the time. */
+  timed<Result>(sql: string, use: () => Result): Result {
+    const beganMs = systemClock.monotonicMs();
+    try {
+      return this.attempt(sql, use);
+    } finally {
+      this.noteTime(sql, systemClock.monotonicMs() - beganMs);
+    }
+  }
+
+  /** Takes the time of a statement of the application, or of one of its rows. */
+  noteTime(sql: string, elapsedMs: number): void {
+    const latest = this.#latest;
+    latest.elapsedMs = elapsedMs + (latest.sql === sql ? latest.elapsedMs : 0);
+    latest.sql = sql;
+    if (latest.elapsedMs <= this.#slowest.elapsedMs) return;
+    this.#slowest.sql = sql;
+    this.#slowest.elapsedMs = latest.elapsedMs;
   }
 
   /** The error of a query is no part of the state, so queries share one check of the indexes. */

@@ -1,17 +1,13 @@
 // The database that commands, queries and migrations get. It binds values in the same way in every
 // version of Node.js, and returns rows as plain objects.
 
-import type { SQLInputValue, StatementSync } from 'node:sqlite';
+import type { SQLInputValue } from 'node:sqlite';
 import { inspect, types } from 'node:util';
 import { watch } from '../base/thenables.ts';
 import type { CompilableQuery, Database, SqlChanges, Statement } from './api.ts';
 import type { Connection, Prepared, Scope } from './connection.ts';
+import { plain, type Reading, reader, type Select, type SelectRunner } from './rows.ts';
 import { lastRowid, statementsOf } from './sql.ts';
-
-interface Reading {
-  readsBigInts: boolean;
-  returnsArrays: boolean;
-}
 
 type Method = 'run' | 'get' | 'all';
 type Given = readonly unknown[];
@@ -32,21 +28,37 @@ export function databaseOf(current: () => Connection | undefined): Database {
 
   function call(method: Method, sql: string, given: Given, reading = usualReading): never {
     const connection = active();
-    return connection.attempt(sql, () => {
+    const { runner } = connection.scope;
+    if (runner !== undefined) return runBy(runner, method, selectOf(sql, given, reading)) as never;
+    return connection.timed(sql, () => {
       const prepared = connection.prepared(sql, connection.scope.role);
       const run = (): unknown => execute(prepared, method, given.map(bound), reading);
       return prepared.setsSequence ? keepingSequences(connection, run) : run();
     }) as never;
   }
 
-  function iterate(sql: string, given: Given, reading: Reading): IterableIterator<never> {
+  function ownRows(sql: string, given: Given, reading: Reading): Iterator<object> {
     const connection = active();
-    const { scope } = connection;
-    const prepared = connection.attempt(sql, () => connection.fresh(sql, scope.role));
+    const prepared = connection.attempt(sql, () => connection.fresh(sql, connection.scope.role));
     if (prepared.effect !== 'read') throw new TypeError('iterate() only reads; use all()');
     const rows = connection.attempt(sql, () =>
       reader(prepared, reading).iterate(...given.map(bound)),
     );
+    return {
+      next() {
+        // This use of `prepared` keeps its statement from the garbage collector.
+        const next = connection.timed(prepared.statement.sourceSQL, () => rows.next());
+        return next.done === true ? next : { value: plain(next.value) };
+      },
+      return: () => rows.return?.() as IteratorResult<object>,
+    };
+  }
+
+  function iterate(sql: string, given: Given, reading: Reading): IterableIterator<never> {
+    const connection = active();
+    const { scope } = connection;
+    const rows =
+      scope.runner?.iterate(selectOf(sql, given, reading)) ?? ownRows(sql, given, reading);
     scope.iterators ??= new Set();
     scope.iterators.add(rows);
     const end = (): IteratorResult<never> => {
@@ -57,9 +69,8 @@ export function databaseOf(current: () => Connection | undefined): Database {
       [Symbol.iterator]: () => iterator,
       next() {
         if (active().scope !== scope) throw new TypeError('the command of this iterator has ended');
-        // This use of `prepared` keeps its statement from the garbage collector.
-        const next = connection.attempt(prepared.statement.sourceSQL, () => rows.next());
-        return next.done === true ? end() : { value: plain(next.value) as never };
+        const next = rows.next();
+        return next.done === true ? end() : { value: next.value as never };
       },
       return: end,
     };
@@ -103,8 +114,25 @@ export function databaseOf(current: () => Connection | undefined): Database {
       active();
       for (const statement of statementsOf(sql)) call('run', statement.sql, []);
     },
-    transaction: <Result>(run: () => Result): Result => active().atomically(() => finished(run())),
+    transaction<Result>(run: () => Result): Result {
+      const connection = active();
+      // A query has nothing to undo, and may be ended where it could not release a savepoint.
+      if (connection.scope.role === 'query') return finished(run());
+      return connection.atomically(() => finished(run()));
+    },
   });
+}
+
+function selectOf(sql: string, given: Given, { readsBigInts, returnsArrays }: Reading): Select {
+  return { sql, values: given.map(bound), readsBigInts, returnsArrays };
+}
+
+function runBy(runner: SelectRunner, method: Method, select: Select): unknown {
+  if (method === 'all') return runner.all(select);
+  const row = runner.first(select);
+  if (method === 'get') return row;
+  const none = select.readsBigInts ? 0n : 0;
+  return { changes: none, lastInsertRowid: none };
 }
 
 function execute(
@@ -153,22 +181,9 @@ function finished<Result>(result: Result): Result {
   );
 }
 
-function reader(prepared: Prepared, { readsBigInts, returnsArrays }: Reading): StatementSync {
-  const { statement } = prepared;
-  if (prepared.readsBigInts !== readsBigInts) statement.setReadBigInts(readsBigInts);
-  if (prepared.returnsArrays !== returnsArrays) statement.setReturnArrays(returnsArrays);
-  prepared.readsBigInts = readsBigInts;
-  prepared.returnsArrays = returnsArrays;
-  return statement;
-}
-
 function narrowed(integer: number | bigint): number | bigint {
   const number = Number(integer);
   return Number.isSafeInteger(number) ? number : integer;
-}
-
-function plain(row: object): object {
-  return Array.isArray(row) ? row : { ...row };
 }
 
 function bound(value: unknown, position: number): SQLInputValue {

@@ -12,6 +12,7 @@ import type { Instance } from '../typed/instance.ts';
 import type { Header } from '../typed/service/header.ts';
 import type {
   JournalTable,
+  QueryJob,
   ServiceStore,
   Sources,
   StoreMethods,
@@ -36,6 +37,8 @@ import * as open from './open-database.ts';
 import { changeRows } from './operators/changing.ts';
 import { reportOtherKey, splitObstacleOf } from './other-keys.ts';
 import { OwnTables, type StoredResult } from './own-tables.ts';
+import { describedStatement } from './plans.ts';
+import { Queries } from './queries/queries.ts';
 import { outlastingSearches } from './ranked-search.ts';
 import { checkStored, migrate, schemaOf } from './schema.ts';
 
@@ -57,6 +60,8 @@ export class SqliteStore implements ServiceStore {
   readonly #outcomes: Codec<unknown>;
   readonly #file: DatabaseFile;
   readonly #migrator: Migrator;
+  /** Made at the first query, unless the clock is that of a test. */
+  #queries: Queries | undefined;
   /** The connection on which the application's code runs. */
   #active: Connection | undefined;
   /** No entry up to this index is given to `applying` again. */
@@ -87,6 +92,10 @@ export class SqliteStore implements ServiceStore {
       }),
     };
     instance.store = this.#file;
+    instance.slowStatement = () => {
+      const connection = this.#found()?.connection;
+      return connection?.slowest && describedStatement(connection.raw, connection.slowest.sql);
+    };
   }
 
   get header(): Header {
@@ -162,8 +171,30 @@ export class SqliteStore implements ServiceStore {
     this.#check();
     const { connection } =
       database !== undefined && this.header.version > 0 ? database : this.#blank();
+    return this.#readOn(connection, { role: 'query', sources: { timeMs } }, read);
+  }
+
+  /** Under the clock of a test, a query runs to its end, so that the test stays deterministic. */
+  querying<Result>(job: QueryJob<Result>): Result | Promise<Result> {
+    const { home } = this.#instance;
+    const database = this.#found();
+    if (home?.isRealTime !== true || database === undefined || this.header.version === 0) {
+      const run = job.prepare();
+      return this.reading(run, run.read);
+    }
+    this.#check();
+    this.#queries ??= new Queries({
+      instance: this.#instance,
+      file: this.#file,
+      clock: home.clock,
+      within: (connection, scope, read) => this.#readOn(connection, scope, read),
+    });
+    return this.#queries.run(database, job);
+  }
+
+  #readOn<Result>(connection: Connection, scope: Scope, read: () => Result): Result {
     try {
-      return this.#within(connection, { role: 'query', sources: { timeMs } }, read);
+      return this.#within(connection, scope, read);
     } catch (error) {
       this.#file.noteFailure(connection);
       throw error;

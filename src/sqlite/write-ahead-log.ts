@@ -151,7 +151,7 @@ export class WriteAheadLog {
     if (size <= walLimits.bytesMax) return;
     const isTooLong =
       size > 2 * (this.#firstBytes ?? size) || freeBytesOf(this.#files) < walLimits.freeBytesMin;
-    if (isTooLong) this.#holdUntil(checkpointing);
+    if (isTooLong) this.holdUntil(checkpointing);
   }
 
   /** Shortens a log that has outlasted its checkpoint or its load, even without commits. */
@@ -229,9 +229,9 @@ export class WriteAheadLog {
   }
 
   /** Runs `work`, which reads the database on a connection of its own. */
-  async reading(work: () => Promise<void>): Promise<void> {
+  async reading<Result>(work: () => Promise<Result>): Promise<Result> {
     this.#readingCount += 1;
-    await this.#track(work).finally(() => {
+    return await this.#track(work).finally(() => {
       this.#readingCount -= 1;
     });
   }
@@ -367,11 +367,12 @@ export class WriteAheadLog {
 
   #holding(work: () => Promise<void>): Promise<void> {
     const working = work();
-    this.#holdUntil(Promise.allSettled([working]));
+    this.holdUntil(Promise.allSettled([working]));
     return working;
   }
 
-  #holdUntil(end: Promise<unknown>): void {
+  /** Makes entries wait until `end`, which must not reject. */
+  holdUntil(end: Promise<unknown>): void {
     const hold: Promise<unknown> = Promise.all([this.hold, end]).then(() => {
       if (this.hold === hold) this.hold = undefined;
     });
@@ -416,7 +417,7 @@ export class WriteAheadLog {
     try {
       // This write changes nothing, but begins the log anew.
       const write = mayEnd ? ['PRAGMA user_version = 0'] : [];
-      const { busy, log, checkpointed } = await this.#copy(write, () => this.#holdUntil(hold));
+      const { busy, log, checkpointed } = await this.#copy(write, () => this.holdUntil(hold));
       const { size } = fstatSync(this.#log);
       const isWhole = busy === 0 && log === checkpointed;
       this.#dueBytes = size > this.#keptBytes ? size + walLimits.usualBytes : this.#keptBytes;

@@ -8,6 +8,7 @@ import type { LogIndex } from '../raft/types.ts';
 import type { Outcomes } from './commands/recent-outcomes.ts';
 import type { CommandEntry } from './definition.ts';
 import type { MachineFinding } from './health.ts';
+import type { Incident, SlowStatement } from './incidents.ts';
 import type { Call } from './service/formats.ts';
 
 /** A mistake in `apply`: an error such as a TypeError, or a result that is not data. */
@@ -46,6 +47,10 @@ export interface Instance<State> {
   checkHeap?: (imminentBytes: number) => void;
   /** Lets the node log and count each bug. */
   onBug?: (bug: ApplyBug) => void;
+  /** Lets the node name what is slow, and the bugs of queries. */
+  onIncident?: (incident: Incident) => void;
+  /** Of the command, query or migration that has just ended, if the state has statements. */
+  slowStatement?: () => SlowStatement | undefined;
   /** Lets the node name the command in which the machine fails or hangs. */
   watch?: CommandWatch;
   /** From the first time that a node asks for changes: see `service/changes.ts`. */
@@ -53,7 +58,7 @@ export interface Instance<State> {
   listener?: ChangeListener | undefined;
   /** For the simulator: see `service/invariants.ts`. */
   readonly checkInvariants?: () => void;
-  /** Set by a store that keeps the state in files. The node then sets the next two. */
+  /** Set by a store that keeps the state in files. The node then sets `home` too. */
   store?: OwnStore;
   home?: StoreHome;
   partitionId?: PartitionId;
@@ -62,12 +67,27 @@ export interface Instance<State> {
 /** The answer to a call: the partition's version, and what the query has returned if it ran. */
 export type Answer = readonly [version: number, answer?: unknown];
 
+/** What ends the work of a query that does not answer at once. */
+export interface QueryLimits {
+  /** On the monotonic clock of the instance. */
+  readonly deadlineMs: number;
+  readonly signal: AbortSignal | undefined;
+  /** The query may hold another node already, so it must hold this one only briefly. */
+  readonly isBrief?: boolean | undefined;
+}
+
+/** The method `query` of a typed machine. A machine of bytes is not given the limits. */
+export type LimitedQuery = (
+  request: Uint8Array,
+  limits?: QueryLimits,
+) => Uint8Array | Promise<Uint8Array>;
+
 /** Answers the queries of a node in the same thread. */
 export interface DirectQueries {
   /** The method of the state machine for which `answer` may stand in. */
   readonly query: unknown;
-  /** The answer may be a part of the state. Throws what the query throws. */
-  answer(call: Call, timeMs: number): Answer;
+  /** The answer is a copy. @throws MEMORY_FULL, and as `answerQuestion` */
+  answer(call: Call, timeMs: number, limits: QueryLimits): Answer | Promise<Answer>;
   /** Runs `run`, which gives several answers and never throws. */
   inOnePass(run: () => void): void;
 }

@@ -10,7 +10,7 @@ import { outcomeCodec } from './commands/outcome.ts';
 import { noOutcomes, noteOutcome } from './commands/recent-outcomes.ts';
 import { checkClientNumbers } from './data/json-codec.ts';
 import type { MachineDefinition } from './definition.ts';
-import type { Instance } from './instance.ts';
+import type { Instance, LimitedQuery } from './instance.ts';
 import { MemoryStore } from './memory/memory-store.ts';
 import { answerOf, answerTo } from './service/answering.ts';
 import { applyEntry, type Replica } from './service/applying.ts';
@@ -158,13 +158,13 @@ function stateMachineOf(
 ): StateMachine & { readonly state: unknown; readonly [instanceKey]: unknown } {
   const { newest } = versions;
   const { queries, check, accepts, frees, resultCodec } = newest.definition;
-  const query: StateMachine['query'] = (request) =>
-    whenWhole(instance, () => answerOf(replica, request));
+  const query: LimitedQuery = (request, limits) =>
+    whenWhole(instance, () => answerOf(replica, request, limits));
   const instance: Instance<object> = {
     machine,
     direct: {
       query,
-      answer: (call, timeMs) => answerTo(replica, call, timeMs),
+      answer: (call, timeMs, limits) => answerTo(replica, { call, timeMs }, limits),
       inOnePass: (run) => (store.readingAll === undefined ? run() : store.readingAll(run)),
     },
     outcomes: noOutcomes(),

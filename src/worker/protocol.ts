@@ -38,6 +38,7 @@ import type { NodeId } from '../ports/transport.ts';
 import type { PartitionId, Wal } from '../ports/wal.ts';
 import type { LogIndex } from '../raft/types.ts';
 import type { Outcomes } from '../typed/commands/recent-outcomes.ts';
+import type { Incident } from '../typed/incidents.ts';
 import type { ApplyBug, StoreTrouble } from '../typed/instance.ts';
 import type { CallbackId, Channel, ChannelEnd } from './channel.ts';
 import type { FlatEntries } from './entries.ts';
@@ -143,6 +144,7 @@ export interface ThreadHandlers {
   wantDurations(isWanted: boolean): void;
   serviceMeters(meters: OperationMeter[]): void;
   applyBug(bug: ApplyBug): void;
+  incident(incident: Incident): void;
   storeTrouble(id: PartitionId, trouble: StoreTrouble | undefined): void;
   discovered(nodes: readonly DiscoveredNode[]): void;
 }
@@ -194,12 +196,22 @@ export interface MachineHandlers {
   appliedIndex(id: PartitionId, settledIndex?: LogIndex): Promise<LogIndex>;
   /** @throws NOT_OFFERED, REQUEST_REFUSED */
   accepts(id: PartitionId, type: string, data: Uint8Array): void;
-  query(id: PartitionId, request: Uint8Array): Promise<Uint8Array>;
+  query(id: PartitionId, request: Uint8Array, limits?: SentLimits): Promise<Uint8Array>;
+  /** The caller of a query has given up. */
+  abortQuery(signalId: number): void;
   stateDigest(id: PartitionId): Promise<SentSnapshot | undefined>;
   stateOutline(id: PartitionId, focus: Uint8Array): Promise<SentSnapshot>;
   areFreeing(id: PartitionId, entries: readonly ProposalInput[]): boolean;
   /** Measures the application's heap, because the states are in that heap. */
   memory(needs: MemoryNeeds | undefined): SentMemory;
+}
+
+/** `QueryLimits` between the threads, whose clocks differ. */
+export interface SentLimits {
+  readonly restMs: number;
+  readonly isBrief: boolean | undefined;
+  /** Present if the query has a signal. */
+  readonly signalId: number | undefined;
 }
 
 export interface SentMemory {

@@ -15,7 +15,7 @@ import { statementsMax } from '../../src/http/operators/services/sql.ts';
 import { command, defineMachine, query, unchecked } from '../../src/index.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
 import { pageLimits } from '../../src/sqlite/operators/pages.ts';
-import { processLimits } from '../../src/sqlite/operators/process.ts';
+import { readerLimits, readers } from '../../src/sqlite/processes/readers.ts';
 import { encodeRequest } from '../../src/typed/service/formats.ts';
 import { shownValuesMax } from '../../src/typed/service/state-values.ts';
 import { sqlCall, sqlLimits } from '../../src/typed/service/tables.ts';
@@ -266,14 +266,25 @@ test('an endless statement is stopped while commands go on, and only few run at 
   );
 });
 
+test('EXPLAIN QUERY PLAN shows the plan of any statement, and runs none', async () => {
+  const planOf = async (sql: string, ...flags: string[]): Promise<unknown[]> =>
+    (await select(`explain query plan ${sql}`, ...flags)).map((row) => Object(row).detail);
+  assert.deepEqual(await planOf('select * from large where show = ?'), ['SCAN bookings']);
+  assert.deepEqual(await planOf('delete from bookings where rowid = 1', '--each-partition'), [
+    'SEARCH bookings USING INTEGER PRIMARY KEY (rowid=?)',
+  ]);
+  await refused(/EXPLAIN QUERY PLAN/, 'sql', 'shop', 'explain select 1');
+  await refused(/kind of statement/, 'sql', 'shop', 'explain query plan pragma page_size = 1');
+  await refused(/the tables are/, 'sql', 'shop', 'explain query plan select * from nothing_here');
+});
+
 test('a long answer comes in pages, and its bytes, memory and processes are bounded', async (t) => {
   const remote = `--partition=${node().partitionOf('a', shop)}`;
   const rows = await select(`${numbers} select i, hex(zeroblob(50)) from n limit 12000`, remote);
   assert.deepEqual([rows.length, (rows.at(-1) as { i: number }).i], [12_000, 12_000]);
   await refused(/too many bytes/, 'sql', 'shop', `${numbers} select zeroblob(4000000) from n`);
-  const usual = { ...processLimits };
-  t.after(() => Object.assign(processLimits, usual));
-  // This ends the process that has the usual limit.
+  const usual = { ...readerLimits };
+  t.after(() => Object.assign(readerLimits, usual));
   await refused(
     /limit of time/,
     'sql',
@@ -281,15 +292,18 @@ test('a long answer comes in pages, and its bytes, memory and processes are boun
     `${numbers} select max(i) from n`,
     '--timeout=200ms',
   );
-  processLimits.residentBytesMax = 128 * 2 ** 20;
+  await readers.endIdle();
+  readerLimits.residentBytesMax = 128 * 2 ** 20;
   await refused(
     /128 MiB of memory/,
     'sql',
     'shop',
     `${numbers} select randomblob(100000) from n order by 1`,
   );
-  processLimits.countMax = 0;
-  await refused(/statements already/, 'sql', 'shop', 'select 1');
+  readerLimits.countMax = 0;
+  await refused(/limit of time/, 'sql', 'shop', 'select 1', '--timeout=10ms');
+  readerLimits.waitingCountMax = 0;
+  await refused(/wait for a reader/, 'sql', 'shop', 'select 1');
 });
 
 test('a replica keeps the rest of only a few answers', async () => {

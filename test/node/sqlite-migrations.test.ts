@@ -8,6 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { after, type TestContext, test } from 'node:test';
+import { thresholds } from '../../src/base/thresholds.ts';
 import { command, defineMachine } from '../../src/index.ts';
 import { Connection } from '../../src/sqlite/connection.ts';
 import { type Database, sqlite } from '../../src/sqlite/index.ts';
@@ -17,6 +18,8 @@ import { ProcessFailure, SqlProcess } from '../../src/sqlite/processes/sql-proce
 import { WriteAheadLog } from '../../src/sqlite/write-ahead-log.ts';
 import { bytesOfSnapshot } from '../../src/testing/snapshot-bytes.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
+import type { Incident, SlowWork } from '../../src/typed/incidents.ts';
+import { instanceOf } from '../../src/typed/machine.ts';
 import { anything, type SqliteReplica, sqliteReplica } from '../support/sqlite-replica.ts';
 
 const root = mkdtempSync(join(tmpdir(), 'kommander-migrations-'));
@@ -364,4 +367,20 @@ test('a schema that is a series of migrations runs without cascades', async () =
   assert.deepEqual(await replica.write(cents), [5]);
   await replica.write((db) => db.run('DELETE FROM users'));
   assert.deepEqual(await replica.read(cents), []);
+});
+
+test('a slow migration is named with its slowest statement, and the plan of that', async (t) => {
+  await using replica = await filled();
+  const incidents: Incident[] = [];
+  Object.assign(instanceOf(replica.machine) ?? {}, { onIncident: incidents.push.bind(incidents) });
+  let passedMs = 0;
+  const monotonicMs = systemClock.monotonicMs.bind(systemClock);
+  during(t, 'INSERT INTO `__new_posts`', () => {
+    passedMs += 1_000 * thresholds.slowMs;
+  });
+  t.mock.method(systemClock, 'monotonicMs', () => monotonicMs() + passedMs);
+  await replica.switchTo(2);
+  const [{ kind, name, heldMs, statement = '', plan }] = incidents as [SlowWork];
+  assert.deepEqual([kind, name, heldMs, plan], ['migration', '2', 0, 'SCAN posts']);
+  assert.match(statement, /^INSERT INTO `__new_posts`/);
 });

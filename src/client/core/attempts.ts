@@ -2,12 +2,13 @@
 // idempotency key where the cluster cannot take one. When to make which attempt is decided in
 // calling.ts.
 
-import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import { FreeKommanderError, isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { ClientOptions } from '../api.ts';
 import { errorIn, type Fields, noAnswer, strangeAnswer, timePassed } from '../protocol/answers.ts';
 import type { Part } from '../protocol/batch.ts';
 import type { Admission, Limits } from './admission.ts';
 import { type Batcher, joinBatch, takesBatches } from './batching.ts';
+import type { Holding } from './holding.ts';
 import { alarm, stopwatch } from './runtime.ts';
 import { type Reply, send } from './sending.ts';
 import { noteHeaders, type Server } from './servers.ts';
@@ -44,8 +45,13 @@ export interface Request<Result> {
   readonly key?: string | undefined;
   /** Instead of `key`, for a call of a service: the node that is asked first. */
   readonly leader?: () => string | undefined;
+  /** Present for a query of a service, with the same request for a brief attempt. */
+  readonly holding?: Holding | undefined;
+  brief?(): Request<Result>;
   /** Reads a 2xx answer. @returns undefined if it is not that of a node */
-  readonly take?: ((reply: Reply, server: Server) => Promise<Result | undefined>) | undefined;
+  readonly take?:
+    | ((reply: Reply, server: Server) => Promise<Result | KommanderError | undefined>)
+    | undefined;
   /** The same as `path` and `take`, for a request that can be a part of a batch. */
   readonly operation?: ((ageMs: number) => Part) | undefined;
   readonly takeOutcome?: (outcome: Fields) => Result | undefined;
@@ -78,6 +84,10 @@ export class ServerAttempt {
   isUnsafe = false;
   /** The node has run the operation, whose outcome was too large for the answer to a batch. */
   hasRun = false;
+  /** Its server is to end the query after a moment (`holding.ts`). */
+  isBrief = false;
+  /** Its server has said that it works on the query, and keeps saying so. */
+  isWorking = false;
   /** The attempt's request is large, or the body of its answer is being read. */
   isTransferring: boolean;
   /** The age from which the next server is asked too; undefined while a server may hold it. */
@@ -99,8 +109,9 @@ export function makeAttempt<Result>(
   attempt: ServerAttempt,
   onOutcome: (outcome: Result | KommanderError) => void,
 ): void {
-  const { caller, request, credentials, signal } = call;
+  const { caller, credentials, signal } = call;
   const { server } = attempt;
+  const request = requestOf(call, attempt);
   if (!request.operation || !takesBatches(caller, server))
     return void outcomeAlone(call, attempt, undefined).then(onOutcome);
   const operation = request.operation(doubtAgeMs(call, attempt));
@@ -130,12 +141,13 @@ async function outcomeAlone<Result>(
       ? earlierRelease(server.url)
       : outcome;
   if (isUnknownOperation(outcome)) outcome = undefined;
-  outcome ??= await exchange(
-    call,
-    attempt,
-    request.path(doubtAgeMs(call, attempt)),
-    request.headers?.(),
-  );
+  const path = request.path(doubtAgeMs(call, attempt));
+  outcome ??= await exchange(call, attempt, path, request.headers?.());
+  // An earlier release makes no brief attempts.
+  if (isKommanderError(outcome, 'INVALID_ARGUMENT') && outcome.details.argument === 'isBrief') {
+    attempt.isBrief = false;
+    outcome = await exchange(call, attempt, path, request.headers?.());
+  }
   const isAlone = call.open.length === 1;
   if (!request.plainPath || !needsPlainPath(outcome) || (call.isWrite && !isAlone)) return outcome;
   attempt.isUnsafe = call.isWrite;
@@ -153,6 +165,10 @@ function doubtAgeMs<Result>({ open, keyAgeMs }: Attempts<Result>, attempt: Serve
   return first === undefined || first === attempt ? 0 : first.ageMs();
 }
 
+function requestOf<Result>({ request }: Attempts<Result>, attempt: ServerAttempt): Request<Result> {
+  return (attempt.isBrief ? request.brief?.() : undefined) ?? request;
+}
+
 function limitMsOf<Result>({ caller, restMs }: Attempts<Result>): number {
   return Math.max(1, Math.min(caller.attemptMs, restMs()));
 }
@@ -168,16 +184,31 @@ async function exchange<Result>(
   path: string,
   ownHeaders?: Readonly<Record<string, string>>,
 ): Promise<Result | KommanderError> {
-  const { caller, request, credentials, signal } = call;
+  const { caller, credentials, signal } = call;
   const { server } = attempt;
+  const request = requestOf(call, attempt);
   const { url } = server;
   if (!attempt.isRunning) return noAnswer(url, 'the call has ended');
-  const { method, body, key } = request;
-  const limitMs = limitMsOf(call);
+  const { method, body, key, holding } = request;
+  let limitMs = limitMsOf(call);
   const headers = { ...ownHeaders, ...credentials };
-  const sending = send(caller.fetch, server, { method, path, headers, body });
-  attempt.hangUp = () => sending.abort(timePassed(limitMs));
-  const cancel = alarm(limitMs, signal, attempt.hangUp);
+  let isTimeOver = false;
+  const hangUp = (): void => sending.abort(timePassed(limitMs));
+  const giveUp = (): void => {
+    isTimeOver = limitMs < caller.attemptMs && signal?.aborted !== true;
+    hangUp();
+  };
+  // The time of the attempt begins anew with each sign of life.
+  const onWorking = (): void => {
+    attempt.isWorking = true;
+    cancel();
+    limitMs = limitMsOf(call);
+    cancel = alarm(limitMs, signal, giveUp);
+  };
+  const message = { method, path, headers, body, onWorking: holding && onWorking };
+  const sending = send(caller.fetch, server, message);
+  attempt.hangUp = hangUp;
+  let cancel = alarm(limitMs, signal, giveUp);
   try {
     const reply = await sending.reply;
     attempt.isTransferring = true;
@@ -192,10 +223,15 @@ async function exchange<Result>(
       ? earlierRelease(url, error)
       : error;
   } catch (error) {
-    return noAnswer(url, error);
+    return holding && attempt.isWorking && isTimeOver ? tooSlow(holding) : noAnswer(url, error);
   } finally {
     cancel();
   }
+}
+
+function tooSlow({ name }: Holding): KommanderError {
+  const message = `the query ${name} had no answer in time, and was stopped; allow a longer timeoutMs, or see \`kommander explain\` for its slow statement`;
+  return new FreeKommanderError(message, { code: 'READ_TIMEOUT', details: { query: name } });
 }
 
 function earlierRelease(url: string, cause?: KommanderError): KommanderError {

@@ -22,6 +22,7 @@ import {
   ServerAttempt,
 } from './attempts.ts';
 import { tokenOf, withToken } from './credentials.ts';
+import type { Holding } from './holding.ts';
 import { alarm, jittered, stopwatch } from './runtime.ts';
 import { noteFailure, ranked, rankedFor, type Server } from './servers.ts';
 
@@ -129,6 +130,7 @@ function end<Result>(call: ClientCall<Result>): void {
   const { resolve, final } = call;
   if (resolve === undefined) return;
   call.resolve = undefined;
+  if (final === undefined) call.request.holding?.remember();
   for (const attempt of call.open) {
     if (!attempt.isRunning) continue;
     attempt.isRunning = false;
@@ -171,6 +173,9 @@ function goOn<Result>(call: ClientCall<Result>): number {
   if ((call.reason || open.length > 0) && call.restMs() <= 0) return giveUp(call);
   call.askedCount += 1;
   if (open.some((each) => each.isRunning && each.server === server)) return 0;
+  const { holding } = request;
+  if (holding !== undefined) holding.silent ??= open.find(mayBeHeld)?.server;
+  if (holding?.isSlow && holding.needsBrief(server)) return 0;
   call.awaited = begin(call, server);
   if (call.servers.length === 1) return Infinity;
   return request.waitMs || patienceFor(call, call.awaited, false);
@@ -208,11 +213,17 @@ function isRunning(attempt: ServerAttempt): boolean {
   return attempt.isRunning;
 }
 
+/** Whether the query itself may be why the attempt has no answer yet. */
+function mayBeHeld(attempt: ServerAttempt): boolean {
+  return !attempt.isBrief && !attempt.isWorking && attempt.ageMs() >= hangMsMin;
+}
+
 function begin<Result>(call: ClientCall<Result>, server: Server): ServerAttempt {
   const { request } = call;
   // What fits into a batch is small, and may never need its body.
   const isLarge = !request.operation && (request.body?.length ?? 0) > smallBodyLengthMax;
   const attempt = new ServerAttempt(server, isLarge);
+  attempt.isBrief = request.holding?.needsBrief(server) ?? false;
   call.open = call.open.concat(attempt);
   makeAttempt(call, attempt, (outcome) => {
     const isLate = call.resolve === undefined;
@@ -235,6 +246,7 @@ function patienceFor<Result>(
   hasOtherEnded: boolean,
 ): number {
   if (!attempt.isRunning || isOver(call)) return 0;
+  if (attempt.isWorking) return patienceMs;
   const { server } = attempt;
   const isBusy = attempt.isTransferring || call.caller.admission.callCount > impatientCallsMax;
   let restMs = 0;
@@ -255,6 +267,8 @@ function takeOutcome<Result>(
   outcome: Result | KommanderError,
 ): void {
   const { server } = attempt;
+  const { holding } = call.request;
+  if (holding !== undefined && tryTakeSlowness(call, holding, attempt, outcome)) return;
   if (!isKommanderError(outcome) || isVerdict(outcome)) {
     server.failure = undefined;
     call.final = outcome;
@@ -269,7 +283,8 @@ function takeOutcome<Result>(
   if (!mayHaveWritten) call.open = call.open.filter((each) => each !== attempt);
   if (call.signal?.aborted) {
     // A caller with a short time-out of its own must get past a server that hangs.
-    if (attempt.ageMs() >= hangMsMin + (call.request.waitMs ?? 0)) noteFailure(server);
+    const isLate = attempt.ageMs() >= hangMsMin + (call.request.waitMs ?? 0);
+    if (isLate && !attempt.isWorking) noteFailure(server);
     return;
   }
   const mayPass = isTransient(outcome) && !(isOfService && isBlockedSwitch(outcome));
@@ -290,6 +305,31 @@ function takeOutcome<Result>(
   if (call.isRefused || !call.reason || isSilence(call.reason) || !isSilence(outcome))
     call.reason = outcome;
   if (call.isRefused && !call.isWrite) call.final = ending(outcome, false);
+}
+
+/**
+ * Notes what the outcome of a query says about the servers that it may hold.
+ * @returns true if the query was too slow, which is no failure of its server
+ */
+function tryTakeSlowness<Result>(
+  call: ClientCall<Result>,
+  holding: Holding,
+  attempt: ServerAttempt,
+  outcome: Result | KommanderError,
+): boolean {
+  const error = isKommanderError(outcome) ? outcome : undefined;
+  if (error?.code !== 'OUTCOME_UNKNOWN') holding.noteFree(attempt.server);
+  else if (mayBeHeld(attempt)) holding.silent ??= attempt.server;
+  if (error === undefined && attempt.isBrief) holding.noteQuick();
+  if (error?.code !== 'READ_TIMEOUT' || error.details.query === undefined) return false;
+  call.open = call.open.filter((each) => each !== attempt);
+  call.reason = error;
+  if (error.details.stoppedBy === undefined) call.final = error;
+  else {
+    holding.isSlow = true;
+    holding.remember();
+  }
+  return true;
 }
 
 /** Whether no node was heard. */

@@ -15,6 +15,8 @@ export interface Message {
   readonly body: string | Uint8Array<ArrayBuffer> | undefined;
   /** Takes the body of a 2xx answer as it arrives. What it throws ends the request. */
   readonly onPiece?: (piece: Uint8Array) => void;
+  /** Called for each piece of an answer with the status 202, by which a node says that it works. */
+  readonly onWorking?: (() => void) | undefined;
 }
 
 /** `body` is there only if a `fetch` was given. */
@@ -37,13 +39,15 @@ interface Dispatcher {
   dispatch(request: object, handler: object): void;
 }
 
+const workingStatus = 202;
+
 const decoder = new TextDecoder();
 
 export function send(ownFetch: ClientOptions['fetch'], server: Server, message: Message): Sending {
   const dispatcher = Reflect.get(globalThis, dispatcherKey) as Dispatcher | undefined;
   if (!ownFetch && dispatcher && hasFetchOfNode()) return dispatch(dispatcher, server, message);
   const end = new AbortController();
-  const { method, path, headers, body, onPiece } = message;
+  const { method, path, headers, body, onPiece, onWorking } = message;
   const fetchReply = async (): Promise<Reply> => {
     const response = await (ownFetch ?? fetch)(server.url + path, {
       method,
@@ -54,14 +58,21 @@ export function send(ownFetch: ClientOptions['fetch'], server: Server, message: 
     });
     server.heardCount += 1;
     if (onPiece && response.ok) await response.body?.pipeTo(new WritableStream({ write: onPiece }));
-    return response;
+    if (!onWorking || response.status !== workingStatus || !response.body) return response;
+    const watching = new TransformStream<Uint8Array, Uint8Array>({
+      transform(piece, controller) {
+        onWorking();
+        controller.enqueue(piece);
+      },
+    });
+    return new Response(response.body.pipeThrough(watching), response);
   };
   return { reply: fetchReply(), abort: (reason) => end.abort(reason) };
 }
 
 function dispatch(dispatcher: Dispatcher, server: Server, message: Message): Sending {
   const { url, origin } = server;
-  const { method, body, onPiece } = message;
+  const { method, body, onPiece, onWorking } = message;
   // The same user agent as `fetch` sends: some firewalls require the header.
   const headers = { 'user-agent': 'node', ...message.headers };
   const { promise: reply, resolve, reject } = Promise.withResolvers<Reply>();
@@ -80,6 +91,7 @@ function dispatch(dispatcher: Dispatcher, server: Server, message: Message): Sen
     },
     onData(piece: Uint8Array) {
       server.heardCount += 1;
+      if (answer.status === workingStatus) onWorking?.();
       if (onPiece && answer.ok) onPiece(piece);
       else answer.pieces.push(piece);
       return true;

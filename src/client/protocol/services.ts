@@ -13,13 +13,15 @@ interface Once {
   readonly ageMs?: number | undefined;
 }
 
-/** A client has only the types, so it gives a query an idempotency key until it knows better. */
+/** A client has only the types, so it takes a name for a query until it knows better. */
 export interface ServiceOperation extends Once, Pick<GetOptions, 'consistency' | 'maxStalenessMs'> {
   readonly op: 'service';
   readonly service: string;
   readonly name: string;
   readonly input: string;
   readonly waitForMessages?: boolean | undefined;
+  /** The query may hold another node already, so it must hold this one only briefly. */
+  readonly isBrief?: boolean | undefined;
 }
 
 /** Commands that take effect as one list, in one version of one range. */

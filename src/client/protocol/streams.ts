@@ -48,7 +48,8 @@ export interface Notice {
   /** Comes without an item too, so that a quiet subscription can go on elsewhere. */
   readonly cursor?: string;
   /** The source has ended. */
-  readonly error?: HttpErrorBody;
+  /** Only the refusal of a query has a `cause`. */
+  readonly error?: HttpErrorBody & { readonly cause?: string };
 }
 
 /** Whether time or another node can help. */

@@ -5,6 +5,7 @@ import type {
   Arguments,
   Attempt,
   PublicNames,
+  QueryAttempt,
   ResultOf,
 } from '../../base/operation-types.ts';
 import type { RemoteLive } from './stream-api.ts';
@@ -50,15 +51,25 @@ export interface RemoteCommand<Command> {
   attempt(...given: Arguments<Command, CommandOptions>): Promise<Attempt<Command>>;
 }
 
-/** @throws INVALID_ARGUMENT, PERMISSION_DENIED, ROUTE_NOT_FOUND, REQUEST_REFUSED */
+/**
+ * @throws INVALID_ARGUMENT, PERMISSION_DENIED, ROUTE_NOT_FOUND
+ * @throws COMMAND_REFUSED, REQUEST_REFUSED the query has called `refuse`, or has thrown
+ * @throws READ_TIMEOUT the query was too slow for `timeoutMs`
+ */
 export type RemoteQuery<Query> = (
   ...given: Arguments<Query, QueryOptions>
 ) => Promise<AnswerOf<Query>>;
+
+interface RemoteQueryAttempt<Query> {
+  /** As the query, but a refusal is a result and not an error. */
+  attempt(...given: Arguments<Query, QueryOptions>): Promise<QueryAttempt<Query>>;
+}
 
 /** The public commands and queries of a service, for example `RemoteService<typeof shop>`. */
 export type RemoteService<Service extends AnyService> = {
   readonly [Name in PublicNames<Service['commands']>]: RemoteCommand<Service['commands'][Name]>;
 } & {
   readonly [Name in PublicNames<Service['queries']>]: RemoteQuery<Service['queries'][Name]> &
+    RemoteQueryAttempt<Service['queries'][Name]> &
     RemoteLive<Service['queries'][Name]>;
 };

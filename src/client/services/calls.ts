@@ -1,9 +1,11 @@
 // One call of a service in a request or operation of its own, and what its answer means.
 
-import { FreeKommanderError, isKommanderError } from '../../base/errors.ts';
+import { FreeKommanderError, isKommanderError, type KommanderError } from '../../base/errors.ts';
 import type { CallOptions } from '../api.ts';
 import type { Request } from '../core/attempts.ts';
 import { callServers } from '../core/calling.ts';
+import { Holding } from '../core/holding.ts';
+import { stopwatch } from '../core/runtime.ts';
 import { inSession, type Writer } from '../core/sessions.ts';
 import { errorOf, type Fields, fieldsIn } from '../protocol/answers.ts';
 import { batchLimits } from '../protocol/batch.ts';
@@ -29,7 +31,7 @@ export interface ServiceCall {
 /** A verdict that has been read. Its error is not that of an attempt, and must not be retried. */
 export type Ending =
   | { readonly value: unknown; readonly error?: undefined }
-  | { readonly error: Error };
+  | { readonly error: KommanderError };
 
 export type Terms = Omit<ServiceOperation, 'op' | 'service' | 'name' | 'input'>;
 
@@ -40,23 +42,34 @@ export async function callAlone(
   limits: CallOptions,
 ): Promise<Ending> {
   const { writer, routes } = remote;
-  const isKnownQuery = routes.names.get(call.name)?.isQuery === true;
   if (
     terms.idempotencyKey !== undefined ||
     (terms.consistency ?? terms.maxStalenessMs) !== undefined
   )
     return await send(remote, call, terms, limits);
-  if (isKnownQuery) {
-    try {
-      return await send(remote, call, terms, limits);
-    } catch (error) {
-      // A later version of the service has made a command of it.
-      if (!isKommanderError(error) || error.details.argument !== 'idempotencyKey') throw error;
-    }
+  const isQuery = routes.names.get(call.name)?.isQuery;
+  let rest = limits;
+  // Without an idempotency key no command runs, so a reader is never told that it may have written.
+  if (isQuery ?? terms.waitForMessages === undefined) {
+    const elapsedMs = stopwatch();
+    const asQuery = isQuery ? terms : ({ consistency: 'linearizable' } as const);
+    const ending = await send(remote, call, asQuery, limits).catch((error: unknown) => {
+      if (saysCommand(error)) return { error: error as KommanderError };
+      throw error;
+    });
+    if (!saysCommand(ending.error)) return ending;
+    const { timeoutMs = writer.timeoutMs } = limits;
+    rest = { ...limits, timeoutMs: Math.max(1, timeoutMs - elapsedMs()) };
   }
   return await inSession(writer, (idempotencyKey, sequence) =>
-    send(remote, call, { ...terms, idempotencyKey, sequence }, limits),
+    send(remote, call, { ...terms, idempotencyKey, sequence }, rest),
   );
+}
+
+/** Whether a node has refused a command that was sent as a query. */
+function saysCommand(error: unknown): boolean {
+  if (!isKommanderError(error, 'INVALID_ARGUMENT')) return false;
+  return error.details.argument === 'options' || error.details.argument === 'idempotencyKey';
 }
 
 function send(
@@ -81,23 +94,26 @@ export class ServiceRequest<Result> implements Request<Result> {
   readonly method = 'POST';
   readonly isWrite: boolean;
   readonly operation: Request<Result>['operation'];
-  readonly #routes: ServiceRoutes;
+  readonly holding: Holding | undefined;
+  readonly #remote: Remote;
   readonly #given: ServiceOperation | CommandGroup;
   readonly #hash: number | undefined;
   readonly #read: (fields: Fields) => Result | undefined;
   #body: string | undefined;
 
   constructor(
-    { routes }: Remote,
+    remote: Remote,
     given: ServiceOperation | CommandGroup,
     hash: number | undefined,
     read: (fields: Fields) => Result | undefined,
   ) {
-    this.#routes = routes;
+    this.#remote = remote;
     this.#given = given;
     this.#hash = hash;
     this.#read = read;
     this.isWrite = given.idempotencyKey !== undefined;
+    const isQuery = given.op === 'service' && !this.isWrite;
+    this.holding = isQuery ? new Holding(remote.routes.suspicions, given.name) : undefined;
     if (given.op === 'commands' || given.input.length <= batchLimits.valueBytesMax)
       this.operation = (ageMs) => (ageMs > 0 && this.isWrite ? { ...given, ageMs } : given);
   }
@@ -105,6 +121,11 @@ export class ServiceRequest<Result> implements Request<Result> {
   get body(): string {
     this.#body ??= JSON.stringify(this.#given);
     return this.#body;
+  }
+
+  brief(): Request<Result> {
+    const given = { ...this.#given, isBrief: true };
+    return new ServiceRequest(this.#remote, given, this.#hash, this.#read);
   }
 
   path(ageMs: number): string {
@@ -116,15 +137,17 @@ export class ServiceRequest<Result> implements Request<Result> {
   }
 
   leader(): string | undefined {
-    return this.#routes.rangeAt(this.#hash)?.leader;
+    return this.#remote.routes.rangeAt(this.#hash)?.leader;
   }
 
-  async take(reply: { text(): Promise<string> }): Promise<Result | undefined> {
-    return this.takeOutcome(fieldsIn(await reply.text()));
+  async take(reply: { text(): Promise<string> }): Promise<Result | KommanderError | undefined> {
+    const fields = fieldsIn(await reply.text());
+    // A slow query has failed after its answer had begun.
+    return 'error' in fields ? errorOf(Object(fields.error)) : this.takeOutcome(fields);
   }
 
   takeOutcome(fields: Fields): Result | undefined {
-    this.#routes.noteHint(fields.hint);
+    this.#remote.routes.noteHint(fields.hint);
     return this.#read(fields);
   }
 }

@@ -2,7 +2,7 @@
 // session, which the partition takes as one list. The rules are those of `core/grouping.ts`, but
 // the client only guesses the range, so the node leaves out what it cannot write there.
 
-import { isKommanderError } from '../../base/errors.ts';
+import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import { callServers } from '../core/calling.ts';
 import { tokenOf, withToken } from '../core/credentials.ts';
 import {
@@ -80,7 +80,7 @@ async function sendGroup(shared: Remote, group: Group): Promise<void> {
     const isFinal =
       !isKommanderError(error) || error.mayHaveCommitted || error.code === 'COMMAND_SKIPPED';
     if (isFinal || elapsedMs() >= limits.timeoutMs)
-      endings = members.map(() => ({ error: error as Error }));
+      endings = members.map(() => ({ error: error as KommanderError }));
     else remote.routes.forget(range);
   }
   const rest = { ...limits, timeoutMs: Math.max(1, limits.timeoutMs - elapsedMs()) };

@@ -3,6 +3,7 @@
 // checks.
 
 import { type Hashes, hashEnd, hashOfKey, type KeyRouting } from '../../cluster/hash-ranges.ts';
+import type { Suspicion } from '../core/holding.ts';
 import { rangePattern } from '../core/servers.ts';
 import type { LeaderHint } from '../protocol/batch.ts';
 import { keyAt, type ServiceOutcome } from '../protocol/services.ts';
@@ -16,6 +17,8 @@ export interface ServiceRange extends Hashes {
 export class ServiceRoutes {
   /** Of the commands and queries that have answered. */
   readonly names: Map<string, Pick<ServiceOutcome, 'isQuery' | 'keyPath'>> = new Map();
+  /** Of the queries that have had no answer from a server. */
+  readonly suspicions: Map<string, Suspicion> = new Map();
   /** They do not overlap. */
   #ranges: ServiceRange[] = [];
   #keyRouting: KeyRouting = 'key';

@@ -10,8 +10,9 @@ import { type SentEvent, sentEvents } from '../core/event-stream.ts';
 import { afterTurn, alarm, pause, stopwatch } from '../core/runtime.ts';
 import { type Reply, send } from '../core/sending.ts';
 import { noteFailure, type Server } from '../core/servers.ts';
-import { errorIn, errorOf, type Fields, fieldsIn, timePassed } from '../protocol/answers.ts';
+import { errorIn, fieldsIn, timePassed } from '../protocol/answers.ts';
 import { mayPass, type Source, type StreamRequest, streamPath } from '../protocol/streams.ts';
+import { endingOf } from './calls.ts';
 
 /** A live query or a subscription, as the stream sees it. */
 export interface Reader {
@@ -250,7 +251,7 @@ function takeNotice(
     typeof given === 'string' ? given : undefined;
   if (reader === undefined) return;
   if (fields === undefined) return reader.onNotice(text(value), text(cursor));
-  const error = errorOf(Object(fields) as Fields) ?? malformedStream();
+  const error = endingOf(Object(fields))?.error ?? malformedStream();
   // Each stream keeps its first reader, so there are never more streams than readers.
   if (error.code === 'ROUTE_NOT_FOUND' && id !== 0) return passOn(reader);
   if (!mayPass(error) || error.code === 'QUEUE_FULL') return reader.onEnd(error);

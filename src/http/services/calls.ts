@@ -1,9 +1,11 @@
 // The calls of services as `kommander/client` sends them: in a batch, or alone.
 
 import { invalidArgument } from '../../base/errors.ts';
+import { errorFields } from '../../base/http-errors.ts';
 import { aFlag, type Rule, timerMsMax } from '../../base/option-table.ts';
 import { isObject } from '../../base/plain-object.ts';
 import { harmless } from '../../base/shown-json.ts';
+import { watch } from '../../base/thenables.ts';
 import { batchLimits, consistencies } from '../../client/protocol/batch.ts';
 import {
   type CommandGroupOutcome,
@@ -11,18 +13,27 @@ import {
   keyAt,
   type ServiceOperation,
   type ServiceOutcome,
+  type Verdict,
 } from '../../client/protocol/services.ts';
 import { packValue } from '../../client/protocol/values.ts';
 import { type Answer, jsonOf, parseInteger, parseQuery } from '../../net/index.ts';
-import type { ReadOptions } from '../../node/shared/api/calls.ts';
+import type { WorkOptions } from '../../node/shared/api/calls.ts';
+import { isQueryError } from '../../typed/service/query-errors.ts';
 import { countAs } from '../batch.ts';
 import type { Caller } from '../caller.ts';
 import { checkFields, type Fields, onceRules } from '../fields.ts';
 import type { BatchOperations, HttpContext } from '../group.ts';
 import { onceOptions } from '../idempotency.ts';
-import { type Admitted, admitCall, type ServedServices, serviceNamed } from './access.ts';
+import {
+  type Admitted,
+  admitCall,
+  methodNamed,
+  type ServedServices,
+  serviceNamed,
+} from './access.ts';
 import { parseGroup, writeGroup } from './command-groups.ts';
-import { answerText, givenIn, runCommand, runQuery, verdictOf } from './running.ts';
+import { answerText, givenIn, refusalIn, runCommand, runQuery, verdictOf } from './running.ts';
+import { beatsUntil, isRunning, settlesSoon, slowQueryLimits } from './slow-queries.ts';
 
 const callRules = new Map(
   Object.entries<Rule>({
@@ -30,10 +41,20 @@ const callRules = new Map(
     name: { expected: 'text', accepts: (name) => typeof name === 'string' },
     input: { expected: 'text', accepts: (input) => typeof input === 'string' },
     waitForMessages: aFlag,
+    isBrief: aFlag,
     consistency: { choices: consistencies },
     maxStalenessMs: { min: 0, max: timerMsMax },
   }),
 );
+
+/** How an operation has come. Only one in a request of its own has the last two. */
+interface Way {
+  /** Learns how many requests a group counts as. */
+  readonly onCount: (count: number) => void;
+  readonly signal?: AbortSignal;
+  /** Called when a query has begun. */
+  readonly onQuery?: (admitted: Admitted, answer: Promise<unknown>) => Promise<void>;
+}
 
 export function serviceOperations(state: ServedServices): BatchOperations {
   return {
@@ -42,8 +63,9 @@ export function serviceOperations(state: ServedServices): BatchOperations {
       async run(fields, part) {
         const { at } = part;
         const onCount = (count: number): void => countAs(context, part, count);
-        const outcome = await runOperation(state, context.caller, fields, onCount);
-        return charsOf(outcome.result) > batchLimits.bytesMax
+        const outcome = await runOperation(state, context.caller, fields, { onCount });
+        // Every release of the client then makes the call alone.
+        return outcome === undefined || charsOf(outcome.result) > batchLimits.bytesMax
           ? { at, tooLarge: true }
           : { at, ...outcome };
       },
@@ -64,42 +86,59 @@ export async function callAlone(state: ServedServices, context: HttpContext): Pr
   try {
     const onCount = (count: number): void => countAs(context, part, count);
     const fields = ageMs ? { ...given, ageMs } : given;
-    const outcome = await runOperation(state, context.caller, fields, onCount);
+    const { signal } = context;
+    const slow = Promise.withResolvers<undefined>();
+    const onQuery: Way['onQuery'] = async (admitted, answer) => {
+      if (!(await settlesSoon(state, answer)) && (await isRunning(admitted, signal)))
+        slow.resolve(undefined);
+    };
+    const running = runOperation(state, context.caller, fields, { onCount, signal, onQuery });
+    const outcome = await Promise.race([running, slow.promise]);
     const headers = { 'kommander-node': state.node.nodeId };
-    return { status: 200, headers, body: `${harmless(JSON.stringify(outcome))}\n` };
+    if (outcome !== undefined)
+      return { status: 200, headers, body: `${harmless(JSON.stringify(outcome))}\n` };
+    const stream = beatsUntil(state, running as Promise<ServiceOutcome>);
+    return { status: 202, headers: { ...headers, 'x-accel-buffering': 'no' }, stream };
   } finally {
     countAs(context, part, 1);
   }
 }
 
-/** @param onCount learns how many requests a group counts as */
+/** @returns undefined for a query that is too slow for its batch */
 async function runOperation(
   state: ServedServices,
   caller: Caller,
   fields: Fields,
-  onCount: (count: number) => void,
-): Promise<ServiceOutcome | CommandGroupOutcome> {
+  way: Way,
+): Promise<ServiceOutcome | CommandGroupOutcome | undefined> {
   if (typeof fields.service !== 'string')
     throw invalidArgument('service', '"service" must be text');
   const service = serviceNamed(state, fields.service);
   if (fields.op === 'commands') {
     const group = parseGroup(fields);
-    onCount(group.calls.length);
+    way.onCount(group.calls.length);
     return await writeGroup(service, caller, group);
   }
   checkFields(fields, callRules, 'service');
   const operation = fields as Partial<ServiceOperation>;
   const { name = '', input = '', consistency, maxStalenessMs } = operation;
+  // This is how a client learns that a name is a command, so it is no failure of the request.
+  if (
+    (consistency ?? maxStalenessMs) !== undefined &&
+    methodNamed(service, name).kind === 'commands'
+  ) {
+    const problem = `${name} is a command, and only a query has a consistency`;
+    return { result: errorFields(invalidArgument('options', problem)), isQuery: false };
+  }
   const admitted = await admitCall(service, caller, { name, given: givenIn(input) });
   const isQuery = admitted.method.kind === 'queries';
   const keyPath = keyPathOf(admitted);
   if (isQuery) {
-    const answer = await runQuery(admitted, { consistency, maxStalenessMs } as ReadOptions);
+    const result = await queryVerdict(admitted, operation, way);
+    if (result === undefined) return undefined;
     const hint = service.leaders.hintOf(service.access.keys.route(admitted.key).partitionId);
-    return { result: answerText(answer, packValue), isQuery, keyPath, hint };
+    return { result, isQuery, keyPath, hint };
   }
-  if ((consistency ?? maxStalenessMs) !== undefined)
-    throw invalidArgument('options', `${name} is a command, and only a query has a consistency`);
   if (operation.idempotencyKey === undefined)
     throw invalidArgument('idempotencyKey', `${name} is a command, and needs "idempotencyKey"`);
   const commit = await runCommand(
@@ -109,6 +148,27 @@ async function runOperation(
   );
   const hint = service.leaders.hintOf(commit.partitionId);
   return { result: verdictOf(commit.result, commit, packValue), isQuery, keyPath, hint };
+}
+
+async function queryVerdict(
+  admitted: Admitted,
+  { consistency, maxStalenessMs, isBrief }: Partial<ServiceOperation>,
+  { signal, onQuery }: Way,
+): Promise<Verdict | undefined> {
+  const timeoutMs = signal === undefined ? slowQueryLimits.batchedMs : slowQueryLimits.aloneMs;
+  const options = { consistency, maxStalenessMs, signal, _work: { timeoutMs, isBrief } };
+  const answer = runQuery(admitted, options as WorkOptions, signal ? undefined : isOutOfTime);
+  // If this fails, the client gets no signs of life, and asks another node too.
+  if (onQuery !== undefined) watch(onQuery(admitted, answer), () => {});
+  try {
+    return answerText(await answer, packValue);
+  } catch (error) {
+    return signal === undefined && isOutOfTime(error) ? undefined : refusalIn(error, packValue);
+  }
+}
+
+function isOutOfTime(error: unknown): boolean {
+  return isQueryError(error) && error.code === 'READ_TIMEOUT' && !('stoppedBy' in error.details);
 }
 
 function keyPathOf({ given, key }: Admitted): ServiceOutcome['keyPath'] {

@@ -13,7 +13,8 @@ import { parseIdempotency } from '../idempotency.ts';
 import { consistencyNames, parseConsistency } from '../parameters.ts';
 import { admitCall, type ServedServices, serviceNamed } from './access.ts';
 import { admitPlain } from './plain-input.ts';
-import { answerText, givenIn, runCommand, runQuery, verdictOf } from './running.ts';
+import { answerText, givenIn, refusalIn, runCommand, runQuery, verdictOf } from './running.ts';
+import { slowQueryLimits } from './slow-queries.ts';
 
 export async function callPlainly(state: ServedServices, context: HttpContext): Promise<Answer> {
   const { caller, captured, further, query, headers } = context;
@@ -23,7 +24,11 @@ export async function callPlainly(state: ServedServices, context: HttpContext): 
   const admitted = await admitPlain(given, (given) => admitCall(service, caller, { name, given }));
   if (admitted.method.kind === 'queries') {
     const options = parseConsistency(parseQuery(query, consistencyNames), 'linearizable');
-    return { status: 200, body: `${answerText(await runQuery(admitted, options), plainJson)}\n` };
+    const limits = { signal: context.signal, _work: { timeoutMs: slowQueryLimits.aloneMs } };
+    return await runQuery(admitted, { ...options, ...limits }).then(
+      (answer) => ({ status: 200, body: `${answerText(answer, plainJson)}\n` }),
+      (error: unknown) => failureAnswer(refusalIn(error, plainJson)),
+    );
   }
   const parameters = parseQuery(query, ['idempotency-age-ms', 'wait-for-messages']);
   const once = parseIdempotency(headers, parameters['idempotency-age-ms'], state);
@@ -35,9 +40,13 @@ export async function callPlainly(state: ServedServices, context: HttpContext): 
   const replayed = isReplayed ? { 'idempotent-replayed': 'true' } : {};
   const verdict = verdictOf(commit.result, commit, plainJson);
   if (typeof verdict === 'string') return { status: 200, headers: replayed, body: `${verdict}\n` };
+  return { ...failureAnswer(verdict), headers: replayed };
+}
+
+function failureAnswer(verdict: ReturnType<typeof refusalIn>): Answer {
   const cause: unknown = verdict.cause && JSON.parse(verdict.cause);
   const body = `${harmless(JSON.stringify({ ...verdict, cause }))}\n`;
-  return { status: httpStatusOf[verdict.code], headers: replayed, body };
+  return { status: httpStatusOf[verdict.code], body };
 }
 
 /** @throws INVALID_ARGUMENT */

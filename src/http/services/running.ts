@@ -6,7 +6,7 @@ import { unpackInput } from '../../client/protocol/values.ts';
 import { writeParsed } from '../../node/api/routing/commands.ts';
 import { read } from '../../node/api/routing/queries.ts';
 import { valid } from '../../node/api/routing/service-access.ts';
-import type { ReadOptions, WriteOptions } from '../../node/shared/api/calls.ts';
+import type { WorkOptions, WriteOptions } from '../../node/shared/api/calls.ts';
 import type { RoutedCommit } from '../../node/shared/api/routing.ts';
 import { Failure } from '../../typed/commands/outcome.ts';
 import { reasonOf } from '../../typed/commands/thrown.ts';
@@ -49,20 +49,37 @@ export function countOutcome(
   counter.end(startMs, outcome instanceof Failure ? outcome.error : undefined);
 }
 
-/** @throws REQUEST_REFUSED, and as `read` */
+/**
+ * @param isRepeated tells an error after which the client makes the call again, so that it counts
+ *   only then
+ * @throws REQUEST_REFUSED, and as `read`
+ */
 export async function runQuery(
   { method, given, input }: Admitted,
-  options: ReadOptions,
+  options: WorkOptions,
+  isRepeated?: (error: unknown) => boolean,
 ): Promise<unknown> {
+  const { counter, operation } = method;
+  const startMs = counter.begin();
   try {
-    return await method.counter.counted(
-      method.counter.begin(),
-      read(method, given, options, { value: input }),
-    );
+    const answer = await read(method, given, options, { value: input });
+    counter.end(startMs);
+    return answer;
   } catch (error) {
-    if (isKommanderError(error) || method.operation.options?.combine === undefined) throw error;
+    if (isRepeated?.(error) !== true) counter.noteFailure(error, startMs);
+    if (isKommanderError(error) || operation.options?.combine === undefined) throw error;
     throw queryFailed(`combine has thrown: ${reasonOf(error)}`);
   }
+}
+
+/** The refusal of a query, with its details as `cause`. @throws any other error */
+export function refusalIn(
+  error: unknown,
+  pack: (value: unknown) => string,
+): HttpErrorBody & { readonly cause?: string } {
+  if (!isKommanderError(error, 'COMMAND_REFUSED')) throw error;
+  const { cause } = error;
+  return { ...errorFields(error), ...(cause !== undefined && { cause: answerText(cause, pack) }) };
 }
 
 /** The answer of a query as text. @throws REQUEST_REFUSED */

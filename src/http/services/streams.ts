@@ -34,7 +34,7 @@ import {
 } from './access.ts';
 import { inputIn, plainJson } from './plain.ts';
 import { admitPlain } from './plain-input.ts';
-import { answerText, givenIn, queryFailed } from './running.ts';
+import { answerText, givenIn, queryFailed, refusalIn } from './running.ts';
 import { type Feeder, Stream, type StreamPort } from './stream.ts';
 import { StreamBudget, sourcesPerTurnMax } from './stream-limits.ts';
 
@@ -158,7 +158,11 @@ async function addAll(adding: Adding, sources: readonly Source[]): Promise<void>
 
 function tellError(stream: Stream, id: number, thrown: unknown): void {
   try {
-    void stream.write(noticeText({ id, error: errorFields(stream.shown(thrown)) }));
+    const error = stream.shown(thrown);
+    const isRefusal = error.code === 'COMMAND_REFUSED';
+    void stream.write(
+      noticeText({ id, error: isRefusal ? refusalIn(error, packValue) : errorFields(error) }),
+    );
   } catch (error) {
     stream.end(error);
   }

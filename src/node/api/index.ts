@@ -14,6 +14,7 @@ export { rebuild } from './comparison/rebuilding.ts';
 export { verify } from './comparison/verifying.ts';
 export { noteBug } from './diagnosis/bugs.ts';
 export { noteUnwatched, tickHistory } from './diagnosis/history.ts';
+export { noteIncident } from './diagnosis/incidents.ts';
 export { diagnosisMethods } from './diagnosis/methods.ts';
 export { liveOf } from './events/live.ts';
 export { eventMethods } from './events/methods.ts';

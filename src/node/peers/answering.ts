@@ -25,16 +25,21 @@ export async function handleCall(peers: Peers, from: NodeId, item: CallItem): Pr
   const { nodeId } = peers.settings;
   let bytes: Uint8Array = noBytes;
   let failure: KommanderError | undefined;
+  const key = `${from} ${item.requestId}`;
   try {
     const topic = peers.answers.get(item.topic);
     if (topic === undefined) throw unavailable(nodeId, unknownCallReason, false);
-    const response = await topic.answer(decode(topic.request, item.bytes), from);
+    const request = decode(topic.request, item.bytes);
+    const stop = topic.isLong && new AbortController();
+    if (stop) peers.longAnswers.set(key, stop);
+    const response = await topic.answer(request, from, stop?.signal);
     bytes = sendable(peers, encode(topic.response, response));
   } catch (error) {
     failure = forCaller(nodeId, error);
     if (!isKommanderError(error))
       peers.observe({ level: 'warn', name: 'item-refused', fields: { from, kind: 'call', error } });
   }
+  peers.longAnswers.delete(key);
   if (!peers.replicaIds.has(from)) return;
   peers.outbox.queue(from, Lane.bulk, {
     kind: 'callResponse',
@@ -65,6 +70,8 @@ function sendable({ transport }: Peers, bytes: Uint8Array): Uint8Array {
 
 function forCaller(nodeId: NodeId, error: unknown): KommanderError {
   if (!isKommanderError(error)) return unavailable(nodeId, 'it met an error, see its log', true);
+  if (error.code === 'ABORTED')
+    return unavailable(nodeId, 'its work was ended', error.mayHaveCommitted);
   if (!ownErrors.has(error.code)) return error;
   return unavailable(nodeId, `it has stopped (${error.code})`, error.mayHaveCommitted);
 }

@@ -4,11 +4,12 @@
 
 import { assert, must } from '../../base/assert.ts';
 import { MalformedBytesError } from '../../base/bytes.ts';
-import { type Codec, decode, encode } from '../../base/codec.ts';
+import { type Codec, decode, encode, nothing, whole } from '../../base/codec.ts';
 import { FreeKommanderError, isKommanderError, KommanderError } from '../../base/errors.ts';
 import { type CallResponseItem, type Frame, Lane, type NodeId } from '../../ports/transport.ts';
 import type { WaitLimits } from '../shared/index.ts';
 import { nowMs, takeRequestId, waited } from '../shared/index.ts';
+import { hasContact } from './contact.ts';
 import type { CallRoom, Peers } from './context.ts';
 import { peerHas } from './features.ts';
 import { isTakingPart, type PeerTable } from './table.ts';
@@ -26,8 +27,18 @@ export interface Topic<Request, Response, Context = never> {
   readonly isReadOnly?: true;
   /** The bound against which its calls count. Default: `callers`. */
   readonly room?: CallRoom;
+  /**
+   * The answer may take minutes. So the call ends when the peer is no longer heard, and the signal
+   * of the answer fires when the caller has given up.
+   */
+  readonly isLong?: true;
   /** A `KommanderError` that this function throws goes to the caller. */
-  answer(context: Context, request: Request, from: NodeId): Response | Promise<Response>;
+  answer(
+    context: Context,
+    request: Request,
+    from: NodeId,
+    signal?: AbortSignal,
+  ): Response | Promise<Response>;
 }
 
 export interface PeerCall<Request, Response> {
@@ -46,7 +57,7 @@ export function answerTopics<Context>(
     assert(!peers.answers.has(topic.name), 'each topic has a name of its own');
     peers.answers.set(topic.name, {
       ...topic,
-      answer: (request, from) => topic.answer(context, request, from),
+      answer: (request, from, signal) => topic.answer(context, request, from, signal),
     });
   }
 }
@@ -85,7 +96,7 @@ export async function callPeer<Request, Response>(
     const bytes = encode(topic.request, request);
     wait.mayTakeEffect = !topic.isReadOnly;
     wait.trace?.forwarded(peer);
-    peers.calls.set(requestId, { peer, wait, room });
+    peers.calls.set(requestId, { peer, wait, room, isLong: topic.isLong === true });
     peers.callCounts[room] += 1;
     peers.outbox.queue(peer, Lane.bulk, { kind: 'call', requestId, topic: topic.name, bytes });
     peers.scheduleFlush();
@@ -107,7 +118,7 @@ function callSelf<Request, Response>(
   return waited(limits, (wait) => {
     wait.mayTakeEffect = !topic.isReadOnly;
     const own = must(peers.answers.get(topic.name), 'a node answers every topic that it calls');
-    const answer = own.answer(request, nodeId) as Response | Promise<Response>;
+    const answer = own.answer(request, nodeId, limits.signal) as Response | Promise<Response>;
     if (!(answer instanceof Promise)) return wait.succeed(answer);
     const restMs = Math.max(0, limits.deadlineMs - nowMs(peers));
     const timer = clock.setTimer(restMs, () =>
@@ -134,17 +145,38 @@ export function handleCallResponse(peers: Peers, from: NodeId, item: CallRespons
 
 /** Fails the calls whose time is over. Called at every tick. */
 export function expireCalls(peers: Peers): void {
-  for (const [requestId, { wait }] of peers.calls) {
-    if (wait.isSettled || wait.deadlineMs <= nowMs(peers))
-      fail(peers, requestId, 'the time is over');
+  for (const [requestId, { peer, wait, isLong }] of peers.calls) {
+    const isOver = wait.isSettled || wait.deadlineMs <= nowMs(peers);
+    if (!isOver && (!isLong || hasContact(peers, peer))) continue;
+    fail(peers, requestId, isOver ? 'the time is over' : 'it is silent');
+    if (isLong) cancel(peers, peer, requestId);
   }
 }
 
-/** Fails the calls to `peer`, or all of them. */
+/** Tells a peer that nobody waits for its answer to a long call. */
+export const cancelTopic: Topic<number, void, Peers> = {
+  name: 'cancel',
+  request: whole,
+  response: nothing,
+  isReadOnly: true,
+  answer: ({ longAnswers }, requestId, from) => longAnswers.get(`${from} ${requestId}`)?.abort(),
+};
+
+/** If this is lost, the timeout in the request ends the peer's work. */
+function cancel(peers: Peers, peer: NodeId, cancelledId: number): void {
+  if (!takesCalls(peers, peer)) return;
+  const call = { requestId: takeRequestId(peers.node), bytes: encode(whole, cancelledId) };
+  peers.outbox.queue(peer, Lane.bulk, { kind: 'call', topic: cancelTopic.name, ...call });
+  peers.scheduleFlush();
+}
+
+/** Fails the calls to `peer` and ends the long answers for it, or does so for all peers. */
 export function failCalls(peers: Peers, peer?: NodeId): void {
   for (const [requestId, call] of peers.calls) {
     if ((peer ?? call.peer) === call.peer) fail(peers, requestId, 'the connection has ended');
   }
+  for (const [key, stop] of peers.longAnswers)
+    if (peer === undefined || key.startsWith(`${peer} `)) stop.abort();
 }
 
 /** Fails the calls in a frame of which the transport has dropped all or a part. */

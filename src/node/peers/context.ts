@@ -41,7 +41,16 @@ export interface Releases {
 interface AnsweredTopic {
   readonly request: Codec<unknown>;
   readonly response: Codec<unknown>;
-  readonly answer: (request: unknown, from: NodeId) => unknown;
+  readonly isLong?: true;
+  readonly answer: (request: unknown, from: NodeId, signal?: AbortSignal) => unknown;
+}
+
+interface OpenCall {
+  readonly peer: NodeId;
+  readonly wait: Wait<Uint8Array>;
+  readonly room: CallRoom;
+  /** As in its topic. */
+  readonly isLong: boolean;
 }
 
 type Given = 'transport' | 'outbox' | 'scheduleFlush' | 'storeMeta' | 'replicaIds' | 'releases';
@@ -54,10 +63,9 @@ export interface Peers extends Shared, MemberTable {
   /** Stores metadata with the next write. */
   readonly storeMeta: (key: string, value: Uint8Array) => void;
   /** The calls that wait for their responses, by request id. */
-  readonly calls: Map<
-    number,
-    { readonly peer: NodeId; readonly wait: Wait<Uint8Array>; readonly room: CallRoom }
-  >;
+  readonly calls: Map<number, OpenCall>;
+  /** The long calls that this node is answering, by their callers and request ids. */
+  readonly longAnswers: Map<string, AbortController>;
   readonly callCounts: Record<CallRoom, number>;
   /** How this node answers each topic, by its name. */
   readonly answers: Map<string, AnsweredTopic>;
@@ -75,6 +83,7 @@ export function newPeers(
     ...shared,
     ...given,
     calls: new Map(),
+    longAnswers: new Map(),
     callCounts: { callers: 0, upkeep: 0, comparison: 0 },
     answers: new Map(),
     sleepers: new Set(),

@@ -126,6 +126,7 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
     title: 'version 2 of the workflows',
     stored: { isUsed: ({ releases }) => releases.hasLaterWorkflows },
   },
+  slowQueries: { generation: 8, title: 'slow queries that end with their callers on other nodes' },
   // An earlier release cannot read merged records. What the nodes remember of a backup, it ignores.
   backups: { generation: 8, title: 'merged records in continuous backups', stored: {} },
   trials: { generation: 8, title: 'taking turns in the trials of migrations' },

@@ -6,6 +6,7 @@ export { handleCall } from './answering.ts';
 export {
   answerTopics,
   callPeer,
+  cancelTopic,
   expireCalls,
   failCalls,
   failUnsentCalls,

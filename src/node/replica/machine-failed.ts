@@ -1,6 +1,7 @@
 // The error with which a replica stops when its state machine fails.
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import { isQueryError } from '../../typed/service/query-errors.ts';
 import type { Partition } from './state/partition.ts';
 
 export function machineFailed(
@@ -34,6 +35,7 @@ export function adviceFor(cause: unknown): string {
 
 /** The error for a caller whose command or query the state machine has not taken. */
 export function refused(what: 'command' | 'query', cause: unknown): KommanderError {
+  if (isQueryError(cause)) return cause;
   const reason =
     cause instanceof Error ? cause.message : `the state machine does not know this ${what}`;
   return new KommanderError(`the state machine refused the ${what}: ${reason}`, {

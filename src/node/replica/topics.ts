@@ -2,7 +2,13 @@
 
 import type { Topic } from '../peers/index.ts';
 import { ledgerTopic, resultsTopic } from './calls/ledger-calls.ts';
-import { queryTopic, timedQueryTopic, transferTopic, writeTopic } from './calls/remote.ts';
+import {
+  longQueryTopic,
+  queryTopic,
+  timedQueryTopic,
+  transferTopic,
+  writeTopic,
+} from './calls/remote.ts';
 import { compareTopic } from './comparison/comparing.ts';
 import { outcomesTopic } from './comparison/exchanging.ts';
 import { sampleTopic } from './comparison/sampling.ts';
@@ -28,6 +34,7 @@ export const replicaTopics: readonly Topic<unknown, unknown, Replicas>[] = [
   ledgerTopic,
   resultsTopic,
   timedQueryTopic,
+  longQueryTopic,
   snapshotTopic,
   pageTopic,
   promiseTopic,

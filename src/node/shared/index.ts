@@ -14,10 +14,12 @@ export type {
   CommitResult,
   EntryFeature,
   HandleOptions,
+  QueryWork,
   ReadOptions,
   ReadResult,
   ReplicateOptions,
   WaitOptions,
+  WorkOptions,
   WriteOptions,
 } from './api/calls.ts';
 export { type FindingCause, findingCauses } from './api/causes.ts';

@@ -6,7 +6,7 @@
 import { invalidArgument } from '../../base/errors.ts';
 import { misspeltName } from '../../base/misspelling.ts';
 import type { Observer } from '../../ports/observer.ts';
-import type { HandleOptions, ReadOptions, ReplicateOptions } from './api/calls.ts';
+import type { HandleOptions, ReplicateOptions, WorkOptions } from './api/calls.ts';
 import type { QueryOptions } from './api/routing.ts';
 
 const checkpointOptions: Readonly<Record<keyof ReplicateOptions, true>> = {
@@ -28,11 +28,12 @@ const writeOptions: Readonly<Record<keyof HandleOptions, true>> = {
   ticketMs: true,
   frees: true,
 };
-const readOptions: Readonly<Record<keyof ReadOptions | keyof QueryOptions, true>> = {
+const readOptions: Readonly<Record<keyof WorkOptions | keyof QueryOptions, true>> = {
   ...checkpointOptions,
   consistency: true,
   maxStalenessMs: true,
   replica: true,
+  _work: true,
 };
 const writeNames: ReadonlySet<string> = new Set(Object.keys(writeOptions));
 const namesOf: Readonly<Record<'write' | 'decision' | 'read', ReadonlySet<string>>> = {

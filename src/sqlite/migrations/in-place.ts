@@ -16,7 +16,7 @@ export interface Job {
   /** Lends a process, which is ended when the attempt is no longer wanted. */
   readonly withRemote: (use: (remote: RemoteConnection) => Promise<void>) => Promise<void>;
   /** Is told in a few words what runs next. */
-  readonly onStep: (step: string) => void;
+  readonly onStep: (step: string, sql?: string) => void;
 }
 
 interface Lent {

@@ -13,6 +13,7 @@ import {
 import type { CommittedEntry } from '../../ports/state-machine.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import type { Instance } from '../../typed/instance.ts';
+import { holding } from '../../typed/service/holding.ts';
 import { type Version, type Versions, versionsBetween } from '../../typed/service/versions.ts';
 import type { DatabaseFile, Opened } from '../database-file.ts';
 import { tryVersion } from '../open-database.ts';
@@ -22,6 +23,7 @@ import { statementsOf } from '../sql.ts';
 import type { Job } from './in-place.ts';
 import { type RemoteConnection, withRemote } from './remote.ts';
 import { type StandIn, switchRemotely } from './switch.ts';
+import { MigrationTiming } from './timing.ts';
 import { tryRemotely } from './trial.ts';
 
 export const migratorLimits = {
@@ -166,8 +168,10 @@ export class Migrator {
             hasAnswered ||= remote.hasAnswered;
           }),
         );
-      const onStep = (step: string): void => {
+      const timing = new MigrationTiming(database.connection);
+      const onStep = (step: string, sql?: string): void => {
         this.step = step.toWellFormed();
+        timing.step(sql);
       };
       try {
         await attempt({ database, span, withRemote: noting, onStep });
@@ -181,6 +185,7 @@ export class Migrator {
         else await this.#pauseAfter(error, count);
       } finally {
         this.step = undefined;
+        timing.end(this.#instance, span.to);
       }
     }
     return false;
@@ -204,7 +209,9 @@ export class Migrator {
     // A split or merge is under way.
     if (connection.raw.isTransaction) throw overtaken();
     try {
-      tryVersion(database, to);
+      holding(this.#instance, { kind: 'migration', name: String(to) }, () =>
+        tryVersion(database, to),
+      );
     } catch (error) {
       this.#file.noteFailure(connection);
       if (connection.failure === undefined) log.dropUncommitted();

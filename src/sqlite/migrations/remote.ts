@@ -111,7 +111,10 @@ export class RemoteConnection {
    * As `runStages`, for steps that are SQL.
    * @param onStep is told in a few words what runs next
    */
-  async runStages(stages: readonly Stage[], onStep: (step: string) => void): Promise<void> {
+  async runStages(
+    stages: readonly Stage[],
+    onStep: (step: string, sql?: string) => void,
+  ): Promise<void> {
     const lists = stages.map(({ step }) =>
       statementsOf(step as string).filter(({ effect }) => effect !== 'none'),
     );
@@ -122,13 +125,16 @@ export class RemoteConnection {
         const { sql, tokens } = statement;
         checkAllowed(statement, 'migration');
         stage.changes.note(statement);
-        onStep(`statement ${++number} of ${count}: ${shownSql(withoutComments(sql))}`);
+        onStep(
+          `statement ${++number} of ${count}: ${shownSql(withoutComments(sql))}`,
+          withoutComments(sql),
+        );
         await this.run(sql).catch(failedIn(sql));
         if (tokens.some(({ value }) => value.toLowerCase() === 'sqlite_sequence'))
           await this.#checkSequences();
       }
       for (const check of stage.checks()) {
-        onStep(`checking ${check.subject}`);
+        onStep(`checking ${check.subject}`, check.sql);
         await this.#check(check);
       }
     }

@@ -16,16 +16,20 @@ import { schemaOf } from '../schema.ts';
 import type { Token } from '../sql.ts';
 import { columnsOf, type Extract, extractsFor } from './gathering.ts';
 import { type Job, runJob } from './process.ts';
-import { isNamed, readingIn, refusal, tooLate } from './statements.ts';
+import { isNamed, isPlanWanted, readingIn, refusal, tooLate } from './statements.ts';
 
 type Wanted = Omit<Selection, 'timeoutMs'>;
 
+const planBytesMax = 1_048_576;
+
 export async function selectWhole(reading: SqlReading, sql: string): Promise<SqlRows> {
+  if (isPlanWanted(sql)) return await planOf(reading, sql);
   await checkValid(reading, sql, readingIn(sql).tokens);
   return await selectChecked(reading, { sql, bytesMax: sqlLimits.bytesMax });
 }
 
 export async function selectEach(reading: SqlReading, sql: string): Promise<SqlRows> {
+  if (isPlanWanted(sql)) return await planOf(reading, sql);
   readingIn(sql);
   const { columns } = await prepared(reading, sql);
   const parts: Uint8Array[] = [];
@@ -79,6 +83,13 @@ export async function selectChecked(reading: SqlReading, wanted: Wanted): Promis
 
 export function definitionsOf(version: SqlReading['version']): string[] {
   return [...schemaOf(version).definitions.values()];
+}
+
+/** No replica has statistics, so the schema alone decides the plan, in every partition. */
+async function planOf(reading: SqlReading, sql: string): Promise<SqlRows> {
+  await prepared(reading, sql);
+  const definitions = definitionsOf(reading.version);
+  return await runHere(reading, { sql, bytesMax: planBytesMax, definitions });
 }
 
 async function bestSelect(reading: SqlReading, { selects }: Extract): Promise<string> {

@@ -39,6 +39,28 @@ export function statementIn(sql: string): SqlStatement {
   }
 }
 
+/**
+ * Whether it is `EXPLAIN QUERY PLAN` of one statement. That is not run, so it may write, and may
+ * have parameters.
+ * @throws REQUEST_REFUSED
+ */
+export function isPlanWanted(sql: string): boolean {
+  try {
+    const [first, second] = statementsOf(sql);
+    const [explain, query, plan] = first?.tokens ?? [];
+    if (wordOf(explain) !== 'explain') return false;
+    if (wordOf(query) !== 'query' || wordOf(plan) !== 'plan')
+      throw new Error('write EXPLAIN QUERY PLAN before the statement');
+    const [explained] = statementsOf(sql.slice(plan?.end));
+    if (explained === undefined || second !== undefined)
+      throw new Error('give exactly one statement');
+    checkAllowed(explained, 'command');
+    return true;
+  } catch (error) {
+    throw refusal(reasonOf(error));
+  }
+}
+
 /** @throws REQUEST_REFUSED */
 export function readingIn(sql: string): SqlStatement {
   const statement = statementIn(sql);

@@ -30,6 +30,9 @@ export interface QueryContext {
   readonly timeMs: number;
 }
 
+/** What a query is given. A caller of the function itself, such as a test, needs only the time. */
+export type GivenToQuery = QueryContext & Pick<CommandContext, 'refuse'>;
+
 /** A command of `service.commands` that takes this input. */
 type CommandFor<Input> = (state: never, input: Input, context: never) => unknown;
 
@@ -98,8 +101,8 @@ export interface CommandContext<Events = unknown> {
   /** A new UUID, which sorts by time. Whoever can read the log can predict it. */
   newId(this: void): string;
   /**
-   * Ends the command by throwing; its events, messages and timers are dropped. The caller gets
-   * COMMAND_REFUSED. Write `return` before the call, so that the compiler learns of the refusal.
+   * Ends the command or query by throwing; its events, messages and timers are dropped. The caller
+   * gets COMMAND_REFUSED. Write `return` before the call, so that the compiler learns of it.
    */
   refuse<const Code extends string, Details = undefined>(
     this: void,
@@ -157,19 +160,19 @@ interface InputOptions<Given, Input> {
   readonly public?: boolean;
   /** Describes the JSON of the result in the OpenAPI document. It is not run. */
   readonly result?: AnySchema;
+  /** Describes the details of each refusal, by its code, likewise. */
+  readonly refusals?: Readonly<Record<string, AnySchema>>;
 }
 
 export interface CommandOptions<Given = unknown, Input = Given> extends InputOptions<Given, Input> {
   /** The command adds no data, and so may be written while memory is full. */
   readonly frees?: boolean;
-  /** Describes the details of each refusal, by its code, likewise. */
-  readonly refusals?: Readonly<Record<string, AnySchema>>;
 }
 
 export interface QueryOptions<Given = unknown, Input = Given, Part = unknown, Answer = Part>
   extends InputOptions<Given, Input> {
   /** Instead of `key`: asks all partitions, and makes one answer of theirs on the caller's node. */
-  readonly combine?: (parts: Part[], input: Input) => Answer;
+  readonly combine?: (parts: Exclude<Part, Refusal>[], input: Input) => Answer;
 }
 
 /** A function with its options. The compiler infers `State` and `Events` from the definition. */
@@ -199,11 +202,16 @@ export const schemasByName: TestRule = {
   expected: 'an object of Standard Schemas',
   accepts: (given) => isObject(given) && Object.values(given).every(isSchema),
 };
-const inputTable = { input: aSchema, key: aSynchronousFunction, public: aFlag, result: aSchema };
+const inputTable = {
+  input: aSchema,
+  key: aSynchronousFunction,
+  public: aFlag,
+  result: aSchema,
+  refusals: schemasByName,
+};
 const commandTable: OptionTable<CommandOptions> = {
   ...inputTable,
   frees: aFlag,
-  refusals: schemasByName,
 };
 const queryTable: OptionTable<QueryOptions> = { ...inputTable, combine: aSynchronousFunction };
 
@@ -242,7 +250,7 @@ export function command<
 
 /**
  * Defines a query, which reads the state and must not change it. By default, it sees every command
- * that has returned before, on any node.
+ * that has returned before, on any node. It may `refuse`, as a command does.
  *
  * @example
  * const balance = query(
@@ -260,12 +268,12 @@ export function query<
   IsPublic extends boolean = false,
 >(
   options: QueryOptions<Given, Input, Part, Answer> & { readonly public?: IsPublic },
-  read: (state: State, input: Input, context: QueryContext) => Part,
+  read: (state: State, input: Input, context: GivenToQuery) => Part,
 ): Query<State, Own<Given>, Own<Input>, Own<Part>, Own<Answer>, Own<IsPublic>> {
   const { key, combine } = settingsOf(queryTable, { ...options }, { owner: 'a query' });
   if (key !== undefined && combine !== undefined)
     throw invalidOption('combine', 'of a query cannot be given together with key');
-  return withOptions(read, options);
+  return withOptions(read as (state: State, input: Input, context: QueryContext) => Part, options);
 }
 
 /**

@@ -3,12 +3,12 @@
 import { types } from 'node:util';
 import { stampMsFor } from '../../base/log-time.ts';
 import { watch } from '../../base/thenables.ts';
-import type { Operation } from '../commands/operations.ts';
 import { outcomesFrom } from '../commands/recent-outcomes.ts';
 import { parsed } from '../commands/schema.ts';
+import { copyOf } from '../data/copy.ts';
 import { checkClientNumbers, jsonCodec } from '../data/json-codec.ts';
 import { checkedHealth, type Health } from '../health.ts';
-import type { Answer } from '../instance.ts';
+import type { Answer, QueryLimits } from '../instance.ts';
 import { dataCodec } from '../table/data-codec.ts';
 import type { Replica } from './applying.ts';
 import { type Backlog, backlogsOf } from './backlogs.ts';
@@ -21,21 +21,19 @@ import { importCall } from './imports.ts';
 import { withMessages } from './messages/health.ts';
 import { outboxCall, outboxOf } from './messages/outbox.ts';
 import { pageOf } from './pages.ts';
+import { throwPacked } from './query-errors.ts';
+import { answerQuestion, type Choice, type Question } from './querying.ts';
 import { valueAt, valueCall } from './state-values.ts';
 import { type SqlRequest, sqlCall } from './tables.ts';
 import { type Version, versionAt } from './versions.ts';
 import { withWarnings } from './warnings.ts';
 
-type OwnQuery = (replica: Replica, input: unknown, run: (call: Call) => Answer) => unknown;
+type OwnQuery = (replica: Replica, input: unknown) => unknown;
 
 /** The library's own queries. The names of the application's cannot begin with `_`. */
 const ownQueries = new Map<string, OwnQuery>([
   ['_version', ({ store }) => store.header.version],
   ['_page', ({ store }, input) => pageOf(store, input)],
-  [
-    '_state',
-    ({ store }, input, run) => [pageOf(store, input), run((input as { call: Call }).call)],
-  ],
   ['_changes', changesOf],
   ['_outcomes', ({ instance }, from) => outcomesFrom(instance.outcomes, Number(from))],
   ['_consumers', ({ store }) => consumersOf(store)],
@@ -88,28 +86,88 @@ function troublesOf(replica: Replica, given: unknown): Troubles {
   };
 }
 
-/** Throws what the query throws, or that there is no such query. */
-export function answerOf(replica: Replica, bytes: Uint8Array): Uint8Array | Promise<Uint8Array> {
-  const version = presentVersion(replica);
+/** A call, and the time of the node at which it was made. */
+type Request = NonNullable<ReturnType<typeof decodeRequest>>;
+
+/** Throws as `answerQuestion`, or that there is no such query. */
+export function answerOf(
+  replica: Replica,
+  bytes: Uint8Array,
+  limits: QueryLimits | undefined,
+): Uint8Array | Promise<Uint8Array> {
   const request = decodeRequest(bytes);
-  if (request === undefined) return dataCodec.encode(answerToJson(replica, version, bytes));
+  if (request === undefined) return asBytes(replica, questionInJson(replica, bytes, limits));
   const { call, timeMs } = request;
-  const run = (each: Call): Answer => answerTo(replica, each, timeMs);
-  const own = ownQueries.get(call.name);
-  if (own === undefined) return dataCodec.encode(run(call));
-  const encoded = (answer: unknown): Uint8Array => dataCodec.encode([version.number, answer]);
-  const answer = own(replica, call.inputs[0], run);
+  const { name } = call;
+  if (name === '_state') return asBytes(replica, stateQuestion(replica, request, limits));
+  const own = ownQueries.get(name);
+  if (own === undefined) {
+    const choose = (): Choice => choiceFor(replica, call, timeMs);
+    return asBytes(replica, { name, limits, choose, finish: (all) => dataCodec.encode(all) });
+  }
+  const { number } = presentVersion(replica);
+  const encoded = (answer: unknown): Uint8Array => dataCodec.encode([number, answer]);
+  const answer = own(replica, call.inputs[0]);
   return types.isPromise(answer) ? answer.then(encoded) : encoded(answer);
 }
 
-/** Runs one of the application's queries. Throws what it throws. */
-export function answerTo(replica: Replica, call: Call, timeMs: number): Answer {
-  const { number, queries } = presentVersion(replica);
-  const query = queries.get(call.name);
-  if (query === undefined || number < call.firstVersion || number > call.lastVersion)
-    return [number];
-  const laterMs = Math.max(replica.store.header.timeMs, timeMs);
-  return [number, read(replica, query, inputAt(call, number), laterMs)];
+/** Runs one of the application's queries for a caller in this thread. */
+export function answerTo(
+  replica: Replica,
+  { call, timeMs }: Request,
+  limits: QueryLimits,
+): Answer | Promise<Answer> {
+  return answerQuestion(replica, {
+    name: call.name,
+    limits,
+    choose: () => choiceFor(replica, call, timeMs),
+    finish: (answer): Answer =>
+      answer.length > 1 ? [answer[0], copyOf(answer[1], replica.instance.checkHeap)] : answer,
+  });
+}
+
+function asBytes(
+  replica: Replica,
+  question: Question<Uint8Array>,
+): Uint8Array | Promise<Uint8Array> {
+  try {
+    const answer = answerQuestion(replica, question);
+    return answer instanceof Promise ? answer.catch(throwPacked) : answer;
+  } catch (error) {
+    return throwPacked(error);
+  }
+}
+
+function choiceFor(replica: Replica, call: Call, timeMs: number): Choice {
+  const { store } = replica;
+  const { number: version, queries } = presentVersion(replica);
+  const isMeant = call.firstVersion <= version && version <= call.lastVersion;
+  const input = inputAt(call, version);
+  return {
+    version,
+    query: isMeant ? queries.get(call.name) : undefined,
+    input: () => (store.querying === undefined ? input : copyOf(input)),
+    timeMs: Math.max(store.header.timeMs, timeMs),
+  };
+}
+
+/** For a subscription: a page of the journal, and the answer of a query in the same state. */
+function stateQuestion(
+  replica: Replica,
+  { call: { inputs }, timeMs }: Request,
+  limits: QueryLimits | undefined,
+): Question<Uint8Array> {
+  const { call } = inputs[0] as { readonly call: Call };
+  let page: unknown;
+  return {
+    name: call.name,
+    limits,
+    choose() {
+      page = pageOf(replica.store, inputs[0]);
+      return choiceFor(replica, call, timeMs);
+    },
+    finish: (answer) => dataCodec.encode([answer[0], [page, answer]]),
+  };
 }
 
 function presentVersion({ versions, store }: Replica): Version {
@@ -118,19 +176,28 @@ function presentVersion({ versions, store }: Replica): Version {
 }
 
 /** Typed handles and gRPC clients send `{ name, argument }`, which no schema has checked yet. */
-function answerToJson(replica: Replica, { queries }: Version, bytes: Uint8Array): unknown {
-  const { name, argument } = (jsonCodec.decode(bytes) ?? {}) as Record<string, unknown>;
+function questionInJson(
+  replica: Replica,
+  bytes: Uint8Array,
+  limits: QueryLimits | undefined,
+): Question<Uint8Array> {
+  const decoded = (): Record<string, unknown> => Object(jsonCodec.decode(bytes));
+  const { name } = decoded();
   checkClientNumbers(bytes);
-  const query = typeof name === 'string' ? queries.get(name) : undefined;
-  if (query === undefined) throw new Error(`its queries are ${[...queries.keys()].join(', ')}`);
-  const input = parsed(query.options?.input, argument);
-  if (!types.isPromise(input))
-    return read(replica, query, input.value, replica.store.header.timeMs);
-  watch(input, () => {});
-  throw new Error('its schema is asynchronous, which only node.service() can wait for');
-}
-
-function read({ store }: Replica, query: Operation, input: unknown, timeMs: number): unknown {
-  const context = { timeMs };
-  return store.reading(context, () => query(store.state, input, context as never));
+  const choose = (): Choice => {
+    const { number: version, queries } = presentVersion(replica);
+    const query = typeof name === 'string' ? queries.get(name) : undefined;
+    if (query === undefined) throw new Error(`its queries are ${[...queries.keys()].join(', ')}`);
+    const parse = (): unknown => {
+      const input = parsed(query.options?.input, decoded().argument);
+      if (!types.isPromise(input)) return input.value;
+      watch(input, () => {});
+      throw new Error('its schema is asynchronous, which only node.service() can wait for');
+    };
+    // The first is parsed here, so that a bad input is not taken for a bug of the query.
+    const unused = [parse()];
+    const input = (): unknown => (unused.length > 0 ? unused.pop() : parse());
+    return { version, query, input, timeMs: replica.store.header.timeMs };
+  };
+  return { name: String(name), limits, choose, finish: ([, answer]) => dataCodec.encode(answer) };
 }

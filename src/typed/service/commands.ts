@@ -2,12 +2,14 @@
 // `apply` on every replica.
 
 import { types } from 'node:util';
+import { isObject } from '../../base/plain-object.ts';
 import { watch } from '../../base/thenables.ts';
 import type { Codec, CommittedEntry, ProposalInput } from '../../ports/state-machine.ts';
 import { type Bug, codeOf, type Failure, failureOf } from '../commands/outcome.ts';
-import { errorClassOf, isError, reasonOf } from '../commands/thrown.ts';
+import { errorClassOf, isError, propertyOf, reasonOf } from '../commands/thrown.ts';
 import { objectionIn } from '../commands/verdict.ts';
 import { copyOf } from '../data/copy.ts';
+import { NotDataError } from '../data/rows.ts';
 import type { CommandEntry, MachineDefinition } from '../definition.ts';
 import type { Instance } from '../instance.ts';
 
@@ -81,9 +83,42 @@ export function copiedResult<Result>(
 ): Result {
   // A promise is refused below; its rejection must not end the process too.
   if (typeof result === 'object' && types.isPromise(result)) watch(result, () => {});
-  return resultCodec === undefined
-    ? copyOf(result)
-    : resultCodec.decode(resultCodec.encode(result));
+  try {
+    return resultCodec === undefined
+      ? copyOf(result)
+      : resultCodec.decode(resultCodec.encode(result));
+  } catch (error) {
+    const mayBeStatement = resultCodec !== undefined || error instanceof NotDataError;
+    throw (mayBeStatement && unfinishedStatementIn(result)) || error;
+  }
+}
+
+/** A builder of Drizzle or Kysely was returned in the place of its rows. */
+class UnfinishedStatement extends TypeError {
+  constructor() {
+    super(
+      'it has returned a statement that was never run. End a statement of Drizzle with .run(), .get() or .all(), or one of db.query with .sync(); pass one of Kysely to db.run(), db.get() or db.all()',
+    );
+  }
+}
+
+/** The fields or items of a result that are searched for a builder. */
+const searchedCountMax = 64;
+
+/** The error for a result that is such a builder, or has one as a field. */
+export function unfinishedStatementIn(result: unknown): Error | undefined {
+  const has = (value: unknown, name: string): boolean =>
+    typeof propertyOf(value, name) === 'function';
+  const isBuilder = (value: unknown): boolean =>
+    has(value, 'execute') && (has(value, 'toSQL') || has(value, 'compile'));
+  const names = isObject(result) ? Object.keys(result).slice(0, searchedCountMax) : [];
+  const values = [result, ...names.map((name) => propertyOf(result, name))];
+  return values.some(isBuilder) ? new UnfinishedStatement() : undefined;
+}
+
+/** Whether this is what JavaScript throws for a mistake in a program. */
+export function isBug(thrown: unknown): boolean {
+  return bugClasses.includes(errorClassOf(thrown));
 }
 
 interface Circumstances {
@@ -100,8 +135,7 @@ export function failureAt(step: Bug, error: unknown, circumstances: Circumstance
   const { partitionId, index } = entry;
   if (definition.onError === 'stop' || codeOf(error) === 'APPLY_FAILED' || isExhaustion(error))
     throw error;
-  if (step === 'apply' && !bugClasses.includes(errorClassOf(error)))
-    return failureOf(problems.apply, error);
+  if (step === 'apply' && !isBug(error)) return failureOf(problems.apply, error);
   if (step === 'entry')
     instance.observe?.({
       level: 'warn',
@@ -109,7 +143,11 @@ export function failureAt(step: Bug, error: unknown, circumstances: Circumstance
       fields: { partitionId, index, error },
     });
   else instance.onBug?.({ partitionId, index, error: reportable(error) });
-  return failureOf(problems[step], error, step, isUndone);
+  const problem =
+    error instanceof UnfinishedStatement
+      ? 'the command is incomplete, and only its other changes stay'
+      : problems[step];
+  return failureOf(problem, error, step, isUndone);
 }
 
 /** Whether stack or memory ran out. A replica with more of them would reach another state. */
@@ -121,7 +159,7 @@ function isExhaustion(error: unknown): boolean {
 }
 
 /** The error if a logger can read its name, message and stack; else a copy of its message. */
-function reportable(thrown: unknown): Error {
+export function reportable(thrown: unknown): Error {
   try {
     const parts = isError(thrown) ? [thrown.name, thrown.message, thrown.stack ?? ''] : [undefined];
     if (parts.every((part) => typeof part === 'string')) return thrown as Error;

@@ -217,7 +217,8 @@ function answerOptionOf(options: unknown): 'onRefusal' | 'onReply' | undefined {
   return option in options ? option : undefined;
 }
 
-function refuse(code: string, details?: unknown): never {
+/** `context.refuse`, of commands and of queries. */
+export function refuse(code: string, details?: unknown): never {
   if (!isKey(code) || code === '') throw new TypeError('refuse: the code must be a short text');
   throw new Refused(code, details);
 }

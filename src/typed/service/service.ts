@@ -8,6 +8,7 @@ import type {
   CommandContext,
   EventData,
   EventSchemas,
+  GivenToQuery,
   QueryContext,
 } from '../commands/operations.ts';
 import type { CommandEntry, JournalBounds, PublicCall, SharedDefinition } from '../definition.ts';
@@ -20,7 +21,7 @@ export type ServiceCommands<State, Events> = Readonly<
 >;
 
 export type ServiceQueries<State> = Readonly<
-  Record<string, (state: State, input: never, context: QueryContext) => unknown>
+  Record<string, (state: State, input: never, context: GivenToQuery) => unknown>
 >;
 
 /** The argument of `defineMachine` for a service. */

@@ -5,9 +5,10 @@
 import type { MigrationKind } from '../../ports/service-steps.ts';
 import type { CommittedEntry, StateMachine } from '../../ports/state-machine.ts';
 import type { CommandContext, QueryContext } from '../commands/operations.ts';
-import type { Instance } from '../instance.ts';
+import type { Instance, QueryLimits } from '../instance.ts';
 import type { Header } from './header.ts';
 import type { JournalTally, RecordKind } from './journal-tally.ts';
+import type { NamedQuery } from './query-errors.ts';
 import type { RowChanges, SqlPage, SqlRequest, TableTools } from './tables.ts';
 import type { Version, Versions } from './versions.ts';
 
@@ -74,6 +75,20 @@ export type StoreMethods = Omit<
 /** The time and the random numbers that a command or a migration may use. */
 export type Sources = Pick<CommandContext, 'key' | 'timeMs' | 'random'>;
 
+/** The application's code for one query in the present state. It may be run several times. */
+export interface QueryRun<Result> extends QueryContext {
+  /** Throws only what must end the call. */
+  readonly read: () => Result;
+}
+
+/** One call of a query, as its store sees it. */
+export interface QueryJob<Result> extends NamedQuery {
+  readonly limits: QueryLimits;
+  prepare(): QueryRun<Result>;
+  /** Begins anew, once the replica has a state again. */
+  again(): Promise<Result>;
+}
+
 export interface ServiceStore {
   /** What commands and queries get. Before the first version, it is the newest `initial` state. */
   readonly state: object;
@@ -108,6 +123,11 @@ export interface ServiceStore {
   running<Result>(context: CommandContext, run: () => Result): Result;
   /** Runs the application's code for one query. */
   reading<Result>(context: QueryContext, read: () => Result): Result;
+  /**
+   * Instead of `reading`, for a store that can move a slow query off the event loop. The promise
+   * then has the result of one later state.
+   */
+  querying?<Result>(job: QueryJob<Result>): Result | Promise<Result>;
   /** Runs `run`, which makes several queries and never throws. */
   readingAll?(run: () => void): void;
   /**

@@ -4,7 +4,7 @@ import { nextTurn } from '../../base/sleep.ts';
 import { isThenable } from '../../base/thenables.ts';
 import { keyRange } from '../../cluster/hash-ranges.ts';
 import { checkAccepted } from '../../node/calls.ts';
-import { applicationMachine } from '../../node/machines.ts';
+import { applicationMachine, type MachineListener } from '../../node/machines.ts';
 import { exchangeOutcomes } from '../../node/replays.ts';
 import { areFreeing } from '../../node/replica/memory/admission.ts';
 import { askedMax, usedBy } from '../../node/replica/memory/state-sizes.ts';
@@ -25,13 +25,14 @@ import { isCaptured } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import type { ApplyBug } from '../../typed/instance.ts';
+import type { LimitedQuery } from '../../typed/instance.ts';
 import { instanceOf } from '../../typed/machine.ts';
 import { entriesOf, type FlatEntries } from '../entries.ts';
 import type {
   ChannelToThread,
   HashedResults,
   MachineHandlers,
+  SentLimits,
   SentMemory,
   SentRange,
   SentResults,
@@ -63,10 +64,12 @@ export class Machines {
    * The partitions whose machines the node's thread has called since it last asked for their sizes.
    */
   readonly #used = new Set<PartitionId>();
-  readonly #onBug: (bug: ApplyBug) => void;
+  readonly #listener: MachineListener;
+  /** The slow queries whose callers may give up, by the ids of their signals. */
+  readonly #slowQueries = new Map<number, AbortController>();
 
-  constructor(settings: NodeSettings, events: EventHub, onBug: (bug: ApplyBug) => void) {
-    this.#onBug = onBug;
+  constructor(settings: NodeSettings, events: EventHub, listener: MachineListener) {
+    this.#listener = listener;
     this.#settings = settings;
     this.#events = events;
   }
@@ -79,7 +82,11 @@ export class Machines {
     const known = this.#replicas.get(id);
     if (known !== undefined) return known;
     if (id === 0 || factory === undefined) return { factory, machine: undefined, index: 0 };
-    const machine = applicationMachine(this.#settings, { partitionId: id, factory }, this.#onBug);
+    const machine = applicationMachine(
+      this.#settings,
+      { partitionId: id, factory },
+      this.#listener,
+    );
     const replica = { factory, machine, index: 0 };
     this.#replicas.set(id, replica);
     return replica;
@@ -136,7 +143,9 @@ export class Machines {
       noteLogIds: (logIds) => void this.#settings.storeHome.logIds.push(...logIds),
       appliedIndex: async (id, settledIndex) => of(id).appliedIndex(settledIndex),
       accepts: (id, type, data) => checkAccepted({ id, machine: of(id) }, { type, data }),
-      query: async (id, request) => of(id).query(request),
+      query: async (id, request, limits) =>
+        limits === undefined ? of(id).query(request) : this.#query(of(id), request, limits),
+      abortQuery: (signalId) => this.#slowQueries.get(signalId)?.abort(),
       async stateDigest(id) {
         const digest = await of(id).stateDigest();
         return digest === undefined ? undefined : sentSnapshot(channel, digest);
@@ -145,6 +154,21 @@ export class Machines {
       areFreeing: (id, entries) => areFreeing(this.#replicas.get(id)?.machine, entries),
       memory: (needs) => this.#memory(needs),
     };
+  }
+
+  #query(
+    machine: { readonly query: LimitedQuery },
+    request: Uint8Array,
+    { restMs, isBrief, signalId }: SentLimits,
+  ): ReturnType<LimitedQuery> {
+    const deadlineMs = this.#settings.clock.monotonicMs() + restMs;
+    if (signalId === undefined)
+      return machine.query(request, { deadlineMs, isBrief, signal: undefined });
+    const stop = new AbortController();
+    const answer = machine.query(request, { deadlineMs, isBrief, signal: stop.signal });
+    if (!(answer instanceof Promise)) return answer;
+    this.#slowQueries.set(signalId, stop);
+    return answer.finally(() => this.#slowQueries.delete(signalId));
   }
 
   #memory(needs: MemoryNeeds | undefined): SentMemory {

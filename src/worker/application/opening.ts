@@ -29,7 +29,10 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
     events.on(name as keyof NodeEvents, listener as never);
   const thread = new Thread(options);
   const { channel } = thread;
-  const machines = new Machines(settings, events, (bug) => channel.tell('applyBug', bug));
+  const machines = new Machines(settings, events, {
+    onBug: (bug) => channel.tell('applyBug', bug),
+    onIncident: (incident) => channel.tell('incident', incident),
+  });
   settings.storeHome.onTrouble = (...given) => channel.tell('storeTrouble', ...given);
   channel.serve<Exclude<keyof ApplicationHandlers, Later>>({
     ...machines.handlers(channel),

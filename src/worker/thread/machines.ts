@@ -21,6 +21,7 @@ import type {
 import { asCaptured } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { systemClock } from '../../time/system-clock.ts';
+import type { QueryLimits } from '../../typed/instance.ts';
 import { instanceKey, instanceOf } from '../../typed/machine.ts';
 import { flatEntries } from '../entries.ts';
 import type {
@@ -52,6 +53,7 @@ export class StandIns {
   readonly #shapes = new Map<PartitionId, Known>();
   #provisionalCount = 0;
   #askedBytes = 0;
+  #lastSignalId = 0;
   /** Until the node has peers, nobody suffers if this thread waits for the application. */
   #hasPeers = false;
   #built: Layers | undefined;
@@ -215,7 +217,8 @@ export class StandIns {
       appliedIndex: (settledIndex) => channel.call('appliedIndex', id, settledIndex),
       recallsResults: true,
       accepts: () => true,
-      query: (request) => this.#ask(request, () => channel.call('query', id, request)),
+      query: (request, limits?: QueryLimits) =>
+        this.#ask(request, () => this.#query(id, request, limits)),
       async stateDigest() {
         const sent = await channel.call('stateDigest', id);
         return sent === undefined ? undefined : bytesOf(channel, sent);
@@ -227,6 +230,19 @@ export class StandIns {
       agenda: () => channel.call('agenda', id),
       tryVersion: (version) => channel.call('tryVersion', id, version),
     };
+  }
+
+  #query(id: PartitionId, request: Uint8Array, limits?: QueryLimits): Promise<Uint8Array> {
+    const channel = this.#channel;
+    if (limits === undefined) return channel.call('query', id, request);
+    const { deadlineMs, isBrief, signal } = limits;
+    const restMs = deadlineMs - this.#host.settings.clock.monotonicMs();
+    const signalId = signal && ++this.#lastSignalId;
+    const asking = channel.call('query', id, request, { restMs, isBrief, signalId });
+    if (signal === undefined || signalId === undefined) return asking;
+    const abort = (): void => channel.tell('abortQuery', signalId);
+    signal.addEventListener('abort', abort);
+    return asking.finally(() => signal.removeEventListener('abort', abort));
   }
 
   async #ask<Answer>({ length }: Uint8Array, call: () => Promise<Answer>): Promise<Answer> {

@@ -5,6 +5,7 @@ import { workerData } from 'node:worker_threads';
 import { must } from '../../base/assert.ts';
 import { invalidOption } from '../../base/errors.ts';
 import { noteBug } from '../../node/api/diagnosis/bugs.ts';
+import { noteIncident } from '../../node/api/diagnosis/incidents.ts';
 import type { Layers } from '../../node/layers.ts';
 import { nodeOf } from '../../node/node.ts';
 import { openLayers } from '../../node/opening.ts';
@@ -66,28 +67,29 @@ async function open(): Promise<Picture> {
     (built) => {
       for (const name of options.eventNames) notices.listen(built, name, true);
       standIns.attach(built);
-      channel.serve<'applyBug' | 'storeTrouble'>({
+      channel.serve<'applyBug' | 'incident' | 'storeTrouble'>({
+        incident: (incident) => noteIncident(built.api, incident),
         applyBug: (bug) => noteBug(built.api, bug),
         storeTrouble: (...given) => built.settings.storeHome.onTrouble?.(...given),
       });
     },
   );
   const node = nodeOf(layers);
-  channel.serve<Exclude<keyof ThreadHandlers, 'open' | 'discovered' | 'applyBug' | 'storeTrouble'>>(
-    {
-      ...callHandlers({ channel, layers, node, standIns }),
-      ...newsHandlers(channel, layers, leaderNews),
-      ...holdHandlers(node),
-      ask: (name, given): unknown => Reflect.apply(node[name], node, given),
-      stats: (name) => (adapters[name] as { stats(): unknown }).stats(),
-      picture: () => pictureOf(layers, node),
-      listen: (name, isWanted) => notices.listen(layers, name, isWanted),
-      wantDurations: (isWanted) => notices.wantDurations(layers, isWanted),
-      serviceMeters(meters) {
-        layers.meters.services = meters;
-      },
+  channel.serve<
+    Exclude<keyof ThreadHandlers, 'open' | 'discovered' | 'applyBug' | 'incident' | 'storeTrouble'>
+  >({
+    ...callHandlers({ channel, layers, node, standIns }),
+    ...newsHandlers(channel, layers, leaderNews),
+    ...holdHandlers(node),
+    ask: (name, given): unknown => Reflect.apply(node[name], node, given),
+    stats: (name) => (adapters[name] as { stats(): unknown }).stats(),
+    picture: () => pictureOf(layers, node),
+    listen: (name, isWanted) => notices.listen(layers, name, isWanted),
+    wantDurations: (isWanted) => notices.wantDurations(layers, isWanted),
+    serviceMeters(meters) {
+      layers.meters.services = meters;
     },
-  );
+  });
   // Registers the application's listeners again, behind those of `newsHandlers`, so that they find
   // the copies of map and leaders up to date.
   for (const name of options.eventNames) {

@@ -18,6 +18,7 @@ import { backupFacts } from '../backup/continuous.ts';
 import type { Api } from '../state/context.ts';
 import { machineVersions } from '../upgrade/versions.ts';
 import type { Facts, ServiceReport, StoreReport } from './facts.ts';
+import { incidentReports, incidentsTopic } from './incidents.ts';
 import { machineFacts } from './machine-rules.ts';
 import { nodeReport } from './node-report.ts';
 import { serviceReports, servicesTopic, watchServices } from './service-report.ts';
@@ -39,15 +40,18 @@ export async function collectFacts(api: Api, partitionId?: PartitionId): Promise
     return { ...report, largestStates: report.largestStates.slice(0, reportedPartitionsMax) };
   };
   const serviceFacts: ServiceReport[] = [];
+  const incidents = incidentReports(api);
   const askReport = async (peer: NodeId): Promise<void> => {
-    const [report, states, troubles = [], ofServices = []] = await Promise.all([
+    const [report, states, troubles = [], ofServices = [], ownIncidents = []] = await Promise.all([
       tryInquire(api.peers, peer, { topic: nodeTopic, request: undefined }),
       tryInquire(api.peers, peer, { topic: stateTopic, request: undefined }),
       tryInquire(api.peers, peer, { topic: storesTopic, request: undefined }),
       peerHas(api.peers, peer, 'journals')
         ? tryInquire(api.peers, peer, { topic: servicesTopic, request: undefined })
         : undefined,
+      tryInquire(api.peers, peer, { topic: incidentsTopic, request: undefined }),
     ]);
+    incidents.push(...ownIncidents);
     stores.set(peer, troubles);
     for (const each of ofServices) serviceFacts.push(each);
     if (report !== undefined) reports.set(peer, { ...report, ...(states && noteSizes(states)) });
@@ -98,6 +102,7 @@ export async function collectFacts(api: Api, partitionId?: PartitionId): Promise
     services: serviceFacts,
     busy: busyPeers(api),
     backup: backupFacts(api),
+    incidents,
     ...machineFacts(api),
   };
 }
@@ -121,6 +126,7 @@ export function ownFacts(api: Api): Facts {
     services: serviceReports(api),
     busy: busyPeers(api),
     backup: backupFacts(api),
+    incidents: incidentReports(api),
     ...machineFacts(api),
   };
 }

@@ -6,6 +6,7 @@ import type { PartitionMap } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
+import type { Incident, SlowStatement } from '../../../typed/incidents.ts';
 import type { Troubles } from '../../../typed/service/answering.ts';
 import type {
   MachineVersions,
@@ -38,6 +39,22 @@ export interface ServiceReport extends Troubles {
   readonly version: number;
 }
 
+/** What one node remembers of one slow query, command or migration, or of a query's bug. */
+export interface IncidentReport extends SlowStatement {
+  readonly nodeId: NodeId;
+  readonly kind: Incident['kind'];
+  readonly machine: string;
+  readonly name: string;
+  readonly count: number;
+  /** The other fields are those of the last time. */
+  readonly partitionId: PartitionId;
+  readonly agoMs: number;
+  readonly elapsedMs: number;
+  readonly heldMs: number;
+  readonly isRunning: boolean;
+  readonly error: string | undefined;
+}
+
 export interface Facts {
   /** The report of the node that was asked. */
   readonly own: NodeReport;
@@ -59,6 +76,7 @@ export interface Facts {
   readonly busy?: ReadonlyMap<NodeId, string>;
   readonly backup?: BackupFacts | undefined;
   readonly services?: readonly ServiceReport[];
+  readonly incidents?: readonly IncidentReport[];
   readonly machines?: {
     readonly map: PartitionMap;
     /** The names of the asked node that have no partitions, and why its last attempt has failed. */

@@ -12,6 +12,7 @@ import { clockFindings } from './clock-rules.ts';
 import { contactFindings } from './contact-rules.ts';
 import { type Absence, bestReplica, type Facts, votersOf } from './facts.ts';
 import { hostFindings } from './host-rules.ts';
+import { incidentFindings } from './incident-rules.ts';
 import { unplacedFindings, withMachines } from './machine-rules.ts';
 import { failureFinding, nodeFindings, removalFinding } from './node-rules.ts';
 import { partitionFindings } from './partition-rules.ts';
@@ -53,6 +54,7 @@ export function wholeFindingsOf(facts: Facts): Finding[] {
       ...reports.flatMap(stuckFindings),
     ].map((finding) => withMachines(facts.machines?.map, finding)),
     ...serviceFindings(facts),
+    ...incidentFindings(facts),
     ...unplacedFindings(facts),
     ...versionFindings(facts),
     ...hostFindings(facts),

@@ -25,6 +25,7 @@ import type {
   StateReport,
 } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
+import { incidentsTopic } from './incidents.ts';
 import { nodeReport } from './node-report.ts';
 import { isRemarkable, replicaReport } from './replica-report.ts';
 import { servicesTopic } from './service-report.ts';
@@ -152,6 +153,7 @@ export const diagnosisTopics: readonly Topic<unknown, unknown, Api>[] = [
   replicasTopic,
   stateTopic,
   servicesTopic,
+  incidentsTopic,
 ];
 
 export function replicaReports(

@@ -69,8 +69,10 @@ export class Journals {
     const { access } = this;
     const route = access.keys.routeAt(range.fromHash);
     const call = this.#callOf(query.name, query.input);
+    // Only this one runs a query of the application, which may be slow.
+    const work = query.name === '_state' && { _work: { timeoutMs: this.#limits.timeoutMs } };
     const { answer, index } = await this.patiently((limits) =>
-      ask(access, route, call, { ...limits, consistency }),
+      ask(access, route, call, { ...limits, ...work, consistency }),
     );
     if (!this.isCurrent(range)) return undefined;
     if (consistency === 'local' && index < (this.#knownIndexes.get(range.partitionId) ?? 0))

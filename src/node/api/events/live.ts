@@ -10,7 +10,7 @@ import type { Parsed } from '../../../typed/commands/schema.ts';
 import { NotDataError } from '../../../typed/data/rows.ts';
 import { keyOf } from '../../../typed/service/calls.ts';
 import { decodeValue, encodeValue } from '../../../typed/service/formats.ts';
-import type { LiveOptions, Wait, WaitOptions } from '../../shared/index.ts';
+import type { LiveOptions, Wait, WaitOptions, WorkOptions } from '../../shared/index.ts';
 import { checkedOptions, waited } from '../../shared/index.ts';
 import { CallTime } from '../routing/call-time.ts';
 import { read } from '../routing/queries.ts';
@@ -22,7 +22,7 @@ import { type Watching, watchFor } from './watches.ts';
 export const liveLimits = {
   /** Live queries of one service on one node. */
   readersMax: 100_000,
-  /** Their reads that are under way. */
+  /** The reads of one query that are under way. A slow query thus holds up no other. */
   readsMax: 256,
   /** Those that begin in one turn of the event loop, for example after a failover. */
   readsPerTurnMax: 64,
@@ -32,9 +32,10 @@ export const liveLimits = {
 interface Question {
   /** Equal for equal queries and inputs. */
   readonly id: string;
+  readonly name: string;
   /** Undefined if the query has none. */
   readonly key: string | undefined;
-  readonly read: (limits: WaitOptions) => Promise<unknown>;
+  readonly read: (options: WorkOptions) => Promise<unknown>;
 }
 
 /** `text` is by `encodeValue`. Only `combine` can make an answer that has none. */
@@ -58,8 +59,16 @@ interface Shared extends Question {
   /** The `changeCount` when the read of `answer` began. Invariant: at most `changeCount`. */
   readCount: number;
   answer: Answer | undefined;
-  isReading: boolean;
+  /** Present while it is being read. It ends a slow read when the last reader leaves. */
+  reading: AbortController | undefined;
   watching: Watching | undefined;
+}
+
+/** The reads of one query, whatever their inputs. */
+interface Reads {
+  runningCount: number;
+  /** Those that wait for one of `readsMax` to end. */
+  readonly queue: Set<() => void>;
 }
 
 const byAccess = new WeakMap<ServiceAccess, LiveQueries>();
@@ -91,6 +100,7 @@ async function questionOf(
   const input = { value: decodeValue(text) };
   return {
     id: `${name} ${text}`,
+    name,
     key: operation.options?.key && key,
     read: (options) => read(method, given, options, input),
   };
@@ -100,11 +110,9 @@ async function questionOf(
 class LiveQueries {
   readonly #access: ServiceAccess;
   readonly #shared = new Map<string, Shared>();
-  /** The reads that wait for one of `readsMax` to end. */
-  readonly #queue = new Set<() => void>();
+  readonly #reads = new Map<string, Reads>();
   readonly #nextTurn: () => Promise<void>;
   #readerCount = 0;
-  #readingCount = 0;
 
   constructor(access: ServiceAccess) {
     this.#access = access;
@@ -172,7 +180,13 @@ class LiveQueries {
     const id = `${timeoutMs} ${question.id}`;
     const shared = this.#shared.get(id) ?? {
       ...{ ...question, id, timeoutMs, readerCount: 0, waiting: new Set<Reader>() },
-      ...{ changeCount: 0, readCount: 0, answer: undefined, isReading: false, watching: undefined },
+      ...{
+        changeCount: 0,
+        readCount: 0,
+        answer: undefined,
+        reading: undefined,
+        watching: undefined,
+      },
     };
     this.#shared.set(id, shared);
     this.#readerCount += 1;
@@ -188,16 +202,17 @@ class LiveQueries {
     if (shared.readerCount > 0) return;
     this.#shared.delete(shared.id);
     shared.watching?.cancel();
+    shared.reading?.abort();
   }
 
   #refresh(shared: Shared): void {
-    if (!shared.isReading && isWanted(shared)) void this.#readWhileWanted(shared);
+    if (shared.reading === undefined && isWanted(shared)) void this.#readWhileWanted(shared);
   }
 
   /** Never rejects. */
   async #readWhileWanted(shared: Shared): Promise<void> {
     const journals = new Journals(this.#access, { timeoutMs: shared.timeoutMs });
-    shared.isReading = true;
+    shared.reading = new AbortController();
     while (isWanted(shared)) {
       // The command that has woken the query is still running, and others may follow in its batch.
       await this.#nextTurn();
@@ -215,7 +230,7 @@ class LiveQueries {
         shared.waiting.clear();
       }
     }
-    shared.isReading = false;
+    shared.reading = undefined;
   }
 
   async #read(shared: Shared, limits: WaitOptions): Promise<void> {
@@ -228,17 +243,25 @@ class LiveQueries {
     };
     shared.watching ??= watchFor(this.#access, { key: shared.key, isExact: false, onChange });
     await shared.watching.begun(limits);
-    if (this.#readingCount < liveLimits.readsMax) this.#readingCount += 1;
-    else await new Promise<void>((resolve) => this.#queue.add(resolve));
+    const reads = this.#reads.get(shared.name) ?? { runningCount: 0, queue: new Set() };
+    this.#reads.set(shared.name, reads);
+    if (reads.runningCount < liveLimits.readsMax) reads.runningCount += 1;
+    else await new Promise<void>((resolve) => reads.queue.add(resolve));
     try {
       // Only a watch that still waits covers what happens during the read.
       const readCount = shared.changeCount - Number(shared.watching === undefined);
-      shared.answer = answerOf(await shared.read(limits));
+      const { timeoutMs, reading } = shared;
+      const options = {
+        ...limits,
+        _work: { timeoutMs },
+        ...(reading && { signal: reading.signal }),
+      };
+      shared.answer = answerOf(await shared.read(options));
       shared.readCount = readCount;
     } finally {
-      const [next] = this.#queue;
-      if (next === undefined) this.#readingCount -= 1;
-      else if (this.#queue.delete(next)) next();
+      const [next] = reads.queue;
+      if (next === undefined) reads.runningCount -= 1;
+      else if (reads.queue.delete(next)) next();
     }
   }
 }

@@ -4,6 +4,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import type { Answer } from '../../../typed/instance.ts';
 import { instanceOf } from '../../../typed/machine.ts';
 import { type Call, encodeRequest } from '../../../typed/service/formats.ts';
+import { throwUnpacked } from '../../../typed/service/query-errors.ts';
 import type { CallOptions, ReadOptions, Route } from '../../shared/index.ts';
 import { type ServiceAccess, valid } from './service-access.ts';
 import { answerIn } from './typed-handles.ts';
@@ -16,7 +17,7 @@ export async function ask(
   options: ReadOptions,
 ): Promise<{ readonly partitionId: PartitionId; readonly index: number; readonly answer: Answer }> {
   const request = valid(encodeRequest, call, owner.timeMs());
-  const { partitionId, index, answer } = await route.query(request, options);
+  const { partitionId, index, answer } = await route.query(request, options).catch(throwUnpacked);
   const machine = owner.isMerged(partitionId) ? undefined : owner.machineOf(partitionId);
   return {
     partitionId,

@@ -34,16 +34,12 @@ function newHandle(access: ServiceAccess, liveOf: LiveOf): object {
     const attempt: typeof call = (given, options) => attempted(call(given, options));
     return [method.name, Object.assign(call, { attempt })];
   });
-  const queries = methodsOf(access, 'queries').map((method) => [
-    method.name,
-    Object.assign(
-      (given: unknown, options?: ReadOptions) =>
-        method.counter.counted(method.counter.begin(), read(method, given, options)),
-      {
-        live: liveOf(method),
-      },
-    ),
-  ]);
+  const queries = methodsOf(access, 'queries').map((method) => {
+    const call = (given: unknown, options?: ReadOptions): Promise<unknown> =>
+      method.counter.counted(method.counter.begin(), read(method, given, options));
+    const attempt: typeof call = (given, options) => attempted(call(given, options));
+    return [method.name, Object.assign(call, { attempt, live: liveOf(method) })];
+  });
   return Object.freeze(Object.fromEntries([...commands, ...queries]) as object);
 }
 

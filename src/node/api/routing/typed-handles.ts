@@ -13,6 +13,7 @@ import { NotDataError } from '../../../typed/data/rows.ts';
 import type { Instance } from '../../../typed/instance.ts';
 import { instanceOf, sharedEntryOf, type TypedMachine } from '../../../typed/machine.ts';
 import { refusedArgument } from '../../../typed/service/calls.ts';
+import { throwUnpacked } from '../../../typed/service/query-errors.ts';
 import { dataCodec, tableIn } from '../../../typed/table/data-codec.ts';
 import { TableReader } from '../../../typed/table/reader.ts';
 import type { EarlyCall } from '../../replica/index.ts';
@@ -215,7 +216,8 @@ export function typedRoute<State, Command, Result, Queries>(
       }
     },
     async query(name: string, ...[argument, options]: readonly unknown[]) {
-      const { answer } = await target.query(requestOf(name, argument), options as ReadOptions);
+      const asking = target.query(requestOf(name, argument), options as ReadOptions);
+      const { answer } = await asking.catch(throwUnpacked);
       return (await answerIn(answer, (first ?? instanceNow())?.checkHeap)) as never;
     },
   };

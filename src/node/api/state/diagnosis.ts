@@ -4,6 +4,7 @@
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
+import type { Incident } from '../../../typed/incidents.ts';
 import type { Troubles } from '../../../typed/service/answering.ts';
 
 /** Measures how long one index takes to get where another one was. */
@@ -29,6 +30,15 @@ export interface BugHistory {
   readonly message: string;
   readonly atMs: number;
   readonly logged: { readonly sinceMs: number; readonly messages: Set<string> };
+}
+
+/** The incidents of one kind that one command, query or migration has had. */
+export interface IncidentHistory {
+  readonly machine: string;
+  readonly last: Incident;
+  readonly count: number;
+  readonly atMs: number;
+  readonly loggedAtMs: number;
 }
 
 /** What a replica of a service has last told of its consumers and timers. */
@@ -59,6 +69,8 @@ export interface History {
   /** The splits and merges under way, by their versions. */
   readonly changes: Map<number, ChangeHistory>;
   readonly bugs: Map<PartitionId, BugHistory>;
+  /** In the order of their last reports. */
+  readonly incidents: Map<string, IncidentHistory>;
   readonly services: Map<PartitionId, ServiceHistory>;
 }
 
@@ -75,6 +87,7 @@ export function newHistory(startedAtMs: number): History {
     delays: new Map(),
     changes: new Map(),
     bugs: new Map(),
+    incidents: new Map(),
     services: new Map(),
   };
 }

@@ -5,7 +5,13 @@ import { KommanderError } from '../../../base/errors.ts';
 import { listOf, plainConstructor, type Unfinished } from '../../../base/plain-object.ts';
 import type { ProposalInput } from '../../../ports/state-machine.ts';
 import { checkEntryFeature } from '../../peers/index.ts';
-import type { HandleOptions, ReadOptions, WaitLimits, WriteOptions } from '../../shared/index.ts';
+import type {
+  HandleOptions,
+  ReadOptions,
+  WaitLimits,
+  WorkOptions,
+  WriteOptions,
+} from '../../shared/index.ts';
 import {
   badArgument,
   checkedOptions,
@@ -143,7 +149,8 @@ export function checkedRead(replicas: Replicas, given: ReadOptions | undefined):
   if (options !== noOptions) checkOptionNames(replicas, options, 'read');
   checkFreshness(consistency, maxStalenessMs);
   const { deadlineMs, signal } = limitsOf(replicas, options);
-  return { consistency, maxStalenessMs, mayForward, deadlineMs, signal };
+  const work = (options as WorkOptions)._work;
+  return { consistency, maxStalenessMs, mayForward, deadlineMs, signal, work };
 }
 
 /** @throws INVALID_ARGUMENT */

@@ -15,13 +15,13 @@ import {
 } from '../../../base/codec.ts';
 import { isKommanderError, withoutEffect } from '../../../base/errors.ts';
 import { isEverywhere } from '../../../cluster/partition-map.ts';
-import type { ReadAnswer } from '../../../ports/calls.ts';
+import { consistencies, type ReadAnswer } from '../../../ports/calls.ts';
 import type { ProposalInput } from '../../../ports/state-machine.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { instanceOf } from '../../../typed/machine.ts';
-import type { Topic } from '../../peers/index.ts';
-import { earlierMember, peerLacks } from '../../peers/index.ts';
+import type { PeerCall, Topic } from '../../peers/index.ts';
+import { earlierMember, peerHas, peerLacks } from '../../peers/index.ts';
 import type { CommitResult, KeptResult, WaitLimits } from '../../shared/index.ts';
 import {
   limitsOf,
@@ -54,6 +54,8 @@ type RemoteCommit = Pick<CommitResult, 'index' | 'term' | 'timestamp'> & {
 };
 type RemoteQuery = Addressed & { readonly isLocal: boolean; readonly query: Uint8Array };
 type TimedQuery = Addressed & Required<Freshness> & { readonly query: Uint8Array };
+
+type LongQuery = TimedQuery & { readonly workMs: number | undefined; readonly isBrief: boolean };
 
 export const addressed: Readonly<Record<keyof Addressed, Codec<number>>> = {
   partitionId: whole,
@@ -176,17 +178,18 @@ export async function queryThere(
     query,
   };
   const isTimed = consistency !== 'linearizable' && consistency !== 'local';
+  const mayEndEarly = (read.work ?? read.signal) !== undefined;
   try {
-    const answer = await callLeader<RemoteQuery | TimedQuery, ReadAnswer>(
+    const answer = await callLeader<RemoteQuery | TimedQuery | LongQuery, ReadAnswer>(
       replicas,
       partition,
-      (leader) => ({
+      (leader) => {
+        if (mayEndEarly && peerHas(replicas.peers, leader, 'slowQueries'))
+          return longQueryCall(request, read);
         // A leader of an earlier release makes a linearizable read instead.
-        topic:
-          isTimed && !peerLacks(replicas.peers, leader, 'leases') ? timedQueryTopic : queryTopic,
-        request,
-        limits: read,
-      }),
+        const isTimedThere = isTimed && !peerLacks(replicas.peers, leader, 'leases');
+        return { topic: isTimedThere ? timedQueryTopic : queryTopic, request, limits: read };
+      },
     );
     noteShown(replicas, partition, answer.index);
     return answer;
@@ -217,14 +220,44 @@ export const timedQueryTopic: Topic<TimedQuery, ReadAnswer, Replicas> = {
     query: block,
   }),
   response: queryTopic.response,
-  answer: answerQuery,
+  answer: (replicas, request) => answerQuery(replicas, request),
 };
+
+/** For a query whose caller may give up, or whose work has limits of its own. */
+export const longQueryTopic: Topic<LongQuery, ReadAnswer, Replicas> = {
+  name: 'long-query',
+  request: record<LongQuery>({
+    ...addressed,
+    consistency: choice(consistencies),
+    maxStalenessMs: optional(whole),
+    query: block,
+    workMs: optional(whole),
+    isBrief: flag,
+  }),
+  response: queryTopic.response,
+  isLong: true,
+  answer: (replicas, { workMs, isBrief, ...request }, _, signal) =>
+    answerQuery(replicas, request, { signal, work: { timeoutMs: workMs, isBrief } }),
+};
+
+function longQueryCall(
+  request: TimedQuery,
+  { work, deadlineMs, signal }: RoutedRead,
+): PeerCall<LongQuery, ReadAnswer> {
+  const workMs = work?.timeoutMs && Math.ceil(work.timeoutMs);
+  return {
+    topic: longQueryTopic,
+    request: { ...request, workMs, isBrief: work?.isBrief === true },
+    limits: { deadlineMs: deadlineMs + (workMs ?? 0), signal },
+  };
+}
 
 function answerQuery(
   replicas: Replicas,
   { partitionId, rangeVersion, query, ...options }: TimedQuery,
+  limits?: Pick<RoutedRead, 'signal' | 'work'>,
 ): Promise<ReadAnswer> {
-  const read = { ...checkedRead(replicas, options), rangeVersion, mayMove: true };
+  const read = { ...checkedRead(replicas, options), ...limits, rangeVersion, mayMove: true };
   return queryHere(replicas, ledPartition(replicas, partitionId), read, query);
 }
 

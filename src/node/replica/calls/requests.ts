@@ -7,9 +7,11 @@ import { isEverywhere } from '../../../cluster/partition-map.ts';
 import type { ReadAnswer } from '../../../ports/calls.ts';
 import type { StateMachine } from '../../../ports/state-machine.ts';
 import { Role } from '../../../raft/types.ts';
+import type { LimitedQuery, QueryLimits } from '../../../typed/instance.ts';
+import { instanceOf } from '../../../typed/machine.ts';
 import { isGettingReplicas } from '../../peers/index.ts';
 import type { CommitResult, Probe, ReadResult, Wait } from '../../shared/index.ts';
-import { readProbe, waited } from '../../shared/index.ts';
+import { checkOpen, readProbe, waited } from '../../shared/index.ts';
 import { notLeader } from '../leadership/errors.ts';
 import { refused } from '../machine-failed.ts';
 import { noReplica, partitionMoved } from '../proposals/errors.ts';
@@ -18,7 +20,7 @@ import { tryShare } from '../proposals/sharing.ts';
 import type { Write } from '../proposals/write.ts';
 import { isAtVersion } from '../ranges/fence.ts';
 import { awaitedParent } from '../ranges/splitting.ts';
-import { knownIndex, type Read, submitWaiting } from '../reads/consistency.ts';
+import { knownIndex, queryLimitsOf, type Read, submitWaiting } from '../reads/consistency.ts';
 import { isReadable, positionOf } from '../reads/reads.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, isUnusable, type Partition } from '../state/partition.ts';
@@ -33,8 +35,17 @@ export interface RoutedRead extends Read {
  * Copies field by field, because a spread would cost more than a whole read that needs no message.
  */
 export function routedRead(read: Read, rangeVersion: number, mayMove = false): RoutedRead {
-  const { consistency, maxStalenessMs, mayForward, deadlineMs, signal } = read;
-  return { consistency, maxStalenessMs, mayForward, deadlineMs, signal, mayMove, rangeVersion };
+  const { consistency, maxStalenessMs, mayForward, deadlineMs, signal, work } = read;
+  return {
+    consistency,
+    maxStalenessMs,
+    mayForward,
+    deadlineMs,
+    signal,
+    work,
+    mayMove,
+    rangeVersion,
+  };
 }
 
 /**
@@ -145,13 +156,17 @@ export async function queryHere(
   return readAndUse(replicas, partition, read, async ({ index, term }) => ({
     index,
     term,
-    answer: await answerOf(machine, query, read.signal).catch((error: unknown) => {
-      // The query has met a failure of this replica, which is no fault of its caller.
-      if (partition.stopped !== undefined && partition.trouble !== undefined)
-        throw withoutEffect(partition.stopped);
-      if (!isUnusable(partition)) throw error;
-      throw read.mayMove === true ? notLeader(replicas, partition) : damageOf(partition);
-    }),
+    answer: await answerOf(machine, query, queryLimitsOf(replicas, read)).catch(
+      (error: unknown) => {
+        // The query has met a failure of this replica, which is no fault of its caller.
+        if (partition.stopped !== undefined && partition.trouble !== undefined)
+          throw withoutEffect(partition.stopped);
+        // A slow query ends when its node closes.
+        checkOpen(replicas);
+        if (!isUnusable(partition)) throw error;
+        throw read.mayMove === true ? notLeader(replicas, partition) : damageOf(partition);
+      },
+    ),
   }));
 }
 
@@ -159,9 +174,13 @@ export async function queryHere(
 async function answerOf(
   machine: StateMachine,
   query: Uint8Array,
-  signal: AbortSignal | undefined,
+  limits: QueryLimits,
 ): Promise<Uint8Array> {
-  const runQuery = async (): Promise<unknown> => await machine.query?.(query);
+  const { signal } = limits;
+  const runQuery = async (): Promise<unknown> =>
+    instanceOf(machine) === undefined
+      ? await machine.query?.(query)
+      : await (machine.query as LimitedQuery).call(machine, query, limits);
   const answer = await waited({ deadlineMs: Number.POSITIVE_INFINITY, signal }, (wait) => {
     runQuery().then(
       (given) => wait.succeed(given),

@@ -4,8 +4,9 @@
 import { unreachable } from '../../../base/assert.ts';
 import { type Consistency, consistencies } from '../../../ports/calls.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import type { ReadResult, WaitLimits } from '../../shared/index.ts';
-import { ageMs, badArgument, limitsIn, Wait } from '../../shared/index.ts';
+import type { QueryLimits } from '../../../typed/instance.ts';
+import type { QueryWork, ReadResult, WaitLimits } from '../../shared/index.ts';
+import { ageMs, badArgument, limitsIn, nowMs, Wait } from '../../shared/index.ts';
 import { readFloor } from '../lag/lagging.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
@@ -22,6 +23,16 @@ export interface Freshness {
 /** A checked read. */
 export interface Read extends WaitLimits, Freshness {
   readonly mayForward: boolean;
+  readonly work?: QueryWork | undefined;
+}
+
+/** The limits for the query of a read, which is about to run. */
+export function queryLimitsOf(replicas: Replicas, read: Read): QueryLimits {
+  const { work, signal } = read;
+  if (work === undefined) return read;
+  const { timeoutMs, isBrief } = work;
+  const deadlineMs = timeoutMs === undefined ? read.deadlineMs : nowMs(replicas) + timeoutMs;
+  return { deadlineMs, signal, isBrief };
 }
 
 const stalenessMsMax = 2_147_483_647;

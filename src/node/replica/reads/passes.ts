@@ -3,8 +3,7 @@
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { asError } from '../../../base/thrown.ts';
-import { copyOf } from '../../../typed/data/copy.ts';
-import type { Instance } from '../../../typed/instance.ts';
+import type { Answer, Instance, QueryLimits } from '../../../typed/instance.ts';
 import { instanceOf } from '../../../typed/machine.ts';
 import { versionFailure } from '../../../typed/service/applying.ts';
 import { readProbe, Wait } from '../../shared/index.ts';
@@ -12,9 +11,9 @@ import { refused } from '../machine-failed.ts';
 import { partitionMoved } from '../proposals/errors.ts';
 import { isAtVersion, routedVersion } from '../ranges/fence.ts';
 import type { Replicas } from '../state/context.ts';
-import { isUnusable, type Partition } from '../state/partition.ts';
+import { isInDoubt, isUnusable, type Partition } from '../state/partition.ts';
 import type { QueryCaller, ReadableQuery } from '../state/reads.ts';
-import { knownIndex, type Read, submitWaiting } from './consistency.ts';
+import { knownIndex, queryLimitsOf, type Read, submitWaiting } from './consistency.ts';
 import { isReadable } from './reads.ts';
 
 /** Runs a query once the replica is as recent as `read` asks. The read may move to the leader. */
@@ -26,8 +25,9 @@ export function submitQuery(
 ): void {
   const rangeVersion = routedVersion(replicas, partition.id);
   const probe = readProbe(replicas);
+  const limits = (): QueryLimits => queryLimitsOf(replicas, read);
   const join = (): void => {
-    if (partition.reads.readable.push({ caller, rangeVersion, probe }) === 1)
+    if (partition.reads.readable.push({ caller, rangeVersion, probe, limits }) === 1)
       queueMicrotask(() => runPass(replicas, partition));
   };
   const fail = (error: Error): void => {
@@ -61,9 +61,10 @@ function run(
   replicas: Replicas,
   partition: Partition,
   instance: Instance<unknown> | undefined,
-  { caller, rangeVersion, probe }: ReadableQuery,
+  query: ReadableQuery,
 ): void {
-  if (!isAtVersion(partition, rangeVersion) || !replicas.partitions.has(partition.id)) {
+  const { caller, probe } = query;
+  if (hasMoved(replicas, partition, query)) {
     const error = partitionMoved(partition.id);
     probe.fail(error);
     return caller.fail(error);
@@ -71,15 +72,50 @@ function run(
   // A restore may have begun since the query became readable.
   if (instance?.direct === undefined || instance.restoring !== undefined) return caller.fail();
   probe.succeed(undefined);
-  const { call, timeMs } = caller.query;
+  const limits = query.limits();
   try {
-    const answer = instance.direct.answer(call, timeMs);
-    if (answer.length > 1) return caller.resolve(copyOf(answer[1], instance.checkHeap));
-    const refusal = { command: call.name, partitionId: partition.id, version: answer[0] };
-    caller.fail(versionFailure(refusal).toError(false));
+    const answer = instance.direct.answer(caller.query.call, caller.query.timeMs, limits);
+    if (answer instanceof Promise) awaitAnswer(replicas, partition, query, { answer, limits });
+    else giveAnswer(partition, caller, answer);
   } catch (error) {
-    // The query has met a failure of this replica, which is no fault of its caller.
-    if (partition.stopped !== undefined || isUnusable(partition)) caller.fail();
-    else caller.fail(isKommanderError(error, 'MEMORY_FULL') ? error : refused('query', error));
+    giveError(partition, caller, error);
   }
+}
+
+/** A slow query has read a later state, in which the replica may have lost the right to answer. */
+function awaitAnswer(
+  replicas: Replicas,
+  partition: Partition,
+  query: ReadableQuery,
+  { answer, limits }: { readonly answer: Promise<Answer>; readonly limits: QueryLimits },
+): void {
+  const { caller } = query;
+  const { applied } = partition.ranging;
+  const wait = new Wait<() => void>((give) => give(), caller.fail, limits);
+  const settle = (give: () => void): void => {
+    if (partition.ranging.applied !== applied || hasMoved(replicas, partition, query))
+      wait.fail(partitionMoved(partition.id));
+    else wait.succeed(isInDoubt(partition) ? caller.fail : give);
+  };
+  answer.then(
+    (given) => settle(() => giveAnswer(partition, caller, given)),
+    (error: unknown) => settle(() => giveError(partition, caller, error)),
+  );
+}
+
+function hasMoved(replicas: Replicas, partition: Partition, query: ReadableQuery): boolean {
+  return !isAtVersion(partition, query.rangeVersion) || !replicas.partitions.has(partition.id);
+}
+
+function giveAnswer({ id: partitionId }: Partition, caller: QueryCaller, answer: Answer): void {
+  if (answer.length > 1) return caller.resolve(answer[1]);
+  const refusal = { command: caller.query.call.name, partitionId, version: answer[0] };
+  caller.fail(versionFailure(refusal).toError(false));
+}
+
+function giveError(partition: Partition, caller: QueryCaller, error: unknown): void {
+  // The query has met a failure of this replica, which is no fault of its caller.
+  const isClosed = isKommanderError(error, 'NODE_CLOSED');
+  if (isClosed || partition.stopped !== undefined || isUnusable(partition)) caller.fail();
+  else caller.fail(isKommanderError(error, 'MEMORY_FULL') ? error : refused('query', error));
 }

@@ -4,12 +4,14 @@
 
 import { FreeKommanderError, isKommanderError, type KommanderError } from '../../../base/errors.ts';
 import { isThenable } from '../../../base/thenables.ts';
+import { thresholds } from '../../../base/thresholds.ts';
 import type { RangeStep } from '../../../cluster/map-format.ts';
 import type { CommittedEntry, StateMachine } from '../../../ports/state-machine.ts';
 import type { Entry } from '../../../raft/types.ts';
 import type { CommandEntry } from '../../../typed/definition.ts';
-import type { CommandWatch, RunningTimer } from '../../../typed/instance.ts';
+import type { CommandWatch, Instance, RunningTimer } from '../../../typed/instance.ts';
 import { instanceOf } from '../../../typed/machine.ts';
+import { noteHeld } from '../../../typed/service/holding.ts';
 import type { ApplyNote, NodeSettings, Stop } from '../../shared/index.ts';
 import { isFromBefore, openNote } from '../../shared/index.ts';
 import { machineFailed } from '../machine-failed.ts';
@@ -24,17 +26,26 @@ type Results = ReturnType<StateMachine['apply']>;
 /** Characters of a name, id or key in a message. */
 const shownLengthMax = 100;
 
-/** Runs in the thread of a typed machine, and tells the node by the error that it throws. */
+/**
+ * Runs in the thread of a typed machine, and tells the node by the error that it throws. It also
+ * reports each command or switch that is slow.
+ */
 export class MachineWatch implements CommandWatch {
   readonly #directory: string | undefined;
   readonly #startMs: number;
+  readonly #clock: NodeSettings['clock'];
+  readonly #instance: Instance<unknown>;
+  /** When the application's code has begun to run for `#entry`. */
+  #enteredMs = 0;
   #note: ApplyNote | undefined;
   #entry: CommandEntry | undefined;
   #command: string | undefined;
   #timer: RunningTimer | undefined;
   #switchTo: number | undefined;
 
-  constructor({ evidenceDirectory, clock }: NodeSettings) {
+  constructor({ evidenceDirectory, clock }: NodeSettings, instance: Instance<unknown>) {
+    this.#clock = clock;
+    this.#instance = instance;
     this.#directory = evidenceDirectory;
     this.#startMs = clock.wallMs();
   }
@@ -51,10 +62,13 @@ export class MachineWatch implements CommandWatch {
   }
 
   enter(entry: CommandEntry, command?: string, timer?: RunningTimer): void {
+    // An entry of timers or messages has several commands.
+    if (timer !== undefined && timer.ordinal > 0) this.#noteEnd();
     this.#entry = entry;
     this.#command = command;
     this.#timer = timer;
     this.#note?.write(this.#stopAt(entry));
+    this.#enteredMs = this.#clock.monotonicMs();
   }
 
   enterSwitch(entry: CommandEntry, version: number): void {
@@ -63,8 +77,20 @@ export class MachineWatch implements CommandWatch {
   }
 
   leave(): void {
+    this.#noteEnd();
     this.#entry = undefined;
     this.#switchTo = undefined;
+  }
+
+  #noteEnd(): void {
+    if (this.#entry === undefined) return;
+    const heldMs = this.#clock.monotonicMs() - this.#enteredMs;
+    if (heldMs < thresholds.slowMs) return;
+    const what =
+      this.#switchTo === undefined
+        ? ({ kind: 'command', name: this.#command ?? 'apply' } as const)
+        : ({ kind: 'migration', name: String(this.#switchTo) } as const);
+    noteHeld(this.#instance, what, heldMs);
   }
 
   #stopAt({ partitionId, index, term }: CommandEntry): Stop {

@@ -2,6 +2,7 @@
 
 import type { Clock } from '../../../ports/clock.ts';
 import type { ConfState, LogIndex, Term } from '../../../raft/types.ts';
+import type { QueryLimits } from '../../../typed/instance.ts';
 import type { Call } from '../../../typed/service/formats.ts';
 import type { Moment, Probe, ReadResult, Wait } from '../../shared/index.ts';
 import { decodeNumber, metaKeys, Waits } from '../../shared/index.ts';
@@ -36,6 +37,8 @@ export interface ReadableQuery {
   /** The version of the range by which the query was routed. */
   readonly rangeVersion: number;
   readonly probe: Probe;
+  /** Called when the query is about to run. */
+  readonly limits: () => QueryLimits;
 }
 
 /** What the voters of one configuration have promised the leader of one term. */

@@ -82,6 +82,19 @@ export interface HandleOptions extends WriteOptions {
   readonly _feature?: EntryFeature | undefined;
 }
 
+/** The limits of a query once its replica is ready, where they differ from those of the wait. */
+export interface QueryWork {
+  /** Default: what is left of the call's `timeoutMs`. */
+  readonly timeoutMs?: number | undefined;
+  /** The query may hold another node already, so it must hold this one only briefly. */
+  readonly isBrief?: boolean | undefined;
+}
+
+/** The options of the reads that live queries and the HTTP port make. */
+export interface WorkOptions extends ReadOptions {
+  readonly _work?: QueryWork | undefined;
+}
+
 export interface TicketOptions extends WriteOptions {
   readonly autoCommit: false;
 }

@@ -29,6 +29,9 @@ export const findingCauses = [
   // Causes of delays, then their consequences.
   'link-cut',
   'disk-slow',
+  'slow-command',
+  'slow-migration',
+  'slow-query',
   'event-loop-blocked',
   'apply-slow',
   'no-leader',
@@ -58,6 +61,7 @@ export const findingCauses = [
   'state-lacks-fields',
   'host-shared',
   'apply-bug',
+  'query-bug',
   'digest-failed',
   'database-disturbed',
   'clock-off',

@@ -1,6 +1,12 @@
 // The public types of a service's handle, which has one method for each command and query.
 
-import type { AnswerOf, Arguments, Attempt, ResultOf } from '../../../base/operation-types.ts';
+import type {
+  AnswerOf,
+  Arguments,
+  Attempt,
+  QueryAttempt,
+  ResultOf,
+} from '../../../base/operation-types.ts';
 import type { ReadOptions, WriteOptions } from './calls.ts';
 
 export type { Attempt };
@@ -36,16 +42,25 @@ export interface CommandMethod<Command> {
 }
 
 export interface LiveOptions {
-  /** Milliseconds for which a partition may be unavailable, 1 … 2^31 - 1. Default: 60,000. */
+  /** Milliseconds for an outage, or for one slow answer: 1 … 2^31 - 1. Default: 60,000. */
   readonly timeoutMs?: number;
   /** Ends the live query with ABORTED. */
   readonly signal?: AbortSignal;
 }
 
-/** @throws INVALID_ARGUMENT, MACHINE_VERSION, REQUEST_REFUSED the query has thrown */
+/**
+ * @throws INVALID_ARGUMENT, MACHINE_VERSION
+ * @throws COMMAND_REFUSED, REQUEST_REFUSED the query has called `refuse`, or has thrown
+ * @throws READ_TIMEOUT the replica was not ready in time, or the query was too slow
+ */
 export type QueryMethod<Query> = (
   ...given: Arguments<Query, Omit<ReadOptions, 'key'>>
 ) => Promise<AnswerOf<Query>>;
+
+interface QueryAttemptMethod<Query> {
+  /** As the query, but a refusal is a result and not an error. */
+  attempt(...given: Arguments<Query, Omit<ReadOptions, 'key'>>): Promise<QueryAttempt<Query>>;
+}
 
 export interface LiveMethod<Query> {
   /**
@@ -60,7 +75,11 @@ export interface LiveMethod<Query> {
 
 type Methods<Commands, Queries> = {
   readonly [Name in keyof Commands]: CommandMethod<Commands[Name]>;
-} & { readonly [Name in keyof Queries]: QueryMethod<Queries[Name]> & LiveMethod<Queries[Name]> };
+} & {
+  readonly [Name in keyof Queries]: QueryMethod<Queries[Name]> &
+    QueryAttemptMethod<Queries[Name]> &
+    LiveMethod<Queries[Name]>;
+};
 
 /** The handle of a service, for example `ServiceHandle<typeof shows>`. */
 export type ServiceHandle<

@@ -24,6 +24,7 @@ export type FeatureName =
   | 'skips'
   | 'callers'
   | 'queues'
+  | 'slowQueries'
   | 'cuts'
   | 'trials'
   | 'backups'

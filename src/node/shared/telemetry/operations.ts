@@ -99,5 +99,7 @@ const refusalCodes: readonly string[] = ['COMMAND_REFUSED', 'REQUEST_REFUSED', '
 
 function outcomeOf({ code, details }: Fault): Outcome {
   if (code === 'COMMAND_FAILED') return details.bug === undefined ? 'refused' : 'bug';
+  if (details.bug !== undefined) return 'bug';
+  if (details.stoppedBy !== undefined) return 'failed';
   return refusalCodes.includes(code) ? 'refused' : 'failed';
 }

@@ -1,0 +1,83 @@
+// Keeps a client with the node that works on its slow query. Silence would send it to the next
+// node, so the answer begins with the status 202 and empty lines, and ends with the usual JSON. The
+// work ends when the client hangs up.
+
+import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import { errorFields } from '../../base/http-errors.ts';
+import { harmless } from '../../base/shown-json.ts';
+import { versionAt } from '../../node/api/routing/asking.ts';
+import type { Timer } from '../../ports/clock.ts';
+import { isQueryError } from '../../typed/service/query-errors.ts';
+import type { Admitted, ServedServices } from './access.ts';
+
+export const slowQueryLimits = {
+  /** Between two signs of life, and before the first. */
+  beatMs: 250,
+  /** A batch cannot tell which callers have given up, so a slower query must be sent alone. */
+  batchedMs: 400,
+  /** For a query in a request of its own. */
+  aloneMs: 600_000,
+};
+
+/** Whether a promise has settled within one beat. */
+export async function settlesSoon(
+  { clock }: ServedServices,
+  promise: Promise<unknown>,
+): Promise<boolean> {
+  const { promise: result, resolve } = Promise.withResolvers<boolean>();
+  const timer: Timer = clock.setTimer(slowQueryLimits.beatMs, () => resolve(false));
+  const settle = (): void => resolve(true);
+  promise.then(settle, settle);
+  const hasSettled = await result;
+  timer.cancel();
+  return hasSettled;
+}
+
+/**
+ * Whether a query without an answer is running. If a later read succeeds, it no longer waits for a
+ * quorum. Otherwise, the client does well to ask another node.
+ */
+export async function isRunning({ method, key }: Admitted, signal: AbortSignal): Promise<boolean> {
+  const { access, operation } = method;
+  try {
+    const { keys } = access;
+    const routes =
+      operation.options?.combine === undefined
+        ? [keys.route(key)]
+        : keys.ranges().map(({ fromHash }) => keys.routeAt(fromHash));
+    await Promise.all(routes.map((route) => versionAt(access, route, { signal })));
+    return true;
+  } catch (error) {
+    if (isKommanderError(error)) return false;
+    throw error;
+  }
+}
+
+/** The body of an answer with the status 202. */
+export async function* beatsUntil(
+  state: ServedServices,
+  outcome: Promise<object>,
+): AsyncGenerator<Uint8Array> {
+  const fields = outcome.catch((error: unknown) => {
+    if (!isKommanderError(error)) throw error;
+    // Another node would give the same verdict, whereas it may do better at any other error.
+    const isVerdict = isQueryError(error) && !error.retryable;
+    return isVerdict
+      ? { result: errorFields(error), isQuery: true }
+      : { error: errorFields(error) };
+  });
+  let hasSettled = false;
+  while (!hasSettled && !state.closing.aborted) {
+    yield Buffer.from('\n');
+    hasSettled = await settlesSoon(state, fields);
+  }
+  const last = hasSettled ? await fields : { error: errorFields(closing()) };
+  yield Buffer.from(`${harmless(JSON.stringify(last))}\n`);
+}
+
+function closing(): KommanderError {
+  return new KommanderError('this node is closing; ask another one', {
+    code: 'NODE_CLOSED',
+    mayHaveCommitted: false,
+  });
+}

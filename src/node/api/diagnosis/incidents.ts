@@ -1,0 +1,110 @@
+// Logs the slow queries, commands and migrations that the machines of this node report, and the
+// bugs of their queries. It remembers the last of each name, and tells its peers when they ask.
+
+import { choice, flag, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
+import { thresholds } from '../../../base/thresholds.ts';
+import { machineField } from '../../../cluster/partition-map.ts';
+import type { Incident } from '../../../typed/incidents.ts';
+import type { Topic } from '../../peers/index.ts';
+import { messageText, nowMs } from '../../shared/index.ts';
+import type { Api } from '../state/context.ts';
+import type { IncidentReport } from './facts.ts';
+
+export const incidentLimits = {
+  /** Every call may be slow, or meet the same bug. So each name is logged once in this time. */
+  periodMs: 10_000,
+  /** The names that are remembered. The one that was reported longest ago makes room. */
+  namesMax: 64,
+} as const;
+
+/** Takes the report of a machine. */
+export function noteIncident(api: Api, incident: Incident): void {
+  const { incidents } = api.history;
+  const { kind, partitionId, name } = incident;
+  const machine = machineField(api.cluster.map, partitionId).machine ?? 'stateMachine';
+  const key = JSON.stringify([kind, machine, name]);
+  const atMs = nowMs(api);
+  const before = incidents.get(key);
+  const isRunning = kind !== 'query-bug' && incident.isRunning === true;
+  const count = (before?.count ?? 0) + Number(!isRunning);
+  const isLogged = before === undefined || atMs - before.loggedAtMs >= incidentLimits.periodMs;
+  const loggedAtMs = isLogged ? atMs : before.loggedAtMs;
+  incidents.delete(key);
+  if (incidents.size >= incidentLimits.namesMax)
+    incidents.delete(incidents.keys().next().value as string);
+  incidents.set(key, { machine, last: incident, count, atMs, loggedAtMs });
+  if (!isLogged) return;
+  const { observe } = api.replicas;
+  const place = { machine, partitionId, count: Math.max(1, count) };
+  if (kind === 'query-bug') {
+    const { error } = incident;
+    const fields = { query: name, ...place, error, stack: error.stack };
+    return observe({ level: 'error', name: 'query-bug', fields });
+  }
+  const { elapsedMs, heldMs, statement, plan } = incident;
+  const fields = {
+    ...place,
+    elapsedMs: Math.round(elapsedMs),
+    heldMs: Math.round(heldMs),
+    ...(isRunning && { isRunning }),
+    ...(statement !== undefined && { statement }),
+    ...(plan !== undefined && { plan }),
+  };
+  if (kind === 'query')
+    observe({ level: 'warn', name: 'slow-query', fields: { query: name, ...fields } });
+  else if (kind === 'command')
+    observe({ level: 'warn', name: 'slow-command', fields: { command: name, ...fields } });
+  else observe({ level: 'warn', name: 'slow-migration', fields: { version: +name, ...fields } });
+}
+
+/** Those that are recent enough to be findings. */
+export function incidentReports(api: Api): IncidentReport[] {
+  return [...api.history.incidents.values()].flatMap(({ machine, last, count, atMs }) => {
+    const { kind, partitionId, name } = last;
+    const agoMs = Math.round(nowMs(api) - atMs);
+    if (agoMs >= (kind === 'query-bug' ? thresholds.bugMs : thresholds.slowToldMs)) return [];
+    const slow = kind === 'query-bug' ? undefined : last;
+    return {
+      ...{ nodeId: api.settings.nodeId, kind, machine, name, partitionId, count, agoMs },
+      elapsedMs: Math.round(slow?.elapsedMs ?? 0),
+      heldMs: Math.round(slow?.heldMs ?? 0),
+      isRunning: slow?.isRunning ?? false,
+      statement: slow?.statement,
+      plan: slow?.plan,
+      error: kind === 'query-bug' ? errorText(last.error) : undefined,
+    };
+  });
+}
+
+/** The message, and the place where it was thrown. */
+function errorText({ name, message, stack = '' }: Error): string {
+  const [, place] = /^ +at (.+)$/m.exec(stack) ?? [];
+  const what = messageText(`${name}: ${message}`);
+  return place === undefined ? what : `${what}, at ${messageText(place)}`;
+}
+
+/** A node of an earlier release refuses this call, and so has no such findings. */
+export const incidentsTopic: Topic<void, readonly IncidentReport[], Api> = {
+  name: 'diagnosis.incidents',
+  request: nothing,
+  response: list(
+    record<IncidentReport>({
+      nodeId: text,
+      kind: choice(['query', 'command', 'migration', 'query-bug']),
+      machine: text,
+      name: text,
+      partitionId: whole,
+      count: whole,
+      agoMs: whole,
+      elapsedMs: whole,
+      heldMs: whole,
+      isRunning: flag,
+      statement: optional(text),
+      plan: optional(text),
+      error: optional(text),
+    }),
+    incidentLimits.namesMax,
+  ),
+  isReadOnly: true,
+  answer: incidentReports,
+};

@@ -1,0 +1,42 @@
+// Times the steps of a migration in a process, so that the node can name a slow one by its slowest
+// statement.
+
+import { thresholds } from '../../base/thresholds.ts';
+import { systemClock } from '../../time/system-clock.ts';
+import type { SlowStatement } from '../../typed/incidents.ts';
+import type { Instance } from '../../typed/instance.ts';
+import type { Connection } from '../connection.ts';
+import { describedStatement } from '../plans.ts';
+
+/** Of one trial or switch. It begins when it is made. */
+export class MigrationTiming {
+  readonly #connection: Connection;
+  readonly #beganMs = systemClock.monotonicMs();
+  #present: { readonly sql: string | undefined; readonly sinceMs: number } | undefined;
+  #slowest: (SlowStatement & { readonly elapsedMs: number }) | undefined;
+
+  /** @param connection has the tables as they were before, for the plans */
+  constructor(connection: Connection) {
+    this.#connection = connection;
+  }
+
+  /** Ends the step before. @param sql undefined if the next step is no statement */
+  step(sql: string | undefined): void {
+    const sinceMs = systemClock.monotonicMs();
+    const before = this.#present;
+    this.#present = { sql, sinceMs };
+    if (before?.sql === undefined) return;
+    const elapsedMs = sinceMs - before.sinceMs;
+    if (elapsedMs > (this.#slowest?.elapsedMs ?? 0))
+      this.#slowest = { ...describedStatement(this.#connection.raw, before.sql), elapsedMs };
+  }
+
+  /** Tells the node if the migration to this version was slow, whether or not it has succeeded. */
+  end({ partitionId = 0, onIncident }: Instance<object>, version: number): void {
+    this.step(undefined);
+    const elapsedMs = systemClock.monotonicMs() - this.#beganMs;
+    if (elapsedMs < thresholds.slowMs) return;
+    const work = { partitionId, name: String(version), elapsedMs, heldMs: 0 };
+    onIncident?.({ kind: 'migration', ...this.#slowest, ...work });
+  }
+}

@@ -1,0 +1,184 @@
+// The processes that read databases for slow queries and for operators, and the queue of those who
+// wait for one. All nodes of a process share them, because they share its processors.
+
+import { KommanderError } from '../../base/errors.ts';
+import type { Timer } from '../../ports/clock.ts';
+import { systemClock } from '../../time/system-clock.ts';
+import { readerProgram } from './reader-program.ts';
+import { SqlProcess } from './sql-process.ts';
+
+export const readerLimits = {
+  countMax: 4,
+  residentBytesMax: 1_073_741_824,
+  /** The callers of one name that may wait. */
+  waitingCountMax: 10_000,
+  /** A name that has last kept its reader longer than this never gets the last free one. */
+  briefMs: 250,
+  /** For so long a process waits for further work. */
+  idleMs: 30_000,
+};
+
+/** The callers of one query, or the operators. */
+interface Party {
+  /** The oldest first. Each function gives its caller a reader. */
+  readonly waiting: Set<() => void>;
+  runningCount: number;
+  isSlow: boolean;
+}
+
+class Readers {
+  /** In the order of their next turns. The names come from the code, so there are few. */
+  readonly #parties = new Map<string, Party>();
+  /** The last one has worked last. */
+  readonly #idle: { readonly reader: SqlProcess; readonly timer: Timer }[] = [];
+  #runningCount = 0;
+
+  /** The readers that are lent. */
+  get runningCount(): number {
+    return this.#runningCount;
+  }
+
+  /** The callers of a name that have a reader, or wait for one. */
+  countOf(name: string): number {
+    const party = this.#parties.get(name);
+    return party === undefined ? 0 : party.runningCount + party.waiting.size;
+  }
+
+  /** Whether the last caller of a name has kept its reader for long. */
+  isSlow(name: string): boolean {
+    return this.#parties.get(name)?.isSlow ?? false;
+  }
+
+  /**
+   * Lends a reader to `use`, which must leave it without a database, or end it.
+   * @throws QUEUE_FULL, ProcessFailure, the reason of the signal, and what `use` throws
+   */
+  async lend<Result>(
+    name: string,
+    signal: AbortSignal,
+    use: (reader: SqlProcess) => Promise<Result>,
+  ): Promise<Result> {
+    const party = this.#parties.get(name) ?? { waiting: new Set(), runningCount: 0, isSlow: false };
+    this.#parties.set(name, party);
+    await this.#turn(party, signal);
+    const beganMs = systemClock.monotonicMs();
+    let reader: SqlProcess | undefined;
+    try {
+      signal.throwIfAborted();
+      reader = this.#take();
+      return await use(reader);
+    } finally {
+      const isSlow = systemClock.monotonicMs() - beganMs > readerLimits.briefMs;
+      // A caller who gives up early has not shown that the work is brief.
+      party.isSlow = isSlow || (party.isSlow && signal.aborted);
+      if (reader?.isAlive === true) this.#keep(reader);
+      else await reader?.end();
+      party.runningCount -= 1;
+      this.#runningCount -= 1;
+      this.#admit();
+    }
+  }
+
+  #turn({ waiting }: Party, signal: AbortSignal): Promise<void> {
+    signal.throwIfAborted();
+    const { waitingCountMax: callsMax } = readerLimits;
+    if (waiting.size >= callsMax)
+      throw new KommanderError(`${callsMax} such calls wait for a reader; try again later`, {
+        code: 'QUEUE_FULL',
+        details: { callsMax },
+      });
+    return new Promise((resolve, reject) => {
+      const begin = (): void => {
+        signal.removeEventListener('abort', leave);
+        resolve();
+      };
+      const leave = (): void => {
+        waiting.delete(begin);
+        reject(signal.reason as Error);
+      };
+      signal.addEventListener('abort', leave);
+      waiting.add(begin);
+      this.#admit();
+    });
+  }
+
+  /** The names take turns. The last reader is kept, so that a search never waits for a report. */
+  #admit(): void {
+    while (this.#runningCount < readerLimits.countMax) {
+      const isLast = this.#runningCount > 0 && this.#runningCount === readerLimits.countMax - 1;
+      const [name, party] =
+        [...this.#parties].find(
+          ([, { waiting, runningCount, isSlow }]) =>
+            waiting.size > 0 && !(isLast && (isSlow || runningCount > 0)),
+        ) ?? [];
+      const [begin] = party?.waiting ?? [];
+      if (name === undefined || party === undefined || begin === undefined) return;
+      party.waiting.delete(begin);
+      party.runningCount += 1;
+      this.#runningCount += 1;
+      this.#parties.delete(name);
+      this.#parties.set(name, party);
+      begin();
+    }
+  }
+
+  #take(): SqlProcess {
+    for (let idle = this.#idle.pop(); idle !== undefined; idle = this.#idle.pop()) {
+      idle.timer.cancel();
+      if (idle.reader.isAlive) return idle.reader;
+    }
+    return new SqlProcess(readerProgram, readerLimits.residentBytesMax);
+  }
+
+  #keep(reader: SqlProcess): void {
+    const timer = systemClock.setTimer(readerLimits.idleMs, () => {
+      this.#idle.splice(this.#idle.indexOf(idle), 1);
+      void reader.end();
+    });
+    const idle = { reader, timer };
+    this.#idle.push(idle);
+  }
+
+  /** Ends the processes that have no work. */
+  async endIdle(): Promise<void> {
+    const all = this.#idle.splice(0);
+    for (const { timer } of all) timer.cancel();
+    await Promise.all(all.map(({ reader }) => reader.end()));
+  }
+}
+
+/** The readers of this process. */
+export const readers: Readers = new Readers();
+
+/** How often `watched` looks. */
+const checkMs = 100;
+
+/**
+ * Runs `work` with a signal that fires with what `check` throws. That is called now and then, and
+ * when the time has come that it has last returned.
+ */
+export async function watched<Result>(
+  check: () => number,
+  work: (signal: AbortSignal) => Promise<Result>,
+  outer?: AbortSignal,
+): Promise<Result> {
+  const stop = new AbortController();
+  let timer: Timer | undefined;
+  const look = (): void => {
+    timer?.cancel();
+    try {
+      outer?.throwIfAborted();
+      timer = systemClock.setTimer(Math.max(0, Math.min(checkMs, check())), look);
+    } catch (error) {
+      stop.abort(error);
+    }
+  };
+  outer?.addEventListener('abort', look);
+  look();
+  try {
+    return await work(stop.signal);
+  } finally {
+    timer?.cancel();
+    outer?.removeEventListener('abort', look);
+  }
+}

@@ -1,0 +1,259 @@
+// Runs the statements of a query on the event loop, and stops them when the query has had its time.
+// A plan does not tell a slow statement from a quick one, so each is tried. One that could not be
+// stopped is not even begun, unless it is known to be quick.
+
+import type { StatementSync } from 'node:sqlite';
+import type { Clock } from '../../ports/clock.ts';
+import { sqliteCodeOf } from '../../wal/directory/node-sqlite.ts';
+import type { Connection, Prepared } from '../connection.ts';
+import { planOf } from '../plans.ts';
+import { plain, reader, rowMaker, type Select, type SelectRunner } from '../rows.ts';
+import { type Relation, tickFunction, withTicks } from './ticks.ts';
+import { type Trust, trustLimits } from './trust.ts';
+
+export const guardLimits = {
+  /** The time that the statements of a query may take in one piece. */
+  sliceMs: 10,
+  /**
+   * Before so many rows, only `pauseMs` stops a query. A pause of the process, or of its garbage
+   * collector, would otherwise send quick ones away.
+   */
+  rowCountMin: 2_000,
+  pauseMs: 100,
+  /** The rows that a statement counts as, however few it reads. */
+  statementRowCount: 20,
+};
+
+/** The clock is read once in so many rows. */
+const rowsPerLook = 32;
+
+/** What a stopped statement throws. The query may catch it, so `Guard.stop` has the truth. */
+export const stopped: Error = new Error('the query is slow, and begins again in another process');
+
+/** A statement of the application as the guard runs it. */
+interface Guarded {
+  /** With ticks, unless it can have none. */
+  readonly prepared: Prepared;
+  /**
+   * What cannot be stopped: nothing, one pass over a table, or any part. The time of one pass does
+   * not depend on the values of parameters.
+   */
+  readonly gap: 'none' | 'pass' | 'any';
+  /** Present if the ticks have changed the names of its columns. */
+  readonly rowOf: ((cells: readonly unknown[]) => object) | undefined;
+}
+
+/** Of one connection. */
+export class Guard implements SelectRunner {
+  readonly connection: Connection;
+  /** Set once the present run is stopped: at a statement, or else between two. */
+  stop: { readonly select: Select | undefined } | undefined;
+  trust: Trust;
+  readonly #clock: Clock;
+  /** An entry goes when the connection forgets its statement. */
+  readonly #guarded = new WeakMap<Prepared, Guarded>();
+  #budgetMs = 0;
+  #isPicky = true;
+  /** Of the statements of this run that have ended. */
+  #spentMs = 0;
+  #rowCount = 0;
+  #lookedAtRowCount = 0;
+  #beganMs = 0;
+  #isOverdue = false;
+
+  constructor(connection: Connection, trust: Trust, clock: Clock) {
+    this.connection = connection;
+    this.trust = trust;
+    this.#clock = clock;
+    connection.raw.function(tickFunction, (count, _) => this.#tick(count as number));
+  }
+
+  /** @param isPicky a process is at hand for the statements that could not be stopped */
+  beginRun(budgetMs: number, isPicky: boolean): void {
+    this.stop = undefined;
+    this.#budgetMs = budgetMs;
+    this.#isPicky = isPicky;
+    this.#spentMs = 0;
+    this.#rowCount = 0;
+    this.#lookedAtRowCount = 0;
+    this.#isOverdue = false;
+  }
+
+  first(select: Select): object | undefined {
+    const guarded = this.#admitted(select);
+    const row = this.#timed(select, guarded, () =>
+      statementOf(guarded, select).get(...select.values),
+    );
+    return row && rowIn(guarded, select, row);
+  }
+
+  all(select: Select): object[] {
+    const guarded = this.#admitted(select);
+    const rows = this.#timed(select, guarded, () =>
+      statementOf(guarded, select).all(...select.values),
+    );
+    return rows.map((row) => rowIn(guarded, select, row));
+  }
+
+  *iterate(select: Select): Generator<object> {
+    const kept = this.#admitted(select);
+    // The same statement may be used again while this one is under way.
+    const { raw } = this.connection;
+    const statement = raw.prepare(kept.prepared.statement.sourceSQL);
+    const prepared = { ...kept.prepared, statement, readsBigInts: false, returnsArrays: false };
+    const rows = this.#timed(select, kept, () =>
+      statementOf({ ...kept, prepared }, select).iterate(...select.values),
+    );
+    try {
+      for (;;) {
+        if (this.stop !== undefined) throw stopped;
+        const next = this.#timed(select, kept, () => rows.next());
+        // This use of the statement keeps it from the garbage collector.
+        if (next.done === true) return statement;
+        yield rowIn(kept, select, next.value);
+      }
+    } finally {
+      rows.return?.();
+    }
+  }
+
+  /** Takes the time that a process has needed for a statement. */
+  noteTime(select: Select, elapsedMs: number): void {
+    const guarded = this.#guardedFor(select.sql);
+    const isQuick = elapsedMs <= trustLimits.quickMs;
+    if (isQuick) this.trust.overruns.delete(select.sql);
+    if (guarded.gap === 'none') return;
+    if (isQuick) this.trust.grant(keyOf(guarded, select));
+    else this.trust.withdraw(keyOf(guarded, select));
+  }
+
+  #admitted(select: Select): Guarded {
+    if (this.stop !== undefined) throw stopped;
+    const guarded = this.#guardedFor(select.sql);
+    if (this.#isOver(this.#spentMs)) throw this.#stopAt(undefined);
+    this.#rowCount += guardLimits.statementRowCount;
+    if (this.#isPicky && !this.#mayBegin(guarded, select)) throw this.#stopAt(select);
+    return guarded;
+  }
+
+  #mayBegin(guarded: Guarded, select: Select): boolean {
+    const { overruns } = this.trust;
+    if (overruns.size > 0 && overruns.has(select.sql)) return false;
+    if (guarded.gap === 'none' || this.trust.has(keyOf(guarded, select))) return true;
+    if (guarded.gap === 'any' || !this.trust.isSmall()) return false;
+    this.trust.grant(keyOf(guarded, select));
+    return true;
+  }
+
+  #timed<Result>(select: Select, guarded: Guarded, step: () => Result): Result {
+    this.#beganMs = this.#clock.monotonicMs();
+    try {
+      return this.connection.attempt(select.sql, step);
+    } catch (error) {
+      throw this.#isOverdue ? this.#stopAt(select) : error;
+    } finally {
+      const elapsedMs = this.#clock.monotonicMs() - this.#beganMs;
+      this.#spentMs += elapsedMs;
+      this.connection.noteTime(select.sql, elapsedMs);
+      if (elapsedMs > 2 * trustLimits.quickMs && guarded.gap !== 'none')
+        this.trust.withdraw(keyOf(guarded, select));
+      if (elapsedMs > this.#budgetMs + guardLimits.pauseMs) this.trust.noteOverrun(select.sql);
+    }
+  }
+
+  #tick(rowCount: number): number {
+    this.#rowCount += rowCount;
+    if (this.#rowCount - this.#lookedAtRowCount < rowsPerLook) return 1;
+    this.#lookedAtRowCount = this.#rowCount;
+    this.#isOverdue = this.#isOver(this.#spentMs + this.#clock.monotonicMs() - this.#beganMs);
+    if (this.#isOverdue) throw stopped;
+    return 1;
+  }
+
+  #isOver(spentMs: number): boolean {
+    if (spentMs <= this.#budgetMs) return false;
+    return this.#rowCount >= guardLimits.rowCountMin || spentMs > guardLimits.pauseMs;
+  }
+
+  #stopAt(select: Select | undefined): Error {
+    this.stop ??= { select };
+    return stopped;
+  }
+
+  #guardedFor(sql: string): Guarded {
+    const { connection } = this;
+    return connection.attempt(sql, () => {
+      const original = connection.prepared(sql, 'query');
+      let guarded = this.#guarded.get(original);
+      if (guarded === undefined) {
+        guarded = guardedOf(connection, original);
+        this.#guarded.set(original, guarded);
+      }
+      return guarded;
+    });
+  }
+}
+
+function guardedOf(connection: Connection, original: Prepared): Guarded {
+  const { raw } = connection;
+  const { sourceSQL } = original.statement;
+  const asItIs: Guarded = { prepared: original, gap: 'any', rowOf: undefined };
+  const ticked = withTicks(sourceSQL, (name) => relationOf(connection, name));
+  if (ticked === undefined) return asItIs;
+  const plan = planOf(raw, sourceSQL);
+  let statement: StatementSync;
+  try {
+    statement = raw.prepare(ticked.sql);
+  } catch (error) {
+    // A keyword was used as a name, which has misled the rewriting.
+    if (sqliteCodeOf(error) === undefined) throw error;
+    return asItIs;
+  }
+  // The same loops in the same order give the same rows, in the same time.
+  if (shapeOf(planOf(raw, ticked.sql)) !== shapeOf(plan)) return asItIs;
+  const hasPass = ticked.hasShortcut || plan.some((step) => /AUTOMATIC|BLOOM FILTER ON/.test(step));
+  // A column without a name has the text of its expression, which may have a subquery.
+  const names = original.statement.columns().map(({ name }) => name);
+  const isRenamed = statement.columns().some(({ name }, at) => name !== names[at]);
+  return {
+    prepared: { ...original, statement, readsBigInts: false, returnsArrays: false },
+    gap: hasPass ? 'pass' : 'none',
+    rowOf: isRenamed ? rowMaker(names) : undefined,
+  };
+}
+
+/** A view has become a subquery, which has another name and shifts the numbers of the others. */
+function shapeOf(plan: readonly string[]): string {
+  const nameless = /^(SCAN|SEARCH|MATERIALIZE|CO-ROUTINE) \S+|(SUBQUERY) \d+/;
+  return plan.map((step) => step.replace(nameless, '$1$2')).join('\n');
+}
+
+function relationOf(connection: Connection, name: string): Relation | undefined {
+  const row = connection.own('SELECT name, type, wr FROM pragma_table_list(?)').get(name);
+  if (row === undefined) return undefined;
+  const textOf = (sql: string): string => String(connection.own(sql).get(row.name ?? '')?.value);
+  if (row.type === 'virtual') return { kind: 'virtual' };
+  if (row.type === 'view') {
+    const sql = "SELECT sql AS value FROM sqlite_schema WHERE type = 'view' AND name = ?";
+    return { kind: 'view', definition: textOf(sql) };
+  }
+  if (row.wr === 0) return { kind: 'table' };
+  const keyColumn = textOf('SELECT name AS value FROM pragma_table_info(?) WHERE pk = 1');
+  return { kind: 'tableWithoutRowid', keyColumn };
+}
+
+function statementOf({ prepared, rowOf }: Guarded, select: Select): StatementSync {
+  return reader(prepared, rowOf === undefined ? select : { ...select, returnsArrays: true });
+}
+
+function rowIn({ rowOf }: Guarded, { returnsArrays }: Select, row: object): object {
+  return rowOf === undefined || returnsArrays ? plain(row) : rowOf(row as unknown[]);
+}
+
+/** A search for a rare word says nothing about that for a common one, so the values count too. */
+function keyOf({ gap }: Guarded, { sql, values }: Select): string {
+  if (gap !== 'any') return sql;
+  return JSON.stringify([sql, values], (_, value: unknown) =>
+    typeof value === 'bigint' ? [String(value)] : value,
+  );
+}

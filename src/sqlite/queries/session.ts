@@ -1,0 +1,134 @@
+// One state of a database, which a reader process and a further connection of this process both
+// see while writes go on. Slow statements run there, and quick ones here.
+
+import { statSync } from 'node:fs';
+import process from 'node:process';
+import { sleep } from '../../base/sleep.ts';
+import { systemClock } from '../../time/system-clock.ts';
+import { Connection } from '../connection.ts';
+import type { OpenDatabase } from '../open-database.ts';
+import { errorOf, type Thrown } from '../processes/prelude.ts';
+import { stateSql } from '../processes/reader-program.ts';
+import type { SqlProcess } from '../processes/sql-process.ts';
+import { temporaryDirectoryOf } from '../temporary-files.ts';
+import { walLimits } from '../write-ahead-log.ts';
+import type { Fetched, Wanted } from './replay.ts';
+
+export const sessionLimits = {
+  /** For so long entries wait at most, while the process begins its transaction. */
+  holdMs: 20,
+  /** For so long a query that is usually brief waits for a gap. */
+  briefGapMs: 100,
+  /** For so long any query waits for the checkpoint in a gap. */
+  checkpointMs: 1_000,
+  /** A process that needs longer to close the database is ended. */
+  closeMs: 1_000,
+};
+
+/** Between two looks at something that has no event. */
+const pauseMs = 5;
+
+/** Keeps the files of a database open while it lives, and so must end before they are closed. */
+export class Session {
+  readonly connection: Connection;
+  readonly #database: OpenDatabase;
+  readonly #reader: SqlProcess;
+  readonly #signal: AbortSignal;
+
+  constructor(database: OpenDatabase, reader: SqlProcess, signal: AbortSignal) {
+    this.#database = database;
+    this.#reader = reader;
+    this.#signal = signal;
+    this.connection = new Connection(database.files.path);
+    this.connection.raw.exec('PRAGMA busy_timeout = 1000; PRAGMA query_only = ON');
+  }
+
+  /**
+   * Begins both transactions at the same commit. The signal bounds the attempts.
+   * @param choose is called while the replica is in that state; undefined if it must not be read
+   */
+  async begin<Chosen>(choose: () => Chosen | undefined): Promise<Chosen> {
+    const { connection: writer, files } = this.#database;
+    const { path } = files;
+    const temporaryDirectory = temporaryDirectoryOf(path) ?? process.env.SQLITE_TMPDIR;
+    let state = await this.#stateAfter({ step: 'open', path, temporaryDirectory });
+    for (;;) {
+      // Outside a transaction, what the replica keeps in memory is what the file has.
+      const chosen = writer.raw.isTransaction ? undefined : choose();
+      if (chosen !== undefined) {
+        const own = this.#beginHere();
+        if (own !== state) state = await this.#beginThere();
+        if (own === state) return chosen;
+      }
+      await sleep(systemClock, pauseMs);
+      this.#signal.throwIfAborted();
+    }
+  }
+
+  /** @returns undefined if the rows have more than `bytesMax` */
+  async select(wanted: Wanted, timeMs: number, bytesMax: number): Promise<Fetched | undefined> {
+    const request = { ...wanted, step: 'select', timeMs, bytesMax };
+    const answer = await this.#reader.ask<Fetched | { isTooLong: true }>(request, this.#signal);
+    return 'isTooLong' in answer ? undefined : answer;
+  }
+
+  /** Never rejects. */
+  async end(): Promise<void> {
+    this.connection.close();
+    const reader = this.#reader;
+    const timer = systemClock.setTimer(sessionLimits.closeMs, () => void reader.end());
+    await reader.ask({ step: 'close' }).catch(() => reader.end());
+    timer.cancel();
+  }
+
+  #beginHere(): unknown {
+    const { connection } = this;
+    if (connection.raw.isTransaction) connection.step('COMMIT');
+    connection.step('BEGIN');
+    return connection.own(stateSql).get()?.json;
+  }
+
+  async #beginThere(): Promise<unknown> {
+    const { log } = this.#database;
+    const { promise, resolve } = Promise.withResolvers<void>();
+    // Holds that overlap could keep the entries waiting for good.
+    if (log.hold === undefined) log.holdUntil(promise);
+    const timer = systemClock.setTimer(sessionLimits.holdMs, resolve);
+    try {
+      return await this.#stateAfter({ step: 'begin' });
+    } finally {
+      timer.cancel();
+      resolve();
+    }
+  }
+
+  async #stateAfter(request: object): Promise<unknown> {
+    const answer = await this.#reader.ask<{ state?: string; thrown?: Thrown }>(
+      request,
+      this.#signal,
+    );
+    if (answer.thrown !== undefined) throw errorOf(answer.thrown);
+    return answer.state;
+  }
+}
+
+/**
+ * The write-ahead log begins anew only while nobody reads an older state. So once it is long, a new
+ * session waits until the others have ended, and for a checkpoint.
+ */
+export async function awaitGap(
+  { files, log }: OpenDatabase,
+  { isRead, isSlow }: { readonly isRead: () => boolean; readonly isSlow: boolean },
+  signal: AbortSignal,
+): Promise<void> {
+  const bytes = (): number => statSync(`${files.path}-wal`, { throwIfNoEntry: false })?.size ?? 0;
+  const endMs = systemClock.monotonicMs() + (isSlow ? Infinity : sessionLimits.briefGapMs);
+  const mayWait = (): boolean => bytes() > walLimits.heldBytes && systemClock.monotonicMs() < endMs;
+  while (isRead() && mayWait()) {
+    await sleep(systemClock, pauseMs);
+    signal.throwIfAborted();
+  }
+  if (!mayWait()) return;
+  const waitMs = isSlow ? sessionLimits.checkpointMs : sessionLimits.briefGapMs;
+  await Promise.race([log.checkpoint(), sleep(systemClock, waitMs)]);
+}

@@ -1,0 +1,65 @@
+// Remembers which statements may run on the event loop although they cannot be stopped: those that
+// were quick the last time, while the tables have hardly changed since.
+
+import type { Connection } from '../connection.ts';
+
+export const trustLimits = {
+  /** A statement is quick up to this time. */
+  quickMs: 10,
+  /** After so many changed rows between two of its runs, it has to prove itself again. */
+  changeCountMax: 10_000,
+  /** In a database up to this size, one pass over any table is quick. */
+  smallBytesMax: 4_194_304,
+  /** The statements that are remembered. The oldest makes room. */
+  countMax: 1_024,
+};
+
+/** Of one database in one version. */
+export class Trust {
+  /** The statements that have taken long without a tick. They run in a process until quick. */
+  readonly overruns: Set<string> = new Set();
+  /** The connection that writes. */
+  readonly #connection: Connection;
+  /** The `total_changes()` at the last quick run, by the key of a statement. */
+  readonly #quick = new Map<string, number>();
+
+  constructor(connection: Connection) {
+    this.#connection = connection;
+  }
+
+  isSmall(): boolean {
+    const pragma = (name: string): number =>
+      this.#connection.own(`PRAGMA ${name}`).get()?.[name] as number;
+    return pragma('page_count') * pragma('page_size') <= trustLimits.smallBytesMax;
+  }
+
+  has(key: string): boolean {
+    const known = this.#quick.get(key);
+    if (known === undefined) return false;
+    const changeCount = this.#changeCount();
+    if (changeCount - known > trustLimits.changeCountMax) return false;
+    this.#quick.set(key, changeCount);
+    return true;
+  }
+
+  grant(key: string): void {
+    this.#quick.delete(key);
+    if (this.#quick.size >= trustLimits.countMax)
+      this.#quick.delete(this.#quick.keys().next().value as string);
+    this.#quick.set(key, this.#changeCount());
+  }
+
+  noteOverrun(sql: string): void {
+    if (this.overruns.size >= trustLimits.countMax)
+      this.overruns.delete(this.overruns.keys().next().value as string);
+    this.overruns.add(sql);
+  }
+
+  withdraw(key: string): void {
+    this.#quick.delete(key);
+  }
+
+  #changeCount(): number {
+    return this.#connection.own('SELECT total_changes() AS count').get()?.count as number;
+  }
+}

@@ -1,0 +1,51 @@
+// How the rows of a statement reach the application: as plain objects or as arrays, from its own
+// connection or from whoever runs the statements of a query in its place.
+
+import type { SQLInputValue, StatementSync } from 'node:sqlite';
+
+/** How a statement gives its rows. */
+export interface Reading {
+  readsBigInts: boolean;
+  returnsArrays: boolean;
+}
+
+/** One run of a statement that only reads. */
+export interface Select extends Readonly<Reading> {
+  readonly sql: string;
+  readonly values: readonly SQLInputValue[];
+}
+
+/** Runs the statements of a query. The rows are the application's to change. */
+export interface SelectRunner {
+  first(select: Select): object | undefined;
+  all(select: Select): object[];
+  iterate(select: Select): Iterator<object>;
+}
+
+/** The statement, set to give its rows as wanted. */
+export function reader(
+  prepared: Reading & { readonly statement: StatementSync },
+  { readsBigInts, returnsArrays }: Reading,
+): StatementSync {
+  const { statement } = prepared;
+  if (prepared.readsBigInts !== readsBigInts) statement.setReadBigInts(readsBigInts);
+  if (prepared.returnsArrays !== returnsArrays) statement.setReturnArrays(returnsArrays);
+  prepared.readsBigInts = readsBigInts;
+  prepared.returnsArrays = returnsArrays;
+  return statement;
+}
+
+/** The objects of node:sqlite have no prototype. */
+export function plain(row: object): object {
+  return Array.isArray(row) ? row : { ...row };
+}
+
+/** Makes an object of the cells of a row. Of two columns with one name, the last counts. */
+export function rowMaker(names: readonly string[]): (cells: readonly unknown[]) => object {
+  const empty = Object.fromEntries<unknown>(names.map((name) => [name, null]));
+  return (cells) => {
+    const row = { ...empty };
+    for (let at = 0; at < names.length; at++) row[names[at] as string] = cells[at];
+    return row;
+  };
+}

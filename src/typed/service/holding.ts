@@ -1,0 +1,28 @@
+// Tells the node of work that has held the event loop for long.
+
+import { thresholds } from '../../base/thresholds.ts';
+import type { SlowWork } from '../incidents.ts';
+import type { Instance } from '../instance.ts';
+
+type Named = Pick<SlowWork, 'kind' | 'name'>;
+
+/** Reports work that has just ended, if it was slow. */
+export function noteHeld(instance: Instance<unknown>, { kind, name }: Named, heldMs: number): void {
+  if (heldMs < thresholds.slowMs) return;
+  const { partitionId = 0, onIncident, slowStatement } = instance;
+  onIncident?.({ kind, name, partitionId, elapsedMs: heldMs, heldMs, ...slowStatement?.() });
+}
+
+/** Runs work on the event loop, and reports it if it was slow, even if it has thrown. */
+export function holding<Result>(
+  instance: Instance<unknown>,
+  what: Named,
+  run: () => Result,
+): Result {
+  const beganMs = instance.clock?.monotonicMs() ?? 0;
+  try {
+    return run();
+  } finally {
+    noteHeld(instance, what, (instance.clock?.monotonicMs() ?? 0) - beganMs);
+  }
+}

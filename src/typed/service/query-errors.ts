@@ -1,0 +1,110 @@
+// The errors of a query that has reached its replica. Each has the query's name in `details.query`,
+// by which the node tells it from whatever a machine of bytes may throw. None shows any SQL,
+// because the caller may be a stranger.
+
+import { FreeKommanderError, isKommanderError, KommanderError } from '../../base/errors.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import { causeIn, type Kept, keptCause } from '../commands/kept-cause.ts';
+import { reasonOf } from '../commands/thrown.ts';
+
+/** For so long a query may hold the event loop if its limits have `isBrief`. */
+export const briefMs = 300;
+
+/** A query in one partition. */
+export interface NamedQuery {
+  readonly partitionId: PartitionId;
+  readonly name: string;
+}
+
+/** Whether one of the functions below has made this error, on any node. */
+export function isQueryError(error: unknown): error is KommanderError {
+  return isKommanderError(error) && typeof error.details.query === 'string';
+}
+
+/** The query has called `refuse`. */
+export function queryRefused(
+  { name }: NamedQuery,
+  { code, details }: { readonly code: string; readonly details: unknown },
+): KommanderError {
+  return new KommanderError(`${name} was refused: ${code}`, {
+    code: 'COMMAND_REFUSED',
+    details: { refusal: code, query: name },
+    cause: causeIn(keptCause(details)),
+  });
+}
+
+/** The query has thrown something that is no bug. */
+export function queryThrew({ name }: NamedQuery, cause: unknown): KommanderError {
+  const reason = reasonOf(cause);
+  return new KommanderError(`the state machine refused the query: ${reason}`, {
+    code: 'REQUEST_REFUSED',
+    details: { reason, query: name },
+    cause,
+  });
+}
+
+/** @param bug where the program is wrong */
+export function queryBug(
+  { name }: NamedQuery,
+  cause: Error,
+  bug: 'query' | 'result',
+): KommanderError {
+  const reason = reasonOf(cause);
+  const problem = bug === 'query' ? 'has met a bug' : 'has an answer that cannot be sent';
+  return new KommanderError(
+    `the query ${name} ${problem}: ${reason} (the log event query-bug has the stack)`,
+    { code: 'REQUEST_REFUSED', details: { reason, query: name, bug }, cause },
+  );
+}
+
+/** The caller's time was over before the query had its answer. */
+export function queryTimedOut({ partitionId, name }: NamedQuery): KommanderError {
+  return new KommanderError(
+    `the query ${name} had no answer in time, and was stopped; allow a longer timeoutMs, or see \`kommander explain\` for its slow statement`,
+    { code: 'READ_TIMEOUT', details: { partitionId, query: name } },
+  );
+}
+
+/** The query was allowed only `briefMs`, and needs longer. */
+export function queryNotBrief({ partitionId, name }: NamedQuery): KommanderError {
+  return new KommanderError(
+    `the query ${name} holds a node for more than ${briefMs} ms, and may be what keeps another node from answering; it was stopped here. Let it compute less`,
+    { code: 'READ_TIMEOUT', details: { partitionId, query: name, stoppedBy: 'brevity' } },
+  );
+}
+
+/** The query has reached a limit, at which it would fail again. */
+export function queryGivenUp(
+  { name }: NamedQuery,
+  stoppedBy: 'runs' | 'rows' | 'reader',
+  reason: string,
+): KommanderError {
+  return new KommanderError(`the query ${name} was stopped: ${reason}`, {
+    code: 'REQUEST_REFUSED',
+    details: { reason, query: name, stoppedBy },
+  });
+}
+
+/** Too many calls of the query wait for a reader. */
+export function queryQueueFull({ name }: NamedQuery, full: KommanderError): KommanderError {
+  return new FreeKommanderError(`the query ${name} is slow, and ${full.message}`, {
+    code: 'QUEUE_FULL',
+    details: { ...full.details, query: name },
+  });
+}
+
+/** Only the details of an error reach another node, so a refusal takes its cause there as JSON. */
+export function throwPacked(error: unknown): never {
+  if (!isQueryError(error) || error.code !== 'COMMAND_REFUSED' || error.cause === undefined)
+    throw error;
+  const details = { ...error.details, json: JSON.stringify(keptCause(error.cause)) };
+  throw new FreeKommanderError(error.message, { code: error.code, details });
+}
+
+/** The reverse of `throwPacked`. */
+export function throwUnpacked(error: unknown): never {
+  if (!isQueryError(error) || typeof error.details.json !== 'string') throw error;
+  const { json, ...details } = error.details;
+  const cause = causeIn(JSON.parse(json as string) as Kept);
+  throw new FreeKommanderError(error.message, { code: error.code, details, cause });
+}

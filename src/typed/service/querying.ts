@@ -1,0 +1,157 @@
+// Runs one of the application's queries, and sorts out how it has ended: with an answer, a refusal
+// or a bug. The node is told of a bug, and of a query that has held the event loop for long.
+
+import { type Context, createContext, Script } from 'node:vm';
+import { systemClock } from '../../time/system-clock.ts';
+import type { Operation } from '../commands/operations.ts';
+import { propertyOf } from '../commands/thrown.ts';
+import { NotDataError } from '../data/rows.ts';
+import type { Answer, QueryLimits } from '../instance.ts';
+import type { Replica } from './applying.ts';
+import { isBug, reportable, unfinishedStatementIn } from './commands.ts';
+import { Refused, refuse } from './context.ts';
+import { holding } from './holding.ts';
+import {
+  briefMs,
+  type NamedQuery,
+  queryBug,
+  queryNotBrief,
+  queryRefused,
+  queryThrew,
+} from './query-errors.ts';
+import type { QueryJob, QueryRun } from './store.ts';
+
+/** The code that answers a call in the present state. */
+export interface Choice {
+  readonly version: number;
+  /** Undefined if this version does not take the call. */
+  readonly query: Operation | undefined;
+  /** Each run gets a value of its own, because a query may change it. */
+  readonly input: () => unknown;
+  readonly timeMs: number;
+}
+
+/** One call of a query. */
+export interface Question<Result> {
+  readonly name: string;
+  readonly limits: QueryLimits | undefined;
+  /** Called again whenever the query begins anew in a later state. */
+  readonly choose: () => Choice;
+  /** Copies or encodes the answer, which may be a part of the state. */
+  readonly finish: (answer: Answer) => Result;
+}
+
+type Outcome = Answer | { readonly thrown: unknown };
+
+const noLimits: QueryLimits = { deadlineMs: Number.POSITIVE_INFINITY, signal: undefined };
+
+/**
+ * Only a slow query on a state in SQLite gives a promise.
+ * @throws the errors of `query-errors.ts`, and the failure of the store
+ */
+export function answerQuestion<Result>(
+  replica: Replica,
+  question: Question<Result>,
+): Result | Promise<Result> {
+  const job = new Job(replica, question);
+  const outcome = job.run();
+  if (outcome instanceof Promise) return outcome.then((later) => job.settle(later));
+  return job.settle(outcome);
+}
+
+/** A class, so that a quick query makes few objects. */
+class Job<Result> implements QueryJob<Outcome> {
+  readonly kind = 'query';
+  readonly partitionId: number;
+  readonly name: string;
+  readonly limits: QueryLimits;
+  readonly #replica: Replica;
+  readonly #question: Question<Result>;
+
+  constructor(replica: Replica, question: Question<Result>) {
+    this.partitionId = replica.instance.partitionId ?? 0;
+    this.name = question.name;
+    this.limits = question.limits ?? noLimits;
+    this.#replica = replica;
+    this.#question = question;
+  }
+
+  run(): Outcome | Promise<Outcome> {
+    const { store, instance } = this.#replica;
+    return holding(instance, this, () => {
+      if (store.querying !== undefined) return store.querying(this);
+      const run = this.prepare();
+      return store.reading(run, run.read);
+    });
+  }
+
+  async again(): Promise<Outcome> {
+    const { instance } = this.#replica;
+    while (instance.restoring !== undefined) await instance.restoring;
+    return await this.run();
+  }
+
+  prepare(): QueryRun<Outcome> {
+    const { version, query, input, timeMs } = this.#question.choose();
+    const read = (): Outcome => {
+      if (query === undefined) return [version];
+      try {
+        return [version, query(this.#replica.store.state, input(), { timeMs, refuse } as never)];
+      } catch (thrown) {
+        return { thrown };
+      }
+    };
+    return { timeMs, read: this.limits.isBrief === true ? () => briefly(this, read) : read };
+  }
+
+  settle(outcome: Outcome): Result {
+    if ('thrown' in outcome) {
+      const { thrown } = outcome;
+      if (thrown instanceof Refused) throw queryRefused(this, thrown);
+      throw isBug(thrown) ? this.#reported(thrown, 'query') : queryThrew(this, thrown);
+    }
+    try {
+      return this.#question.finish(outcome);
+    } catch (error) {
+      if (!(error instanceof NotDataError)) throw error;
+      throw this.#reported(unfinishedStatementIn(outcome[1]) ?? error, 'result');
+    }
+  }
+
+  #reported(thrown: unknown, bug: 'query' | 'result'): Error {
+    const { partitionId, name } = this;
+    const error = reportable(thrown);
+    this.#replica.instance.onIncident?.({ kind: 'query-bug', partitionId, name, error });
+    return queryBug(this, error, bug);
+  }
+}
+
+/** After a brief run has failed, those of the same name are refused for this time. */
+export const refusedBriefMs = 5_000;
+
+/** Of the whole process, like its event loop. */
+let brevity:
+  | { readonly script: Script; readonly context: Context; readonly failedMs: Map<string, number> }
+  | undefined;
+
+/**
+ * Only `node:vm` can end JavaScript that runs for too long. A query changes nothing, so it may end
+ * anywhere. This starts a thread, and is too costly for every query.
+ */
+function briefly(query: NamedQuery, read: () => Outcome): Outcome {
+  brevity ??= { script: new Script('read()'), context: createContext(), failedMs: new Map() };
+  const { script, context, failedMs } = brevity;
+  // Many brief runs in a row would hold the node as one long run does.
+  if (systemClock.monotonicMs() - (failedMs.get(query.name) ?? -Infinity) < refusedBriefMs)
+    throw queryNotBrief(query);
+  context.read = read;
+  try {
+    return script.runInContext(context, { timeout: briefMs }) as Outcome;
+  } catch (error) {
+    if (propertyOf(error, 'code') !== 'ERR_SCRIPT_EXECUTION_TIMEOUT') throw error;
+    failedMs.set(query.name, systemClock.monotonicMs());
+    throw queryNotBrief(query);
+  } finally {
+    context.read = undefined;
+  }
+}
