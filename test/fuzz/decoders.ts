@@ -59,6 +59,7 @@ export const notFuzzed: Readonly<Record<string, string>> = {
   'testing/simulation/clients/ways.ts#readBy': 'not from bytes: a read of a simulated client',
   'transport/rest/streams.ts#readWhole':
     'counts bytes and gives them on as they are; src/transport/inbound/hostile-peers.test.ts',
+  'node/api/messages/outbox.ts#parsedLater': 'not from bytes: it asks a query',
   'node/api/messages/relay.ts#read': 'not from bytes: it asks a query',
   'node/api/routing/service-access.ts#parsedInput': 'not from bytes: it runs a schema',
   'node/api/routing/queries.ts#read': 'not from bytes: it asks a query',

@@ -2,9 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
 import * as v from 'valibot';
 import { z } from 'zod';
-import { command, defineMachine, query, type Schema } from '../../src/index.ts';
+import { command, defineMachine, query, type Schema, type StateMachine } from '../../src/index.ts';
 import { testCluster } from '../../src/testing/index.ts';
 import { messageLimits } from '../../src/typed/service/messages/formats.ts';
 
@@ -113,6 +114,25 @@ test('a schema that leaves rejections unhandled fails only its message', async (
     assert.deepEqual(await notes(), ['nats://a']);
     assert.equal((await cluster.node().failedMessages(post)).length, 2);
   }
+});
+
+test('a new schema that throws for a pending timer blocks the switch, and ends no node', async () => {
+  const first = bankWith({ take: Transfer });
+  const pass = command({ input: z.number().refine(async () => assert.fail('a bug')) }, note);
+  const second = defineMachine({
+    name: 'bank',
+    version: 2,
+    previous: first,
+    initial: () => ({ notes: [] as unknown[] }),
+    commands: { pass },
+  });
+  const replica = second() as Required<StateMachine>;
+  const place = { partitionId: 1, index: 1, term: 1, timestamp: 1, restored: false };
+  await replica.apply([
+    { ...place, ...first.encode({ name: 'pay', input: { to: '', amount: 2 } }) },
+  ]);
+  await assert.rejects(async () => replica.tryVersion(2), /cannot check at once/);
+  await setImmediate();
 });
 
 test('a schema that hangs delays only the later messages of its key, and then fails its own', async () => {

@@ -1,11 +1,11 @@
-// Keeps a faulty schema from ending or blocking the process. A message is durable, so whatever its
-// schema does to a leader, it would do to the next one, and again after every restart.
+// Keeps a faulty schema from ending or blocking the process. Messages and timers are durable, so
+// whatever a schema does to one node, it would do to the next one, and again after every restart.
 
 import v8 from 'node:v8';
 import { type Context, createContext, Script } from 'node:vm';
-import type { Timer } from '../../../ports/clock.ts';
-import { systemClock } from '../../../time/system-clock.ts';
-import { propertyOf } from '../../commands/thrown.ts';
+import type { Timer } from '../../ports/clock.ts';
+import { systemClock } from '../../time/system-clock.ts';
+import { propertyOf } from './thrown.ts';
 
 /** For so long after guarded work has made a promise, those that follow from it are handled too. */
 const lingerMs = 10_000;
@@ -71,6 +71,11 @@ class RejectionGuard {
 /** Hooks belong to the thread, so all replicas share one guard, and one context for time limits. */
 const guard = new RejectionGuard();
 let caller: { readonly script: Script; readonly context: Context } | undefined;
+
+/** Runs `work`, whose promises may be rejected unhandled. Throws what it throws. */
+export function withRejectionsHandled<Result>(work: () => Result): Result {
+  return guard.run(work);
+}
 
 /**
  * Runs `work`, which V8 breaks off after so many milliseconds, and whose promises may be rejected
