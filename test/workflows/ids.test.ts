@@ -78,6 +78,7 @@ test('a workflow chooses the lifetime of its ids, and a drawn id has none (slow)
   const flows = openWorkflows(cluster.node());
   flows.work([order]);
   for (const id of [first, second, first]) await flows.run(order, id, { id });
+  assert.deepEqual(inputs, [first, second]);
   await cluster.advance(3_610_000);
   await flows.run(order, first, { id: first });
   assert.deepEqual(inputs, [first, second, first]);
