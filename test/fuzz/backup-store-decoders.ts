@@ -3,12 +3,16 @@
 import { encryptedStore } from '../../src/backup/stores/encryption.ts';
 import { parseListing, refusalText } from '../../src/backup/stores/s3-answers.ts';
 import { timeOf, understoodText } from '../../src/backup/times.ts';
+import { changedMeta, decodeRemembered } from '../../src/node/api/backup/memory-format.ts';
+import { noSummary } from '../../src/node/api/state/backup.ts';
 import { memoryStore } from '../support/memory-store.ts';
+import { sampleMemory } from '../support/sample-backup.ts';
 import { type Decoder, decoderOf, textSample } from './decoder.ts';
 
 const nowMs = Date.UTC(2026, 11, 27, 9, 30);
 const call = { signal: new AbortController().signal };
 const address = { bucketUrl: 'http://s3/b/', bucket: 'b', path: '', region: 'r' };
+const memory = changedMeta({ summary: noSummary, cuts: [], maps: [] }, sampleMemory);
 
 export const backupStoreDecoders: readonly Decoder[] = [
   decoderOf({
@@ -45,6 +49,21 @@ export const backupStoreDecoders: readonly Decoder[] = [
       ),
     throws: ['BACKUP_CORRUPT', 'INVALID_OPTION'],
     bytesPerByte: 8,
+    weight: 0.2,
+  }),
+  decoderOf({
+    name: 'backup-memory',
+    covers: ['node/api/backup/memory-format.ts#decodeRemembered'],
+    form: 'bytes',
+    samples: [...memory.values()],
+    // Each sample is one value, so the input takes the place of the value that begins like it.
+    decode(bytes) {
+      const [key = ''] =
+        [...memory].find(([, value]) => value[1] === bytes[1]) ?? [...memory][0] ?? [];
+      return decodeRemembered(new Map([...memory, [key, bytes]]));
+    },
+    throws: ['WAL_CORRUPT'],
+    bytesPerByte: 512,
     weight: 0.2,
   }),
   decoderOf({

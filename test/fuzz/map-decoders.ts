@@ -7,6 +7,9 @@ import { type Codec, decode, encode } from '../../src/base/codec.ts';
 import { type MapCommand, nextMap } from '../../src/cluster/map-commands.ts';
 import { mapCodec, mapCommandCodec, rangeStepCodec } from '../../src/cluster/map-format.ts';
 import { genesisState } from '../../src/cluster/system-state.ts';
+import { packCut } from '../../src/node/api/backup/memory-format.ts';
+import { silenceTopic } from '../../src/node/api/backup/paused.ts';
+import { memoryTopic } from '../../src/node/api/backup/sharing.ts';
 import { healthCodec } from '../../src/node/api/diagnosis/health-rules.ts';
 import { stateTopic } from '../../src/node/api/diagnosis/state-report.ts';
 import { nodeTopic, replicasTopic } from '../../src/node/api/diagnosis/topics.ts';
@@ -32,7 +35,7 @@ import {
   valueCodec,
 } from '../../src/server/keys/store/requests.ts';
 import { pageCodec, watchQueryCodec } from '../../src/server/keys/store/watch-queries.ts';
-import { sampleLayout, sampleRecord } from '../support/sample-backup.ts';
+import { sampleLayout, sampleMemory, sampleRecord } from '../support/sample-backup.ts';
 import { sampleNodeReport, sampleReplicaReport } from '../support/sample-reports.ts';
 import { type Decoder, decoderOf } from './decoder.ts';
 
@@ -118,6 +121,12 @@ export const mapDecoders: readonly Decoder[] = [
   ]),
   described('backup-record', recordCodec, [sampleRecord]),
   described('backup-bundle', bundleCodec, [[Uint8Array.of(1, 2), Uint8Array.of(3)]]),
+  described('backup-memory-answer', memoryTopic.response, [
+    { ...sampleMemory, place: '/mnt', cuts: sampleMemory.cuts.map(packCut), hasMore: true },
+  ]),
+  described('backup-silence', silenceTopic.response, [
+    [{ partitionId: 1, replicaId: 2, afterIndex: 9, stepVersion: 3, voters: [2], isJoint: false }],
+  ]),
   described('backup-layout', layoutCodec, [sampleLayout]),
   described('doubts', doubtsCodec, [
     [{ partitionId: 1, sinceIndex: 9, facts: doubt, contradicted: ['b'] }],

@@ -17,9 +17,11 @@ import {
 import { getObject, type Objects, putObject } from '../../src/backup/objects.ts';
 import { spanAt, timeAfter, withCut } from '../../src/backup/spans.ts';
 import { encode } from '../../src/base/codec.ts';
+import { changedMeta, decodeRemembered } from '../../src/node/api/backup/memory-format.ts';
+import { noSummary } from '../../src/node/api/state/backup.ts';
 import { virtualClock } from '../../src/testing/virtual-clock.ts';
 import { memoryStore } from '../support/memory-store.ts';
-import { sampleLayout, sampleRecord } from '../support/sample-backup.ts';
+import { sampleLayout, sampleMemory, sampleRecord } from '../support/sample-backup.ts';
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 
@@ -88,4 +90,22 @@ test('a span ends where a write has waited for a cut or the clock was set back, 
   spans = Array.from({ length: spansMax }, () => spans[1] as Span);
   add(400_000, 300_000);
   assert.deepEqual([spans.length, spans.at(-1)?.fromMs], [spansMax, 400_000]);
+});
+
+test('what a node remembers keeps its bytes, and a new cut rewrites only one page of it', () => {
+  const meta = changedMeta({ summary: noSummary, cuts: [], maps: [] }, sampleMemory);
+  assert.deepEqual(decodeRemembered(meta), sampleMemory);
+  const hexOf = (key: string): string => Buffer.from(meta.get(key) ?? []).toString('hex');
+  assert.equal(hexOf('backup'), '01030701042f6d6e74053c02090800030601010473686f700201');
+  assert.equal(hexOf('backup-cuts-0'), '010203086200020b0c03096300020b0c');
+  const [cut = assert.fail()] = sampleMemory.cuts;
+  const long = { ...sampleMemory, cuts: Array.from({ length: 100 }, () => cut) };
+  const longer = { ...long, cuts: [...long.cuts, cut] };
+  assert.deepEqual([...changedMeta(long, longer).keys()], ['backup-cuts-3']);
+  assert.throws(
+    () => decodeRemembered(new Map([...meta].filter(([key]) => key !== 'backup-maps'))),
+    {
+      code: 'WAL_CORRUPT',
+    },
+  );
 });

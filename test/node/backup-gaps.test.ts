@@ -47,6 +47,7 @@ test('an outage can be restored after a lost shipper, a restart of all, and a sh
   for (const nodeId of 'bc') await cluster.close(nodeId);
   for (const nodeId of 'bc') await cluster.open(nodeId);
   times.push(...(await writeFor(cluster, 10)));
+  for (const nodeId of 'bc') assert.ok((backupOf(cluster, nodeId)?.ageMs ?? 0) >= 59_000, nodeId);
   store.isAway = false;
   await cluster.run(5_000);
   assert.equal((await listBackup({ from: store })).periods.length, 1);

@@ -2,6 +2,7 @@
 
 import type { BackupRecord, Layout } from '../../src/backup/format.ts';
 import { genesisState } from '../../src/cluster/system-state.ts';
+import type { Remembered } from '../../src/node/api/state/backup.ts';
 
 const position = { index: 9, term: 2, timestamp: 77, gaps: [{ afterIndex: 3, throughIndex: 5 }] };
 const base = { ...position, rangeVersion: 4, machineVersion: 6, pieceCount: 1, byteLength: 8 };
@@ -36,4 +37,19 @@ export const sampleRecord: BackupRecord = {
   ],
   cuts: [{ timeMs: 60, timestamp: 88, indexes: [11] }],
   logs: [{ partitionId: 1, runs: Uint8Array.of(1, 2, 3) }],
+};
+
+const { map } = sampleLayout;
+const indexes = new Map([...map.entries.keys()].map((id) => [id, 10 + id]));
+
+/** What a node remembers during an outage of the store. */
+export const sampleMemory: Remembered = {
+  summary: {
+    stamp: { term: 3, count: 7 },
+    marks: [{ place: '/mnt', sequence: 5, timeMs: 60, digests: [9, 8], isLarge: false }],
+    storedStamp: { term: 3, count: 6 },
+    needs: [{ machine: 'shop', ofNewestCut: 2, ofAnyCut: 1 }],
+  },
+  cuts: [8, 9].map((count) => ({ stamp: { term: 3, count }, map, indexes, timestamp: 90 + count })),
+  maps: [map],
 };

@@ -14,6 +14,7 @@ import { genesisState } from '../../src/cluster/system-state.ts';
 import { openSource } from '../../src/offline/backup/opening.ts';
 import { checkedContents } from '../../src/offline/backup/source.ts';
 import type { BackupStore } from '../../src/ports/backup-store.ts';
+import type { Clock } from '../../src/ports/clock.ts';
 import { type Entry, EntryKind, payloadOf, proposedEntry } from '../../src/raft/types.ts';
 import { type VirtualClock, virtualClock } from '../../src/testing/virtual-clock.ts';
 import { timestampAt } from '../../src/time/timestamp.ts';
@@ -80,7 +81,8 @@ export async function scriptedShipper(
   };
 }
 
-function originOf(script: Script): Origin {
+/** The cluster of a script, on any clock. */
+export function originOf(script: Omit<Script, 'clock'> & { readonly clock: Clock }): Origin {
   const { clock, clusterId, timesMs, told } = script;
   const { map } = genesisState(new Map([['a', undefined]]), 1);
   const now = (): number => timestampAt(clock.wallMs());

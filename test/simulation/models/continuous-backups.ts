@@ -4,15 +4,14 @@
 // the backup must have caught up.
 
 import { gapMsMin, recordsPrefix } from '../../../src/backup/format.ts';
-import { newestRecord, type Objects } from '../../../src/backup/objects.ts';
+import { newestRecord } from '../../../src/backup/objects.ts';
 import { checkSpans } from '../../../src/offline/backup/checking.ts';
 import { continuousSource, findCut } from '../../../src/offline/backup/continuous-source.ts';
 import type { KeyValueMachine } from '../../../src/testing/simulation/clients/key-value-workload.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
-import { virtualClock } from '../../../src/testing/virtual-clock.ts';
 import { memoryStore } from '../../support/memory-store.ts';
 import type { Model, ModelProcess, ModelRun } from './support/model.ts';
-import { checkRestore, type Write, writing } from './support/restores.ts';
+import { checkRestore, objectsOf, type Write, writing } from './support/restores.ts';
 
 const counters = {
   restores: 'cuts that were read and checked',
@@ -90,17 +89,6 @@ export const model: Model<KeyValueMachine, keyof typeof counters> = {
     };
   },
 };
-
-function objectsOf(stored: Map<string, Uint8Array>): Objects {
-  return {
-    store: memoryStore(undefined, new Map(stored)),
-    title: 'the model',
-    clock: virtualClock(),
-    timeoutMs: 1,
-    signal: new AbortController().signal,
-    mayRepeat: () => false,
-  };
-}
 
 /** Never rejects, because the shipper would take that for a failure of its store. */
 async function checkNewest(

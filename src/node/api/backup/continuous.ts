@@ -10,6 +10,7 @@ import { partitionCountMax } from '../../../cluster/hash-ranges.ts';
 import type { BackupOptions } from '../../../ports/backup-store.ts';
 import type { Clock } from '../../../ports/clock.ts';
 import type { NodeId } from '../../../ports/transport.ts';
+import { timestampWallMs } from '../../../time/timestamp.ts';
 import { leadsSystem, roundTripLimits } from '../../control/index.ts';
 import { peerHas, type Topic } from '../../peers/index.ts';
 import { callLeader, ledPartition, partitionOf } from '../../replica/index.ts';
@@ -62,7 +63,7 @@ export function beginContinuous(
     startMs: nowMs(api),
     progress: undefined,
     logs: undefined,
-    currentMs: nowMs(api),
+    currentMs: -Infinity,
     newestCutMs: undefined,
     failure: undefined,
     askAtMs: 0,
@@ -128,7 +129,7 @@ async function ask(api: Api, continuous: Continuous): Promise<void> {
     continuous.logs = logs;
     // The shipper takes back what it has said of a backup that is lost or damaged.
     if (progress.isRefused && newestCutMs === undefined)
-      [continuous.currentMs, continuous.newestCutMs] = [continuous.startMs, undefined];
+      [continuous.currentMs, continuous.newestCutMs] = [-Infinity, undefined];
     continuous.currentMs = Math.max(continuous.currentMs, askedMs - ageMs);
     continuous.newestCutMs = newestCutMs ?? continuous.newestCutMs;
     continuous.failure = progress.failure;
@@ -220,7 +221,8 @@ function believed(api: Api, continuous: Continuous): Belief {
   const untilMs = own?.isDamaged ? undefined : believedUntilMs(api, watch);
   if (untilMs === undefined)
     return { head, currentMs: undefined, newestCutMs: undefined, failure, isRefused };
-  const currentMs = Math.min(untilMs, Math.max(continuous.currentMs, own?.currentMs ?? -Infinity));
+  const toldMs = Math.max(continuous.currentMs, own?.currentMs ?? -Infinity);
+  const currentMs = toldMs === -Infinity ? undefined : Math.min(untilMs, toldMs);
   const newestCutMs = head?.spans.at(-1)?.throughMs ?? continuous.newestCutMs;
   return { head, currentMs, newestCutMs, failure, isRefused };
 }
@@ -229,21 +231,31 @@ function believed(api: Api, continuous: Continuous): Belief {
 export function backupStatus(api: Api): BackupStatus | undefined {
   const { continuous } = api.backups;
   if (continuous === undefined) return undefined;
-  const {
-    currentMs = continuous.startMs,
-    newestCutMs,
-    failure,
-    isRefused,
-  } = believed(api, continuous);
+  const { currentMs, newestCutMs, failure, isRefused } = believed(api, continuous);
+  const ageMs =
+    currentMs === undefined ? unknownAgeMs(api, continuous, failure) : nowMs(api) - currentMs;
   return {
     to: continuous.settings.title,
     shipper: continuous.shipper === undefined ? continuous.progress?.shipper : api.settings.nodeId,
     newestCutMs,
-    ageMs: Math.round(nowMs(api) - currentMs),
+    ageMs: Math.round(ageMs),
     heldBytes: continuous.heldBytes,
     failure,
     isRefused,
   };
+}
+
+/**
+ * The age when no cut is known to be current. During an outage, a restart of all nodes must not
+ * make it small again, so it then counts from the first cut that waits.
+ */
+function unknownAgeMs(api: Api, continuous: Continuous, failure: string | undefined): number {
+  const { startMs, remembered, progress } = continuous;
+  const [waiting] = remembered.cuts;
+  // Until the shipper has answered, this node may remember cuts that were stored long ago.
+  const isWaiting = waiting !== undefined && failure !== undefined && progress !== undefined;
+  const waitedMs = isWaiting ? api.settings.clock.wallMs() - timestampWallMs(waiting.timestamp) : 0;
+  return Math.max(nowMs(api) - startMs, waitedMs);
 }
 
 /** Undefined without the option. */

@@ -128,12 +128,12 @@ export interface Continuous extends LoadedBackup {
   readonly watch: Watch;
   /** The peers that have told the shipper that their place does not have the backup. */
   readonly differences: Map<NodeId, { readonly reason: string; readonly heardMs: number }>;
-  /** When this node has started, on the monotonic clock. */
+  /** When this node has started. Like `currentMs`, it is on the monotonic clock. */
   readonly startMs: number;
   /** The last answer of the shipper, unless the last call has failed. */
   progress: Progress | undefined;
   logs: ShippedLogs | undefined;
-  /** When the backup last had everything, by the word of a shipper, on the monotonic clock. */
+  /** When the backup last had everything, by a shipper's word; -Infinity if none has said. */
   currentMs: number;
   newestCutMs: number | undefined;
   failure: string | undefined;

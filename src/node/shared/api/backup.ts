@@ -9,8 +9,8 @@ export interface BackupStatus {
   /** The time of the newest cut that can be restored, in milliseconds since 1970. */
   readonly newestCutMs: number | undefined;
   /**
-   * For how long the backup may have lacked a write; at most the time since this node's start. It
-   * stays low while nothing is written.
+   * For how long the backup may have lacked a write. It stays low while nothing is written. While
+   * this node knows of no cut that can be restored, it is at least the time since its start.
    */
   readonly ageMs: number;
   /** About how much of its log this node holds for the backup. */

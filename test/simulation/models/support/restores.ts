@@ -2,6 +2,7 @@
 // at cuts, and the check of what a restore would read against the times at which these writes began
 // and took effect.
 
+import type { Objects } from '../../../../src/backup/objects.ts';
 import { must } from '../../../../src/base/assert.ts';
 import { utf8Bytes, utf8Text } from '../../../../src/base/bytes.ts';
 import { positionsTopic } from '../../../../src/node/api/backup/positions.ts';
@@ -16,6 +17,8 @@ import {
   keyValueMachine,
 } from '../../../../src/testing/simulation/clients/key-value-workload.ts';
 import { oneOf } from '../../../../src/testing/simulation/plan/options.ts';
+import { virtualClock } from '../../../../src/testing/virtual-clock.ts';
+import { memoryStore } from '../../../support/memory-store.ts';
 import type { ModelParts, ModelRun } from './model.ts';
 
 type Run = ModelRun<never>;
@@ -25,6 +28,21 @@ export interface Write {
   readonly begunMs: number;
   /** When the first replica applied it: no caller, and no reader, can have known of it earlier. */
   appliedMs: number;
+}
+
+/** The objects in a store, by name. */
+export type Stored = Map<string, Uint8Array>;
+
+/** A copy of a store as it is now, for a restore. */
+export function objectsOf(stored: Stored): Objects {
+  return {
+    store: memoryStore(undefined, new Map(stored)),
+    title: 'the model',
+    clock: virtualClock(),
+    timeoutMs: 1,
+    signal: new AbortController().signal,
+    mayRepeat: () => false,
+  };
 }
 
 /** The parts of a model that fill `writes`. The position of a write is its id. */
