@@ -85,7 +85,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   READ_TIMEOUT: entry(
     true,
     false,
-    'No quorum confirmed the read in time, or this node is behind. Try again.',
+    'No quorum confirmed the read in time, or this node is behind. Try again. With `details.query`, the query itself was too slow.',
   ),
   ABORTED: entry(false, true, 'The caller aborted the wait.'),
   TRANSFER_REFUSED: entry(true, false, 'The transfer of leadership was refused.'),
@@ -310,7 +310,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   COMMAND_REFUSED: entry(
     false,
     false,
-    'The command called `refuse`. `details.refusal` is its code, and `cause` has its details.',
+    'The command or query called `refuse`. `details.refusal` is its code, and `cause` has its details.',
   ),
   MACHINE_VERSION: entry(
     true,
@@ -355,7 +355,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   REQUEST_REFUSED: entry(
     false,
     false,
-    "The state machine refused a client's command or query. Correct the call.",
+    "The state machine refused a client's command or query. Correct the call. With `details.bug`, correct the query instead.",
   ),
   CONDITION_FAILED: entry(
     false,

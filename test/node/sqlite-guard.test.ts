@@ -36,7 +36,7 @@ connection.raw.exec(`
     INSERT INTO posts SELECT i, 'post ' || i, i % 7 FROM n;
   INSERT INTO comments SELECT id, id % 40, 'on ' || id FROM posts;
   INSERT INTO "my tags" SELECT id, 'tag ' || (id % 3) FROM posts;
-  INSERT INTO search SELECT title FROM posts LIMIT 10`);
+  INSERT INTO search SELECT title FROM posts`);
 const db = databaseOf(() => connection);
 
 let [nowMs, stepMs] = [0, 0];
@@ -102,6 +102,8 @@ const statements = [
   'WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 3000) SELECT sum(i) FROM n',
   'WITH few AS MATERIALIZED (SELECT id FROM posts LIMIT 40) SELECT count(*) FROM few a, few b, posts WHERE posts.id < 3',
   'SELECT max(e.title) FROM even e JOIN even ON even.id = e.id',
+  "SELECT p.id FROM search('post') AS s JOIN posts p ON p.id = s.rowid ORDER BY s.rank, p.id",
+  "SELECT count(*) FROM search WHERE search MATCH 'post'",
   "SELECT count(*) FROM posts, json_each('[1, 2]') WHERE value = posts.id % 3",
 ];
 const reads: (readonly [string, Read])[] = [
@@ -152,7 +154,7 @@ const reads: (readonly [string, Read])[] = [
 test('a statement gives the same rows with ticks, and is stopped when its time is over', () => {
   for (const [name, read] of reads) {
     assert.deepEqual(guarded(read), unguarded(read), name);
-    assert.equal(guarded(read, 0.5), 'stopped', name);
+    assert.equal(guarded(read, 1), 'stopped', name);
     assert.notEqual(guard.stop?.select, undefined, name);
     guard.trust = new Trust(connection);
   }
@@ -188,10 +190,14 @@ test('what cannot be stopped runs only while it is known to be quick', (t) => {
   const counted: Read = () => orm.select({ count: count() }).from(posts).get();
   const searching = (word: string) => () => db.all('SELECT rowid FROM search(?)', word);
   assert.deepEqual(guarded(counted), { count: 3_000 });
-  assert.equal(
-    guarded(() => db.get('SELECT a FROM renamed')),
-    'stopped',
-  );
+  assert.deepEqual(guarded(searching('7')), [{ rowid: 7 }]);
+  trustLimits.smallBytesMax = 0;
+  const blind: Read = () => db.get('SELECT max(a) AS a FROM renamed');
+  assert.equal(guarded(blind), 'stopped');
+  noteTime(1);
+  assert.deepEqual(guarded(blind), { a: 3_000 });
+  connection.raw.exec(`UPDATE posts SET id = id WHERE id <= ${usual.blindChangeCountMax + 1}`);
+  assert.equal(guarded(blind), 'stopped');
 
   assert.equal(guarded(searching('7')), 'stopped');
   noteTime(trustLimits.quickMs + 1);
@@ -199,11 +205,13 @@ test('what cannot be stopped runs only while it is known to be quick', (t) => {
   noteTime(1);
   assert.deepEqual(guarded(searching('7')), [{ rowid: 7 }]);
   assert.equal(guarded(searching('8')), 'stopped');
-  // This run is slow, so it is the last one here.
-  assert.deepEqual(guarded(searching('7'), 3 * trustLimits.quickMs), [{ rowid: 7 }]);
+  for (const _ of ['a pause', 'a habit'])
+    assert.deepEqual(guarded(searching('7'), 3 * trustLimits.quickMs), [{ rowid: 7 }]);
   assert.equal(guarded(searching('7')), 'stopped');
 
-  Object.assign(trustLimits, { smallBytesMax: 0, changeCountMax: 100, countMax: 1 });
+  Object.assign(trustLimits, { changeCountMax: 100, countMax: 1 });
+  assert.equal(guarded(counted), 'stopped');
+  noteTime(1);
   assert.deepEqual(guarded(counted), { count: 3_000 });
   connection.raw.exec('UPDATE posts SET title = title WHERE id <= 101');
   assert.equal(guarded(counted), 'stopped');

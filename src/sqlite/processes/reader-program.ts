@@ -94,12 +94,17 @@ const forQueries = `
     opened = undefined;
   }`;
 
-/** A request names its `step`. Each answer has `elapsedMs`, and `thrown` if the step has failed. */
+/** A request names its `step`. An answer has `elapsedMs`, `cpuMs`, and after a failure `thrown`. */
 export const readerProgram: string = `${forOperators}${forQueries}
   const steps = { job, open, begin, select, close };
   function answer(request) {
-    const beganSeconds = process.uptime();
-    const timed = (outcome) => ({ ...outcome, elapsedMs: 1000 * (process.uptime() - beganSeconds) });
+    const [beganSeconds, before] = [process.uptime(), process.cpuUsage()];
+    const timed = (outcome) => {
+      const { user, system } = process.cpuUsage(before);
+      const elapsedMs = 1000 * (process.uptime() - beganSeconds);
+      // The CPU time includes that of other threads, such as the compiler's.
+      return { ...outcome, elapsedMs, cpuMs: Math.min(elapsedMs, (user + system) / 1000) };
+    };
     try {
       return timed(steps[request.step](request));
     } catch (error) {

@@ -8,7 +8,7 @@ import { sqliteCodeOf } from '../../wal/directory/node-sqlite.ts';
 import type { Connection, Prepared } from '../connection.ts';
 import { planOf } from '../plans.ts';
 import { plain, reader, rowMaker, type Select, type SelectRunner } from '../rows.ts';
-import { type Relation, tickFunction, withTicks } from './ticks.ts';
+import { type Relation, rowFunction, rowsPerTick, tickFunction, withTicks } from './ticks.ts';
 import { type Trust, trustLimits } from './trust.ts';
 
 export const guardLimits = {
@@ -35,12 +35,14 @@ interface Guarded {
   /** With ticks, unless it can have none. */
   readonly prepared: Prepared;
   /**
-   * What cannot be stopped: nothing, one pass over a table, or any part. The time of one pass does
-   * not depend on the values of parameters.
+   * What cannot be stopped: nothing, one pass over a table, the search in an index of a virtual
+   * table, or any part. The time of one pass does not depend on the values of parameters.
    */
-  readonly gap: 'none' | 'pass' | 'any';
+  readonly gap: 'none' | 'pass' | 'search' | 'any';
   /** Present if the ticks have changed the names of its columns. */
   readonly rowOf: ((cells: readonly unknown[]) => object) | undefined;
+  /** In its last run on the event loop. */
+  wasSlow?: boolean;
 }
 
 /** Of one connection. */
@@ -65,7 +67,8 @@ export class Guard implements SelectRunner {
     this.connection = connection;
     this.trust = trust;
     this.#clock = clock;
-    connection.raw.function(tickFunction, (count, _) => this.#tick(count as number));
+    connection.raw.function(tickFunction, () => this.#tick(rowsPerTick));
+    connection.raw.function(rowFunction, () => this.#tick(1));
   }
 
   /** @param isPicky a process is at hand for the statements that could not be stopped */
@@ -117,10 +120,10 @@ export class Guard implements SelectRunner {
     }
   }
 
-  /** Takes the time that a process has needed for a statement. */
-  noteTime(select: Select, elapsedMs: number): void {
+  /** Takes the CPU time that a process has needed for a statement. */
+  noteTime(select: Select, cpuMs: number): void {
     const guarded = this.#guardedFor(select.sql);
-    const isQuick = elapsedMs <= trustLimits.quickMs;
+    const isQuick = cpuMs <= trustLimits.quickMs;
     if (isQuick) this.trust.overruns.delete(select.sql);
     if (guarded.gap === 'none') return;
     if (isQuick) this.trust.grant(keyOf(guarded, select));
@@ -139,9 +142,10 @@ export class Guard implements SelectRunner {
   #mayBegin(guarded: Guarded, select: Select): boolean {
     const { overruns } = this.trust;
     if (overruns.size > 0 && overruns.has(select.sql)) return false;
-    if (guarded.gap === 'none' || this.trust.has(keyOf(guarded, select))) return true;
-    if (guarded.gap === 'any' || !this.trust.isSmall()) return false;
-    this.trust.grant(keyOf(guarded, select));
+    const isBlind = guarded.gap === 'any';
+    if (guarded.gap === 'none' || this.trust.has(keyOf(guarded, select), isBlind)) return true;
+    if (isBlind || !this.trust.isSmall()) return false;
+    if (guarded.gap === 'pass') this.trust.grant(select.sql);
     return true;
   }
 
@@ -155,8 +159,11 @@ export class Guard implements SelectRunner {
       const elapsedMs = this.#clock.monotonicMs() - this.#beganMs;
       this.#spentMs += elapsedMs;
       this.connection.noteTime(select.sql, elapsedMs);
-      if (elapsedMs > 2 * trustLimits.quickMs && guarded.gap !== 'none')
+      // One slow run may be due to a pause of the process.
+      const isSlow = elapsedMs > 2 * trustLimits.quickMs;
+      if (isSlow && guarded.wasSlow && guarded.gap !== 'none')
         this.trust.withdraw(keyOf(guarded, select));
+      guarded.wasSlow = isSlow;
       if (elapsedMs > this.#budgetMs + guardLimits.pauseMs) this.trust.noteOverrun(select.sql);
     }
   }
@@ -196,11 +203,16 @@ export class Guard implements SelectRunner {
 
 function guardedOf(connection: Connection, original: Prepared): Guarded {
   const { raw } = connection;
+  const relations = new Map<string, Relation | undefined>();
   const { sourceSQL } = original.statement;
   const asItIs: Guarded = { prepared: original, gap: 'any', rowOf: undefined };
-  const ticked = withTicks(sourceSQL, (name) => relationOf(connection, name));
-  if (ticked === undefined) return asItIs;
   const plan = planOf(raw, sourceSQL);
+  if (plan.length === 1 && plan[0]?.endsWith('(rowid=?)')) return { ...asItIs, gap: 'none' };
+  const ticked = withTicks(sourceSQL, (name) => {
+    if (!relations.has(name)) relations.set(name, relationOf(connection, name));
+    return relations.get(name);
+  });
+  if (ticked === undefined) return asItIs;
   let statement: StatementSync;
   try {
     statement = raw.prepare(ticked.sql);
@@ -212,12 +224,13 @@ function guardedOf(connection: Connection, original: Prepared): Guarded {
   // The same loops in the same order give the same rows, in the same time.
   if (shapeOf(planOf(raw, ticked.sql)) !== shapeOf(plan)) return asItIs;
   const hasPass = ticked.hasShortcut || plan.some((step) => /AUTOMATIC|BLOOM FILTER ON/.test(step));
+  const ownGap = hasPass ? 'pass' : 'none';
   // A column without a name has the text of its expression, which may have a subquery.
   const names = original.statement.columns().map(({ name }) => name);
   const isRenamed = statement.columns().some(({ name }, at) => name !== names[at]);
   return {
     prepared: { ...original, statement, readsBigInts: false, returnsArrays: false },
-    gap: hasPass ? 'pass' : 'none',
+    gap: ticked.hasSearch ? 'search' : ownGap,
     rowOf: isRenamed ? rowMaker(names) : undefined,
   };
 }
@@ -252,7 +265,7 @@ function rowIn({ rowOf }: Guarded, { returnsArrays }: Select, row: object): obje
 
 /** A search for a rare word says nothing about that for a common one, so the values count too. */
 function keyOf({ gap }: Guarded, { sql, values }: Select): string {
-  if (gap !== 'any') return sql;
+  if (gap === 'pass') return sql;
   return JSON.stringify([sql, values], (_, value: unknown) =>
     typeof value === 'bigint' ? [String(value)] : value,
   );

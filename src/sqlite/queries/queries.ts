@@ -236,7 +236,7 @@ export class Queries {
     if (fetched === undefined) throw tooManyRows(job);
     progress.running = undefined;
     replay.add(wanted, fetched);
-    if ('rows' in fetched) progress.guard.noteTime(wanted, fetched.elapsedMs);
+    if ('rows' in fetched) progress.guard.noteTime(wanted, fetched.cpuMs);
   }
 
   #nameIfRunning(job: QueryJob<unknown>, progress: Progress): void {

@@ -21,7 +21,7 @@ export interface Wanted extends Select {
 }
 
 /** What a statement has given in a process. */
-export type Fetched = { readonly elapsedMs: number } & (
+export type Fetched = { readonly elapsedMs: number; readonly cpuMs: number } & (
   | { readonly rows: readonly (readonly unknown[])[] }
   | { readonly thrown: Thrown }
 );
@@ -33,7 +33,7 @@ interface Known {
   /** Absent if the rows are wanted as arrays. */
   readonly rowOf: ((cells: readonly unknown[]) => object) | undefined;
   /** Present if it ran in a process. */
-  readonly elapsedMs?: number;
+  readonly cpuMs?: number;
   readonly byteCount: number;
 }
 
@@ -82,9 +82,9 @@ export class Replay implements SelectRunner {
 
   /** Takes the outcome of the statement at which the last run has stopped. */
   add(wanted: Wanted, fetched: Fetched): void {
-    const { elapsedMs } = fetched;
+    const { elapsedMs, cpuMs } = fetched;
     const { sql } = wanted;
-    if (elapsedMs > trustLimits.quickMs) this.#slowTexts.add(sql);
+    if (cpuMs > trustLimits.quickMs) this.#slowTexts.add(sql);
     else this.#slowTexts.delete(sql);
     if (elapsedMs >= (this.slowest?.elapsedMs ?? 0)) this.slowest = { sql, elapsedMs };
     const { connection } = this.#guard;
@@ -96,7 +96,7 @@ export class Replay implements SelectRunner {
       'rows' in fetched
         ? this.#knownOf(wanted, fetched.rows)
         : failure(wanted, fail(fetched.thrown));
-    this.#keep(this.#at - 1, { ...known, elapsedMs });
+    this.#keep(this.#at - 1, { ...known, cpuMs });
   }
 
   first(select: Select): object | undefined {
@@ -136,10 +136,10 @@ export class Replay implements SelectRunner {
   }
 
   /** The query draws random numbers, or has a memory of its own. */
-  #noteLoss({ elapsedMs }: Known): void {
-    if (elapsedMs === undefined) return;
+  #noteLoss({ cpuMs }: Known): void {
+    if (cpuMs === undefined) return;
     // What is quick may as well run here.
-    if (elapsedMs <= trustLimits.quickMs) this.#mayLeave = false;
+    if (cpuMs <= trustLimits.quickMs) this.#mayLeave = false;
     else this.wastedCount += 1;
   }
 

@@ -4,11 +4,16 @@
 
 import { ownPrefix, quoted, statementsOf, type Token, wordOf } from '../sql.ts';
 
-/** Its first argument is the number of rows that it stands for. It returns 1. */
+/** Is called for some of the rows of a loop, and returns 1. */
 export const tickFunction: string = `${ownPrefix}_tick`;
+/** Likewise for each row, where no rowid lets SQLite choose some. */
+export const rowFunction: string = `${ownPrefix}_row`;
 
-/** One row in so many calls the function. It is a prime, because rowids may have a stride. */
-const stride = 61;
+/** Two rowids in so many call the function. It is a prime, because rowids may have a stride. */
+const stride = 251;
+
+/** The rows that a call of `tickFunction` stands for. */
+export const rowsPerTick = 125;
 
 /** What a name in FROM stands for in the database. */
 export type Relation =
@@ -20,6 +25,8 @@ export interface TickedSql {
   readonly sql: string;
   /** One pass over a table has no tick, because SQLite would lose a shortcut by it. */
   readonly hasShortcut: boolean;
+  /** It reads a virtual table, which may do all its work before its first row. */
+  readonly hasSearch: boolean;
 }
 
 /** Tokens from `start` up to, but not including, `end`. */
@@ -41,6 +48,7 @@ interface Draft {
   readonly replaced: Map<number, string>;
   readonly appended: Map<number, string>;
   hasShortcut: boolean;
+  hasSearch: boolean;
 }
 
 const afterWhere = ['group', 'having', 'window', 'order', 'limit', 'union', 'except', 'intersect'];
@@ -48,11 +56,11 @@ const joinWords = ['natural', 'left', 'right', 'full', 'outer', 'inner', 'cross'
 const afterAlias = ['on', 'using', 'indexed', 'not'];
 
 /** Without a column, SQLite tests it for each row of the outermost loop. */
-const outerTick = `${tickFunction}(1, 0)`;
+const outerTick = `${rowFunction}()`;
 
 /**
  * @param sql one statement that SQLite has accepted
- * @returns undefined if it has a loop that cannot call the function, as a full-text search has
+ * @returns undefined if it has a loop that cannot be given a condition
  */
 export function withTicks(sql: string, relationOf: Draft['relationOf']): TickedSql | undefined {
   const tokens = statementsOf(sql)[0]?.tokens ?? [];
@@ -66,6 +74,7 @@ export function withTicks(sql: string, relationOf: Draft['relationOf']): TickedS
     replaced: new Map(),
     appended: new Map(),
     hasShortcut: false,
+    hasSearch: false,
   };
   // Such a name would mean one thing here, and another in a view.
   if ([...draft.ownNames].some((name) => relationOf(name) !== undefined)) return undefined;
@@ -75,7 +84,7 @@ export function withTicks(sql: string, relationOf: Draft['relationOf']): TickedS
   const parts = tokens.map(
     (_, at) => (draft.replaced.get(at) ?? textAt(draft, at)) + (draft.appended.get(at) ?? ''),
   );
-  return { sql: parts.join(''), hasShortcut: draft.hasShortcut };
+  return { sql: parts.join(''), hasShortcut: draft.hasShortcut, hasSearch: draft.hasSearch };
 }
 
 function tryTickSelect(draft: Draft, select: number): boolean {
@@ -152,25 +161,30 @@ function tickOf(draft: Draft, { start, end }: Span): string | undefined {
   const relation = relationOf(tokens[name]?.value ?? '');
   // It is a common table expression, or a function such as `json_each`.
   if (relation === undefined) return outerTick;
-  const next = wordOf(tokens[name + 1]) === 'as' ? name + 2 : name + 1;
+  // A virtual table may have arguments.
+  const after = (draft.closings.get(name + 1) ?? name) + 1;
+  const next = wordOf(tokens[after]) === 'as' ? after + 1 : after;
   const hasAlias = next < end && !afterAlias.includes(wordOf(tokens[next]));
   const alias = textAt(draft, hasAlias ? next : name);
   switch (relation.kind) {
     case 'table':
-      // The first row calls it, so that a short table is not without any call.
-      return `CASE WHEN (${alias}._rowid_ - 1) % ${stride} THEN 1 ELSE ${tickFunction}(${stride}, 0) END`;
+      // The first row calls it, so that a short table has a call too, and so does a negative rowid.
+      return `${alias}._rowid_ % ${stride} > 1 OR ${tickFunction}()`;
     case 'tableWithoutRowid':
-      return `${tickFunction}(1, ${alias}.${quoted(relation.keyColumn)} = '')`;
+      // The column only puts the condition into the loop of its table.
+      return `${rowFunction}() OR ${alias}.${quoted(relation.keyColumn)}`;
     case 'view': {
       const body = name === start ? bodyOf(relation.definition) : undefined;
       const view = body === undefined ? undefined : withTicks(body, relationOf);
       if (view === undefined) return undefined;
       draft.hasShortcut ||= view.hasShortcut;
+      draft.hasSearch ||= view.hasSearch;
       draft.replaced.set(name, ` (${view.sql})${hasAlias ? '' : ` AS ${alias}`}`);
       return outerTick;
     }
     case 'virtual':
-      return undefined;
+      draft.hasSearch = true;
+      return `${rowFunction}() OR ${alias}._rowid_`;
   }
 }
 

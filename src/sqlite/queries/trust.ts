@@ -8,10 +8,14 @@ export const trustLimits = {
   quickMs: 10,
   /** After so many changed rows between two of its runs, it has to prove itself again. */
   changeCountMax: 10_000,
-  /** In a database up to this size, one pass over any table is quick. */
+  /** The same without any ticks, where the time may grow with the square of the rows. */
+  blindChangeCountMax: 1_000,
+  /** In a database up to this size, one pass over any table or index is quick. */
   smallBytesMax: 4_194_304,
   /** The statements that are remembered. The oldest makes room. */
   countMax: 1_024,
+  /** Characters of one, with its values. */
+  keyLengthMax: 16_384,
 };
 
 /** Of one database in one version. */
@@ -33,16 +37,19 @@ export class Trust {
     return pragma('page_count') * pragma('page_size') <= trustLimits.smallBytesMax;
   }
 
-  has(key: string): boolean {
+  /** @param isBlind the statement has no ticks at all */
+  has(key: string, isBlind: boolean): boolean {
     const known = this.#quick.get(key);
     if (known === undefined) return false;
     const changeCount = this.#changeCount();
-    if (changeCount - known > trustLimits.changeCountMax) return false;
+    const { changeCountMax, blindChangeCountMax } = trustLimits;
+    if (changeCount - known > (isBlind ? blindChangeCountMax : changeCountMax)) return false;
     this.#quick.set(key, changeCount);
     return true;
   }
 
   grant(key: string): void {
+    if (key.length > trustLimits.keyLengthMax) return;
     this.#quick.delete(key);
     if (this.#quick.size >= trustLimits.countMax)
       this.#quick.delete(this.#quick.keys().next().value as string);
