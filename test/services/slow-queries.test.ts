@@ -318,7 +318,9 @@ test('without a process, a slow query runs on the event loop until its time is o
   await readers.endIdle();
   const { execPath } = process;
   t.after(() => Object.assign(process, { execPath }));
-  process.execPath = path.join(stateDirectory, 'no-such-program');
-  assert.equal(await on('a').sum(3_000, patient), 4_501_500);
+  for (const program of ['/usr/bin/false', path.join(stateDirectory, 'no-such-program')]) {
+    process.execPath = program;
+    assert.equal(await on('a').sum(300_000, patient), 45_000_150_000);
+  }
   await assert.rejects(on('a').sum(endless, { timeoutMs: 200 }), { code: 'READ_TIMEOUT' });
 });

@@ -34,6 +34,7 @@ export class SqlProcess {
   readonly #child: ChildProcess;
   readonly #exited = Promise.withResolvers<void>();
   #failure: ProcessFailure | undefined;
+  #hasAnswered = false;
   #asking: PromiseWithResolvers<unknown> | undefined;
 
   /**
@@ -46,7 +47,10 @@ export class SqlProcess {
     this.#child = started(program, residentBytesMax);
     const ended = `its process has ended, most likely because it needed more than ${sizeText(residentBytesMax)} of memory`;
     this.#child
-      .on('message', (answer) => this.#asking?.resolve(answer))
+      .on('message', (answer) => {
+        this.#hasAnswered = true;
+        this.#asking?.resolve(answer);
+      })
       .on('exit', () => this.#noteEnd(new ProcessFailure(ended, true)))
       .on('error', (error) => {
         // The other errors are those of a signal or a message to a process that is ending.
@@ -54,6 +58,11 @@ export class SqlProcess {
       })
       .unref();
     this.#child.channel?.unref();
+  }
+
+  /** If it ends without this, the program has probably never run. */
+  get hasAnswered(): boolean {
+    return this.#hasAnswered;
   }
 
   /** Whether it may still answer. */

@@ -124,6 +124,7 @@ export class Queries {
     const { job } = call;
     const { clock, file } = this.#host;
     let database: OpenDatabase | undefined;
+    let lent: SqlProcess | undefined;
     const checkedRestMs = (): number => {
       file.check();
       // A database that is being closed refuses its connection, and then waits for its readers.
@@ -134,6 +135,7 @@ export class Queries {
       return restMs;
     };
     const withReader = async (reader: SqlProcess, signal: AbortSignal): Promise<Result> => {
+      lent = reader;
       const attached = await file.attached();
       if (attached === undefined) throw new Replaced();
       database = attached;
@@ -151,7 +153,7 @@ export class Queries {
       const isReplaced = database !== undefined && database.connection !== file.found()?.connection;
       if (error instanceof Replaced || isReplaced) return await job.again();
       const present = file.found();
-      if (error instanceof ProcessFailure && !error.hasStarted && present !== undefined)
+      if (error instanceof ProcessFailure && lent?.hasAnswered !== true && present !== undefined)
         return this.#runToTheEnd(present, job);
       throw this.#errorFor(job, error);
     }
