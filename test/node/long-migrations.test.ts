@@ -3,11 +3,22 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { encode } from '../../src/base/codec.ts';
 import { sleep } from '../../src/base/sleep.ts';
 import { upgradeText } from '../../src/cli/text/upgrade.ts';
-import type { MachineVersions, NodeOptions, StateMachine } from '../../src/index.ts';
+import {
+  defineMachine,
+  type MachineVersions,
+  type NodeOptions,
+  type StateMachine,
+} from '../../src/index.ts';
 import { underWayLimits } from '../../src/node/replica/service-steps/under-way.ts';
-import { type Agenda, serviceStepOf } from '../../src/ports/service-steps.ts';
+import {
+  type Agenda,
+  serviceStepCodec,
+  serviceStepOf,
+  serviceStepType,
+} from '../../src/ports/service-steps.ts';
 import { withoutTurns } from '../support/earlier-version.ts';
 import { electionMs, type NodeCluster } from '../support/node-cluster.ts';
 import { countedCluster, keys, v1, v2 } from '../support/versioned-machines.ts';
@@ -187,7 +198,7 @@ test('a node that is restarted in its trial gives up its turn (slow)', async () 
   assert.deepEqual((await statusAt(cluster, other)).progress?.running, []);
 });
 
-test('the leader knows that a node of an earlier release is busy with the trial (slow)', async () => {
+test('the leader knows that a node of an earlier release is busy with the migration (slow)', async () => {
   await using cluster = await countedCluster();
   const bench = benchOf(cluster, 'blocking');
   await bench.deploy('a');
@@ -197,7 +208,19 @@ test('the leader knows that a node of an earlier release is busy with the trial 
   await cluster.until(() => bench.trying.has('b'), 'the trial on b');
   await cluster.run(4 * electionMs);
   assert.match((await statusAt(cluster, 'a')).heldBackBy[0]?.message ?? '', /"b" has been busy/);
-  await writeThrough(bench);
+  bench.switchMs = 20 * electionMs;
+  await cluster.until(() => bench.ledCounts.length === 3, 'the last trial');
+  const leader = await cluster.leader(1);
+  const { lastIndex } = cluster.node(leader).status().partitions[1] ?? assert.fail();
+  await cluster.until(
+    () => (cluster.node('c').status().partitions[1]?.commitIndex ?? 0) > lastIndex,
+    'the switch',
+  );
+  await cluster.run(electionMs / 2);
+  cluster.seat('b').clock?.pause();
+  await cluster.run(5 * electionMs);
+  assert.match((await statusAt(cluster, 'c')).heldBackBy[0]?.message ?? '', /"b" has been busy/);
+  cluster.seat('b').clock?.resume();
 });
 
 test('the status follows the trials and a switch that outlasts every timeout (slow)', async () => {
@@ -258,6 +281,18 @@ test('a leader that is killed in the switch starts again without waiting for it 
   const { count } = cluster.node(leader).service(v2);
   const options = { consistency: 'local', timeoutMs: 100 * electionMs } as const;
   assert.equal(await cluster.drive(count({ key: keys[0] as string }, options)), 100);
+});
+
+test('a version without a migration does not read a state in memory', async () => {
+  const same = defineMachine({ ...v1.definition, version: 2, previous: v1 } as never);
+  const machine = same() as Required<StateMachine> & { readonly state: unknown };
+  const data = encode(serviceStepCodec, { kind: 'begin', version: 1 });
+  const place = { partitionId: 1, index: 1, term: 1, timestamp: 0, restored: false };
+  await machine.apply([{ ...place, type: serviceStepType, data }]);
+  assert.deepEqual((await machine.agenda())._migrations?.kinds, ['none']);
+  // No snapshot could have this value.
+  (machine.state as Map<string, unknown>).set('key', () => {});
+  await machine.tryVersion(2);
 });
 
 test('upgrade status prints the progress', () => {

@@ -147,6 +147,9 @@ export function announcingSwitch(
     silentMsMax,
   });
   const end = (): void => endMigration(replicas, migration);
+  if (migrationKindOf(partition, version) !== 'none' && !partition.versioning?.facts.isBuiltIn)
+    for (const replicaId of partition.raft.progress.keys())
+      presumeBusy(replicas, replicas.peers.nodeIds.get(replicaId), migration);
   const { node, peers, settings } = replicas;
   const isAwaited = silentMsMax > 0 && node.state === 'running' && peers.table.size > 0;
   const applyIfOpen = (): Promise<void> | undefined => (node.isDrained ? undefined : apply());
@@ -159,18 +162,32 @@ export function announcingSwitch(
   }
 }
 
-/** A node of an earlier release tells nothing of its trial, so the node that asks notes it. */
+/** Waits for the answer of a node that was asked for a trial. */
 export async function notingTrial(
   replicas: Replicas,
   { nodeId, ...trial }: Pick<Migration, 'partitionId' | 'version'> & { readonly nodeId: NodeId },
   asking: Promise<boolean>,
 ): Promise<boolean> {
-  if (!peerLacks(replicas.peers, nodeId, 'trials') || !hasContact(replicas.peers, nodeId))
-    return await asking;
-  const silentMsMax = underWayLimits.silentElectionsMax * replicas.settings.electionMs;
-  const begun = { ...trial, silentMsMax, beganMs: nowMs(replicas), step: undefined, stayCount: 0 };
-  notePeerMigrations(replicas, nodeId, [{ ...begun, stage: 'trial' }]);
+  const isPresumed = presumeBusy(replicas, nodeId, { ...trial, stage: 'trial' });
   const hasPassed = await asking;
-  notePeerMigrations(replicas, nodeId, []);
+  if (isPresumed) notePeerMigrations(replicas, nodeId, []);
   return hasPassed;
+}
+
+/**
+ * A node of an earlier release runs every migration on its event loop, and tells nothing of it.
+ * @returns whether the peer is such a node, and now counts as busy
+ */
+function presumeBusy(
+  replicas: Replicas,
+  peer: NodeId | undefined,
+  migration: Pick<Migration, 'partitionId' | 'version' | 'stage'>,
+): boolean {
+  const { peers, settings } = replicas;
+  if (peer === undefined || !peerLacks(peers, peer, 'trials') || !hasContact(peers, peer))
+    return false;
+  const silentMsMax = underWayLimits.silentElectionsMax * settings.electionMs;
+  const begun = { silentMsMax, beganMs: nowMs(replicas), step: undefined, stayCount: 0 };
+  notePeerMigrations(replicas, peer, [{ ...migration, ...begun }]);
+  return true;
 }

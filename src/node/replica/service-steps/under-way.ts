@@ -204,7 +204,7 @@ export function noteDuration(
   durations.set(subject, Math.max(durations.get(subject) ?? 0, Math.round(durationMs)));
 }
 
-/** Replaces what is known of a peer. A leader also says this for one of an earlier release. */
+/** Replaces what is known of a peer. For one of an earlier release, that is presumed. */
 export function notePeerMigrations(
   { serviceSteps, node }: Replicas,
   peer: NodeId,
