@@ -134,15 +134,20 @@ export function needsFullAccess({ operation }: Method): boolean {
 
 /** Many runs of workflows share a key, so a query of one run names another that a token needs. */
 const tokenKey = Symbol.for('kommander.tokenKey');
-type TokenKeyOf = (input: unknown) => string;
+
+/** The key that the token of a call must cover; undefined for all keys. */
+export function tokenKeyOf({ method, input, key }: Admitted): string | undefined {
+  const { options } = method.operation;
+  if (options?.key === undefined) return undefined;
+  const own = Reflect.get(options, tokenKey) as ((input: unknown) => string) | undefined;
+  return own === undefined ? key : own(input);
+}
 
 /** @throws PERMISSION_DENIED, WAIT_TIMEOUT */
 export function checkAdmitted(admitted: Admitted): Promise<void> | undefined {
   const { service, caller, method, input } = admitted;
   const kind = method.kind === 'commands' ? 'command' : 'query';
-  const { options } = method.operation;
-  const tokenKeyOf = Reflect.get(options ?? {}, tokenKey) as TokenKeyOf | undefined;
-  const key = tokenKeyOf?.(input) ?? (options?.key === undefined ? undefined : admitted.key);
+  const key = tokenKeyOf(admitted);
   return checkAllowed(service, caller, { kind, name: method.name, input, key });
 }
 

@@ -31,6 +31,7 @@ import {
   type ServedService,
   type ServedServices,
   serviceNamed,
+  tokenKeyOf,
 } from './access.ts';
 import { inputIn, plainJson } from './plain.ts';
 import { admitPlain } from './plain-input.ts';
@@ -211,9 +212,9 @@ async function runLive(
   { stream, feeder, admitted }: { stream: Stream; feeder: Feeder; admitted: Admitted },
   textOf: (answer: unknown) => string,
 ): Promise<void> {
-  const { service, method, given, input, key } = admitted;
+  const { service, method, given, input } = admitted;
   const limits = { timeoutMs, signal: feeder.ending.signal };
-  feeder.check = checkOf(service, method.operation.options?.key && key);
+  feeder.check = checkOf(service, tokenKeyOf(admitted));
   try {
     for await (const answer of liveOf(method)(given, limits, { value: input }))
       await stream.write(textOf(answer), feeder);
