@@ -92,6 +92,35 @@ for (const worker of [false, true]) {
   });
 }
 
+test('calls and messages pass the frozen schemas, but authorize is that of the source', async (t) => {
+  const project = new Project(t, {
+    'shop.ts': `import { command, defineMachine } from 'kommander';
+      ${importOf('versions', 'shop.versions/index.js')}
+      const input = { '~standard': { version: 1, vendor: 'test', validate: () => ({ value: 'frozen' }) } };
+      export const shop = defineMachine({
+        ...versions, name: 'shop', initial: () => ({ seen: [] }), authorize: () => true,
+        commands: {
+          note: command({ input, public: true }, (state, text) => { state.seen.push(text); }),
+          relay(state, _, context) { context.send(shop.commands.note, ''); },
+        },
+        queries: { seen: (state) => state.seen },
+      });`,
+  });
+  await project.freeze();
+  project.edit('shop.ts', "'frozen'", "'edited'");
+  project.edit('shop.ts', '() => true', '() => false');
+  const start = starter(t, { ...deployedNode, http: { listen: '127.0.0.1:0' } });
+  await start(project, async (node, shop) => {
+    await call(node, shop, 'note', '');
+    await call(node, shop, 'relay');
+    const seen = async () => (await call(node, shop, 'seen')) as string[];
+    await until(async () => (await seen()).length === 2);
+    assert.deepEqual(await seen(), ['frozen', 'frozen']);
+    const request = { method: 'POST', body: '""' };
+    assert.equal((await fetch(`${node.http?.url}/v1/services/shop/note`, request)).status, 403);
+  });
+});
+
 test('a development node and a test cluster run the source, but a node with a backup does not', async (t) => {
   const project = new Project(t, counter);
   await project.freeze();
