@@ -56,7 +56,7 @@ export function chainOf({ record, bundles, sqlite }: Parts): Defined {
 
 /** `defineMachine` for a definition whose types are not known. @throws INVALID_OPTION */
 export function define(definition: object): Defined {
-  return (defineMachine as (definition: object) => object)(definition) as Defined;
+  return defineMachine(definition as never) as object as Defined;
 }
 
 type Codecs = Pick<AnyDefinition, 'codec' | 'resultCodec'>;
@@ -117,7 +117,8 @@ function addingFields(
   return (earlier) => {
     const state = own?.(earlier) ?? earlier;
     for (const { path, value } of added()) {
-      const holder = path.slice(0, -1).reduce<unknown>((each, name) => Object(each)[name], state);
+      let holder: unknown = state;
+      for (const name of path.slice(0, -1)) holder = isObject(holder) && Reflect.get(holder, name);
       const name = path.at(-1) as string;
       if (!isObject(holder) || name in holder) continue;
       // `initial` may return objects that all partitions would share. Only data can be copied.

@@ -6,10 +6,14 @@ import { join } from 'node:path';
 import { asStored } from './hashes.ts';
 import type { Migration } from './record.ts';
 
+interface Journal {
+  readonly entries?: readonly { readonly tag: string }[];
+}
+
 /**
  * In the order of drizzle-kit's journal, and otherwise of the names, where 9 comes before 10.
  *
- * @throws the errors of the file system, and a SyntaxError for a journal that is not JSON
+ * @throws the errors of the file system, and of a journal that is not as drizzle-kit writes it
  */
 export function migrationsIn(folder: string): Migration[] {
   const names = readdirSync(folder).flatMap((name) => {
@@ -30,8 +34,8 @@ export function migrationsIn(folder: string): Migration[] {
 function journalOf(folder: string): string[] {
   const path = join(folder, 'meta', '_journal.json');
   if (!existsSync(path)) return [];
-  const { entries } = Object(JSON.parse(asStored(readFileSync(path, 'utf8'))));
-  return Array.isArray(entries) ? entries.map((entry) => `${Object(entry).tag}.sql`) : [];
+  const journal = JSON.parse(asStored(readFileSync(path, 'utf8'))) as Journal;
+  return journal.entries?.map(({ tag }) => `${tag}.sql`) ?? [];
 }
 
 /** Unlike `localeCompare`, it gives the same order on every computer. */

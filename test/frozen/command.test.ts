@@ -35,7 +35,9 @@ test('an edit of any module is a new version, and --check names it and writes no
   project.edit('step.ts', '1', '2');
   await project.refuses(/not frozen, in \S*step\.ts; run kommander freeze/, '--check');
   assert.deepEqual(bundlesOf(project), ['1.mjs']);
-  const { services } = JSON.parse(await project.freeze('--output', 'json'));
+  const { services } = JSON.parse(await project.freeze('--output', 'json')) as {
+    services: unknown;
+  };
   assert.partialDeepStrictEqual(services, [{ service: 'shop', version: 2, isNew: true }]);
   assert.equal(project.read('shop.versions/1.mjs'), first);
   assert.equal(await project.freeze('--check'), 'shop is as it was frozen in version 2');
@@ -64,12 +66,14 @@ test('comments, line endings, the folder and the place of a package are no chang
 test('another esbuild, which writes another text, is no change, and still sees an edit', async (t) => {
   const project = new Project(t, counter);
   await project.freeze();
-  const record = JSON.parse(project.read('shop.versions/versions.json'));
-  record.versions[0].hashes.code = 'of another text';
-  project.write('shop.versions/versions.json', JSON.stringify(record));
+  const [version] = project.record().versions;
+  project.edit(
+    'shop.versions/versions.json',
+    `"code": "${version?.hashes.code}"`,
+    '"code": "other"',
+  );
   await project.refuses(/not frozen/, '--check');
-  record.versions[0].esbuild = '0.18.0';
-  project.write('shop.versions/versions.json', JSON.stringify(record));
+  project.edit('shop.versions/versions.json', `"${version?.esbuild}"`, '"0.18.0"');
   await project.freeze('--check');
   project.edit('step.ts', '1', '2');
   assert.equal(await project.freeze(), 'shop is frozen as version 2');

@@ -101,24 +101,27 @@ test('calls and messages pass the frozen schemas, but authorize is that of the s
         ...versions, name: 'shop', initial: () => ({ seen: [] }), authorize: () => true,
         commands: {
           note: command({ input, public: true }, (state, text) => { state.seen.push(text); }),
-          relay(state, _, context) { context.send(shop.commands.note, ''); },
         },
         queries: { seen: (state) => state.seen },
+      });
+      export const sender = defineMachine({
+        name: 'sender', initial: () => ({}),
+        commands: { relay(state, _, context) { context.send(shop.commands.note, ''); } },
       });`,
   });
   await project.freeze();
   project.edit('shop.ts', "'frozen'", "'edited'");
   project.edit('shop.ts', '() => true', '() => false');
-  const start = starter(t, { ...deployedNode, http: { listen: '127.0.0.1:0' } });
-  await start(project, async (node, shop) => {
-    await call(node, shop, 'note', '');
-    await call(node, shop, 'relay');
-    const seen = async () => (await call(node, shop, 'seen')) as string[];
-    await until(async () => (await seen()).length === 2);
-    assert.deepEqual(await seen(), ['frozen', 'frozen']);
-    const request = { method: 'POST', body: '""' };
-    assert.equal((await fetch(`${node.http?.url}/v1/services/shop/note`, request)).status, 403);
-  });
+  const machines = await project.deployed<'shop' | 'sender'>();
+  const options = { data: newFolder(t), http: { listen: '127.0.0.1:0' }, logger() {} };
+  await using node = await openNode({ ...deployedNode, ...options, machines });
+  await call(node, machines.shop, 'note', '');
+  await call(node, machines.sender, 'relay');
+  const seen = async () => (await call(node, machines.shop, 'seen')) as string[];
+  await until(async () => (await seen()).length === 2);
+  assert.deepEqual(await seen(), ['frozen', 'frozen']);
+  const request = { method: 'POST', body: '""' };
+  assert.equal((await fetch(`${node.http?.url}/v1/services/shop/note`, request)).status, 403);
 });
 
 test('a development node and a test cluster run the source, but a node with a backup does not', async (t) => {
@@ -170,7 +173,7 @@ for (const [kind, files, flags, file, texts] of [
     await assert.rejects(start(old, adding(1)), /freeze that as a new version/);
     main.write(file, old.read(file));
     await main.freeze();
-    const record = JSON.parse(main.read('shop.versions/versions.json'));
+    const record = main.record();
     const pruned = main.copy();
     const versions = record.versions.slice(2);
     pruned.write('shop.versions/versions.json', JSON.stringify({ ...record, versions }));
@@ -286,8 +289,7 @@ test('a migration that fails on the real rows is replaced, and keeps its id', as
   const statusNow = async () => (await cluster.node().upgradeStatus()).machines?.[0];
   assert.equal((await statusNow())?.heldBackBy[0]?.reason, 'migration');
 
-  const idNow = (): unknown =>
-    JSON.parse(project.read('shop.versions/versions.json')).versions[1].id;
+  const idNow = (): unknown => project.record().versions[1]?.id;
   const id = idNow();
   project.edit('sql/0001_city.sql', 'UNIQUE ', '');
   assert.equal(await project.freeze('--replace', '2'), 'shop is frozen as version 2');

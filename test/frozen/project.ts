@@ -6,6 +6,7 @@ import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } f
 import path from 'node:path';
 import type { TestContext } from 'node:test';
 import { pathToFileURL } from 'node:url';
+import type { VersionsRecord } from '../../src/frozen/record.ts';
 import type { Service } from '../../src/index.ts';
 import { type Outcome, runCommand } from '../support/command-line.ts';
 import { root } from '../support/pages.ts';
@@ -46,6 +47,11 @@ export class Project {
       name,
       this.read(name).replace(from, () => to),
     );
+  }
+
+  /** The file `versions.json`. */
+  record(): VersionsRecord {
+    return JSON.parse(this.read('shop.versions/versions.json')) as VersionsRecord;
   }
 
   /** Another checkout, or a branch. */

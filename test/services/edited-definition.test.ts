@@ -20,14 +20,15 @@ test('a field that was added to initial is named in the log and by explain, unti
     migrate: initial,
     commands,
   });
-  const toldBy = async (shop: typeof before): Promise<unknown[]> => {
+  const toldBy = async (machine: object): Promise<unknown[]> => {
+    const shop = machine as typeof before;
     const logged: unknown[] = [];
     const logger: Observer = ({ name, fields }) => {
       if (name === 'state-lacks-fields') logged.push(fields.fields);
     };
     await using node = await openNode({ data, machines: { shop }, logger });
     await node.service(shop).sell();
-    if (shop === second) await node.requireVersion(2, 2);
+    if (machine === second) await node.requireVersion(2, 2);
     const { findings } = await node.explain();
     return [logged[0], findings.find(({ cause }) => cause === 'state-lacks-fields')?.evidence];
   };

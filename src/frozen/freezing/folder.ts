@@ -62,7 +62,7 @@ export function parseRecord(text: string, path: string): VersionsRecord {
   } catch (cause) {
     throw refusal(`${path} is not JSON. ${afterMerge}`, cause);
   }
-  if (Number(Object(json).format) > recordFormat)
+  if (Number((json as Partial<VersionsRecord> | null)?.format) > recordFormat)
     throw refusal(`${path} was written by a later release of Kommander; upgrade it`);
   const { success, output } = v.safeParse(recordSchema, json);
   if (success && isConsistent(output)) return output;

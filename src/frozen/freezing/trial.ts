@@ -31,7 +31,7 @@ export async function loaded(service: Service, text: string): Promise<Bundled> {
     rmSync(created ?? path, { recursive: true, force: true });
   }
   // Without the spread, `defineMachine` returns a function.
-  if (typeof exported === 'object' && Object(exported).definition !== undefined)
+  if (typeof exported === 'object' && exported !== null && 'definition' in exported)
     return exported as Bundled;
   throw refusal(
     `the export "${service.name}" of ${shown(service.module)} must be defineMachine({ ...versions, … })`,

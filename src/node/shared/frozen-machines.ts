@@ -37,7 +37,7 @@ export function frozenMachines(setting: Setting): ReadonlyMap<unknown, FrozenMac
     const deployed = deployedOf(machine);
     if (deployed === undefined || frozen.has(machine)) continue;
     const { definition } = deployed;
-    const source = Object(machine).definition as AnyDefinition;
+    const source = (Object(machine) as { readonly definition: AnyDefinition }).definition;
     if (!isDevelopment) checkFrozen(name, source, definition);
     const files = deployed.findEdits();
     if (files.length > 0) {
