@@ -105,8 +105,8 @@ export function defineMachine<
 ): Machine<State, Command, Result, Queries>;
 export function defineMachine(definition: object): object {
   // The spread of frozen versions brings the function that completes the definition.
-  const { _define, ...written } = Object(definition) as { readonly _define?: unknown };
-  if (typeof _define === 'function') return _define(written) as object;
+  const { _define, ...written } = Object(definition) as { _define?: (written: object) => object };
+  if (_define !== undefined) return _define(written);
   checkDefinition(definition);
   const { queries, events } = definition;
   const commands = definition.commands && placedCommands(definition);
