@@ -23,6 +23,7 @@ import type { Saved } from '../service/working.ts';
 import { sequelsOf, untriedUndosOf, unusedOf } from './accounting.ts';
 import { type Owner, StepAttempt, successOf } from './attempt.ts';
 import { handIn } from './late-results.ts';
+import { lostStepsOf } from './lost-steps.ts';
 import { Replay } from './replay.ts';
 import { errorAt, type Reporter } from './reporting.ts';
 import { presentStep, type Task } from './tasks.ts';
@@ -161,7 +162,7 @@ export class Execution {
     this.#shown = [];
     try {
       await this.#catchUp(claim);
-      if (claim.wasLost) this.#noteLostSteps();
+      if (claim.wasLost) await this.#noteLostSteps();
       return await this.#work();
     } catch (error) {
       this.lose('the service does not answer');
@@ -226,12 +227,11 @@ export class Execution {
   }
 
   /** The last worker may have run whatever is due now. Nobody knows with what outcome. */
-  #noteLostSteps(): void {
-    const { fresh, records } = this.replay;
-    if (this.replay.mismatch() !== undefined) return;
-    for (const { name, work, undo } of fresh) {
-      if (work === undefined) continue;
-      if (this.#isFirstVersion) records.lost.add(name);
+  async #noteLostSteps(): Promise<void> {
+    const { replay } = this;
+    if (replay.mismatch() !== undefined) return;
+    for (const { name, undo } of await lostStepsOf(this.#workflow, this.claim, replay)) {
+      if (this.#isFirstVersion) replay.records.lost.add(name);
       else this.#record(noteOf('lost', name, undo !== undefined));
     }
   }

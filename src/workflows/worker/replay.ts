@@ -71,10 +71,13 @@ export class Replay {
   progress: Stored | undefined;
   /** Something that the function has done, and that version 1 of the service cannot serve. */
   newFeature: string | undefined;
+  /** How often the function has asked `hasPassed` of a step that lies ahead of the history. */
+  guardCount = 0;
   /** Called when a running step has made a mistake, or has published. */
   onNews: (() => void) | undefined;
 
   readonly #workflow: Workflow;
+  readonly #passedGuardCount: number;
   #script: Script | undefined;
   readonly #scene: Scene = { round: 0, called: new WeakSet(), contestants: new WeakMap() };
   readonly #listeners = new Listeners(this.#scene);
@@ -94,7 +97,9 @@ export class Replay {
   /** The function may use `flow` only in answer to an outcome. */
   #isInRound = false;
 
-  constructor(workflow: Workflow, script: Script) {
+  /** @param passedGuardCount so many guarded steps ahead of the history count as passed */
+  constructor(workflow: Workflow, script: Script, passedGuardCount = 0) {
+    this.#passedGuardCount = passedGuardCount;
     this.#workflow = workflow;
     this.#script = script;
   }
@@ -200,7 +205,7 @@ export class Replay {
       continueAsNew: (input) =>
         this.#guarded('flow.continueAsNew', () => this.#continueAsNew(input)),
       publish: (value) => this.#publish(value),
-      hasPassed: (name) => !this.records.has(name) && this.#unasked.size > 0,
+      hasPassed: (name) => this.#hasPassed(name),
     });
     try {
       const { value: input } = stored('the input', script.input);
@@ -248,6 +253,13 @@ export class Replay {
     if (hasEffect(task)) this.effects.push(asked);
     if (task.kind === 'signal') this.#listeners.add(asked);
     return asked.answer;
+  }
+
+  #hasPassed(name: string): boolean {
+    if (this.records.has(name)) return false;
+    if (this.#unasked.size > 0) return true;
+    this.guardCount += 1;
+    return this.guardCount <= this.#passedGuardCount;
   }
 
   #checkRoom(name: string): void {

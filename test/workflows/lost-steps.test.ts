@@ -1,0 +1,42 @@
+// A worker is lost within a step, and the next one has code with new steps before that one.
+
+import assert from 'node:assert/strict';
+import { type TestContext, test } from 'node:test';
+import { defineWorkflow, openWorkflows } from '../../src/workflows/index.ts';
+import { passedGuardsMax } from '../../src/workflows/worker/lost-steps.ts';
+import { reached, until, workflowCluster } from './support.ts';
+
+/** @returns what remains of the run, which is cancelled unless it `goesOn` */
+async function remainingBehind(t: TestContext, newCount: number, goesOn = false) {
+  const cluster = await workflowCluster(1);
+  t.after(() => cluster.close());
+  let chargeCount = 0;
+  const charge = () => ++chargeCount > 1 || new Promise(() => {});
+  const orderWith = (count: number) =>
+    defineWorkflow('order', async (flow) => {
+      for (let at = 0; at < count; at++)
+        if (!flow.hasPassed(`new ${at}`)) await flow.step(`new ${at}`, () => {});
+      await flow.step('charge', charge, { undo() {} });
+    });
+  const flows = openWorkflows(cluster.node());
+  const old = flows.work([orderWith(0)], { leaseMs: 2_000 });
+  const id = await flows.start('order');
+  await until(cluster, () => chargeCount > 0);
+  await old.stop({ timeoutMs: 0 });
+  if (!goesOn) await flows.cancel('order', id);
+  flows.work([orderWith(newCount)]);
+  await cluster.advance(4_000);
+  const run = await reached({ cluster, flows }, ['order', id], goesOn ? 'completed' : 'cancelled');
+  return run.remaining?.filter(({ name }) => name === 'charge' || goesOn);
+}
+
+test('a cancelled run names a lost step behind the new steps of a deployment (slow)', async (t) => {
+  const named = [{ name: 'charge', reason: 'unknown' }];
+  assert.deepEqual(await remainingBehind(t, 1), named);
+  assert.deepEqual(await remainingBehind(t, passedGuardsMax), named);
+  assert.deepEqual(await remainingBehind(t, passedGuardsMax + 1), []);
+});
+
+test('a run that goes on does the new steps and the lost one, and nothing remains (slow)', async (t) => {
+  assert.deepEqual(await remainingBehind(t, 2, true), []);
+});
