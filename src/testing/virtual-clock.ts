@@ -11,6 +11,9 @@ import { systemClock } from '../time/system-clock.ts';
 /** More callbacks at one instant mean that the code under test never comes to rest. */
 const callbacksPerInstantMax = 1_000_000;
 
+/** Steps between two turns of the real event loop, which must still handle signals and I/O. */
+export const usualStepsPerTurn = 256;
+
 /** A `Clock` whose time is moved by hand. */
 export interface VirtualClock extends Clock {
   /**
@@ -47,6 +50,14 @@ export interface VirtualClockOptions {
 
 /** Makes a clock that stands still. */
 export function virtualClock(options: VirtualClockOptions = {}): VirtualClock {
+  return virtualClockWithTurns(options, usualStepsPerTurn);
+}
+
+/** @param stepsPerTurn after so many steps, `run` and `settle` give the real event loop a turn */
+export function virtualClockWithTurns(
+  options: VirtualClockOptions,
+  stepsPerTurn: number,
+): VirtualClock {
   const {
     monotonicMs: startMs = 0,
     wallMs: wallStartMs = Date.UTC(2026, 0, 1),
@@ -124,10 +135,10 @@ export function virtualClock(options: VirtualClockOptions = {}): VirtualClock {
   }
 
   async function runUntil(endMs: number): Promise<void> {
-    await promisesSettled(++stepCount);
+    await promisesSettled(++stepCount % stepsPerTurn === 0);
     for (const callback of due(endMs)) {
       callback();
-      await promisesSettled(++stepCount);
+      await promisesSettled(++stepCount % stepsPerTurn === 0);
       afterStep?.();
     }
   }
@@ -169,16 +180,13 @@ function endOf(nowMs: number, durationMs: number): number {
   return nowMs + durationMs;
 }
 
-/** Steps between two turns of the real event loop, which must still handle signals and I/O. */
-const stepsPerTurn = 256;
-
 /**
  * Resolves when all promises that need no input have settled. A tick that is requested from a
  * microtask runs only when the queue of microtasks is empty. A turn of the real event loop would do
  * the same, at five times the cost.
  */
-async function promisesSettled(stepCount: number): Promise<void> {
-  if (stepCount % stepsPerTurn === 0) {
+async function promisesSettled(isRealTurn: boolean): Promise<void> {
+  if (isRealTurn) {
     await nextTurn(systemClock);
     return;
   }

@@ -7,6 +7,7 @@ import { messageBugs } from './message-bugs.ts';
 import { modelBugs } from './model-bugs.ts';
 import { recipeBugs } from './recipe-bugs.ts';
 import { skipBugs } from './skip-bugs.ts';
+import { workflowBugs } from './workflow-bugs.ts';
 
 export const bugsOfModels: readonly SeededBug[] = [
   ...modelBugs,
@@ -15,4 +16,5 @@ export const bugsOfModels: readonly SeededBug[] = [
   ...skipBugs,
   ...backupBugs,
   ...databaseBugs,
+  ...workflowBugs,
 ];

@@ -12,6 +12,8 @@ import type { ProfileName } from '../../src/testing/simulation/plan/profiles.ts'
 import { simulate } from '../../src/testing/simulation/run/simulate.ts';
 import { seedsOf, sized } from '../support/test-size.ts';
 import { keyValueProof } from './key-value-proof.ts';
+import { modelProof } from './models/support/play.ts';
+import { model as workflows } from './models/workflows.ts';
 
 const root = path.dirname(path.dirname(import.meta.dirname));
 const execute = promisify(execFile);
@@ -39,6 +41,18 @@ for (const profile of ['quick', 'snapshots', 'fleet'] as const) {
     });
   }
 }
+
+test('generated workflows repeat too, although their replay waits for ticks of Node.js', async () => {
+  const run = async () => {
+    const proof = modelProof(workflows, 1, 'calm', { durationMs: 1_000, record: {} });
+    const { report, digest, stepCount } = await simulate(proof);
+    return { report, digest, stepCount, counts: proof.counts };
+  };
+  const first = await run();
+  assert.equal(first.report, undefined);
+  assert.ok((first.counts.completed ?? 0) > 0);
+  assert.deepEqual(await run(), first);
+});
 
 test('another seed gives other events', async () => {
   const first = await recorded(5, 'quick');

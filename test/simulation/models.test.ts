@@ -12,7 +12,15 @@ import { sized } from '../support/test-size.ts';
 import type { Model } from './models/support/model.ts';
 import { modelProof } from './models/support/play.ts';
 
-const slowNames = ['backups', 'bank', 'continuous-backups', 'databases', 'given-up'];
+const slowNames = [
+  'backups',
+  'bank',
+  'continuous-backups',
+  'databases',
+  'given-up',
+  'workflows',
+  'workflows-replicated',
+];
 
 for (const name of modelNames) {
   test(`the model ${name} holds among faults${slowNames.includes(name) ? ' (slow)' : ''}`, async () => {

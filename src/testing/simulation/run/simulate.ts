@@ -16,7 +16,11 @@ import type { NodeId } from '../../../ports/transport.ts';
 import type { ReplicaId } from '../../../raft/types.ts';
 import { memoryNetwork } from '../../../transport/memory.ts';
 import { memoryWal } from '../../../wal/memory.ts';
-import { type VirtualClock, virtualClock } from '../../virtual-clock.ts';
+import {
+  usualStepsPerTurn,
+  type VirtualClock,
+  virtualClockWithTurns,
+} from '../../virtual-clock.ts';
 import { keepVerifying } from '../checks/comparison.ts';
 import { withCause } from '../checks/determinism.ts';
 import { checkMaySend } from '../checks/fleet.ts';
@@ -92,6 +96,8 @@ export interface SimulationResult {
 /** What `modelProof` adds to the options. */
 export interface Played {
   readonly play?: (world: World, clients: Clients) => Play;
+  /** The real event loop gets a turn after every step. */
+  readonly needsRealTurns?: boolean;
 }
 
 /**
@@ -231,12 +237,15 @@ function newDisk(seed: number, nodeId: NodeId, time: VirtualClock): SimulatedDis
 
 function newWorld(
   settings: SimulationSettings,
-  options: AnySimulationOptions,
+  options: AnySimulationOptions & Played,
   clients: Clients,
 ): World {
   const { seed, nodeIds, profile } = settings;
   const coverage = newCoverage();
-  const time = virtualClock({ afterStep: () => checkTouched(world) });
+  const time = virtualClockWithTurns(
+    { afterStep: () => checkTouched(world) },
+    options.needsRealTurns ? 1 : usualStepsPerTurn,
+  );
   const members = Object.fromEntries(nodeIds.map((nodeId, place) => [nodeId, endpointAt(place)]));
   const fleet = settings.isFleet ? newFleet(settings) : undefined;
   const clockRandom = streamOf(seed, 'clocks');

@@ -33,6 +33,11 @@ export interface Model<
   readonly counters: Readonly<Record<Counter, string>>;
   /** If true, some seeds have no state machines, and `applied` gets what listeners get. */
   readonly worksWithoutMachines?: boolean;
+  /**
+   * Its code waits for ticks and turns of Node.js itself, as the replay of a workflow does. Without
+   * this, virtual seconds could pass in such a wait.
+   */
+  readonly needsRealTurns?: boolean;
   /** Replaces what the seed has drawn for the cluster. */
   cluster?(random: Random): ModelCluster;
   /** Called once per run, before any node starts. The model's state lives in this call. */
@@ -40,7 +45,8 @@ export interface Model<
 }
 
 interface ModelCluster
-  extends Partial<Pick<SimulationSettings, 'partitions' | 'clients' | 'machines'>> {
+  extends Partial<Pick<SimulationSettings, 'partitions' | 'clients' | 'machines' | 'durationMs'>> {
+  readonly nodes?: number;
   readonly settings?: Partial<NodeOptions>;
 }
 

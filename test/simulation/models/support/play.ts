@@ -70,6 +70,7 @@ export function modelProof(
       settings: { ...drawn.settings, ...cluster?.settings, ...over.settings },
     }),
     counts,
+    needsRealTurns: model.needsRealTurns === true,
     play(world, clients) {
       const parts = model.begin(runOf(world, counts));
       if (parts.delayOf !== undefined) delayItems(world, parts.delayOf);

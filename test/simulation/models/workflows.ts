@@ -1,0 +1,31 @@
+// Generated workflows, among faults of their workers, cancellations, retries and deployments. Their
+// effects go into a ledger outside the cluster. A completed run has each effect once, and a failed
+// or cancelled one has none, or names those that remain.
+//
+// Here the service runs on a single copy, so that the time goes to the runs, and the nodes only
+// host the workers. `workflows-replicated.ts` runs it in the cluster.
+
+import type { StateMachine } from '../../../src/ports/state-machine.ts';
+import type { Model } from './support/model.ts';
+import { type CopyCounter, type Counter, copyCounters, counters } from './workflows/counters.ts';
+import { workflowParts } from './workflows/model.ts';
+import { SingleCopy } from './workflows/single-copy.ts';
+
+export const model: Model<StateMachine, Counter | CopyCounter> = {
+  profiles: ['calm'],
+  counters: { ...counters, ...copyCounters },
+  needsRealTurns: true,
+  cluster: () => ({
+    nodes: 3,
+    partitions: 1,
+    clients: 8,
+    durationMs: 10_000,
+    machines: 'inMemory',
+    settings: { tickMs: 200, electionTicks: 6, heartbeatTicks: 2 },
+  }),
+  begin: (run) =>
+    workflowParts(run, 2, (service) => {
+      const copy = new SingleCopy(run, service);
+      return () => copy;
+    }),
+};

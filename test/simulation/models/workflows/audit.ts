@@ -1,0 +1,132 @@
+// Compares the ledger of an order whose runs have ended with what these runs say of themselves. A
+// completed run has each effect once. A failed or cancelled one has none, or names those that
+// remain.
+
+import { must } from '../../../../src/base/assert.ts';
+import type { RunDetails } from '../../../../src/workflows/index.ts';
+import type { Result } from './functions.ts';
+import { isSame, standing } from './ledger.ts';
+import {
+  type Effect,
+  expect,
+  keyOf,
+  type Member,
+  type Order,
+  type Receipt,
+  type Scene,
+} from './orders.ts';
+import { removableNames } from './programs.ts';
+import { planted } from './steps.ts';
+
+/** The runs of one order, by `WORKFLOW/ID`. */
+export type Runs = ReadonlyMap<string, RunDetails>;
+type Expect = (rule: string, holds: boolean, what: string) => void;
+
+export function audit(scene: Scene, order: Order, runs: Runs): void {
+  const check: Expect = (rule, holds, what) =>
+    expect(scene, order, rule, { holds, what, runs: runs.values() });
+  const root = runs.get(keyOf(order.root));
+  check('A run that was started is kept', root !== undefined || !order.isStarted, 'it is gone');
+  const effects = standing(order);
+  for (const [site, same] of Map.groupBy(effects, (effect) => effect.site))
+    check('No effect happens twice', same.length === 1, `${site} stands ${same.length} times`);
+  for (const effect of effects) checkAccounted({ scene, order, runs, check }, effect);
+  for (const details of runs.values())
+    check(
+      'A run fails only for a reason that it was given',
+      details.status !== 'failed' || expectedFailure.test(details.error ?? ''),
+      `${keyOf(details)}: ${details.error}`,
+    );
+  if (!order.isForced) for (const effect of order.effects) checkNotNamed(runs, effect, check);
+  if (root?.status === 'completed')
+    checkResult({ scene, order, runs, check }, root.result as Result);
+}
+
+/** The text is all that a run keeps of its error. */
+const expectedFailure = new RegExp(`${planted}|not ended within|cancelled|instance of Response`);
+
+function checkResult({ scene, order, runs, check }: Books, { outcomes }: Result): void {
+  for (const receipt of outcomes.filter((outcome) => typeof outcome === 'object')) {
+    const effect = standing(order).find((each) => isSame(each, receipt));
+    const what = `its result relies on ${JSON.stringify(receipt)}`;
+    check('A completed run has each of its effects', effect !== undefined, what);
+    // The laps of a run have the same names.
+    if (effect === undefined || effect.member.lap > 0 || effect.member.isContinued) continue;
+    const isNamed = runs
+      .get(keyOf(effect.member))
+      ?.remaining?.some((it) => it.name === effect.name);
+    check('A completed run does not name an effect on which it relies', !isNamed, what);
+  }
+  const numbers = outcomes.filter((outcome) => typeof outcome === 'number');
+  check(
+    'A run gets its signals once, and in their order',
+    numbers.every((number, at) => number === at),
+    `it has got ${numbers.join(', ')}`,
+  );
+  if (numbers.length > 1) scene.run.count('signalsRead');
+}
+
+interface Books {
+  readonly scene: Scene;
+  readonly order: Order;
+  readonly runs: Runs;
+  readonly check: Expect;
+}
+
+/** The run of an effect that stands must account for it, and each run above for its child. */
+function checkAccounted({ scene, order, runs, check }: Books, effect: Effect): void {
+  for (let link: Member['parent'] = effect; link !== undefined; link = link.member.parent) {
+    const { member, name } = link;
+    const details = must(runs.get(keyOf(member)), 'a run with an effect is kept');
+    const isCompleted = details.status === 'completed';
+    // What an earlier lap has done is final.
+    if (!isCompleted && isEarlierLap(member, details)) return;
+    // Code that has dropped a step does not know that a lost worker may have begun it.
+    if (removableNames.includes(name) && (isCompleted || !isListedAsDone(details, name))) return;
+    const isNamed = details.remaining?.some(
+      (each) => each.name === name || (each.name === undefined && link === effect),
+    );
+    const isSeen = isCompleted && (details.result as Result).seen.includes(member.path + name);
+    // Nobody can know of an effect that its step has denied.
+    if (effect.isDenied && link === effect && !isNamed && !isSeen) return;
+    if (isNamed) scene.run.count('remainsNamed');
+    check(
+      isCompleted
+        ? 'A completed run names the effects whose results it has not got'
+        : 'A failed or cancelled run has no effect, or names those that remain',
+      isNamed || isSeen,
+      `${effect.site} stands, and ${keyOf(member)} does not name ${name}`,
+    );
+    if (isCompleted || link !== effect || order.isForced) continue;
+    // A deployment may have put a new step before the one that a lost worker had begun.
+    const isOutOfReach = scene.features.has('changes') && !isListedAsDone(details, name);
+    check(
+      'A failed or cancelled run undoes what it can',
+      isOutOfReach || !(effect.hasUndo && effect.isReliable),
+      `${effect.site} stands`,
+    );
+  }
+}
+
+function isListedAsDone({ steps }: RunDetails, name: string): boolean {
+  return steps.some((step) => step.name === name && step.status === 'done');
+}
+
+/** A run may be cancelled before the function of its next lap begins. Its history is empty then. */
+function isEarlierLap({ isContinued, hasReturned }: Member, { steps }: RunDetails): boolean {
+  return isContinued ?? (hasReturned === true && steps.every(({ kind }) => kind === 'place'));
+}
+
+/** An operator who believes such a report would undo the effect a second time. */
+function checkNotNamed(runs: Runs, effect: Effect, check: Expect): void {
+  const { member, name, site, undoneBy, hasUndo, isReliable } = effect;
+  const details = runs.get(keyOf(member));
+  const step = details?.steps.find((each) => each.name === name);
+  const isLatest = (step?.result as Receipt | undefined)?.serial === effect.serial;
+  if (undoneBy === undefined || !hasUndo || !isReliable || !isLatest || member.lap > 0) return;
+  check(
+    'No run says of an undone effect that it remains',
+    !details?.remaining?.some((each) => each.name === name && each.reason === 'not-undone'),
+    `${site} is undone`,
+  );
+}

@@ -1,0 +1,256 @@
+// The workflows that a worker runs: they interpret the program of an order, as one version of the
+// code has it. A function returns the receipts of all effects on which its result relies.
+
+import { must, unreachable } from '../../../../src/base/assert.ts';
+import { isKommanderError } from '../../../../src/index.ts';
+import { defineWorkflow, type Flow, type Workflow } from '../../../../src/workflows/index.ts';
+import { priceIn } from './ledger.ts';
+import {
+  expect,
+  keyOf,
+  type Member,
+  type Order,
+  type Receipt,
+  type RunName,
+  type Scene,
+} from './orders.ts';
+import {
+  type CallPart,
+  type ChildPart,
+  type InboxPart,
+  type Part,
+  type Program,
+  removableNames,
+  type StepPart,
+} from './programs.ts';
+import type { Payment, Service } from './service.ts';
+import { attemptStep, attemptUndo, type Place, planted } from './steps.ts';
+import type { WorkerProcess } from './worker-process.ts';
+
+/** An effect, or the number of a signal that the function has got. */
+export type Outcome = Receipt | number;
+
+export interface Result {
+  /** The path of the run's last lap. */
+  readonly path: string;
+  /** All on which the result relies, also in children and in earlier laps. */
+  readonly outcomes: readonly Outcome[];
+  /** The sites of the run's own steps, calls and children whose results the function has got. */
+  readonly seen: readonly string[];
+}
+
+export interface Input {
+  readonly order: number;
+  /** Of a child: the path of its parent, and its name there. */
+  readonly parent?: readonly [path: string, name: string] | undefined;
+  /** Of a run that has continued as new. */
+  readonly lap?: number;
+  readonly earlier?: Result;
+}
+
+interface Scope extends Place {
+  readonly flow: Flow;
+  readonly service: Service;
+  readonly child: Workflow<Input, Result>;
+  readonly seen: string[];
+}
+
+/** The rounds after which a loop over signals gives up, and how long each waits. */
+const inboxLimits = { roundCount: 6, waitMs: 150 } as const;
+
+export function workflowsOf(scene: Scene, service: Service, worker: WorkerProcess): Workflow[] {
+  const define = (name: string, options = {}): Workflow<Input, Result> =>
+    defineWorkflow({ name, removed: removableNames, ...options }, async (flow, input: Input) => {
+      const order = must(scene.orders[input.order], 'the order was drawn');
+      const { earlier, parent } = input;
+      const { body, lapCount } = parent ? childIn(order.program, parent[1]) : order.program;
+      const member = memberOf(scene, order, { workflow: name, id: flow.id }, input);
+      const seen = [...(earlier?.seen ?? [])];
+      const scope: Scope = { scene, worker, order, member, flow, service, child, seen };
+      const outcomes = [...(earlier?.outcomes ?? []), ...(await perform(scope, body))];
+      const result = { path: member.path, outcomes, seen: [...seen] };
+      scope.returnedMs = scene.run.nowMs();
+      member.hasReturned = true;
+      if (member.lap + 1 === lapCount) return result;
+      return flow.continueAsNew({ ...input, lap: member.lap + 1, earlier: result });
+    });
+  const child = define('child');
+  return [child, define('order'), define('limited', { concurrency: 8 })];
+}
+
+function pathOf({ parent, lap = 0 }: Omit<Input, 'order'>): string {
+  return `${parent?.join('') ?? ''}#${lap}/`;
+}
+
+function memberOf(scene: Scene, order: Order, name: RunName, input: Input): Member {
+  const { members } = order;
+  const { parent, lap = 0, earlier } = input;
+  const path = pathOf(input);
+  const known = members.get(path);
+  expect(scene, order, 'A child has one run', {
+    holds: known === undefined || known.id === name.id,
+    what: `${path} is ${known?.id} and ${name.id}`,
+  });
+  if (known !== undefined) return known;
+  const above = parent && { member: must(members.get(parent[0]), 'it has run'), name: parent[1] };
+  const member = { ...name, path, lap, parent: above };
+  members.set(path, member);
+  order.runs.set(keyOf(name), name);
+  if (earlier === undefined) return member;
+  must(members.get(earlier.path), 'the lap before has run').isContinued = true;
+  scene.run.count('continued');
+  return member;
+}
+
+function childIn({ body }: Program, name: string): ChildPart {
+  const parts = [body];
+  for (const part of parts) {
+    if (part.kind === 'child' && part.name === name) return part;
+    if ('parts' in part) parts.push(...part.parts);
+    if ('body' in part) parts.push(part.body);
+  }
+  throw new Error(`the program has no child ${name}`);
+}
+
+async function perform(scope: Scope, part: Part): Promise<Outcome[]> {
+  const { flow, worker } = scope;
+  switch (part.kind) {
+    case 'step':
+      return await step(scope, part);
+    case 'call':
+      return [await pay(scope, part)];
+    case 'child':
+      return await runChild(scope, part);
+    case 'inbox':
+      return await readInbox(scope, part);
+    case 'sleep':
+      await flow.sleep(part.name, part.ms);
+      return [];
+    case 'sequence': {
+      const outcomes: Outcome[] = [];
+      for (const each of part.parts) outcomes.push(...(await perform(scope, each)));
+      return outcomes;
+    }
+    case 'all':
+      return (await Promise.all(part.parts.map((each) => perform(scope, each)))).flat();
+    case 'map':
+      return await fanOut(scope, part);
+    case 'race': {
+      const raced = perform(scope, part.body);
+      return (await Promise.race([raced, flow.sleep(part.name, part.ms)])) ?? [];
+    }
+    case 'catch':
+      return await perform(scope, part.body).catch(() => perform(scope, part.handler));
+    case 'saga':
+      return await saga(scope, part);
+    case 'bug':
+      if (worker.version < part.correctedIn) throw new Error(planted);
+      return [];
+    default:
+      return unreachable(part);
+  }
+}
+
+async function step(scope: Scope, part: StepPart): Promise<Receipt[]> {
+  const { flow, worker } = scope;
+  const { name, attempts, timeoutMs, addedIn, removedIn = Infinity } = part;
+  if (worker.version >= removedIn) return [];
+  if (addedIn !== undefined && (worker.version < addedIn || flow.hasPassed(name))) return [];
+  const receipt = await flow.step<Promise<Receipt>>(
+    name,
+    (context) => attemptStep(scope, part, context),
+    {
+      attempts,
+      backoff: 50,
+      ...(timeoutMs !== undefined && { timeout: timeoutMs }),
+      ...(part.undo && { undo: (done, context) => attemptUndo(scope, part, done, context) }),
+    },
+  );
+  noteSeen(scope, name, receipt.site === scope.member.path + name);
+  return [receipt];
+}
+
+function paymentOf({ order, member, worker }: Scope, part: Omit<CallPart, 'kind'>): Payment {
+  const { name, hasUndo, refusals } = part;
+  const amount = priceIn(worker.version);
+  return { name, hasUndo, refusals, order: order.number, member: member.path, amount };
+}
+
+async function pay(scope: Scope, part: Omit<CallPart, 'kind'>): Promise<Receipt> {
+  const { pay, refund } = scope.service.commands;
+  const options = part.hasUndo ? { undo: refund } : {};
+  const receipt = await scope.flow.call(part.name, pay, paymentOf(scope, part), options);
+  noteSeen(scope, part.name, receipt.site === scope.member.path + part.name);
+  return receipt;
+}
+
+async function runChild(scope: Scope, { name, hasUndo, lapCount }: ChildPart): Promise<Outcome[]> {
+  const { flow, order, member, child } = scope;
+  const parent = [member.path, name] as const;
+  const result = await flow.child(name, child, { order: order.number, parent }, { undo: hasUndo });
+  noteSeen(scope, name, result.path === pathOf({ parent, lap: lapCount - 1 }));
+  return [...result.outcomes];
+}
+
+function noteSeen({ scene, order, member, seen }: Scope, name: string, isOwn: boolean): void {
+  seen.push(member.path + name);
+  expect(scene, order, 'A step, call or child gives its own result', {
+    holds: isOwn,
+    what: `${member.path}${name} has given that of another`,
+  });
+}
+
+async function fanOut(scope: Scope, part: Part & { kind: 'map' }): Promise<Outcome[]> {
+  const { scene, order, flow } = scope;
+  const { parts, concurrency } = part;
+  let openCount = 0;
+  const performOne = async (each: Part): Promise<Outcome[]> => {
+    openCount += 1;
+    expect(scene, order, 'A fan-out keeps its limit', {
+      holds: openCount <= concurrency,
+      what: `${openCount} items are under way`,
+    });
+    return await perform(scope, each).finally(() => {
+      openCount -= 1;
+    });
+  };
+  return (await flow.map(parts, performOne, { concurrency })).flat();
+}
+
+async function saga(scope: Scope, part: Part & { kind: 'saga' }): Promise<Outcome[]> {
+  const call = { name: part.name, hasUndo: false, refusals: [0, 0] } as const;
+  const receipt = await pay(scope, call);
+  try {
+    return [receipt, ...(await perform(scope, part.body))];
+  } catch (error) {
+    const payment = { ...paymentOf(scope, call), amount: receipt.amount };
+    await scope.flow.call(`${part.name} back`, scope.service.commands.refund, payment);
+    if (part.throws) throw error;
+    return [];
+  }
+}
+
+/** The data of `add` is the number of the signal, and that of `end` is minus its number, less 1. */
+async function readInbox({ flow, worker }: Scope, { style }: InboxPart): Promise<number[]> {
+  const { roundCount, waitMs } = inboxLimits;
+  const numbers: number[] = [];
+  let add: Promise<number> | undefined;
+  let end: Promise<number> | undefined;
+  for (let round = 0; round < roundCount; round++) {
+    const options = style === 'timeout' ? { timeout: waitMs } : {};
+    if (style !== 'keptBoth') add = undefined;
+    if (style === 'newWaits') end = undefined;
+    add ??= flow.waitFor<number>(`add ${round}`, { signal: 'add', ...options });
+    end ??= flow.waitFor<number>(`end ${round}`, { signal: 'end' });
+    const timers = style === 'timeout' ? [] : [flow.sleep(`timer ${round}`, waitMs)];
+    const data = await Promise.race([add, end, ...timers]).catch((error: unknown) => {
+      if (!isKommanderError(error, 'WAIT_TIMEOUT')) throw error;
+    });
+    if (data === undefined) continue;
+    if (data < 0) return [...numbers, -data - 1];
+    numbers.push(data);
+    add = undefined;
+    if (data % 2 === 0) await flow.step(`note ${round}`, () => worker.sleep(100));
+  }
+  return numbers;
+}

@@ -1,0 +1,137 @@
+// What applications and operators do: they start orders, send signals, deploy, and cancel and retry
+// whichever run of an order they come across.
+
+import { must } from '../../../../src/base/assert.ts';
+import { oneOf } from '../../../../src/testing/simulation/plan/options.ts';
+import type { Workflows } from '../../../../src/workflows/index.ts';
+import type { Answer, ModelClient, ModelProcess } from '../support/model.ts';
+import { flowsWith } from './access.ts';
+import type { Input } from './functions.ts';
+import { keyOf, type Order, type RunName, tell } from './orders.ts';
+import { drawProgram, lastVersion } from './programs.ts';
+import type { Crew } from './workers.ts';
+
+/** Operators choose among so many of the newest orders. */
+const recentCount = 24;
+
+export function flowsOn({ accessOf }: Crew, host: ModelProcess): Workflows {
+  return flowsWith(accessOf(host), host.clock, async () => {});
+}
+
+export async function operate(crew: Crew, client: ModelClient): Promise<void> {
+  const { scene } = crew;
+  const { run, orders } = scene;
+  const { random } = client;
+  const dueVersion = Math.floor(((lastVersion + 1) * run.nowMs()) / run.settings.durationMs);
+  if (!run.isOver) scene.version = Math.min(dueVersion, lastVersion);
+  if (orders.length === 0 || random.below(3) === 0) return await startOrder(crew, client);
+  const troubled = random.below(2) === 0 ? scene.troubled.pop() : undefined;
+  const order = troubled ?? oneOf(random, orders.slice(-recentCount));
+  const name = random.below(2) === 0 ? order.root : oneOf(random, [...order.runs.values()]);
+  const seen = await ask(crew, client, (flows) => flows.inspect(name.workflow, name.id));
+  const status = seen.kind === 'done' ? seen.value?.status : undefined;
+  if (status === 'failed' || status === 'stuck') {
+    order.isRepaired ||= random.below(2) === 0;
+    await retry(crew, client, { order, name });
+  } else if (status !== undefined && (troubled !== undefined || random.below(4) === 0))
+    await cancel(crew, client, { order, name });
+}
+
+function ask<Value>(
+  crew: Crew,
+  client: Pick<ModelClient, 'call'>,
+  work: (flows: Workflows) => Promise<Value>,
+): Promise<Answer<Value>> {
+  return client.call((process) => work(flowsOn(crew, process)));
+}
+
+function textOf(answer: Answer<unknown>): string {
+  if (answer.kind === 'done') return String(answer.value);
+  return answer.kind === 'lost' ? 'no answer' : answer.error.message;
+}
+
+async function startOrder(crew: Crew, client: ModelClient): Promise<void> {
+  const { scene } = crew;
+  const { random } = client;
+  const number = scene.orders.length;
+  const root = { workflow: random.below(10) === 0 ? 'limited' : 'order', id: `${number}` };
+  const order: Order = {
+    number,
+    root,
+    program: drawProgram(random, scene.features),
+    runs: new Map([[keyOf(root), root]]),
+    members: new Map(),
+    effects: [],
+    events: [],
+    isStarted: false,
+    isRepaired: false,
+    isRetried: false,
+    isForced: false,
+  };
+  scene.orders.push(order);
+  const start = (flows: Workflows): Promise<string> =>
+    flows.start<Input>(root.workflow, { order: number }, { id: root.id });
+  // A start beside a worker claims the run in the same write.
+  const answer = await (random.below(2) === 0
+    ? ask(crew, client, start)
+    : client.call((host) => must(crew.workers.get(host), 'it is open').unlessKilled(start), 500));
+  order.isStarted = answer.kind === 'done' && answer.value !== undefined;
+  tell(scene, order, `start: ${textOf(answer)}`);
+  const { body } = order.program;
+  if (order.isStarted && 'parts' in body && body.parts.some(({ kind }) => kind === 'inbox'))
+    await sendSignals(crew, client, order);
+}
+
+/** Each signal is sent when the one before it has been accepted, and some are sent twice. */
+async function sendSignals(crew: Crew, client: ModelClient, order: Order): Promise<void> {
+  const { scene } = crew;
+  const { random } = client;
+  const { workflow, id } = order.root;
+  const lastNumber = 1 + random.below(5);
+  for (let number = 0, sentCount = 0; number <= lastNumber && sentCount < 10; sentCount++) {
+    if (random.below(2) === 0) await scene.run.sleep(random.below(300));
+    const [name, data] = number === lastNumber ? ['end', -number - 1] : ['add', number];
+    const options = { idempotencyKey: `${number}` };
+    const answer = await ask(crew, client, (flows) =>
+      flows.signal(workflow, id, name, data, options),
+    );
+    tell(scene, order, `signal ${name} ${number}: ${textOf(answer)}`);
+    if (answer.kind === 'failed' && answer.error.code === 'COMMAND_REFUSED') return;
+    if (answer.kind === 'done' && random.below(5) > 0) number += 1;
+    else scene.run.count('signalsRepeated');
+  }
+}
+
+interface Subject {
+  readonly order: Order;
+  readonly name: RunName;
+}
+
+export async function retry(
+  crew: Crew,
+  client: Pick<ModelClient, 'call'>,
+  { order, name }: Subject,
+): Promise<void> {
+  const { scene } = crew;
+  order.isRetried = true;
+  tell(scene, order, `retry of ${keyOf(name)}${order.isRepaired ? ', repaired' : ''}`);
+  const answer = await ask(crew, client, (flows) => flows.retry(name.workflow, name.id));
+  tell(scene, order, `retry of ${keyOf(name)}: ${textOf(answer)}`);
+  if (answer.kind === 'done' && answer.value)
+    scene.run.count(keyOf(name) === keyOf(order.root) ? 'retried' : 'childRetried');
+  if (answer.kind === 'failed' && answer.error.code === 'COMMAND_REFUSED')
+    scene.run.count('retryRefused');
+}
+
+async function cancel(crew: Crew, client: ModelClient, { order, name }: Subject): Promise<void> {
+  const { scene } = crew;
+  const force = client.random.below(8) === 0;
+  order.isForced ||= force;
+  const what = `${force ? 'forced ' : ''}cancellation of ${keyOf(name)}`;
+  tell(scene, order, what);
+  const answer = await ask(crew, client, (flows) =>
+    flows.cancel(name.workflow, name.id, { force }),
+  );
+  tell(scene, order, `${what}: ${textOf(answer)}`);
+  if (answer.kind === 'done' && answer.value && force) scene.run.count('forced');
+}

@@ -1,0 +1,123 @@
+// What the model of workflows knows. An order is one generated workflow with all its child runs,
+// and has its part of the ledger: the effects that other systems have really had. The ledger lies
+// outside the cluster, so no fault touches it.
+
+import type { RunDetails } from '../../../../src/workflows/index.ts';
+import type { ModelRun } from '../support/model.ts';
+import type { Counter } from './counters.ts';
+import type { Features, Program } from './programs.ts';
+
+export interface RunName {
+  readonly workflow: string;
+  readonly id: string;
+}
+
+/** One history of one run of an order. A run that continues as new has one for each lap. */
+export interface Member extends RunName {
+  /** The laps of all runs from the root to here. With a name, it identifies an effect. */
+  readonly path: string;
+  readonly lap: number;
+  /** The run that has started it, and its name there. */
+  readonly parent?: { readonly member: Member; readonly name: string } | undefined;
+  /** Its function has returned on some worker. */
+  hasReturned?: boolean;
+  /** The function of the next lap has begun. */
+  isContinued?: boolean;
+  /** When the first of its undos took effect. */
+  undoingSinceMs?: number;
+}
+
+/** What a step or call returns, and its undo gets. */
+export interface Receipt {
+  /** The path of its member, and its name. */
+  readonly site: string;
+  /** The place of the effect among those of its order. */
+  readonly serial: number;
+  readonly amount: number;
+}
+
+export interface Effect extends Receipt {
+  readonly member: Member;
+  readonly name: string;
+  /** The idempotency key of a step; for a call, an id of its one execution. */
+  readonly key: string;
+  readonly hasUndo: boolean;
+  /** Neither it nor its undo fails, hangs or times out, so nothing keeps a run from undoing it. */
+  readonly isReliable: boolean;
+  /** The attempt that had the effect has claimed to have failed. */
+  isDenied?: boolean;
+  /** The key of its undo. */
+  undoneBy?: string;
+}
+
+export interface Order {
+  readonly number: number;
+  readonly root: RunName;
+  readonly program: Program;
+  /** The runs whose functions have begun, and the root, by `WORKFLOW/ID`. */
+  readonly runs: Map<string, RunName>;
+  /** By their paths. */
+  readonly members: Map<string, Member>;
+  readonly effects: Effect[];
+  /** All that has happened to it, for the report of a violation. */
+  readonly events: string[];
+  isStarted: boolean;
+  /** The other systems no longer fail or hang. */
+  isRepaired: boolean;
+  /** An operator has asked for this, whatever the answer was. */
+  isRetried: boolean;
+  isForced: boolean;
+}
+
+/** An attempt of a step that has not returned. */
+export interface Attempt {
+  readonly order: Order;
+  readonly member: Member;
+  readonly name: string;
+  readonly sinceMs: number;
+  readonly signal: AbortSignal;
+  /** When the function that has asked for it returned, if it has. */
+  readonly returnedMs: () => number | undefined;
+}
+
+export interface Scene {
+  readonly run: ModelRun<Counter>;
+  readonly features: Features;
+  readonly orders: Order[];
+  /** The orders whose workers have met a fault during a step, the latest last. */
+  readonly troubled: Order[];
+  /** The version of the code that a new worker gets. */
+  version: number;
+  /** Steps hang no longer, even those of orders that are not repaired. */
+  isReleased: boolean;
+}
+
+export function keyOf({ workflow, id }: RunName): string {
+  return `${workflow}/${id}`;
+}
+
+/** The order that has this run. */
+export function orderWith({ orders }: Scene, name: RunName): Order | undefined {
+  return orders.findLast(({ runs }) => runs.has(keyOf(name)));
+}
+
+export function tell({ run }: Scene, order: Order, event: string): void {
+  order.events.push(`${Math.round(run.nowMs())} ${event}`);
+}
+
+/** Checks a rule for one order. The report has all that is known of the order. */
+export function expect(
+  { run }: Scene,
+  order: Order,
+  rule: string,
+  finding: { readonly holds: boolean; readonly what: string; readonly runs?: Iterable<RunDetails> },
+): void {
+  run.check(finding.holds, rule, () =>
+    [
+      `${keyOf(order.root)}: ${finding.what}`,
+      `program ${JSON.stringify(order.program)}`,
+      ...order.events,
+      ...Array.from(finding.runs ?? [], (details) => JSON.stringify(details)),
+    ].join('\n    '),
+  );
+}

@@ -1,0 +1,207 @@
+// Draws the programs of generated workflows. A program is a tree of parts, which `functions.ts`
+// interprets. Its names are unique, also among its children, so a name identifies an effect.
+
+import type { Random } from '../../../../src/base/random.ts';
+import { oneOf } from '../../../../src/testing/simulation/plan/options.ts';
+
+/** Deployments raise the version of the code from 0 to this. */
+export const lastVersion = 3;
+
+/**
+ * How the other system treats a step. One that is `down` or `hangs` does so until the operator
+ * repairs it. One that `blocks` pauses its worker for longer than a lease.
+ */
+export type Manner = 'sound' | 'flaky' | 'down' | 'slow' | 'hangs' | 'blocks' | 'unstorable';
+
+export interface StepPart {
+  readonly kind: 'step';
+  readonly name: string;
+  readonly manner: Manner;
+  readonly undo: 'sound' | 'flaky' | 'down' | undefined;
+  readonly attempts: number;
+  readonly timeoutMs: number | undefined;
+  readonly heedsSignal: boolean;
+  /** The first version that has the step, or the first that no longer has it. */
+  readonly addedIn?: number;
+  readonly removedIn?: number;
+}
+
+export interface CallPart {
+  readonly kind: 'call';
+  readonly name: string;
+  readonly hasUndo: boolean;
+  /** The percentages of the call and of its undo that are refused. */
+  readonly refusals: readonly [call: number, undo: number];
+}
+
+/** What one run does. After each lap but the last, it continues as new, with the same names. */
+export interface Program {
+  readonly body: Part;
+  readonly lapCount: number;
+}
+
+export interface ChildPart extends Program {
+  readonly kind: 'child';
+  readonly name: string;
+  readonly hasUndo: boolean;
+}
+
+/** The ways in which people write a loop over the signals `add` and `end`. */
+const inboxStyles = ['newWaits', 'keptEnd', 'keptBoth', 'timeout'] as const;
+
+export interface InboxPart {
+  readonly kind: 'inbox';
+  readonly name: string;
+  readonly style: (typeof inboxStyles)[number];
+}
+
+type Leaf = StepPart | CallPart | ChildPart;
+
+export type Part =
+  | Leaf
+  | InboxPart
+  | { readonly kind: 'sleep'; readonly name: string; readonly ms: number }
+  | { readonly kind: 'sequence' | 'all'; readonly parts: readonly Part[] }
+  | { readonly kind: 'map'; readonly parts: readonly Leaf[]; readonly concurrency: number }
+  | { readonly kind: 'race'; readonly name: string; readonly body: Leaf; readonly ms: number }
+  | { readonly kind: 'catch'; readonly body: Part; readonly handler: Part }
+  /** Pays, and refunds in a `catch` if the body fails. */
+  | { readonly kind: 'saga'; readonly name: string; readonly body: Part; readonly throws: boolean }
+  /** The function throws, until a deployment corrects it. */
+  | { readonly kind: 'bug'; readonly correctedIn: number };
+
+const features = [
+  'call',
+  'child',
+  'sleep',
+  'all',
+  'map',
+  'laps',
+  'race',
+  'catch',
+  'saga',
+  'inbox',
+  'bug',
+  'changes',
+  'timeouts',
+  'flaky',
+  'down',
+  'slow',
+  'hangs',
+  'blocks',
+  'unstorable',
+] as const;
+export type Features = ReadonlySet<(typeof features)[number]>;
+
+/** Each seed omits some features, so that one cannot always hide the faults of another. */
+export function drawFeatures(random: Random): Features {
+  return new Set(features.filter(() => random.below(3) > 0));
+}
+
+interface Drawing {
+  readonly random: Random;
+  readonly features: Features;
+  nameCount: number;
+}
+
+/** No part begins a further level once a program has so many names. */
+const nameCountEnough = 10;
+const depthMax = 3;
+
+/** The names that steps may have which a deployment removes. */
+export const removableNames = Array.from({ length: 64 }, (_, at) => `old${at}`);
+
+export function drawProgram(random: Random, features: Features): Program {
+  const drawing = { random, features, nameCount: 0 };
+  const parts = drawParts(drawing, 1);
+  const insert = (part: Part): unknown => parts.splice(random.below(parts.length + 1), 0, part);
+  if (features.has('inbox') && random.below(5) === 0)
+    insert({ kind: 'inbox', name: 'inbox', style: oneOf(random, inboxStyles) });
+  if (features.has('bug') && random.below(8) === 0)
+    insert({ kind: 'bug', correctedIn: 1 + random.below(lastVersion) });
+  return { body: { kind: 'sequence', parts }, lapCount: drawLapCount(drawing) };
+}
+
+function drawLapCount({ random, features }: Drawing): number {
+  return features.has('laps') && random.below(6) === 0 ? 2 : 1;
+}
+
+function drawParts(drawing: Drawing, depth: number): Part[] {
+  return Array.from({ length: 2 + drawing.random.below(2) }, () => drawPart(drawing, depth));
+}
+
+function drawPart(drawing: Drawing, depth: number): Part {
+  const { random } = drawing;
+  const isLast = depth >= depthMax || drawing.nameCount >= nameCountEnough;
+  const kinds = ['call', 'sleep', 'child', 'child', 'all', 'map', 'race', 'catch', 'saga'] as const;
+  const possible = kinds.slice(0, isLast ? 2 : undefined).filter((it) => drawing.features.has(it));
+  const kind = oneOf(random, [...possible, 'step', 'step', 'step'] as const);
+  const body = (): Part =>
+    random.below(2) === 0
+      ? drawPart(drawing, depth + 1)
+      : { kind: 'sequence', parts: drawParts(drawing, depth + 1) };
+  const leaf = (of: Leaf['kind']): Leaf => {
+    if (of === 'step' || !drawing.features.has(of)) return drawStep(drawing);
+    const name = nameOf(drawing, of);
+    if (of === 'child') {
+      const hasUndo = random.below(3) > 0;
+      return { kind: of, name, hasUndo, body: body(), lapCount: drawLapCount(drawing) };
+    }
+    const refusals = [oneOf(random, [0, 0, 0, 50]), oneOf(random, [0, 0, 0, 0, 50])] as const;
+    return { kind: of, name, hasUndo: random.below(5) > 0, refusals };
+  };
+  const anyLeaf = (): Leaf => leaf(oneOf(random, ['step', 'step', 'call', 'child'] as const));
+  const ms = oneOf(random, [1, 50, 300, 1_000]);
+  switch (kind) {
+    case 'step':
+      return withChange(drawing, drawStep(drawing));
+    case 'sleep':
+      return { kind, name: nameOf(drawing, kind), ms };
+    case 'all':
+      return { kind, parts: [body(), body()] };
+    case 'map':
+      return { kind, parts: Array.from({ length: 4 }, anyLeaf), concurrency: 1 + random.below(2) };
+    case 'race':
+      return { kind, name: nameOf(drawing, 'deadline'), body: anyLeaf(), ms };
+    case 'catch':
+      return { kind, body: body(), handler: drawPart(drawing, depthMax) };
+    case 'saga':
+      return { kind, name: nameOf(drawing, 'pay'), body: body(), throws: random.below(3) > 0 };
+    default:
+      return leaf(kind);
+  }
+}
+
+const usualManners = ['flaky', 'down', 'slow'] as const;
+const rareManners = ['hangs', 'blocks', 'unstorable'] as const;
+const undoManners = ['sound', 'sound', 'sound', 'sound', 'sound', 'flaky', 'down'] as const;
+
+function drawStep(drawing: Drawing): StepPart {
+  const { random, features } = drawing;
+  const draw = random.below(100);
+  const odd = draw < 6 ? oneOf(random, rareManners) : oneOf(random, usualManners);
+  return {
+    kind: 'step',
+    name: nameOf(drawing, 'step'),
+    manner: draw < 40 && features.has(odd) ? odd : 'sound',
+    undo: random.below(8) === 0 ? undefined : oneOf(random, undoManners),
+    attempts: oneOf(random, [1, 2, 3]),
+    timeoutMs: features.has('timeouts') && random.below(3) === 0 ? 300 : undefined,
+    heedsSignal: random.below(2) === 0,
+  };
+}
+
+/** Lets a deployment add or remove some steps. */
+function withChange({ random, features, nameCount }: Drawing, step: StepPart): StepPart {
+  if (!features.has('changes') || random.below(6) > 0) return step;
+  const version = 1 + random.below(lastVersion);
+  const name = removableNames[nameCount];
+  if (name === undefined || random.below(2) === 0) return { ...step, addedIn: version };
+  // Code that lacks a step cannot follow the way that its failure has led a run.
+  const harmless = { manner: 'sound', undo: undefined, timeoutMs: undefined } as const;
+  return { ...step, ...harmless, name, removedIn: version };
+}
+
+function nameOf(drawing: Drawing, prefix: string): string {
+  return `${prefix}${++drawing.nameCount}`;
+}

@@ -1,0 +1,71 @@
+// Keeps one worker beside each node, and pauses it, cuts it off, kills it or deploys it anew.
+
+import { oneOf } from '../../../../src/testing/simulation/plan/options.ts';
+import type { ModelProcess } from '../support/model.ts';
+import type { Access } from './access.ts';
+import { workflowsOf } from './functions.ts';
+import { keyOf, orderWith, type Scene, tell } from './orders.ts';
+import type { Service } from './service.ts';
+import { leaseMs, WorkerProcess } from './worker-process.ts';
+
+export interface Crew {
+  readonly scene: Scene;
+  readonly service: Service;
+  readonly accessOf: (host: ModelProcess) => Access;
+  /** The present worker of each node's process. */
+  readonly workers: Map<ModelProcess, WorkerProcess>;
+  /** The longest time between two faults of one worker. */
+  readonly gapMs: number;
+  workerCount: number;
+}
+
+/** Returns when the faults have ended, and leaves a worker with the newest code. */
+export async function keepWorker(crew: Crew, host: ModelProcess): Promise<void> {
+  const { scene } = crew;
+  const { run } = scene;
+  const { random } = host;
+  let worker = startWorker(crew, host);
+  while (!run.isOver) {
+    await Promise.race([host.sleep(random.below(crew.gapMs)), host.over]);
+    const faults = ['paused', 'suspended', 'cutOff', 'killed', 'killed', 'stopped'] as const;
+    const fault = run.isOver ? 'stopped' : oneOf(random, faults);
+    if (run.isOver && worker.version === scene.version) return;
+    const ms = random.below(2.5 * leaseMs);
+    for (const { order, name } of worker.attempts) {
+      run.count(`${fault}InStep`);
+      scene.troubled.push(order);
+      tell(scene, order, `${worker.name} is ${fault} in ${name}`);
+    }
+    if (fault === 'paused' || fault === 'suspended') worker.pause(ms, fault === 'suspended');
+    else if (fault === 'cutOff') worker.cutOff(ms);
+    else {
+      const old = worker;
+      worker = startWorker(crew, host);
+      const timeoutMs = oneOf(random, [10, 1_000]);
+      if (fault === 'stopped') await old.unlessKilled((flows) => flows.close({ timeoutMs }));
+      old.kill();
+    }
+  }
+  if (worker.version === scene.version) return;
+  worker.kill();
+  startWorker(crew, host);
+}
+
+function startWorker(crew: Crew, host: ModelProcess): WorkerProcess {
+  const { scene, service } = crew;
+  const { version } = scene;
+  const name = `${host.node.nodeId}${++crew.workerCount}v${version}`;
+  const worker = new WorkerProcess(host, crew.accessOf(host), { name, version });
+  crew.workers.set(host, worker);
+  worker.flows.work(workflowsOf(scene, service, worker), {
+    leaseMs,
+    concurrency: oneOf(host.random, [8, 100, 100]),
+    onError(error, subject) {
+      if (subject === undefined || worker.isDead) return;
+      worker.reported.add(keyOf(subject));
+      const order = orderWith(scene, subject);
+      if (order !== undefined) tell(scene, order, `onError of ${name}: ${String(error)}`);
+    },
+  });
+  return worker;
+}
