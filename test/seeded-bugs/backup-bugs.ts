@@ -67,7 +67,7 @@ export const backupBugs: readonly SeededBug[] = [
     says: 'A shipper that finds its place empty begins another backup there.',
     profile: 'calm',
     model: 'backup-places',
-    seed: 1,
+    seed: 6,
     places: [{ function: 'checkMayBegin', change: { returns: 'undefined' } }],
   },
   {
@@ -99,7 +99,7 @@ export const backupBugs: readonly SeededBug[] = [
     says: 'A new shipper does not write the cuts that the one before has taken.',
     profile: 'calm',
     model: 'backup-places',
-    seed: 1,
+    seed: 4,
     places: [{ function: 'recallCuts', change: { returns: 'undefined' } }],
   },
   {
