@@ -32,6 +32,7 @@ export interface Head extends BackupRecord {
   readonly nextPartitionId: PartitionId;
 }
 
+/** It lives from the reading of the store until the first failure that is no outage. */
 export interface Chain {
   readonly origin: Origin;
   /** Its store writes and deletes only while the place is as `expected`. */

@@ -7,6 +7,7 @@ import { timestampWallMs } from '../time/timestamp.ts';
 import type { Cut, KeptCut, Stamp } from './memory.ts';
 import type { Origin } from './origin.ts';
 
+/** A cut in the queue of a shipper. */
 export interface TakenCut extends KeptCut {
   /** The last attempt that has found the cluster at this cut; 0 if another shipper has taken it. */
   seenNumber: number;
@@ -16,6 +17,7 @@ export interface TakenCut extends KeptCut {
   sinceMs: number | undefined;
 }
 
+/** The queue of one shipper, and its attempts to add to it. */
 export interface Cuts {
   /** Oldest first. Invariant: the cluster remembers all but the first, which is being written. */
   waiting: TakenCut[];
@@ -26,6 +28,7 @@ export interface Cuts {
   lookedMs: number | undefined;
 }
 
+/** An empty queue. */
 export function newCuts(): Cuts {
   return { waiting: [], attemptCount: 0, known: undefined, lookedMs: undefined };
 }

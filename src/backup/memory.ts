@@ -44,6 +44,7 @@ export interface VersionNeed {
   readonly ofAnyCut: number;
 }
 
+/** All of the memory but the cuts. It is small, and is replaced as a whole. */
 export interface Summary {
   /** One for each place, the latest first. That one stands for the present backup. */
   readonly marks: readonly Mark[];
@@ -53,6 +54,7 @@ export interface Summary {
   readonly needs: readonly VersionNeed[] | undefined;
 }
 
+/** A cut that the cluster remembers. */
 export interface KeptCut extends Cut {
   readonly stamp: Stamp;
 }
@@ -72,6 +74,7 @@ export interface Memory {
   note(changes: Partial<Summary>): void;
   /** The cuts after `storedStamp`, oldest first. There are fewer after a long outage. */
   cuts(): readonly KeptCut[];
+  /** Remembers a cut that this shipper has just taken. */
   keep(cut: Cut): KeptCut;
   /** Resolves when the kept cuts are on this node's disk, or that takes too long. */
   sync(signal: AbortSignal): Promise<void>;

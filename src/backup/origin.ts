@@ -14,6 +14,7 @@ export interface EntryRange {
   readonly throughIndex: LogIndex;
 }
 
+/** The copy of a partition that a shipper asks for. */
 export interface WantedBase {
   readonly partitionId: PartitionId;
   readonly rangeVersion: number;
@@ -21,6 +22,7 @@ export interface WantedBase {
   readonly index: LogIndex;
 }
 
+/** A copy that stays on the disk of some node until it is freed. */
 export interface HeldBase extends Position {
   readonly content: BaseContent;
   readonly machineVersion: number;
@@ -29,6 +31,7 @@ export interface HeldBase extends Position {
   readonly free: () => void;
 }
 
+/** The version that a partition of a service has now. */
 export interface ServiceVersion {
   /** The name of the service, or `stateMachine`. */
   readonly machine: string;
@@ -36,6 +39,7 @@ export interface ServiceVersion {
   readonly version: number;
 }
 
+/** The cluster, as one shipper sees it. */
 export interface Origin {
   readonly clock: Clock;
   readonly observe: Observer;

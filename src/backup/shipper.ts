@@ -20,6 +20,7 @@ import { beginNeeded, draftRecord, hasEndedUpload } from './records.ts';
 import { keepUp } from './upkeep.ts';
 import { type KnownBases, reviewVersions } from './versions.ts';
 
+/** How far a shipper has come. */
 export interface Shipped {
   /** The newest record; undefined until it is known to be of this cluster. */
   readonly head: Head | undefined;
@@ -33,6 +34,7 @@ export interface Shipped {
   readonly isDamaged: boolean;
 }
 
+/** The handle of a running shipper. */
 export interface Shipper {
   shipped(): Shipped;
   /** Takes a cut now. Resolves when that cut can be restored, or something has failed. */

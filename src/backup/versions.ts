@@ -18,7 +18,7 @@ type Services = ReadonlyMap<PartitionId, ServiceVersion>;
 /** The bases of the first and the last listed cut, by its record's number; undefined if damaged. */
 export type KnownBases = Map<number, readonly Base[] | undefined>;
 
-/** @throws BACKUP_STORE_FAILED, ABORTED */
+/** Renews the outdated bases, and notes what the cuts need. @throws BACKUP_STORE_FAILED, ABORTED */
 export async function reviewVersions(chain: Chain, cuts: Cuts, known: KnownBases): Promise<void> {
   const { origin, objects } = chain;
   const services = await origin.versions(objects.signal);

@@ -4,6 +4,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { recordLimits } from '../../src/backup/records.ts';
 import { memoryLimits } from '../../src/node/api/backup/memory.ts';
 import { answerLimits } from '../../src/node/api/backup/sharing.ts';
 import { checkBackup, listBackup } from '../../src/offline/backup/checking.ts';
@@ -52,6 +53,37 @@ test('an outage can be restored after a lost shipper, a restart of all, and a sh
   await cluster.run(5_000);
   assert.equal((await listBackup({ from: store })).periods.length, 1);
   for (const count of [5, 38, 45, 55]) {
+    const { length } = await textsAt(store, times[count]);
+    assert.ok(length === count || length === count - 1, `${length} of ${count}`);
+  }
+});
+
+test('a crash or a full disk while the cuts of an outage are being written loses none of them', async (t) => {
+  lower(t, recordLimits, { cutsMax: 4 });
+  let putsLeft = Infinity;
+  const store = memoryStore((call, moment) => {
+    if (call === 'putIfAbsent' && moment === 'before' && putsLeft-- <= 0) throw new Error('away');
+  });
+  await using cluster = await opened({ nodes: 1, settings: settingsFor(store) });
+  await cluster.run(3_000);
+  putsLeft = 0;
+  const times = await writeFor(cluster, 50);
+  putsLeft = 2;
+  await writeFor(cluster, 4);
+  const { disk } = cluster.seat('a');
+  disk.fill();
+  await cluster.driveFailure(cluster.node('a').replicate(1, 'put', text('y'), { timeoutMs: 900 }));
+  putsLeft = 1;
+  await cluster.run(3_000);
+  disk.makeRoom();
+  await cluster.run(2_000);
+  await writeFor(cluster, 2);
+  await cluster.crash('a');
+  putsLeft = Infinity;
+  await cluster.open('a');
+  await cluster.run(3_000);
+  assert.deepEqual((await checkBackup({ from: store })).problems, []);
+  for (const count of [3, 20, 45]) {
     const { length } = await textsAt(store, times[count]);
     assert.ok(length === count || length === count - 1, `${length} of ${count}`);
   }

@@ -25,6 +25,7 @@ import type {
 } from '../state/backup.ts';
 import type { Api } from '../state/context.ts';
 import { holdAll, reviewHolds } from './holding.ts';
+import { unstoredCuts } from './memory.ts';
 import { decodeRemembered } from './memory-format.ts';
 import { originOf } from './origin.ts';
 import { recall } from './sharing.ts';
@@ -47,10 +48,12 @@ export function beginContinuous(
   loaded: LoadedBackup,
   meta: ReadonlyMap<string, Uint8Array>,
 ): void {
+  const written = decodeRemembered(meta);
   const continuous: Continuous = {
     ...loaded,
     shipper: undefined,
-    remembered: decodeRemembered(meta),
+    remembered: { ...written, cuts: unstoredCuts(written) },
+    written,
     watch: {
       ended: new AbortController(),
       dueMs: 0,

@@ -25,6 +25,7 @@ import type { LogIndex } from '../../../raft/types.ts';
 import { decodeMetadata, metaKeys } from '../../shared/index.ts';
 import { noSummary, type Remembered, type StampedSummary } from '../state/backup.ts';
 
+/** A cut as it is stored and sent. */
 export interface PackedCut {
   readonly stamp: Stamp;
   readonly timestamp: Timestamp;
@@ -34,7 +35,7 @@ export interface PackedCut {
 }
 
 /** A new cut rewrites only the last page. */
-const cutsPerPage = 32;
+export const cutsPerPage = 32;
 const any = Number.MAX_SAFE_INTEGER;
 
 export const stampCodec: Codec<Stamp> = record<Stamp>({ term: whole, count: whole });
@@ -68,7 +69,7 @@ const stored = {
   page: versioned(1, cutsCodec),
 };
 
-/** A cut without its map. */
+/** Replaces the map of a cut by its version. */
 export function packCut({ stamp, timestamp, map, indexes }: KeptCut): PackedCut {
   const indexOf = (id: number): LogIndex => must(indexes.get(id), 'a cut has every partition');
   return {

@@ -7,10 +7,10 @@ import { assert } from '../../../base/assert.ts';
 import type { PartitionMap } from '../../../cluster/partition-map.ts';
 import type { Term } from '../../../raft/types.ts';
 import { timestampWallMs } from '../../../time/timestamp.ts';
-import { storeMetaLazily } from '../../replica/index.ts';
+import { isDiskFull, storeMetaLazily } from '../../replica/index.ts';
 import type { Continuous, Remembered, StampedSummary } from '../state/backup.ts';
 import type { Api } from '../state/context.ts';
-import { changedMeta } from './memory-format.ts';
+import { changedMeta, cutsPerPage } from './memory-format.ts';
 
 /**
  * Limits of the remembered cuts, and of their weight: one for each index, and more for each entry
@@ -70,17 +70,37 @@ export function mergeMemory(
 }
 
 function remember(api: Api, continuous: Continuous, given: Omit<Remembered, 'maps'>): void {
-  const former = continuous.remembered;
+  const { remembered, written } = continuous;
   const { summary } = given;
-  assert(compareStamps(summary.stamp, former.summary.stamp) >= 0, 'a summary never goes back');
-  const cuts = bounded(
-    given.cuts.filter(({ stamp }) => compareStamps(stamp, summary.storedStamp) > 0),
-  );
-  // The last map stays, because the next cut will probably have it too.
-  const maps = cuts.length === 0 ? former.maps.slice(-1) : mapsOf(cuts);
-  continuous.remembered = { summary, cuts, maps };
-  for (const [key, value] of changedMeta(former, continuous.remembered))
+  assert(compareStamps(summary.stamp, remembered.summary.stamp) >= 0, 'a summary never goes back');
+  const cuts = bounded(unstoredCuts(given));
+  continuous.remembered = withMaps({ summary, cuts }, remembered);
+  // On a full disk, only little metadata may use the reserve. More would hold up the log's writes.
+  continuous.written = isDiskFull(api.replicas)
+    ? { ...written, summary }
+    : withMaps({ summary, cuts: cutsToWrite(written, continuous.remembered) }, written);
+  for (const [key, value] of changedMeta(written, continuous.written))
     storeMetaLazily(api.replicas, key, value);
+}
+
+/** The cuts that no record has yet. */
+export function unstoredCuts({ summary, cuts }: Omit<Remembered, 'maps'>): readonly KeptCut[] {
+  return cuts.filter(({ stamp }) => compareStamps(stamp, summary.storedStamp) > 0);
+}
+
+/** Without any cut, the last map stays, because the next cut will probably have it too. */
+function withMaps(next: Omit<Remembered, 'maps'>, former: Remembered): Remembered {
+  return { ...next, maps: next.cuts.length === 0 ? former.maps.slice(-1) : mapsOf(next.cuts) };
+}
+
+/**
+ * After an outage, the cuts that are stored stay on the disk until few others are left. To remove
+ * them would shift, and so rewrite, all pages with every record.
+ */
+function cutsToWrite(written: Remembered, { summary, cuts }: Remembered): readonly KeptCut[] {
+  if (cuts.length <= cutsPerPage) return cuts;
+  const stored = written.cuts.filter(({ stamp }) => compareStamps(stamp, summary.storedStamp) <= 0);
+  return loadOf(stored) > 1 ? cuts : [...stored, ...cuts];
 }
 
 /** One for each version. */

@@ -31,6 +31,7 @@ interface Silence {
   readonly isJoint: boolean;
 }
 
+/** The splits and merges whose ranges are paused. */
 export interface Pauses {
   /** For each partition that nobody has written to since its step, the entry before that step. */
   readonly ends: ReadonlyMap<PartitionId, LogIndex>;
@@ -38,7 +39,7 @@ export interface Pauses {
   readonly undone: readonly RangeChange[];
 }
 
-/** What is found was true when the call began, at least for the committed entries. */
+/** Asks all nodes. No write after one of the `ends` was committed when the call began. */
 export async function findPauses(work: BackupWork, map: PartitionMap): Promise<Pauses> {
   const changes = map.changes.filter(({ phase }) => phase !== 'aligning');
   if (changes.length === 0) return { ends: new Map(), undone: [] };
@@ -94,6 +95,7 @@ async function askAll(work: BackupWork, request: readonly PartitionId[]): Promis
 
 const askedMax = 2 * mapLimits.changesMax;
 
+/** Asks a node where the last write or step is in its logs of these partitions. */
 export const silenceTopic: Topic<readonly PartitionId[], readonly Silence[], Api> = {
   name: 'backup-silence',
   room: 'upkeep',

@@ -95,7 +95,7 @@ export const noSummary: StampedSummary = {
 /** This node's copy of the cluster's memory. It is replaced, and never changed. */
 export interface Remembered {
   readonly summary: StampedSummary;
-  /** By ascending stamp. Invariant: all are later than `summary.storedStamp`. */
+  /** By ascending stamp. */
   readonly cuts: readonly KeptCut[];
   /** Invariant: the map of every cut is among them. */
   readonly maps: readonly PartitionMap[];
@@ -124,7 +124,10 @@ export interface LoadedBackup {
 export interface Continuous extends LoadedBackup {
   /** Defined while this node leads partition 0. */
   shipper: Shipper | undefined;
+  /** Invariant: its cuts are later than its `storedStamp`. */
   remembered: Remembered;
+  /** What the disk has, or is about to have. It may lack cuts, or still have stored ones. */
+  written: Remembered;
   readonly watch: Watch;
   /** The peers that have told the shipper that their place does not have the backup. */
   readonly differences: Map<NodeId, { readonly reason: string; readonly heardMs: number }>;
