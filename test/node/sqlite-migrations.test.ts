@@ -91,7 +91,7 @@ type Interceptor = (request: Request, ask: () => Promise<unknown>, process: SqlP
 /** Puts `interceptor` between the node and its processes. */
 function intercept({ mock }: TestContext, interceptor: Interceptor): void {
   mock.restoreAll();
-  const { ask } = SqlProcess.prototype;
+  const ask = Reflect.get(SqlProcess.prototype, 'ask');
   mock.method(
     SqlProcess.prototype,
     'ask',

@@ -54,7 +54,13 @@ async function tryOnCopy(job: Job, moment: Moment): Promise<boolean> {
     });
   };
   try {
-    await log.beside(() => work().finally(() => removeFile(files, files.triedPath)));
+    await log.beside(async () => {
+      try {
+        await work();
+      } finally {
+        await removeFile(files, files.triedPath);
+      }
+    });
   } catch (error) {
     if (hasRoom) throw error;
   }
