@@ -64,7 +64,7 @@ export function newMerging(objects: Objects): Merging {
 /**
  * Makes one pass. It makes no request if there is nothing to do.
  *
- * @returns the last record that it has found to be missing or damaged
+ * @returns the highest record that it has found to be missing or damaged
  * @throws BACKUP_STORE_FAILED, ABORTED
  */
 export async function merge(merging: Merging, head: BackupRecord): Promise<number | undefined> {
@@ -74,12 +74,13 @@ export async function merge(merging: Merging, head: BackupRecord): Promise<numbe
   if (isCleared && lastSequence <= merging.throughSequence) return undefined;
   const bundles = await listBundles(objects);
   await clearSources(merging, bundles, head);
-  const kept = bundles.filter(({ name }) => merging.bundles.has(name));
-  const pass: Pass = { merging, reader: new RecordReader(objects, kept), bundles: kept, lost: [] };
+  const remaining = bundles.filter(({ name }) => merging.bundles.has(name));
+  // The reader shares the list, so that wide blocks are read from the bundles of this pass too.
+  const reader = new RecordReader(objects, remaining);
+  const pass: Pass = { merging, reader, bundles: remaining, lostSequence: undefined };
   await mergeBlocks(pass, head, lastSequence);
-  const [lostSequence] = pass.lost.slice(-1);
-  await mergeWideBlocks({ ...pass, reader: new RecordReader(objects, kept) });
-  return lostSequence;
+  await mergeWideBlocks(pass);
+  return pass.lostSequence;
 }
 
 interface Pass {
@@ -87,8 +88,8 @@ interface Pass {
   readonly reader: RecordReader;
   /** Those in the store, including the ones that this pass has made. */
   readonly bundles: Bundle[];
-  /** The records that could not be read. */
-  readonly lost: number[];
+  /** The highest record that could not be read. */
+  lostSequence: number | undefined;
 }
 
 /** The last multiple of `size` up to `sequence`, where a block ends. */
@@ -211,7 +212,7 @@ async function mergeRow(pass: Pass, row: Row): Promise<void> {
     const bytes = await fetched;
     if (bytes === undefined) {
       await store();
-      pass.lost.push(sequence + 1);
+      pass.lostSequence = Math.max(pass.lostSequence ?? 0, sequence + 1);
     } else {
       if (records.length > 0 && byteLength + bytes.byteLength > bytesMax) {
         const areLarge = records.length < recordsMin;

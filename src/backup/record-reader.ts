@@ -13,7 +13,7 @@ import { damagedObject, getObject, isDamage, type Objects, unlessDamaged } from 
 const fetchesMax = 8;
 /** Bundles that stay in memory. */
 const keptBundlesMax = 2;
-/** A record is moved at most twice, so that more listings would not find it either. */
+/** Listings in the search for one record. A record is moved twice, and one listing may be stale. */
 const listingsMax = 4;
 
 const wholeContent: Codec<Uint8Array> = {
@@ -74,7 +74,8 @@ export class RecordReader {
         const bytes = await getObject(this.#objects, name, wholeContent).catch(note);
         if (bytes !== undefined) return bytes;
       } else if (bundles.length === 0 && count > 2) break;
-      // A listing that another fetch has begun may be older than the miss, hence a third round.
+      // Fetches share a listing, so the second one may have begun before this record was missed.
+      // The third cannot have, and if that one has no other bundle, the record is lost.
       if (this.#listing === listing) this.#listing = undefined;
     }
     throw damage;

@@ -204,7 +204,17 @@ test('a lost record is left out and told, and costs only the times that need it'
   assert.equal((await checkBackup({ from: store })).periods.at(-1)?.untilMs, script.timesMs[8]);
 });
 
-test('a bundle has a bound, large records stay as they are, and so does a pass', async (t) => {
+test('a damaged bundle is told when its turn comes to be merged again', async (t) => {
+  lowerLimits(t);
+  const { script, store, head } = await unmerged(21);
+  const merging = newMerging(objectsOf(script, store));
+  await mergeAll(script, merging, { ...head, sequence: 10 });
+  store.objects.set(bundleName(store, /-0+8-/), Buffer.of());
+  assert.equal(await merge(merging, head), 8);
+  assert.equal(await restoredCount(store, script.timesMs[3]), 4);
+});
+
+test('a bundle and a pass have their bounds, and large records stay as they are', async (t) => {
   lowerLimits(t, { bytesMax: 3_000, blocksMax: 1 });
   for (const [entryBytes, shape] of [
     [1_000, '1-3 4-4 5-6 7-8 9 10 11 12 13 14'],
