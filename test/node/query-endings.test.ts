@@ -111,7 +111,7 @@ test('the bug of a query has a name, a stack and a count, and a plain error is n
   await using nodes = await opened();
   const { cluster, a, b, findings, logged } = nodes;
   const errorOf = (call: Promise<unknown>) =>
-    cluster.drive(call.then(assert.fail, (error: KommanderError) => error));
+    cluster.driveFailure(call) as Promise<KommanderError>;
   const own = await errorOf(a.service(blog).feed());
   assert.match(String((own.cause as Error).stack), /nameOfTheAuthor/);
   for (const { code, details } of [own, await errorOf(b.service(blog).feed())])
@@ -144,7 +144,7 @@ test('a statement of Drizzle that was returned but never run is named as such', 
   await using nodes = await opened();
   const { add, all } = nodes.a.service(site);
   for (const call of [add, all]) {
-    const error = await nodes.cluster.drive(call().then(assert.fail, (thrown: Error) => thrown));
+    const error = await nodes.cluster.driveFailure(call());
     assert.match(error.message, /a statement that was never run.*\.all\(\)/);
     assert.doesNotMatch(error.message, /took effect|resultCodec/);
   }
