@@ -6,7 +6,7 @@ import { inspect, types } from 'node:util';
 import { watch } from '../base/thenables.ts';
 import type { CompilableQuery, Database, SqlChanges, Statement } from './api.ts';
 import type { Connection, Prepared, Scope } from './connection.ts';
-import { plain, type Reading, reader, type Select, type SelectRunner } from './rows.ts';
+import { plain, type Reading, type Select, type SelectRunner, setTo } from './rows.ts';
 import { lastRowid, statementsOf } from './sql.ts';
 
 type Method = 'run' | 'get' | 'all';
@@ -42,7 +42,7 @@ export function databaseOf(current: () => Connection | undefined): Database {
     const prepared = connection.attempt(sql, () => connection.fresh(sql, connection.scope.role));
     if (prepared.effect !== 'read') throw new TypeError('iterate() only reads; use all()');
     const rows = connection.attempt(sql, () =>
-      reader(prepared, reading).iterate(...given.map(bound)),
+      setTo(prepared, reading).iterate(...given.map(bound)),
     );
     return {
       next() {
@@ -142,11 +142,11 @@ function execute(
   reading: Reading,
 ): unknown {
   if (method === 'run') {
-    const { changes, lastInsertRowid } = reader(prepared, exactReading).run(...values);
+    const { changes, lastInsertRowid } = setTo(prepared, exactReading).run(...values);
     if (reading.readsBigInts) return { changes, lastInsertRowid };
     return { changes: Number(changes), lastInsertRowid: narrowed(lastInsertRowid) };
   }
-  const statement = reader(prepared, reading);
+  const statement = setTo(prepared, reading);
   if (method === 'all') return statement.all(...values).map(plain);
   // A write that has given its first row may still violate a foreign key.
   const row = prepared.effect === 'read' ? statement.get(...values) : statement.all(...values)[0];

@@ -23,7 +23,7 @@ export interface SelectRunner {
 }
 
 /** The statement, set to give its rows as wanted. */
-export function reader(
+export function setTo(
   prepared: Reading & { readonly statement: StatementSync },
   { readsBigInts, returnsArrays }: Reading,
 ): StatementSync {

@@ -110,8 +110,7 @@ test('a query refuses as a command does, on any node', async () => {
 test('the bug of a query has a name, a stack and a count, and a plain error is none', async () => {
   await using nodes = await opened();
   const { cluster, a, b, findings, logged } = nodes;
-  const errorOf = (call: Promise<unknown>) =>
-    cluster.driveFailure(call) as Promise<KommanderError>;
+  const errorOf = (call: Promise<unknown>) => cluster.driveFailure(call) as Promise<KommanderError>;
   const own = await errorOf(a.service(blog).feed());
   assert.match(String((own.cause as Error).stack), /nameOfTheAuthor/);
   for (const { code, details } of [own, await errorOf(b.service(blog).feed())])

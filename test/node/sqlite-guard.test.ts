@@ -141,11 +141,11 @@ const reads: (readonly [string, Read])[] = [
       db.all(
         kysely
           .selectFrom('posts')
-          .select(({ selectFrom }) => [
+          .select((inner) => [
             'id',
-            jsonArrayFrom(selectFrom('comments').select('id').whereRef('post', '=', 'posts.id')).as(
-              'comments',
-            ),
+            jsonArrayFrom(
+              inner.selectFrom('comments').select('id').whereRef('post', '=', 'posts.id'),
+            ).as('comments'),
           ]),
       ),
   ],

@@ -214,19 +214,21 @@ test('slow calls leave one reader to others, and their queue is bounded', async 
   await until(() => readers.countOf('sum') === 0);
 });
 
-test('slow queries that overlap let the write-ahead log begin anew', async (t) => {
-  limit(t, walLimits, { heldBytes: 200_000 });
+test('once the write-ahead log is long, a slow query waits until the others have ended', async (t) => {
   const file = `partition-${cluster.node('a').partitionOf('a', bank)}.sqlite-wal`;
   const stop = new AbortController();
-  const first = on('a').sum(endless, { signal: stop.signal, ...patient });
-  events.length = 0;
-  await until(() => !isIdle());
-  await run((db) => sumTo(db, 3_000));
+  t.after(() => stop.abort());
+  let firstRunCount = 0;
+  reading = (db) => [++firstRunCount, sumTo(db, endless)];
+  const first = on('a').run([], { signal: stop.signal, ...patient });
+  // Its second run is in the state that it keeps.
+  await until(() => firstRunCount === 2);
+  limit(t, walLimits, { heldBytes: 200_000 });
   for (let count = 0; count < 12; count++) await on('a').add('a');
   assert.ok(statSync(path.join(stateDirectory, file)).size > walLimits.heldBytes);
   t.mock.method(readers, 'isSlow', () => true);
   let runCount = 0;
-  const second = run((db) => [++runCount, sumTo(db, 3_000)][1]);
+  const second = run((db) => [++runCount, sumTo(db, 300_000)][1]);
   await until(() => readers.runningCount === 2);
   // A brief query would have been through by now.
   for (let count = 0; count < 20; count++) await on('a').total();
@@ -234,7 +236,7 @@ test('slow queries that overlap let the write-ahead log begin anew', async (t) =
   assert.equal(runCount, 1);
   stop.abort();
   await assert.rejects(first);
-  assert.equal(await second, 4_501_500);
+  assert.equal(await second, 45_000_150_000);
 });
 
 test('a slow live query has its answers, and its work ends with its last reader', async () => {
@@ -298,7 +300,10 @@ test('a query that is under way in a split is answered by the new partitions', a
   await until(() => !isIdle());
   await node.splitPartition(bank);
   const parts = await on('c').parts(undefined, patient);
-  assert.deepEqual(parts.toSorted(), [4_501_500, 4_501_500 + total]);
+  assert.deepEqual(
+    parts.toSorted((one, other) => one - other),
+    [4_501_500, 4_501_500 + total],
+  );
   stop.abort();
   await assert.rejects(slow, { code: 'ABORTED' });
 });

@@ -15,7 +15,9 @@ import { packValue } from '../protocol/values.ts';
 import { suspicionMs } from './holding.ts';
 
 const silent: Step = ({ init: { signal } }) =>
-  new Promise((_, reject) => signal?.addEventListener('abort', () => reject(signal.reason)));
+  new Promise((_, reject) =>
+    signal?.addEventListener('abort', () => reject(signal.reason as Error)),
+  );
 const outcome = { result: packValue(7), isQuery: true };
 const answering: Step = () => Response.json(outcome);
 const tooLong = failing('READ_TIMEOUT', { partitionId: 1, query: 'report', stoppedBy: 'brevity' });
@@ -55,13 +57,13 @@ function virtualTime(t: TestContext): <Result>(call: Promise<Result>) => Promise
 }
 
 function fieldsOf({ init }: Sent): Record<string, unknown> {
-  return JSON.parse(new TextDecoder().decode(init.body as Uint8Array));
+  return JSON.parse(new TextDecoder().decode(init.body as Uint8Array)) as Record<string, unknown>;
 }
 
 function reporting(steps: readonly Step[]) {
   const { client, sent } = scripted(steps);
   const service = client.service('blog') as {
-    report(input?: undefined, options?: { timeoutMs: number }): Promise<unknown>;
+    report: (input?: undefined, options?: { timeoutMs: number }) => Promise<unknown>;
   };
   const asked = (): string[] =>
     sent.map((each) => `${each.server}${fieldsOf(each).isBrief ? ' briefly' : ''}`);

@@ -143,7 +143,7 @@ export class ServiceRequest<Result> implements Request<Result> {
   async take(reply: { text(): Promise<string> }): Promise<Result | KommanderError | undefined> {
     const fields = fieldsIn(await reply.text());
     // A slow query has failed after its answer had begun.
-    return 'error' in fields ? errorOf(Object(fields.error)) : this.takeOutcome(fields);
+    return 'error' in fields ? errorOf(Object(fields.error) as Fields) : this.takeOutcome(fields);
   }
 
   takeOutcome(fields: Fields): Result | undefined {

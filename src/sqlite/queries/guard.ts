@@ -7,7 +7,7 @@ import type { Clock } from '../../ports/clock.ts';
 import { sqliteCodeOf } from '../../wal/directory/node-sqlite.ts';
 import type { Connection, Prepared } from '../connection.ts';
 import { planOf } from '../plans.ts';
-import { plain, reader, rowMaker, type Select, type SelectRunner } from '../rows.ts';
+import { plain, rowMaker, type Select, type SelectRunner, setTo } from '../rows.ts';
 import { type Relation, rowFunction, rowsPerTick, tickFunction, withTicks } from './ticks.ts';
 import { type Trust, trustLimits } from './trust.ts';
 
@@ -256,7 +256,7 @@ function relationOf(connection: Connection, name: string): Relation | undefined 
 }
 
 function statementOf({ prepared, rowOf }: Guarded, select: Select): StatementSync {
-  return reader(prepared, rowOf === undefined ? select : { ...select, returnsArrays: true });
+  return setTo(prepared, rowOf === undefined ? select : { ...select, returnsArrays: true });
 }
 
 function rowIn({ rowOf }: Guarded, { returnsArrays }: Select, row: object): object {

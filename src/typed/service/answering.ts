@@ -181,7 +181,7 @@ function questionInJson(
   bytes: Uint8Array,
   limits: QueryLimits | undefined,
 ): Question<Uint8Array> {
-  const decoded = (): Record<string, unknown> => Object(jsonCodec.decode(bytes));
+  const decoded = () => Object(jsonCodec.decode(bytes)) as Record<string, unknown>;
   const { name } = decoded();
   checkClientNumbers(bytes);
   const choose = (): Choice => {

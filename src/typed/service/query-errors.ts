@@ -105,6 +105,6 @@ export function throwPacked(error: unknown): never {
 export function throwUnpacked(error: unknown): never {
   if (!isQueryError(error) || typeof error.details.json !== 'string') throw error;
   const { json, ...details } = error.details;
-  const cause = causeIn(JSON.parse(json as string) as Kept);
+  const cause = causeIn(JSON.parse(json) as Kept);
   throw new FreeKommanderError(error.message, { code: error.code, details, cause });
 }
