@@ -59,8 +59,8 @@ const compilerOptions = {
 
 test('a reader builds the wallet on three processes, edits it in place, undoes a mistake and divides it by keys', {
   skip: skipWithout('bash', 'curl'),
-  // A dozen nodes start in turn, which takes long on a busy computer.
-  timeout: 360_000,
+  // Some twenty nodes start in turn, which takes long on a busy computer.
+  timeout: 600_000,
 }, async () => {
   await inDirectory(async (cwd) => {
     const ports = await freePorts(8);
