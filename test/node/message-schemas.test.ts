@@ -35,10 +35,7 @@ const Transfer = z.object({ to: z.string().trim(), amount: Euros });
 const valibotEuros = (): v.GenericSchema<number> => v.pipe(v.number(), v.transform(toCents));
 
 /** `pay` passes its amount on to `take`, less a fee, by way of a timer. */
-function bankWith(schemas: {
-  readonly pay?: Schema<never, unknown>;
-  readonly take: Schema<never, unknown>;
-}) {
+function bankWith(schemas: { readonly pay?: Schema; readonly take: Schema }) {
   type Payment = { readonly to: string; readonly amount: number };
   const [pay, take] = [schemas.pay, schemas.take] as Schema<Payment>[];
   const bank = defineMachine({
