@@ -119,7 +119,8 @@ test('a run beyond the size of all kept ones displaces none, and goes first (slo
   await using cluster = await workflowCluster(1);
   const flows = openWorkflows(cluster.node());
   flows.work([order]);
-  const kept = async () => (await flows.list()).map(({ id }) => ids.indexOf(id)).sort((a, b) => a - b);
+  const kept = async () =>
+    (await flows.list()).map(({ id }) => ids.indexOf(id)).sort((a, b) => a - b);
   await flows.run(order, '', { id: ids[0] });
   await flows.run(order, 'x'.repeat(5_000), { id: ids[1] });
   assert.deepEqual(await kept(), [0, 1]);
