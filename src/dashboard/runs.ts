@@ -130,8 +130,7 @@ function runView(question: RunQuestion, run: RunSummary | RunDetails): TemplateR
 }
 
 function detailsView(run: RunDetails): TemplateResult {
-  // A node of release 0.4.0 does not tell what remains.
-  const { input, result, progress, steps, unreadSignals, remaining = [] } = run;
+  const { input, result, progress, steps, unreadSignals, remaining } = run;
   const remains = remaining.map(({ name = 'a running step', reason }) => `${name}: ${reason}`);
   const hiddenCount = steps.length - shownLimits.stepsMax;
   return html`${valueView('Input', input)}${valueView('Progress', progress)}${valueView('Result', result)}

@@ -75,7 +75,7 @@ export class Link {
       this.clock = source.clock ?? systemClock;
       this.#subscribe = (signal) => source.subscribe(workflowMachine, { from, signal });
     } else {
-      this.service = callsOf(source.service<Machine>(serviceName) as Calls, markBuffers);
+      this.service = callsOf(source.service<Machine>(serviceName), markBuffers);
       this.clock = systemClock;
       this.#subscribe = (signal) =>
         source.subscribe<Machine, 'backlogs'>(serviceName, { from, signal });

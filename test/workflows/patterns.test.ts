@@ -145,9 +145,8 @@ test('a deployment may lower the concurrency of a fan-out that is under way', as
 test('a page follows the progress of its run with a token for that run alone (slow)', async (t) => {
   const signWith = 'a-token-of-the-port-that-signs-those-of-pages';
   const http = { listen: '127.0.0.1:0', tokens: [portTokens.full, signWith] };
-  await using cluster = await portCluster({
-    a: { machines: { workflows: workflowMachine }, http },
-  });
+  const options = { machines: { workflows: workflowMachine }, http };
+  await using cluster = await portCluster({ a: options });
   await using flows = openWorkflows(cluster.node('a'));
   const upload = Promise.withResolvers<void>();
   const video = defineWorkflow('video', async (flow) => {

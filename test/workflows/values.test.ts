@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { createClient } from '../../src/client/with-recipes.ts';
-import { type KommanderError, systemClock } from '../../src/index.ts';
+import { systemClock } from '../../src/index.ts';
 import { defineWorkflow, openWorkflows, workflowMachine } from '../../src/workflows/index.ts';
 import { problemLimits, problemOf } from '../../src/workflows/problems.ts';
 import { Reporter, warningLimits } from '../../src/workflows/worker/reporting.ts';
@@ -14,9 +14,8 @@ import { reached, sharedStage } from './support.ts';
 const stage = sharedStage();
 
 test('a Buffer and a Uint8Array stay what they are, also in a replay through the client (slow)', async (t) => {
-  const http = { listen: '127.0.0.1:0', tokens: [portTokens.full] };
   await using cluster = await portCluster({
-    a: { machines: { workflows: workflowMachine }, http },
+    a: { machines: { workflows: workflowMachine } },
   });
   const client = createClient({ urls: [cluster.url('a')], token: portTokens.full });
   t.after(() => client.close());
@@ -51,17 +50,17 @@ test('the error of a step keeps its class and plain properties, up to its parent
     });
   };
   const signUp = defineWorkflow('sign-up', (flow) => flow.step('insert', insert, { attempts: 1 }));
-  const seen = (error: unknown): unknown => [error instanceof RangeError, { ...(error as object) }];
+  const seenCause = (error: unknown): unknown => {
+    const { cause } = error as Error;
+    return [cause instanceof RangeError, { ...(cause as object) }];
+  };
   const parent = defineWorkflow('parent', (flow) =>
-    flow.child('sign-up', signUp, undefined).catch((error: KommanderError) => seen(error.cause)),
+    flow.child('sign-up', signUp, undefined).catch(seenCause),
   );
   stage.work(signUp, parent);
   const expected = [true, { name: 'RangeError', ...properties }];
   assert.deepEqual(await stage.flows.run(parent), expected);
-  assert.deepEqual(
-    await stage.flows.run(signUp).catch((error: Error) => seen(error.cause)),
-    expected,
-  );
+  assert.deepEqual(await stage.flows.run(signUp).catch(seenCause), expected);
 });
 
 test('an error keeps a bounded number of short properties, and always its code', () => {

@@ -46,7 +46,7 @@ export class Answer<Value = never> extends Promise<Value> {
   #lastRound: number | undefined;
 
   static {
-    Object.defineProperty(Answer.prototype, 'constructor', {
+    Reflect.defineProperty(Answer.prototype, 'constructor', {
       get(this: Answer<unknown>) {
         if (#isQuiet in this && !this.#isQuiet) {
           this.#awaitCount += 1;
@@ -161,7 +161,8 @@ export class Answer<Value = never> extends Promise<Value> {
     if (this.#source !== undefined) return this.#plainThen(onOwnValue, onOwnError);
     // In release 0.4.0, the promise of a step or wait took two more microtasks than others. That
     // decides a race of settled promises, and stored runs must decide theirs as they first did.
-    return this.#plainThen<Value, never>().then().then(onOwnValue, onOwnError);
+    const delayed = this.#plainThen<Value, never>().then((value) => value);
+    return delayed.then(onOwnValue, onOwnError);
   }
 
   #isDecided(contest: Contest): boolean {
