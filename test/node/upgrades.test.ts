@@ -94,6 +94,9 @@ test('the status names the generation of each node, and who holds each feature b
       'messages bcde',
       'outcomes bcde',
       'cuts bcde',
+      'imports bcde',
+      'workflows bcde',
+      'slowQueries bcde',
       'backups bcde',
       'trials bcde',
     ],
@@ -105,7 +108,19 @@ test('the status names every feature whose first use would end the way back', as
   const { features } = await statusAt(cluster);
   assert.deepEqual(
     features.flatMap(({ name, endsWayBack }) => (endsWayBack ? name : [])),
-    ['roster', 'map', 'sessions', 'services', 'journals', 'skips', 'callers', 'queues', 'messages'],
+    [
+      'roster',
+      'map',
+      'sessions',
+      'services',
+      'journals',
+      'skips',
+      'callers',
+      'queues',
+      'messages',
+      'imports',
+      'workflows',
+    ],
   );
 });
 
@@ -187,6 +202,8 @@ test('the hold of one node refuses every feature that would end the way back, un
     'callers c:hold',
     'queues c:hold',
     'messages c:hold',
+    'imports c:hold',
+    'workflows c:hold',
     'backups c:hold',
   ]);
   assert.deepEqual([status.wayBack.generation, status.nodes[2]?.holdGeneration], [1, 1]);
@@ -207,6 +224,8 @@ test('the hold of one node refuses every feature that would end the way back, un
     'callers c:hold',
     'queues c:hold',
     'messages c:hold',
+    'imports c:hold',
+    'workflows c:hold',
     'backups c:hold',
   ]);
 });
