@@ -299,6 +299,7 @@ test('a forced cancellation names all that remains, and a late result undoes not
     stage.cluster,
     async () => (await stage.flows.inspect(forced, id))?.waitsFor === 'book',
   );
+  await stage.flows.cancel(forced, id);
   await stage.flows.cancel(forced, id, { force: true });
   answer.resolve();
   await stage.cluster.advance(1_000);
