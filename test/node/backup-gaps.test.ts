@@ -169,7 +169,10 @@ for (const [change, method, slowId] of [
     const changing =
       change === 'split' ? node.splitPartition(1, patient) : node.mergePartitions(1, 2, patient);
     await cluster.run(500);
-    const waiting = keys.filter((key) => key !== free).map(count);
+    const acknowledgedMs = new Map<string, number>();
+    const waiting = keys
+      .filter((key) => key !== free)
+      .map((key) => count(key).then(() => acknowledgedMs.set(key, cluster.time.wallMs())));
     let within = dateOf(cluster);
     for (let second = 1; second <= 30; second++) {
       await cluster.drive(count(free));
@@ -181,8 +184,12 @@ for (const [change, method, slowId] of [
     const { periods, problems } = await checkBackup({ from: store });
     assert.deepEqual([periods.length, problems], [1, []]);
     const then = await countsAt(store, within);
-    assert.equal(then[keys.indexOf(free)], 9);
-    assert.ok(then.every((each, at) => keys[at] === free || each === 1 || each === 2));
+    const countOf = (key: string): number =>
+      (acknowledgedMs.get(key) ?? Infinity) < within.getTime() ? 2 : 1;
+    assert.deepEqual(
+      then,
+      keys.map((key) => (key === free ? 9 : countOf(key))),
+    );
     assert.deepEqual(
       await countsAt(store, dateOf(cluster)),
       keys.map((key) => (key === free ? 31 : 2)),

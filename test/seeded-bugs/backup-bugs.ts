@@ -41,7 +41,7 @@ export const backupBugs: readonly SeededBug[] = [
   {
     id: 'cut-listed-before-its-base',
     says: 'A continuous backup lists a cut whose base is still being uploaded.',
-    profile: 'ranges',
+    profile: 'calm',
     model: 'continuous-backups',
     seed: 1,
     places: [{ function: 'adoptLayout', change: { condition: 'never', at: 3 } }],
@@ -101,19 +101,5 @@ export const backupBugs: readonly SeededBug[] = [
     model: 'backup-places',
     seed: 4,
     places: [{ function: 'recallCuts', change: { returns: 'undefined' } }],
-  },
-  {
-    id: 'cut-before-step-lacks-writes',
-    says: 'A partition is cut before its split or merge, although it has been written to since.',
-    profile: 'ranges',
-    model: 'continuous-backups',
-    seed: 1,
-    places: [
-      {
-        function: 'isIdle',
-        beside: 'findPauses',
-        change: { returns: 'stepIn(entry) === undefined' },
-      },
-    ],
   },
 ];

@@ -3,7 +3,7 @@
 // every listed time must give one cut with all that was written some seconds before. In the end,
 // the backup must have caught up.
 
-import { gapMsMin, recordsPrefix } from '../../../src/backup/format.ts';
+import { gapMsMin, recordsPrefix, stateName } from '../../../src/backup/format.ts';
 import { newestRecord } from '../../../src/backup/objects.ts';
 import { checkSpans } from '../../../src/offline/backup/checking.ts';
 import { continuousSource, findCut } from '../../../src/offline/backup/continuous-source.ts';
@@ -49,7 +49,9 @@ export const model: Model<KeyValueMachine, keyof typeof counters> = {
         if (call === 'putIfAbsent' && moment === 'after' && name.startsWith(recordsPrefix))
           await checkNewest(run, writes, stored);
         if (run.isOver) return;
-        // So that records overtake the pieces of their bases.
+        // So that records overtake the pieces of their bases, and always those of the first ones.
+        if (moment === 'before' && name.startsWith(stateName(1, 'p')))
+          await processes.get(nodeId)?.sleep(2_500);
         if (moment === 'before' && /-p\d+-/.test(name) && run.random.below(4) === 0)
           await processes.get(nodeId)?.sleep(run.random.below(1_500));
         if (run.random.below(200) === 0) awayUntilMs = run.nowMs() + run.random.below(7_000);
