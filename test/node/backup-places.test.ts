@@ -95,8 +95,8 @@ for (const [what, wrongOf, reason] of [
     await cluster.run(8_000);
     for (const nodeId of cluster.nodeIds)
       assert.equal(await findingAt(cluster, nodeId), '', nodeId);
-    assert.deepEqual(await textsAt(store, within), [...'abcd']);
-    assert.deepEqual(await textsAt(store), [...'abcdef']);
+    assert.deepEqual(await textsAt(store, within), 'abcd'.split(''));
+    assert.deepEqual(await textsAt(store), 'abcdef'.split(''));
   });
 }
 
@@ -123,7 +123,7 @@ for (const [size, smallBytesMax] of [
     await cluster.run(25_000);
     assert.equal(bare.objects.size, 1);
     assert.equal(backupOf(cluster)?.failure, undefined);
-    assert.deepEqual(await textsAt(store), [...'abc']);
+    assert.deepEqual(await textsAt(store), 'abc'.split(''));
     store.objects.clear();
     await cluster.run(12_000);
     assert.match(await findingAt(cluster), /is empty/);
@@ -131,8 +131,8 @@ for (const [size, smallBytesMax] of [
 }
 
 for (const titles of ['sss', 'abc']) {
-  test(`nodes with a directory each, named ${[...titles]}, tell that, and begin one backup`, async () => {
-    const stores = [...titles].map(titled);
+  test(`nodes with a directory each, with the titles ${titles}, tell that, and begin one backup`, async () => {
+    const stores = titles.split('').map(titled);
     await using cluster = nodeCluster();
     const { nodeIds } = cluster;
     await cluster.drive(
@@ -183,10 +183,10 @@ test('a cluster begins in a new place once all nodes name it, and can go back to
   assert.match(await findingAt(cluster), /second is empty, but .* records to first/);
   for (const nodeId of 'bc') await cluster.restart(nodeId, settingsFor(second));
   await writeSlowly(cluster, 'cd');
-  assert.deepEqual(await textsAt(second), [...'abcd']);
+  assert.deepEqual(await textsAt(second), 'abcd'.split(''));
   for (const nodeId of 'abc') await cluster.restart(nodeId, settingsFor(first));
   await writeSlowly(cluster, 'ef');
-  assert.deepEqual(await textsAt(first), [...'abcdef']);
+  assert.deepEqual(await textsAt(first), 'abcdef'.split(''));
   for (const nodeId of cluster.nodeIds) assert.equal(await findingAt(cluster, nodeId), '');
 });
 
@@ -258,7 +258,7 @@ for (const [end, keep, idleMs] of [
     await forget(cluster);
     await cluster.open('a');
     await writeSlowly(cluster, 'd');
-    assert.deepEqual(await textsAt(store), [...'abcd']);
+    assert.deepEqual(await textsAt(store), 'abcd'.split(''));
     assert.equal((await listBackup({ from: store })).periods.length, 1);
   });
 }
@@ -271,7 +271,7 @@ test('beside a shipper of the release before, a node still looks, and remembers 
   await writeSlowly(cluster, 'abcdef');
   assert.equal(await findingAt(cluster, 'b'), '');
   assert.ok((backupOf(cluster, 'b')?.ageMs ?? Infinity) <= 3_000);
-  const { mounted } = place;
+  const mounted: MemoryStore = place.mounted;
   place.mounted = memoryStore();
   await cluster.run(12_000);
   assert.match(await findingAt(cluster, 'b'), /is empty, but/);
@@ -280,7 +280,7 @@ test('beside a shipper of the release before, a node still looks, and remembers 
   assert.equal(place.mounted.objects.size, 0);
   place.mounted = mounted;
   await cluster.run(4_000);
-  assert.deepEqual(await textsAt(mounted), [...'abcdefg']);
+  assert.deepEqual(await textsAt(mounted), 'abcdefg'.split(''));
 });
 
 for (const [what, isLost] of [
@@ -299,13 +299,13 @@ for (const [what, isLost] of [
     lose();
     await assert.rejects(textsAt(store), { code: 'BACKUP_CORRUPT' });
     await cluster.run(25_000);
-    assert.deepEqual(await textsAt(store), [...'abcd']);
+    assert.deepEqual(await textsAt(store), 'abcd'.split(''));
     assert.equal(await findingAt(cluster), '');
     await cluster.close('a');
     lose();
     await cluster.open('a');
     await cluster.run(4_000);
-    assert.deepEqual(await textsAt(store), [...'abcd']);
+    assert.deepEqual(await textsAt(store), 'abcd'.split(''));
   });
 }
 
@@ -335,7 +335,7 @@ test('a backup goes on behind its damaged last records', async () => {
     store.objects.set(name, new Uint8Array());
   await writeSlowly(cluster, 'def');
   assert.equal(await findingAt(cluster), '');
-  assert.deepEqual(await textsAt(store), [...'abcdef']);
+  assert.deepEqual(await textsAt(store), 'abcdef'.split(''));
   assert.deepEqual(await textsAt(store, sound), ['a']);
 });
 

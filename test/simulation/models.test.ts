@@ -13,6 +13,7 @@ import type { Model } from './models/support/model.ts';
 import { modelProof } from './models/support/play.ts';
 
 const slowNames = [
+  'backup-places',
   'backups',
   'bank',
   'continuous-backups',

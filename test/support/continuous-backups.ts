@@ -2,8 +2,9 @@
 // and what a restore gives.
 
 import type { TestContext } from 'node:test';
-import type { BackupOptions, BackupStatus, BackupStore, NodeOptions } from '../../src/index.ts';
+import type { BackupOptions, BackupStatus, NodeOptions } from '../../src/index.ts';
 import { restoreBackup } from '../../src/offline/backup/restore.ts';
+import type { BackupStore } from '../../src/ports/backup-store.ts';
 import type { Clock } from '../../src/ports/clock.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
 import { membersOf, textsOf } from './backups.ts';
