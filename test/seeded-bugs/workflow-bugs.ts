@@ -59,7 +59,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A run is retried although a catch has compensated one of its steps.',
     profile: 'calm',
     model: 'workflows',
-    seed: 10,
+    seed: 2,
     places: [{ function: 'sequelsOf', change: { returns: '[]' } }],
   },
   {
@@ -93,7 +93,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A step that has timed out or was aborted counts as without effect.',
     profile: 'calm',
     model: 'workflows',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'isInDoubt', beside: 'problemOf', change: { returns: 'false' } }],
   },
   {
@@ -109,7 +109,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A forced cancellation does not name the steps that were running.',
     profile: 'calm',
     model: 'workflows',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'noteForced', change: { condition: 'always' } }],
   },
   {
@@ -117,7 +117,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A completed run does not name an effect whose result its function has not got.',
     profile: 'calm',
     model: 'workflows',
-    seed: 1,
+    seed: 5,
     places: [{ function: 'noteUnused', change: { returns: 'undefined' } }],
   },
   {
@@ -125,7 +125,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A run whose function has returned waits for a step that has lost a race.',
     profile: 'calm',
     model: 'workflows',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'planReturn', change: { without: 'giveUp' } }],
   },
   {

@@ -22,6 +22,7 @@ import {
   type Program,
   removableNames,
   type StepPart,
+  type Wrapping,
 } from './programs.ts';
 import type { Payment, Service } from './service.ts';
 import { attemptStep, attemptUndo, type Place, planted } from './steps.ts';
@@ -231,7 +232,8 @@ async function saga(scope: Scope, part: Part & { kind: 'saga' }): Promise<Outcom
 }
 
 /** The data of `add` is the number of the signal, and that of `end` is minus its number, less 1. */
-async function readInbox({ flow, worker }: Scope, { style }: InboxPart): Promise<number[]> {
+async function readInbox({ flow, worker }: Scope, part: InboxPart): Promise<number[]> {
+  const { style, wrappings } = part;
   const { roundCount, waitMs } = inboxLimits;
   const numbers: number[] = [];
   let add: Promise<number> | undefined;
@@ -240,9 +242,9 @@ async function readInbox({ flow, worker }: Scope, { style }: InboxPart): Promise
     const options = style === 'timeout' ? { timeout: waitMs } : {};
     if (style !== 'keptBoth') add = undefined;
     if (style === 'newWaits') end = undefined;
-    add ??= flow.waitFor<number>(`add ${round}`, { signal: 'add', ...options });
-    end ??= flow.waitFor<number>(`end ${round}`, { signal: 'end' });
-    const timers = style === 'timeout' ? [] : [flow.sleep(`timer ${round}`, waitMs)];
+    add ??= wrap(wrappings.add, flow.waitFor<number>(`add ${round}`, { signal: 'add', ...options }));
+    end ??= wrap(wrappings.end, flow.waitFor<number>(`end ${round}`, { signal: 'end' }));
+    const timers = style === 'timeout' ? [] : [wrap(wrappings.timer, flow.sleep(`timer ${round}`, waitMs))];
     const data = await Promise.race([add, end, ...timers]).catch((error: unknown) => {
       if (!isKommanderError(error, 'WAIT_TIMEOUT')) throw error;
     });
@@ -253,4 +255,9 @@ async function readInbox({ flow, worker }: Scope, { style }: InboxPart): Promise
     if (data % 2 === 0) await flow.step(`note ${round}`, () => worker.sleep(100));
   }
   return numbers;
+}
+
+function wrap<Value>(wrapping: Wrapping, wait: Promise<Value>): Promise<Value> {
+  if (wrapping === 'then') return wait.then((value) => value);
+  return wrapping === 'async' ? (async () => await wait)() : wait;
 }

@@ -49,10 +49,15 @@ export interface ChildPart extends Program {
 /** The ways in which people write a loop over the signals `add` and `end`. */
 const inboxStyles = ['newWaits', 'keptEnd', 'keptBoth', 'timeout'] as const;
 
+/** What stands between a wait and the race: nothing, `then`, or an asynchronous function. */
+const wrappings = ['none', 'none', 'then', 'async'] as const;
+export type Wrapping = (typeof wrappings)[number];
+
 export interface InboxPart {
   readonly kind: 'inbox';
   readonly name: string;
   readonly style: (typeof inboxStyles)[number];
+  readonly wrappings: Readonly<Record<'add' | 'end' | 'timer', Wrapping>>;
 }
 
 type Leaf = StepPart | CallPart | ChildPart;
@@ -115,11 +120,16 @@ export function drawProgram(random: Random, features: Features): Program {
   const drawing = { random, features, nameCount: 0 };
   const parts = drawParts(drawing, 1);
   const insert = (part: Part): unknown => parts.splice(random.below(parts.length + 1), 0, part);
-  if (features.has('inbox') && random.below(5) === 0)
-    insert({ kind: 'inbox', name: 'inbox', style: oneOf(random, inboxStyles) });
+  if (features.has('inbox') && random.below(5) === 0) insert(drawInbox(random));
   if (features.has('bug') && random.below(8) === 0)
     insert({ kind: 'bug', correctedIn: 1 + random.below(lastVersion) });
   return { body: { kind: 'sequence', parts }, lapCount: drawLapCount(drawing) };
+}
+
+function drawInbox(random: Random): InboxPart {
+  const [add, end] = [oneOf(random, wrappings), oneOf(random, wrappings)];
+  const wrapped = { add, end, timer: oneOf(random, wrappings) };
+  return { kind: 'inbox', name: 'inbox', style: oneOf(random, inboxStyles), wrappings: wrapped };
 }
 
 function drawLapCount({ random, features }: Drawing): number {
