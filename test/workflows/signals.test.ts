@@ -57,6 +57,17 @@ const carts: Record<string, (flow: Flow, reserve: Reserve) => Promise<string[]>>
     }
     return cart.items;
   },
+  async 'races a kept wait against a function'(flow, reserve) {
+    const items: string[] = [];
+    const checkout = flow.waitFor('checkout').then(() => undefined);
+    const next = async (at: number) => await flow.waitFor<string>(`add ${at}`, { signal: 'add' });
+    for (let at = 0; ; at++) {
+      const item = await Promise.race([next(at), checkout]);
+      if (item === undefined) return items;
+      await reserve(at);
+      items.push(item);
+    }
+  },
   async 'waits in functions of its own'(flow, reserve) {
     const items: string[] = [];
     const next = async (signal: string, at: number) => ({

@@ -21,6 +21,8 @@ type Stance = 'listens' | 'yields' | 'deaf';
 export interface Activity {
   /** A step or call is under way. */
   readonly isBusy: boolean;
+  /** Whether a step, call or child is under way that was asked for in this round or earlier. */
+  readonly isBusySince: (round: number) => boolean;
   /** Whether anything is open that ends without a signal, such as a sleep or a child. */
   readonly willWake: () => boolean;
 }
@@ -42,6 +44,8 @@ export class Listeners {
   /** Those rounds of `#passed` whose winner has raced promises that were no answers. */
   readonly #surelyPassed = new Set<number>();
   #signalRound = 0;
+  /** The last round in which a signal has made the function go on. */
+  #reactionRound = 0;
 
   constructor(scene: Scene) {
     this.#scene = scene;
@@ -51,6 +55,7 @@ export class Listeners {
   noteReaction({ task, round }: Asked): void {
     if (task.kind !== 'sleep' && task.kind !== 'signal') return;
     this.#passed.set(round, this.#scene.round);
+    if (task.kind === 'signal') this.#reactionRound = this.#scene.round;
     if (this.#scene.soleWinRound === this.#scene.round) this.#surelyPassed.add(round);
   }
 
@@ -108,7 +113,7 @@ export class Listeners {
     return yielding.length === 0 ? { waits } : { waits, yielding };
   }
 
-  #stanceOf(asked: Asked, { isBusy, willWake }: Activity): Stance {
+  #stanceOf(asked: Asked, { isBusy, isBusySince, willWake }: Activity): Stance {
     const { task, answer, round } = asked;
     // A wait with a name of its own is one of several for its signal, as in a loop.
     const hasSuccessors = task.name !== signalOf(asked);
@@ -123,6 +128,10 @@ export class Listeners {
     if (!isBusy && !(isSure && willWake())) return 'listens';
     if (this.#isPassed(asked) && hasSuccessors) return 'deaf';
     if (this.#isPassed(asked) && !answer.isInContest) return 'yields';
+    // A race looks undecided if a promise that is no answer has won it. One against a step goes on.
+    const { lastRound = 0 } = answer;
+    if (lastRound < this.#reactionRound && answer.isInContest && !isBusySince(lastRound))
+      return 'yields';
     return answer.attention === 'none' ? 'yields' : 'listens';
   }
 

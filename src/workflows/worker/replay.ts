@@ -163,7 +163,9 @@ export class Replay {
       [...this.open.values()].some(
         (asked) => asked.task.kind !== 'signal' && !this.#listeners.hasLost(asked),
       );
-    return this.#listeners.listening({ isBusy, willWake });
+    const isBusySince = (since: number): boolean =>
+      [...this.open.values()].some(({ task, round }) => round <= since && hasEffect(task));
+    return this.#listeners.listening({ isBusy, isBusySince, willWake });
   }
 
   /** Fails the run for a mistake, unless it has made one before. */
