@@ -242,9 +242,13 @@ async function readInbox({ flow, worker }: Scope, part: InboxPart): Promise<numb
     const options = style === 'timeout' ? { timeout: waitMs } : {};
     if (style !== 'keptBoth') add = undefined;
     if (style === 'newWaits') end = undefined;
-    add ??= wrap(wrappings.add, flow.waitFor<number>(`add ${round}`, { signal: 'add', ...options }));
+    add ??= wrap(
+      wrappings.add,
+      flow.waitFor<number>(`add ${round}`, { signal: 'add', ...options }),
+    );
     end ??= wrap(wrappings.end, flow.waitFor<number>(`end ${round}`, { signal: 'end' }));
-    const timers = style === 'timeout' ? [] : [wrap(wrappings.timer, flow.sleep(`timer ${round}`, waitMs))];
+    const timers =
+      style === 'timeout' ? [] : [wrap(wrappings.timer, flow.sleep(`timer ${round}`, waitMs))];
     const data = await Promise.race([add, end, ...timers]).catch((error: unknown) => {
       if (!isKommanderError(error, 'WAIT_TIMEOUT')) throw error;
     });
