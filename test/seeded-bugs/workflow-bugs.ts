@@ -133,7 +133,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A signal goes to its wait while the function has not seen the earlier ones.',
     profile: 'calm',
     model: 'workflows',
-    seed: 1,
+    seed: 3,
     places: [{ function: 'listenerOf', change: { condition: 'always' } }],
   },
   {
