@@ -54,6 +54,7 @@ for (const [what, file] of Object.entries<string | Buffer>({
   'a German Excel': `\ufeffID;Name;Price;\r\n1;${quotedName};1,5;\r\n;;;\r\n`,
   'a first line that names the delimiter': `sep=|\r\nid|name|price\r\n1|${quotedName}|1.5`,
   'UTF-16 with tabs': Buffer.from(`\ufeffid\tname\tprice\r\n1\t${quotedName}\t1.5\r\n`, 'utf16le'),
+  'a file that was typed with spaces': `id, name, price\n1, ${quotedName}, 1.5\n`,
   'an old Mac': `id,name,price\r\r1,${quotedName},1.5\r`,
   'quotes around all fields': `"id","name","price"\r\n"1",${quotedName},"1.5"\r\n`,
   'JSON lines': `\n${JSON.stringify({ price: 1.5, id: 1, name: zoe.name, half: 0.75 })}\r\n\r\n`,
@@ -92,7 +93,7 @@ test('an empty field of a NOT NULL column is its default, or else an empty text'
 });
 
 for (const [file, reason] of [
-  ['id,title\n1,a\n', /line 2: the table items has no column "title".*id, name/],
+  ['id,title\n1,a\n', /line 1: the table items has no column "title".*id, name/],
   ['id,ID\n1,1\n', /named twice/],
   ['id,name\n1,a\n2,b,c\n', /line 3: it has 3 fields, and the first line 2/],
   ['sep=;\r\nid;name\r\n1;"a\r\nb"\r\n\r\nx;"c\r\nd"\r\n', /line 6: "x" does not fit/],

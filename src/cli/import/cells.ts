@@ -48,7 +48,10 @@ export function rowMaker(table: TableShape): (record: FileRecord) => Row {
 /** For each column that the record has, the place of its field. */
 type Places = ReadonlyMap<ColumnShape, number>;
 
-function placesOf({ name: tableName, columns }: TableShape, { line, names }: FileRecord): Places {
+function placesOf(
+  { name: tableName, columns }: TableShape,
+  { namesLine: line, names }: FileRecord,
+): Places {
   const places = new Map<ColumnShape, number>();
   for (const [at, name] of names.entries()) {
     // A spreadsheet may write columns that have only been formatted. `rowOf` sees to their fields.

@@ -24,7 +24,8 @@ export interface Field {
 export interface FileRecord {
   /** The line on which it begins, from 1. */
   readonly line: number;
-  /** The records of a CSV file all have the same array. */
+  /** The line that has its names. */
+  readonly namesLine: number;
   readonly names: readonly string[];
   readonly fields: readonly Field[];
   /** Whether the file's delimiter leaves the comma free to be a decimal mark. */
@@ -144,7 +145,7 @@ function jsonRecord(text: string, line: number): FileRecord {
   if (!isObject(parsed) || Array.isArray(parsed) || exactJson.isRawJSON(parsed))
     throw invalidLine(line, 'it must be an object, with the names of columns');
   const fields = Object.values(parsed).map(jsonField);
-  return { line, names: Object.keys(parsed), fields, mayHaveDecimalComma: false };
+  return { line, namesLine: line, names: Object.keys(parsed), fields, mayHaveDecimalComma: false };
 }
 
 function jsonField(value: unknown): Field {
@@ -159,7 +160,7 @@ async function* csvRecords(texts: AsyncIterable<string>, head: string): AsyncGen
   const named = /^"?sep=(.)"?[\r\n]/i.exec(head)?.[1];
   const delimiter = named ?? delimiterOf(head);
   const isOwnExport = /^"(?:[^"]|"")*"(?:,"(?:[^"]|"")*")*\r\n/.test(head);
-  let names: string[] | undefined;
+  let header: Pick<FileRecord, 'names' | 'namesLine'> | undefined;
   // The parser takes a CR LF within quotes for two lines, so they are counted here.
   let nextLine = named === undefined ? 1 : 2;
   const numbered = (fields: readonly Field[]): Pick<FileRecord, 'line' | 'fields'> => {
@@ -172,6 +173,8 @@ async function* csvRecords(texts: AsyncIterable<string>, head: string): AsyncGen
     record_delimiter: ['\r\n', '\n', '\r'],
     from_line: nextLine,
     max_record_size: recordLengthMax,
+    // A space after a delimiter belongs to the text, unless the names have one too.
+    ltrim: firstLineOf(head).includes(`${delimiter} `),
     relax_column_count: true,
     cast: (text, { quoting }): Field => {
       if (!quoting) return { kind: 'bare', text };
@@ -186,15 +189,9 @@ async function* csvRecords(texts: AsyncIterable<string>, head: string): AsyncGen
       const { line, fields } = parsed as ReturnType<typeof numbered>;
       const isBlank = fields.every(({ kind, text }) => kind === 'bare' && text.trim() === '');
       // Spreadsheets write empty rows, but in an export, these are rows of NULL.
-      if (isBlank && !(isOwnExport && fields.length === names?.length)) continue;
-      if (names === undefined) names = fields.map(({ text }) => text);
-      else
-        yield csvRecord({
-          line,
-          names,
-          fields,
-          mayHaveDecimalComma: delimiter !== ',',
-        });
+      if (isBlank && !(isOwnExport && fields.length === header?.names.length)) continue;
+      if (header === undefined) header = { names: fields.map(({ text }) => text), namesLine: line };
+      else yield csvRecord({ line, ...header, fields, mayHaveDecimalComma: delimiter !== ',' });
     }
   } catch (error) {
     if (!(error instanceof CsvError)) throw error;
@@ -212,12 +209,15 @@ function csvRecord(record: FileRecord): FileRecord {
   );
 }
 
-/** The one that the first line has most often outside of quotes. */
+/** The one that the first line has most often. */
 function delimiterOf(head: string): string {
-  const [first = ''] = head
-    .trimStart()
-    .replace(/"[^"]*"/g, '')
-    .split(/[\r\n]/, 1);
+  const first = firstLineOf(head);
   const countOf = (delimiter: string): number => first.split(delimiter).length;
   return delimiters.reduce((best, each) => (countOf(each) > countOf(best) ? each : best));
+}
+
+/** Without what it has in quotes. */
+function firstLineOf(head: string): string {
+  const unquoted = head.trimStart().replace(/"[^"]*"/g, '_');
+  return unquoted.split(/[\r\n]/, 1)[0] ?? '';
 }
