@@ -8,6 +8,12 @@ import { z } from 'zod';
 import { command, defineMachine, query, type Schema, type StateMachine } from '../../src/index.ts';
 import { testCluster } from '../../src/testing/index.ts';
 import { messageLimits } from '../../src/typed/service/messages/formats.ts';
+import {
+  noteOrigin,
+  type Origins,
+  originLimits,
+  valuesIn,
+} from '../../src/typed/service/messages/origins.ts';
 
 type Run = (state: { notes: unknown[] }, input: unknown) => void;
 
@@ -83,6 +89,42 @@ for (const [name, schemas] of Object.entries({
     await cluster.settle();
     assert.deepEqual(await mended.service(checking).notes(), [{ amount: 299 }]);
   });
+
+test('a message is converted if its sender has converted the value back, or has not converted it', async () => {
+  const Plain = z.object({ to: z.string(), amount: z.number() });
+  const bank = defineMachine({
+    name: 'bank',
+    initial: () => ({ notes: [] as unknown[] }),
+    commands: {
+      pass: command({ input: Transfer }, (_state, transfer, context): void => {
+        context.send(bank.commands.take, transfer);
+      }),
+      passBack: command({ input: Transfer }, (_state, { to, amount }, context): void => {
+        context.send(bank.commands.take, { to, amount: amount / 100 });
+      }),
+      passPlain: command({ input: Plain }, (_state, transfer, context): void => {
+        context.send(bank.commands.take, transfer);
+      }),
+      take: command({ input: Transfer }, (state, { amount }) => note(state, amount)),
+    },
+    queries: { notes: query({}, (state) => state.notes) },
+  });
+  await using cluster = await testCluster({ nodes: 1, machines: { bank } });
+  const service = cluster.node().service(bank);
+  for (const [at, name] of (['pass', 'passBack', 'passPlain'] as const).entries())
+    await service[name]({ to: 'bob', amount: at + 1 }, { waitForMessages: true });
+  assert.deepEqual(await service.notes(), [200, 300]);
+});
+
+test('a replica remembers the origins of only so many messages, and few values of each', () => {
+  const origins: Origins = new Map();
+  const origin = { key: '', command: 'pass', values: [] };
+  for (let position = 0; position <= originLimits.countMax; position++)
+    noteOrigin(origins, position, origin);
+  assert.deepEqual([origins.has(0), origins.has(originLimits.countMax)], [false, true]);
+  const input = { text: 'x'.repeat(100), numbers: Array.from({ length: 1_000 }, (_, at) => at) };
+  assert.deepEqual(valuesIn(input), input.numbers.slice(0, originLimits.valuesMax - 3));
+});
 
 test('a message is converted once if its sender shares only harmless changes with the receiver', async () => {
   // `Transfer` rejects its own output here, which must not make the trimming suspect.

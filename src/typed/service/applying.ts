@@ -32,6 +32,7 @@ import { addRecord, blockerOf } from './journal.ts';
 import { countOtherKeys } from './keys.ts';
 import { isUpgraded, upgradeMarks } from './marks.ts';
 import { decodeMessageStep, type MessageStep, messagesType } from './messages/formats.ts';
+import { noteOrigin, type Origin, valuesIn } from './messages/origins.ts';
 import { allHeld, applyMessageStep } from './messages/receiving.ts';
 import type { SchemaRunner } from './messages/schema-runner.ts';
 import { addMessage, lacksRoom, noteSender, tooManyUnsent } from './messages/sending.ts';
@@ -107,7 +108,7 @@ function plainOutcome(replica: Replica, version: Version, entry: CommittedEntry)
   const { onError, resultCodec } = definition;
   const apply: typeof definition.apply = (state, command, place) => {
     const result = store.running(context, () => definition.apply(state, command, place, context));
-    takeEffects(replica, occasion, context, '');
+    takeEffects(replica, occasion, context, { name: '', input: command, isTimer: false });
     return result;
   };
   return outcomeOf(
@@ -254,12 +255,13 @@ function runCommand(
   noteCommand(replica, occasion);
   let step: Bug = 'apply';
   let outcome: unknown;
+  let input: unknown;
   try {
     const command = version.commands.get(name);
     if (command === undefined)
       throw new TypeError(`a timer has fired "${name}", which version ${version.number} lacks`);
     const otherCount = definition.keyed ? countOtherKeys(store.state, key) : 0;
-    const input = 'inputs' in cause ? inputAt(cause, version.number) : decodeValue(cause.input);
+    input = 'inputs' in cause ? inputAt(cause, version.number) : decodeValue(cause.input);
     const result = store.running(context, () => command(store.state, input, context as never));
     if (definition.keyed && countOtherKeys(store.state, key) !== otherCount)
       reportOtherKey(instance, entry, name);
@@ -290,24 +292,31 @@ function runCommand(
     }
     outcome = failure;
   }
-  takeEffects(replica, occasion, context, name);
+  takeEffects(replica, occasion, context, { name, input, isTimer: timer?.isMessage === false });
   return outcome;
 }
 
 function takeEffects(
-  { store, hasher }: Replica,
+  { store, hasher, schemas }: Replica,
   occasion: Occasion,
   context: Context,
-  command: string,
+  {
+    name,
+    input,
+    isTimer,
+  }: { readonly name: string; readonly input: unknown; readonly isTimer: boolean },
 ): void {
   const { key } = occasion;
+  let origin: Origin | undefined;
   for (const effect of Context.effectsOf(context) ?? []) {
     hasher?.effect(effect);
     if (effect.kind === 'setTimer') store.timers.set(effect.timer);
     else if (effect.kind === 'cancelTimer') store.timers.delete(key, effect.id);
     else if (effect.kind === 'send') {
-      noteSender(store, command);
+      noteSender(store, name);
       addMessage({ ...occasion, store }, key, effect);
+      origin ??= { key, command: isTimer ? undefined : name, values: valuesIn(input) };
+      noteOrigin(schemas.origins, store.header.marks.lastPosition, origin);
     } else addRecord(store, occasion, { key, kind: 'event', name: effect.name, data: effect.data });
   }
 }

@@ -1,7 +1,7 @@
 // Finds the messages that a schema might convert a second time. A command gets its input converted,
 // say from euros to cents, and may pass it on, at once or by way of a timer or the state. Nothing
-// tells such a number from one in euros, so a message fails if its sender converts in the same way
-// as its receiver (docs/internals/messages.md#schemas).
+// tells such a number from one in euros, so a message fails if the command that has sent it
+// converts in the same way as its receiver (docs/internals/messages.md#schemas).
 
 import { isDeepStrictEqual } from 'node:util';
 import { isObject } from '../../../base/plain-object.ts';

@@ -14,8 +14,13 @@ import {
 } from './conversions.ts';
 import { type Message, messageLimits, type Parsed, type Rejection, tooEarly } from './formats.ts';
 
-/** The schemas that may have converted what a sender sends, with the names of their commands. */
-export type SenderSchemas = () => ReadonlyMap<Schema, string>;
+/** What is known of a message's sender. */
+export type SenderSchemas = () => {
+  /** Those that may have converted what it sends, with the names of their commands. */
+  readonly schemas: ReadonlyMap<Schema, string>;
+  /** The values of its own input, as far as they are known. */
+  readonly values: readonly unknown[];
+};
 
 type Step<Result> = ReturnType<Parsing<Result>['next']>;
 
@@ -121,7 +126,10 @@ function* checkConvertedOnce(
 ): Parsing<void> {
   const conversions = yield* unrepeatableConversions(schema, texts);
   if (conversions.length === 0) return;
-  const shared = yield* sharedConversion(senderSchemas(), texts.input, conversions);
+  const { schemas, values } = senderSchemas();
+  // If the receiver gets the very value that the sender has got, the sender has converted it back.
+  const suspects = conversions.filter(({ output }) => !values.includes(output));
+  const shared = yield* sharedConversion(schemas, texts.input, suspects);
   if (shared === undefined) return;
   throw new Error(
     `its schema would convert ${shared.path.join('.') || 'it'}, which the schema of the sender's command ${shared.command} may have converted already; send the converted value to a command whose schema only checks it`,

@@ -13,6 +13,7 @@ import type { ServiceStore } from '../store.ts';
 import type { Versions } from '../versions.ts';
 import { outputOf, type Parsing, partsOf, unrepeatableConversions } from './conversions.ts';
 import { messageLimits, type Parsed } from './formats.ts';
+import type { Origins } from './origins.ts';
 import { awaited, parsing, type SenderSchemas, unparsed } from './parsing.ts';
 
 /** A message before its schemas have run. */
@@ -31,6 +32,8 @@ const overdueCountMax = 1_024;
 
 /** One for each replica. Nothing in it is replicated. */
 export class SchemaRunner {
+  /** The applier adds to them. */
+  readonly origins: Origins = new Map();
   readonly #sender: Versions;
   readonly #store: ServiceStore;
   /** The commands, as `SERVICE NAME`, for which a schema has returned a promise. */
@@ -102,18 +105,23 @@ export class SchemaRunner {
   #senderSchemas({ service, message }: Unparsed): SenderSchemas | undefined {
     if (service === '') return undefined;
     return () => {
+      const found = this.origins.get(message.position);
+      const origin = found?.key === message.from ? found : undefined;
       const isOwn = service === this.#sender.newest.definition.name;
       const sends = this.#store.header.messages?.senders.includes(message.command) === true;
       const schemas = new Map<Schema, string>();
       for (const { commands } of this.#sender.all)
         for (const [name, { options }] of commands) {
           // The receiving command does not count against itself, unless it passes inputs on too.
-          if (options?.input === undefined || (isOwn && !sends && name === message.command))
-            continue;
+          const mayHaveSent =
+            origin?.command === undefined
+              ? !isOwn || sends || name !== message.command
+              : name === origin.command;
+          if (options?.input === undefined || !mayHaveSent) continue;
           for (const part of this.#partsOf(options.input))
             if (!schemas.has(part)) schemas.set(part, name);
         }
-      return schemas;
+      return { schemas, values: origin?.values ?? [] };
     };
   }
 
