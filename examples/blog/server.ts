@@ -1,0 +1,69 @@
+// One process of the blog: a node of the cluster, and a web server that calls it.
+//
+//   node server.ts a
+
+import process from 'node:process';
+import { serve } from '@hono/node-server';
+import { type Context, Hono } from 'hono';
+import { isKommanderError, openNode } from 'kommander';
+import { blog } from './blog.ts';
+
+/** Where the nodes talk, where operators call, and where the visitors do. */
+const members = { a: '127.0.0.1:8101', b: '127.0.0.1:8102', c: '127.0.0.1:8103' };
+const operators = { a: '127.0.0.1:7101', b: '127.0.0.1:7102', c: '127.0.0.1:7103' };
+const visitors = { a: '127.0.0.1:7111', b: '127.0.0.1:7112', c: '127.0.0.1:7113' };
+
+const nodeId = process.argv[2];
+if (nodeId !== 'a' && nodeId !== 'b' && nodeId !== 'c') throw new Error('name the node: a, b or c');
+
+const node = await openNode({
+  nodeId,
+  members,
+  data: `./data/${nodeId}`,
+  http: { listen: operators[nodeId] },
+  backup: { to: './backups' },
+  machines: { blog },
+});
+const service = node.service(blog);
+
+/** A visitor who repeats a request with its key gets the first answer, from any of the nodes. */
+function once({ req }: Context) {
+  const idempotencyKey = req.header('idempotency-key');
+  return idempotencyKey === undefined ? {} : { idempotencyKey };
+}
+
+/** The work of a query ends when its visitor has gone. */
+const whileWanted = ({ req }: Context) => ({ signal: req.raw.signal, timeoutMs: 60_000 });
+
+const app = new Hono()
+  .post('/articles', async (c) => c.json(await service.publish(await c.req.json(), once(c)), 201))
+  .delete('/articles/:slug', async (c) => {
+    await service.remove(c.req.param('slug'), once(c));
+    return c.body(null, 204);
+  })
+  .get('/articles/:slug', async (c) =>
+    c.json(await service.article(c.req.param('slug'), whileWanted(c))),
+  )
+  .get('/articles', async (c) => {
+    const before = c.req.query('before');
+    return c.json(await service.latest(before ? { before: Number(before) } : {}, whileWanted(c)));
+  })
+  .get('/authors', async (c) => c.json(await service.authors(undefined, whileWanted(c))));
+
+app.onError((error, c) => {
+  if (isKommanderError(error, 'COMMAND_REFUSED')) {
+    const { refusal } = error.details;
+    return c.json({ error: refusal }, refusal === 'NOT_FOUND' ? 404 : 409);
+  }
+  if (error instanceof SyntaxError || isKommanderError(error, 'INVALID_ARGUMENT'))
+    return c.json({ error: error.message }, 400);
+  if (isKommanderError(error)) return c.json({ error: error.code }, 503);
+  console.error(error);
+  return c.json({ error: 'INTERNAL' }, 500);
+});
+
+const [hostname, port] = visitors[nodeId].split(':') as [string, string];
+const server = serve({ fetch: app.fetch, hostname, port: Number(port) });
+for (const signal of ['SIGINT', 'SIGTERM'])
+  process.once(signal, () => server.close(() => void node.close()));
+console.log(`${nodeId} serves the blog at http://${visitors[nodeId]}/articles`);

@@ -1,0 +1,157 @@
+// The example `examples/blog` in a directory of its own, on three processes, with visitors who keep
+// publishing and reading. It uses the built package.
+
+import assert from 'node:assert/strict';
+import { type ChildProcess, spawn } from 'node:child_process';
+import { cp, readFile, writeFile } from 'node:fs/promises';
+import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { endOf, root, withFreePorts } from './pages.ts';
+import { until } from './until.ts';
+
+export const nodeIds = ['a', 'b', 'c'] as const;
+export type NodeId = (typeof nodeIds)[number];
+
+export interface Blog extends AsyncDisposable {
+  readonly directory: string;
+  /** The addresses of each node for operators and for visitors. */
+  readonly operators: Readonly<Record<NodeId, string>>;
+  readonly visitors: Readonly<Record<NodeId, string>>;
+  /** What the processes have printed. */
+  log(): string;
+  /** Resolves when the node is ready. */
+  start(nodeId: NodeId): Promise<void>;
+  stop(nodeId: NodeId, signal: NodeJS.Signals): Promise<void>;
+  /** Starts the command line in the directory. It is killed with the nodes. */
+  background(words: readonly string[]): ChildProcess;
+  /** Runs the command line in the directory. @returns what it has printed */
+  kommander(...words: string[]): Promise<string>;
+  /** Replaces a text that a file has once. */
+  edit(file: string, from: string, to: string): Promise<void>;
+}
+
+const commandFile = path.join(root, 'dist/server/main.js');
+
+/** Copies the example, and gives it free ports. No node runs yet. */
+export async function blogIn(directory: string): Promise<Blog> {
+  await cp(path.join(root, 'examples/blog'), directory, { recursive: true });
+  const serverFile = path.join(directory, 'server.ts');
+  const server = await withFreePorts(await readFile(serverFile, 'utf8'));
+  await writeFile(serverFile, server);
+  const addressesIn = (name: string): Record<NodeId, string> => {
+    const [a = '', b = '', c = ''] = server.split(`const ${name} =`)[1]?.match(/127[\d.:]+/g) ?? [];
+    return { a: `http://${a}`, b: `http://${b}`, c: `http://${c}` };
+  };
+  const operators = addressesIn('operators');
+  const env = Object.fromEntries(
+    Object.entries(process.env).filter(([name]) => !name.startsWith('KOMMANDER_')),
+  );
+  const [children, nodes] = [new Set<ChildProcess>(), new Map<NodeId, ChildProcess>()];
+  let log = '';
+
+  function run(words: readonly string[]): ChildProcess {
+    const options = { cwd: directory, env: { ...env, XDG_CONFIG_HOME: directory } };
+    const child = spawn(process.execPath, words, options);
+    children.add(child);
+    child.once('exit', () => children.delete(child));
+    child.stderr.setEncoding('utf8').on('data', (text: string) => {
+      log += text;
+    });
+    return child;
+  }
+
+  async function end(child: ChildProcess | undefined, signal: NodeJS.Signals): Promise<void> {
+    if (child?.kill(signal)) await endOf(child);
+  }
+
+  return {
+    directory,
+    operators,
+    visitors: addressesIn('visitors'),
+    log: () => log,
+    async start(nodeId) {
+      const child = run(['server.ts', nodeId]);
+      nodes.set(nodeId, child);
+      await until(() => {
+        assert.ok(children.has(child), `${nodeId} has ended: ${log}`);
+        return isReady(operators[nodeId]);
+      }, 100);
+    },
+    stop: (nodeId, signal) => end(nodes.get(nodeId), signal),
+    background: (words) => run([commandFile, ...words]),
+    async kommander(...words) {
+      const child = run([commandFile, ...words]);
+      const printing = Array.fromAsync(child.stdout?.setEncoding('utf8') ?? []);
+      assert.equal(await endOf(child), 0, `kommander ${words.join(' ')}: ${log.slice(-2_000)}`);
+      return (await printing).join('');
+    },
+    async edit(file, from, to) {
+      const parts = (await readFile(path.join(directory, file), 'utf8')).split(from);
+      assert.equal(parts.length, 2, `${file} has ${from} once`);
+      await writeFile(path.join(directory, file), parts.join(to));
+    },
+    async [Symbol.asyncDispose]() {
+      await Promise.all([...children].map((child) => end(child, 'SIGKILL')));
+    },
+  };
+}
+
+/** Whether the port of a node says so. */
+export function isReady(url: string): Promise<boolean> {
+  return fetch(`${url}/readyz`).then(
+    ({ ok }) => ok,
+    () => false,
+  );
+}
+
+export interface Visits {
+  /** The slugs that were acknowledged and read back so far. */
+  readonly slugs: readonly string[];
+  /** Waits until so many more articles are published. Rejects if a visitor has met a fault. */
+  more(count: number): Promise<void>;
+  end(): Promise<void>;
+}
+
+/** Visitors publish an article, read it at the next node, and repeat a request that is not answered. */
+export function beginVisits({ visitors }: Blog, visitorCount: number): Visits {
+  const slugs: string[] = [];
+  let [turn, isEnded] = [0, false];
+
+  async function ask(route: string, init?: RequestInit): Promise<Response> {
+    let answer: Response | undefined;
+    await until(async () => {
+      const url = visitors[nodeIds[turn++ % nodeIds.length] as NodeId];
+      answer = await fetch(url + route, init).catch(() => undefined);
+      return answer !== undefined && answer.status !== 503;
+    }, 20);
+    return answer as Response;
+  }
+
+  async function visit(_: unknown, visitor: number): Promise<void> {
+    for (let count = 0; !isEnded; count++, await sleep(50)) {
+      const slug = `visit-${visitor}-${count}`;
+      const body = JSON.stringify({ author: 'Visitor', slug, title: slug, tags: ['new'] });
+      const headers = { 'idempotency-key': slug };
+      const published = await ask('/articles', { method: 'POST', headers, body });
+      assert.equal(published.status, 201, await published.text());
+      const read = await ask(`/articles/${slug}`);
+      assert.partialDeepStrictEqual(await read.json(), { slug, tags: ['new'] });
+      slugs.push(slug);
+    }
+  }
+
+  const visiting = Promise.all(Array.from({ length: visitorCount }, visit));
+  // `more` and `end` report it.
+  visiting.catch(() => {});
+  return {
+    slugs,
+    async more(count) {
+      const wanted = slugs.length + count;
+      await Promise.race([visiting, until(() => slugs.length >= wanted, 20)]);
+    },
+    async end() {
+      isEnded = true;
+      await visiting;
+    },
+  };
+}
