@@ -298,7 +298,7 @@ test('a relative import names a file that exists, with its ending', () => {
     importsOf(file)
       .filter(({ target }) => target.startsWith('.'))
       .filter(({ target }) => {
-        const isComplete = /\.(?:ts|mjs|json)$/.test(target);
+        const isComplete = /\.(?:ts|mjs|json)$|\.versions\/index\.js$/.test(target);
         return !isComplete || !existsSync(path.join(root, resolveImport(file, target)));
       })
       .map(({ at, target }) => `${at} imports ${target}`),

@@ -79,7 +79,7 @@ let endLoad: () => Promise<Record<Load | 'slow', Calls>>;
 
 answerParent<ApplicationRequests>({
   async open({ version, ...settings }) {
-    articles = ([first, second, third][version - 1] ?? first) as typeof first;
+    articles = [first, second, third][version - 1] ?? first;
     node = await openNode({ ...settings, machines: { articles, counter }, logger() {} });
     await node.service(counter).add(undefined, patient);
   },

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { createRequire } from 'node:module';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
+import { compileFunction } from 'node:vm';
 import { functionsProgram, replaceFunctions } from './functions.ts';
 
 const expressions = [
@@ -31,7 +32,10 @@ function valuesWith(replace: typeof replaceFunctions): unknown[] {
 }
 
 test('a child process gets the same times, numbers and errors from SQL as a node', () => {
-  const load = new Function('DatabaseSync', 'require', `return ${functionsProgram.trim()}`);
+  const parameters = ['DatabaseSync', 'require'];
+  const load = compileFunction(`return ${functionsProgram.trim()}`, parameters) as (
+    ...given: unknown[]
+  ) => typeof replaceFunctions;
   const values = valuesWith(load(DatabaseSync, createRequire(import.meta.url)));
   assert.equal(values[0], "'2023-11-14'");
   assert.deepEqual(values, valuesWith(replaceFunctions));

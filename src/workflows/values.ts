@@ -5,7 +5,7 @@ import { isDeepStrictEqual, types } from 'node:util';
 import { KommanderError } from '../index.ts';
 
 /** A write has several values, and the port takes 1 MiB and 64 levels. */
-export const valueLimits = { sizeMax: 262_144, depthMax: 50 } as const;
+const valueLimits = { sizeMax: 262_144, depthMax: 50 } as const;
 
 /** A copy of a value, as a run keeps it. */
 export interface Stored {

@@ -92,7 +92,9 @@ test('a directory that may not be read is not called empty', {
 }, async (t) => {
   const from = await folder(t);
   await chmod(from, 0);
-  const listing = listBackup({ from }).finally(() => chmod(from, 0o700));
+  const listing = listBackup({ from });
+  await Promise.allSettled([listing]);
+  await chmod(from, 0o700);
   await assert.rejects(listing, {
     code: 'BACKUP_STORE_FAILED',
     message: /EACCES.*run as that user/,

@@ -268,7 +268,9 @@ test('an endless statement is stopped while commands go on, and only few run at 
 
 test('EXPLAIN QUERY PLAN shows the plan of any statement, and runs none', async () => {
   const planOf = async (sql: string, ...flags: string[]): Promise<unknown[]> =>
-    (await select(`explain query plan ${sql}`, ...flags)).map((row) => Object(row).detail);
+    (await select(`explain query plan ${sql}`, ...flags)).map(
+      (row) => (row as { detail: unknown }).detail,
+    );
   assert.deepEqual(await planOf('select * from large where show = ?'), ['SCAN bookings']);
   assert.deepEqual(await planOf('delete from bookings where rowid = 1', '--each-partition'), [
     'SEARCH bookings USING INTEGER PRIMARY KEY (rowid=?)',

@@ -255,7 +255,10 @@ export const serverDecoders: readonly Decoder[] = [
     samples: ['"a \\"b\\""\n7\n100', '8e03978e-40d5'].map(textSample),
     decode(bytes) {
       const [key, sequence, age] = textOf(bytes).split('\n');
-      parseIdempotency({ 'idempotency-key': key, 'idempotency-sequence': sequence }, age, 20_000);
+      parseIdempotency({ 'idempotency-key': key, 'idempotency-sequence': sequence }, age, {
+        node: {},
+        sessionMs: 20_000,
+      });
     },
     throws: ['INVALID_ARGUMENT', 'SESSION_EXPIRED'],
     bytesPerByte: 200,

@@ -67,7 +67,7 @@ test('a call at a wrong URL has had no effect, unless the answer leaves that ope
     ports
       .client({ fetch: async () => new Response('<html>', { status }) })
       .service<typeof sums>('sums')
-      .sum(undefined, { idempotencyKey: 'once' });
+      .sum(undefined, { idempotencyKey: 'once' } as never);
   await assert.rejects(sumAt(404), { code: 'TRANSPORT_FAILED', mayHaveCommitted: false });
   await assert.rejects(sumAt(200), { code: 'OUTCOME_UNKNOWN', mayHaveCommitted: true });
 });

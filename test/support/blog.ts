@@ -5,6 +5,8 @@ import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
 import { cp, readFile, writeFile } from 'node:fs/promises';
 import path from 'node:path';
+import type { Readable } from 'node:stream';
+import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { endOf, root, withFreePorts } from './pages.ts';
 import { until } from './until.ts';
@@ -54,8 +56,8 @@ export async function blogIn(directory: string): Promise<Blog> {
     const child = spawn(process.execPath, words, options);
     children.add(child);
     child.once('exit', () => children.delete(child));
-    child.stderr.setEncoding('utf8').on('data', (text: string) => {
-      log += text;
+    child.stderr.setEncoding('utf8').on('data', (printed: string) => {
+      log += printed;
     });
     return child;
   }
@@ -81,9 +83,9 @@ export async function blogIn(directory: string): Promise<Blog> {
     background: (words) => run([commandFile, ...words]),
     async kommander(...words) {
       const child = run([commandFile, ...words]);
-      const printing = Array.fromAsync(child.stdout?.setEncoding('utf8') ?? []);
+      const printing = text(child.stdout as Readable);
       assert.equal(await endOf(child), 0, `kommander ${words.join(' ')}: ${log.slice(-2_000)}`);
-      return (await printing).join('');
+      return await printing;
     },
     async edit(file, from, to) {
       const parts = (await readFile(path.join(directory, file), 'utf8')).split(from);
@@ -112,7 +114,7 @@ export interface Visits {
   end(): Promise<void>;
 }
 
-/** Visitors publish an article, read it at the next node, and repeat a request that is not answered. */
+/** Each visitor publishes an article and reads it at another node, and repeats what fails. */
 export function beginVisits({ visitors }: Blog, visitorCount: number): Visits {
   const slugs: string[] = [];
   let [turn, isEnded] = [0, false];

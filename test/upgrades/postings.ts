@@ -61,7 +61,8 @@ export function plain(value: unknown): unknown {
 }
 
 export function applicationOf(outside: Outside) {
-  const commandOf = (bank: Bank, name: string): Target => Reflect.get(banks[bank].commands, name);
+  const commandOf = (bank: Bank, name: string): Target =>
+    Reflect.get(banks[bank].commands, name) as Target;
   const starting = (id: string, plan: Plan): ReturnType<typeof order.starting> =>
     order.starting(id, plan);
 
@@ -83,7 +84,7 @@ export function applicationOf(outside: Outside) {
       context.emit('posted', { id });
       return posting;
     }
-    function post(state: State, payment: Payment, context: Context): Posting {
+    function post(state: State, payment: Payment, context: Context) {
       const { account, id } = payment;
       const isClosed =
         account.startsWith('closed') && id !== 'open' && ledger.all(state, account).length === 0;

@@ -186,7 +186,7 @@ function runText(run: RunDetails): string {
   const heads = ['step', 'kind', 'status', 'since', 'failures', 'note'];
   const error = run.error === undefined ? '' : `${harmless(run.error)}\n`;
   // A node of release 0.4.0 does not tell what remains.
-  const { remaining = [] }: Partial<RunDetails> = run;
+  const remaining = (run as Partial<RunDetails>).remaining ?? [];
   const remains = remaining.map(({ name, reason, target }) => [
     name ?? '(any step that was running)',
     reasons[reason],

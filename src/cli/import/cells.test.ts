@@ -10,7 +10,7 @@ import type { ColumnShape, TableShape } from '../../http/operators/services/impo
 import type { SqlCell } from '../../http/operators/services/sql.ts';
 import { rowsText } from '../text/rows.ts';
 import { rowMaker } from './cells.ts';
-import { recordLengthMax, recordsIn } from './records.ts';
+import { type FileRecord, recordLengthMax, recordsIn } from './records.ts';
 
 function column(name: string, kind: ColumnShape['kind'], more: Partial<ColumnShape> = {}) {
   const usual = { isPrimary: false, isGenerated: false, isNullable: true, hasDefault: false };
@@ -36,7 +36,7 @@ async function rowsIn(file: string | Buffer, table = items, pieceBytes = 7): Pro
   const pieces = Array.from({ length: Math.ceil(bytes.length / pieceBytes) }, (_, at) =>
     bytes.subarray(at * pieceBytes, (at + 1) * pieceBytes),
   );
-  const records = await Array.fromAsync(recordsIn(Readable.from(pieces)));
+  const records = (await Readable.from(recordsIn(Readable.from(pieces))).toArray()) as FileRecord[];
   return records
     .map(rowMaker(table))
     .map(({ columns, values }) =>

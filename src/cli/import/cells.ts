@@ -103,8 +103,7 @@ function rowOf(table: TableShape, record: FileRecord, places: Places): Row {
 
 function keyOf({ key }: TableShape, line: number, cell: SqlCell | undefined): string | null {
   if (key === null) return null;
-  if (typeof cell === 'string' || Number.isSafeInteger(cell))
-    return String(cell as string | number);
+  if (typeof cell === 'string' || typeof cell === 'number') return String(cell);
   if (typeof cell === 'object' && cell !== null && 'integer' in cell) return cell.integer;
   throw invalidLine(line, `${key} decides the partition of a row; give it a text or an integer`);
 }

@@ -14,7 +14,7 @@ import { temporaryDirectoryOf } from '../temporary-files.ts';
 import { walLimits } from '../write-ahead-log.ts';
 import type { Fetched, Wanted } from './replay.ts';
 
-export const sessionLimits = {
+const sessionLimits = {
   /** For so long entries wait at most, while the process begins its transaction. */
   holdMs: 20,
   /** For so long a query that is usually brief waits for a gap. */

@@ -127,7 +127,7 @@ class Job<Result> implements QueryJob<Outcome> {
 }
 
 /** After a brief run has failed, those of the same name are refused for this time. */
-export const refusedBriefMs = 5_000;
+const refusedBriefMs = 5_000;
 
 /** Of the whole process, like its event loop. */
 let brevity:

@@ -12,7 +12,7 @@ import { optionsOf, someText } from '../options.ts';
 import { askOwn } from './lookup.ts';
 import { type PlanPart, withStatement } from './sql.ts';
 
-export type { ImportMark, ImportStep } from '../../../typed/service/imports.ts';
+export type { ImportMark } from '../../../typed/service/imports.ts';
 export type { ColumnShape, TableShape } from '../../../typed/service/tables.ts';
 export { sqlLimits } from '../../../typed/service/tables.ts';
 

@@ -31,7 +31,11 @@ export function flowsWith(
 ): Workflows {
   const call = async (name: string, ...given: unknown[]): Promise<unknown> => {
     await gate();
-    return await access.call(name, ...given).finally(gate);
+    try {
+      return await access.call(name, ...given);
+    } finally {
+      await gate();
+    }
   };
   const handle = new Proxy({}, { get: (_, name: string) => call.bind(undefined, name) });
   async function* subscribe(_: unknown, options: never): AsyncGenerator {
