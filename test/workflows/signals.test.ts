@@ -129,6 +129,71 @@ for (const isWrapped of [false, true])
     });
   });
 
+type Race = (flow: Flow, at: number) => Promise<unknown>;
+
+const payment: Race = (flow, at) => flow.waitFor(`payment ${at}`, { signal: 'payment' });
+const deadline: Race = (flow, at) => flow.sleep(`deadline ${at}`, '1h');
+const expiry: Race = (flow, at) => flow.waitFor(`other ${at}`, { timeout: '1h' }).catch(() => {});
+const awaiting =
+  (inner: Race): Race =>
+  async (flow, at) =>
+    await inner(flow, at);
+const returning =
+  (inner: Race): Race =>
+  async (flow, at) =>
+    inner(flow, at);
+
+for (const [style, contestants] of Object.entries({
+  'its sleep is in a function': [payment, awaiting(deadline)],
+  'both are awaited in functions': [awaiting(payment), awaiting(deadline)],
+  'both are returned by functions': [returning(payment), returning(deadline)],
+  'all sleeps are timeouts': [awaiting(payment), awaiting(expiry)],
+}))
+  test(`a wait that has lost takes no signal during a further sleep, if ${style}`, async () => {
+    const dunning = defineWorkflow(`dunning-${++count}`, async (flow) => {
+      for (let at = 0; ; at++) {
+        const paid = await Promise.race(contestants.map((each) => each(flow, at)));
+        if (paid !== undefined) return { paid, at };
+        if (style !== 'all sleeps are timeouts') await flow.sleep(`grace ${at}`, '1h');
+        else await flow.waitFor(`grace ${at}`, { timeout: '1h' }).catch(() => {});
+      }
+    });
+    stage.work(dunning);
+    const id = await stage.flows.start(dunning);
+    await stage.cluster.advance(1.5 * hourMs);
+    await stage.flows.signal(dunning, id, 'payment', 30);
+    await stage.cluster.advance(hourMs);
+    assert.deepEqual((await stage.flows.inspect(dunning, id))?.result, { paid: 30, at: 1 });
+  });
+
+type Month = (flow: Flow, at: number, listener: Promise<unknown>) => Promise<unknown>;
+
+const months: [style: string, month: Month, heldHours: number][] = [
+  ['races it', (flow, at, listener) => Promise.race([listener, deadline(flow, at)]), 0],
+  ['sleeps in a function', awaiting(deadline), 0],
+  ['sleeps after a catch', awaiting(expiry), 0],
+  ['sleeps two functions deep', awaiting(awaiting(deadline)), 1],
+];
+
+for (const [style, month, heldHours] of months)
+  test(`a listener gets its signal beside a loop that ${style}`, async () => {
+    const heard: unknown[] = [];
+    const subscription = defineWorkflow(`subscription-${++count}`, async (flow) => {
+      const listen = async (): Promise<never> => {
+        for (let at = 0; ; at++) heard[at] = await payment(flow, at);
+      };
+      const listener = listen();
+      for (let at = 0; ; at++) await month(flow, at, listener);
+    });
+    stage.work(subscription);
+    const id = await stage.flows.start(subscription);
+    await stage.cluster.advance(1.5 * hourMs);
+    await stage.flows.signal(subscription, id, 'payment', 30);
+    await stage.cluster.advance(heldHours * hourMs + 60_000);
+    assert.deepEqual(heard, [30]);
+    await stage.flows.cancel(subscription, id);
+  });
+
 test('a loop of signals is not held back by a loop of timers beside it', async () => {
   const both = defineWorkflow('both', (flow) => {
     const listen = async (): Promise<unknown> => await flow.waitFor('line 0', { signal: 'line' });

@@ -5,6 +5,10 @@
 // and calls nothing. `Promise.race`, `all` and `any` read it too, and then call `then`. They give
 // every contestant the same function that settles them, so once one contestant has called that
 // function, the others have lost.
+//
+// A race of asynchronous functions calls nothing here. But the standard also fixes the number of
+// microtasks: the function that awaits an answer goes on in the first, its caller in the second,
+// and whoever races it in the third at the earliest.
 
 import { must } from '../../base/assert.ts';
 
@@ -18,8 +22,11 @@ export interface Scene {
   readonly called: WeakSet<object>;
   /** How many answers take part in each of them, by the callback that rejects it. */
   readonly contestants: WeakMap<object, number>;
-  /** The last round in which an answer has ended a contest whose other promises were no answers. */
-  soleWinRound?: number;
+  /**
+   * The last round whose outcome may have won a race against asynchronous functions, and so against
+   * the answers that they wait for.
+   */
+  hiddenWinRound?: number;
 }
 
 /** Whether the function waits for an answer, has left it behind in a race, or has done neither. */
@@ -85,6 +92,22 @@ export class Answer<Value = never> extends Promise<Value> {
     return isOpen === true || this.#derived?.some(({ isInContest }) => isInContest) === true;
   }
 
+  /** Whether it takes part in an undecided contest whose other promises are no answers. */
+  get isSoleContestant(): boolean {
+    const isSole = (contest: Contest): boolean =>
+      !this.#isDecided(contest) && this.#scene.contestants.get(contest[1]) === 1;
+    return (
+      this.#contests?.some(isSole) === true ||
+      this.#derived?.some(({ isSoleContestant }) => isSoleContestant) === true
+    );
+  }
+
+  /** Whether an asynchronous function awaits or returns it, and so may hide it from a race. */
+  get mayBeHidden(): boolean {
+    if (this.#awaitCount > 0 || this.#isAdopted) return true;
+    return this.#derived?.some(({ mayBeHidden }) => mayBeHidden) === true;
+  }
+
   /** It counts what the function has done with the promises that were made of this one. */
   get attention(): Attention {
     if (this.#awaitCount > 0 || this.#hasWon) return 'awaited';
@@ -100,12 +123,14 @@ export class Answer<Value = never> extends Promise<Value> {
 
   fulfil(value: Value): void {
     this.#resolve(value);
+    this.#watchForHiddenWin();
   }
 
   /** The replay reports a rejection that nobody awaits, so Node.js must not. */
   fail(error: unknown): void {
     void this.#plainThen(undefined, () => {});
     this.#reject(error);
+    this.#watchForHiddenWin();
   }
 
   // biome-ignore lint/suspicious/noThenProperty: It is a promise.
@@ -122,7 +147,9 @@ export class Answer<Value = never> extends Promise<Value> {
     this.#derived.push(derived as Answer<unknown>);
     const settleWith = (work: () => unknown): void => {
       try {
-        derived.#resolve(work() as Result);
+        const result = work();
+        derived.#resolve(result as Result);
+        if (!(result instanceof Promise)) derived.#watchForHiddenWin();
       } catch (error) {
         derived.#reject(error);
       }
@@ -153,7 +180,7 @@ export class Answer<Value = never> extends Promise<Value> {
     const call = <Given, Called>(callback: (given: Given) => Called, given: Given): Called => {
       this.#hasWon ||= !this.#isDecided(contest);
       this.#scene.called.add(callback);
-      if (contestants.get(onError) === 1) this.#scene.soleWinRound = this.#scene.round;
+      if (contestants.get(onError) === 1) this.#scene.hiddenWinRound = this.#scene.round;
       return callback(given);
     };
     const onOwnValue = (value: Value): Result | PromiseLike<Result> => call(onValue, value);
@@ -163,6 +190,20 @@ export class Answer<Value = never> extends Promise<Value> {
     // decides a race of settled promises, and stored runs must decide theirs as they first did.
     const delayed = this.#plainThen<Value, never>().then((value) => value);
     return delayed.then(onOwnValue, onOwnError);
+  }
+
+  get #isAdopted(): boolean {
+    return this.#mayBeAdopted && this.#lastRound === undefined;
+  }
+
+  /** Called as it settles. Marks the round just before a race could go on with its outcome. */
+  #watchForHiddenWin(): void {
+    const mark = (): void => {
+      this.#scene.hiddenWinRound = this.#scene.round;
+    };
+    // The function that has returned it is settled by now, which is one microtask ahead.
+    if (this.#isAdopted) void Promise.resolve().then(mark);
+    else if (this.#awaitCount > 0) void Promise.resolve().then().then(mark);
   }
 
   #isDecided(contest: Contest): boolean {

@@ -41,8 +41,10 @@ export class Listeners {
    * The waits that have probably lost, and the round in which a later one has taken their signal.
    */
   readonly #replaced = new Map<Asked, number>();
-  /** Those rounds of `#passed` whose winner has raced promises that were no answers. */
-  readonly #surelyPassed = new Set<number>();
+  /** Those rounds of `#passed` whose winner seems to have raced asynchronous functions. */
+  readonly #raced = new Set<number>();
+  /** What the function has asked for in the last round in which it has asked for anything. */
+  #latest: Asked[] = [];
   #signalRound = 0;
   /** The last round in which a signal has made the function go on. */
   #reactionRound = 0;
@@ -56,7 +58,11 @@ export class Listeners {
     if (task.kind !== 'sleep' && task.kind !== 'signal') return;
     this.#passed.set(round, this.#scene.round);
     if (task.kind === 'signal') this.#reactionRound = this.#scene.round;
-    if (this.#scene.soleWinRound === this.#scene.round) this.#surelyPassed.add(round);
+    if (this.#scene.hiddenWinRound !== this.#scene.round) return;
+    // A wait that a whole further turn has not replaced runs beside the loop, and is no part of it.
+    for (const earlier of this.#raced)
+      if ((this.#passed.get(earlier) ?? 0) <= round) this.#raced.delete(earlier);
+    this.#raced.add(round);
   }
 
   /**
@@ -75,7 +81,11 @@ export class Listeners {
     );
   }
 
+  /** The function has asked for a step or wait of any kind. */
   add(asked: Asked): void {
+    if (this.#latest[0]?.round === asked.round) this.#latest.push(asked);
+    else this.#latest = [asked];
+    if (asked.task.kind !== 'signal') return;
     const signal = signalOf(asked);
     for (const earlier of this.#earlierWaitsFor(signal))
       if (this.#isPassed(earlier)) this.#replaced.set(earlier, this.#scene.round);
@@ -124,8 +134,8 @@ export class Listeners {
     }
     const sinceRound = Math.max(this.#passed.get(round) ?? round, this.#signalRound);
     if (this.#scene.round - sinceRound >= guessedRoundsMax) return 'listens';
-    const isSure = this.#surelyPassed.has(round) && this.#isPassed(asked);
-    if (!isBusy && !(isSure && willWake())) return 'listens';
+    const seemsLost = this.#raced.has(round) && this.#isPassed(asked) && !this.#isRacedAgain(asked);
+    if (!isBusy && !(seemsLost && (willWake() || this.#hasLaterTimeout(asked)))) return 'listens';
     if (this.#isPassed(asked) && hasSuccessors) return 'deaf';
     if (this.#isPassed(asked) && !answer.isInContest) return 'yields';
     // A race looks undecided if a promise that is no answer has won it. One against a step goes on.
@@ -133,6 +143,26 @@ export class Listeners {
     if (lastRound < this.#reactionRound && answer.isInContest && !isBusySince(lastRound))
       return 'yields';
     return answer.attention === 'none' ? 'yields' : 'listens';
+  }
+
+  /** Whether the function has gone on to a wait that ends at the latest by its timeout. */
+  #hasLaterTimeout({ round }: Asked): boolean {
+    const isLater = (other: Asked): boolean =>
+      other.round >= (this.#passed.get(round) ?? Infinity) && !this.hasLost(other);
+    return this.#all().some((other) => other.task.wait?.afterMs !== undefined && isLater(other));
+  }
+
+  #all(): Asked[] {
+    return [...this.#waits.values()].flatMap((own) => [...own]);
+  }
+
+  /** Whether the function now races an earlier promise, behind which only this wait can be. */
+  #isRacedAgain(asked: Asked): boolean {
+    if (!this.#latest.some(({ answer }) => answer.isSoleContestant)) return false;
+    const others = [...this.#all(), ...this.#latest];
+    return others.every(
+      (other) => other === asked || !other.answer.mayBeHidden || this.hasLost(other),
+    );
   }
 
   #isPassed({ answer, round }: Asked): boolean {

@@ -253,7 +253,7 @@ export class Replay {
     this.#unasked.delete(name);
     const asked = this.add(task);
     if (hasEffect(task)) this.effects.push(asked);
-    if (task.kind === 'signal') this.#listeners.add(asked);
+    this.#listeners.add(asked);
     return asked.answer;
   }
 
