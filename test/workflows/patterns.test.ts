@@ -52,6 +52,31 @@ test('a run that continues as new keeps its unread signals, and undoes only its 
   assert.deepEqual(undone, ['bad']);
 });
 
+test('a child that is undone names what it has done before it continued as new', async () => {
+  const undone: number[] = [];
+  const nights = defineWorkflow('nights', async (flow, night: number): Promise<void> => {
+    await flow.step(`book ${night}`, () => night, { undo: (booked) => undone.push(booked) });
+    if (night < 3) await flow.continueAsNew(night + 1);
+  });
+  const stay = defineWorkflow('stay', async (flow) => {
+    await flow.child('nights', nights, 1, { undo: true });
+    assert.ok(await flow.waitFor('paid'));
+  });
+  stage.work(stay, nights);
+  const id = await stage.flows.start(stay);
+  await stage.flows.signal(stay, id, 'paid', false);
+  const { remaining } = await reached(stage, [stay, id], 'failed');
+  const [child] = await stage.flows.list({ workflow: 'nights', unsettled: true });
+  assert.deepEqual(undone, [3]);
+  assert.deepEqual(remaining, [
+    { name: 'nights', reason: 'not-undone', target: `nights/${child?.id}` },
+  ]);
+  assert.deepEqual((await stage.flows.inspect(nights, child?.id ?? ''))?.remaining, [
+    { name: 'book 1', reason: 'not-undone' },
+    { name: 'book 2', reason: 'not-undone' },
+  ]);
+});
+
 test('a trip that fails undoes its completed children, and a retry books them again', async () => {
   const log: string[] = [];
   const trip = { isSoldOut: true };

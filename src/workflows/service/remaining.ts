@@ -56,9 +56,23 @@ export function effectsIn(history: readonly Change[], hasReturned: boolean): Rem
   });
 }
 
+/** The effects whose results a function has used, and that a failure would now undo. */
+export function usedIn(history: readonly Change[]): RemainingEffect[] {
+  const unused = new Set(effectsIn(history, true).map(({ name }) => name));
+  return effectsIn(history, false).filter(
+    ({ name, reason }) => reason === 'not-undone' && !unused.has(name),
+  );
+}
+
 /** What remains of a run that has ended. */
-export function remainingOf({ history, status, continuation }: Run): RemainingEffect[] {
-  return [...(continuation?.remaining ?? []), ...effectsIn(history, status === 'completed')];
+export function remainingOf(run: Run): RemainingEffect[] {
+  const { history, status, continuation } = run;
+  const present = effectsIn(history, status === 'completed');
+  return [...(continuation?.remaining ?? []), ...beyondUndoIn(run), ...present];
+}
+
+function beyondUndoIn({ status, continuation }: Run): readonly RemainingEffect[] {
+  return status === 'completed' ? [] : (continuation?.beyondUndo ?? []);
 }
 
 /** The one reason that stands for all that a child has left. */
@@ -71,7 +85,9 @@ export function worstOf(remaining: readonly RemainingEffect[]): NonNullable<Chan
  * Whether a run that has ended needs an operator. An undo is how the code says that an effect
  * matters. What a child has left is the child's to report.
  */
-export function isUnsettled({ history, status }: Run): boolean {
+export function isUnsettled(run: Run): boolean {
+  const { history, status } = run;
+  if (beyondUndoIn(run).length > 0) return true;
   if (!history.some(({ hasUndo }) => hasUndo)) return false;
   return [...accountsOf(history).values()].some(
     (account) =>

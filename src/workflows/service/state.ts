@@ -240,6 +240,8 @@ export interface Continuation {
   readonly inputSize: number;
   /** What the earlier histories have left, newest last. */
   readonly remaining: readonly RemainingEffect[];
+  /** Of a child with an undo: their other effects, which remain if the run does not complete. */
+  readonly beyondUndo?: readonly RemainingEffect[];
 }
 
 /** A step that a worker has begun. */

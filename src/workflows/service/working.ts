@@ -6,7 +6,7 @@ import { type Stored, stored } from '../values.ts';
 import type { Late, Renew, Running, Save, Take } from './inputs.ts';
 import { releaseChildren } from './messages.ts';
 import { firstWaitOf } from './packed-runs.ts';
-import { accountsOf, effectsIn } from './remaining.ts';
+import { accountsOf, effectsIn, usedIn } from './remaining.ts';
 import {
   arrive,
   closeWaits,
@@ -171,6 +171,7 @@ function continueAsNew(turn: Turn, run: Run, { value: input, size: inputSize }: 
   noteUnused(turn, run, arrived);
   releaseChildren(turn, run);
   const remaining = [...(before?.remaining ?? []), ...effectsIn(run.history, true)];
+  const beyondUndo = [...(before?.beyondUndo ?? []), ...(run.isPinned ? usedIn(run.history) : [])];
   for (const { size } of run.history) run.size -= size;
   run.size += inputSize - (before?.inputSize ?? 0);
   run.stamp = turn.context.newId();
@@ -179,6 +180,7 @@ function continueAsNew(turn: Turn, run: Run, { value: input, size: inputSize }: 
     input,
     inputSize,
     remaining: remaining.slice(-limits.carriedMax),
+    ...(beyondUndo.length > 0 && { beyondUndo: beyondUndo.slice(-limits.carriedMax) }),
   };
   run.history = [];
   run.waits = undefined;
