@@ -132,9 +132,9 @@ export interface Workflows extends AsyncDisposable {
   /** How many runs each workflow has in each status. */
   counts(): Promise<RunCounts[]>;
   /**
-   * Replays all unfinished runs with these workflows, and gives those that would be stuck or fail,
-   * or whose calls and children have had other inputs, each with the reason as its `error`. It runs
-   * no step, and writes nothing.
+   * Replays all unfinished runs with these workflows, and the completed children that they may
+   * undo. Gives those that would be stuck or fail, or whose calls and children have had other
+   * inputs, each with the reason as its `error`. It runs no step, and writes nothing.
    */
   check(workflows: readonly Workflow[]): Promise<RunSummary[]>;
   /** Stops the workers, and ends all waits with NODE_CLOSED. Call it before you close the node. */

@@ -5,6 +5,7 @@ import * as v from 'valibot';
 import type { Client } from '../client/with-recipes.ts';
 import { isKommanderError, KommanderError, type KommanderNode } from '../index.ts';
 import type { Workflows } from './api.ts';
+import { check } from './check.ts';
 import { byName, type Workflow } from './definition.ts';
 import { Link } from './link.ts';
 import { aFlag, checkOptions, msOf, type Rule, whole } from './options.ts';
@@ -12,10 +13,7 @@ import { Results } from './results.ts';
 import type { Start } from './service/inputs.ts';
 import type { Started } from './service/operating.ts';
 import { keyOf, type RunName } from './service/state.ts';
-import type { RunSummary } from './service/views.ts';
 import { invalid, stored } from './values.ts';
-import { changedInputOf } from './worker/accounting.ts';
-import { Replay } from './worker/replay.ts';
 import { RunWorker } from './worker/worker.ts';
 
 const startRules: Record<string, Rule> = { id: [v.string(), 'a text'] };
@@ -152,31 +150,4 @@ function closedError(): KommanderError {
     code: 'NODE_CLOSED',
     mayHaveCommitted: false,
   });
-}
-
-async function check(link: Link, all: readonly Workflow[]): Promise<RunSummary[]> {
-  const workflows = byName(all);
-  const problemOf = async (run: RunSummary): Promise<string | undefined> => {
-    const workflow = workflows.get(run.workflow);
-    if (workflow === undefined) return `the code has no workflow ${run.workflow}`;
-    const script = await link.service.script({ workflow: run.workflow, id: run.id });
-    const entries = script && (await link.entriesOf(script, 0, script));
-    if (script === undefined || entries === undefined) return undefined;
-    const replay = new Replay(workflow, script);
-    for (const entry of entries) replay.note(entry);
-    await replay.advance();
-    const mistake = replay.records.stop === undefined ? replay.mistake : undefined;
-    return replay.mismatch() ?? mistake?.error.message ?? changedInputOf(replay);
-  };
-  const found = new Map<string, RunSummary>();
-  for (const status of ['waiting', 'ready', 'running', 'stuck'] as const) {
-    let page = await link.service.list({ status, limit: 1_000 });
-    while (page.length > 0) {
-      const errors = await Promise.all(page.map(problemOf));
-      for (const [at, run] of page.entries())
-        if (errors[at] !== undefined) found.set(run.cursor, { ...run, error: errors[at] });
-      page = await link.service.list({ status, limit: 1_000, before: page.at(-1)?.cursor });
-    }
-  }
-  return [...found.values()];
 }

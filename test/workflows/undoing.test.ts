@@ -46,6 +46,31 @@ test('after a new price, check names the call, and its undo refunds the old pric
   assert.equal(await stage.balanceOf('ada'), 0);
 });
 
+test('check names a completed grandchild that the new code could no longer undo', async () => {
+  const code = (step: string) => {
+    const seat = defineWorkflow('seat', (flow) => flow.step(step, () => {}, { undo: () => {} }));
+    const leg = defineWorkflow('leg', (flow) =>
+      flow.child('seat', seat, undefined, { undo: true }),
+    );
+    const journey = defineWorkflow('journey', async (flow) => {
+      await flow.child('leg', leg, undefined, { undo: true });
+      await flow.waitFor('paid');
+    });
+    return [journey, leg, seat] as const;
+  };
+  const misfits = async (step: string): Promise<string[]> =>
+    (await stage.flows.check(code(step)))
+      .filter(({ workflow }) => ['journey', 'leg', 'seat'].includes(workflow))
+      .map(({ workflow, status }) => `${workflow} ${status}`);
+  stage.work(...code('hold'));
+  const id = await stage.flows.start('journey');
+  await stage.cluster.advance(60_000);
+  assert.deepEqual([await misfits('hold'), await misfits('reserve')], [[], ['seat completed']]);
+  await stage.flows.signal('journey', id, 'paid');
+  await stage.flows.result('journey', id);
+  assert.deepEqual(await misfits('reserve'), []);
+});
+
 test('the undo of another command does not run, until the earlier code is back', async () => {
   const first = stage.work(plan('swapped', 100));
   await paid('swapped', 'bob');

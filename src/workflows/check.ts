@@ -1,0 +1,64 @@
+// `workflows.check`: replays stored runs with other code, and runs none of their steps.
+
+import { byName, type Workflow } from './definition.ts';
+import type { Link } from './link.ts';
+import { isUndo, type RunName } from './service/state.ts';
+import type { RunSummary } from './service/views.ts';
+import { changedInputOf } from './worker/accounting.ts';
+import type { Records } from './worker/records.ts';
+import { Replay } from './worker/replay.ts';
+
+/** The unfinished runs, and the children that they may undo, which do not fit the code. */
+export async function check(link: Link, all: readonly Workflow[]): Promise<RunSummary[]> {
+  const workflows = byName(all);
+  const found = new Map<string, RunSummary>();
+  const misfitsOf = async (run: RunSummary): Promise<RunSummary[]> => {
+    const workflow = workflows.get(run.workflow);
+    const replay = workflow && (await replayOf(link, workflow, run));
+    const error = workflow
+      ? replay && problemIn(replay)
+      : `the code has no workflow ${run.workflow}`;
+    const misfits: RunSummary[] = error === undefined ? [] : [{ ...run, error }];
+    for (const name of replay === undefined ? [] : undoableChildrenIn(replay.records)) {
+      const child = await link.service.inspect(name);
+      if (child?.status !== 'completed') continue;
+      const { workflow: own, id, status, startedAtMs, sinceMs, cursor } = child;
+      misfits.push(
+        ...(await misfitsOf({ workflow: own, id, status, startedAtMs, sinceMs, cursor })),
+      );
+    }
+    return misfits;
+  };
+  for (const status of ['waiting', 'ready', 'running', 'stuck'] as const) {
+    let page = await link.service.list({ status, limit: 1_000 });
+    while (page.length > 0) {
+      for (const run of (await Promise.all(page.map(misfitsOf))).flat()) found.set(run.cursor, run);
+      page = await link.service.list({ status, limit: 1_000, before: page.at(-1)?.cursor });
+    }
+  }
+  return [...found.values()];
+}
+
+/** Undefined if the run was removed or retried meanwhile. */
+async function replayOf(link: Link, workflow: Workflow, run: RunName): Promise<Replay | undefined> {
+  const script = await link.service.script({ workflow: run.workflow, id: run.id });
+  const entries = script && (await link.entriesOf(script, 0, script));
+  if (script === undefined || entries === undefined) return undefined;
+  const replay = new Replay(workflow, script);
+  for (const entry of entries) replay.note(entry);
+  await replay.advance();
+  return replay;
+}
+
+function problemIn(replay: Replay): string | undefined {
+  const mistake = replay.records.stop === undefined ? replay.mistake : undefined;
+  return replay.mismatch() ?? mistake?.error.message ?? changedInputOf(replay);
+}
+
+/** These have completed, but their undo replays their function. */
+function undoableChildrenIn(records: Records): RunName[] {
+  return records.entries
+    .filter(({ kind, state, hasUndo }) => kind === 'child' && state === 'waiting' && hasUndo)
+    .filter(({ name }) => !isUndo(name) && records.successOf(name) !== undefined)
+    .map(({ target = '', key = '' }) => ({ workflow: target, id: key }));
+}
