@@ -6,7 +6,7 @@ import { type ErrorCode, KommanderError } from '../index.ts';
 /** The bounds of what is kept. Lengths are in characters. */
 export const problemLimits = {
   messageLengthMax: 1_024,
-  /** The messages of an error and of its causes that are joined. */
+  /** Of the chain of an error and its causes. */
   causesMax: 4,
   fieldsMax: 16,
   /** Of a name, a code, and the name of a field. */
@@ -17,6 +17,13 @@ export const problemLimits = {
 /** A property of an error that is kept. Objects are not: they often hold requests and secrets. */
 export type Field = string | number | boolean | null;
 
+/** What is kept of an error's cause. It is short, because a problem must fit into a message. */
+export interface Cause {
+  readonly name: string;
+  readonly message: string;
+  readonly code?: string | number | undefined;
+}
+
 /** What is kept of an error. */
 export interface Problem {
   readonly name: string;
@@ -25,6 +32,8 @@ export interface Problem {
   readonly refusal?: string | undefined;
   /** Further properties, such as `status` or a numeric `code`. Of a KommanderError, its details. */
   readonly fields?: Readonly<Record<string, Field>> | undefined;
+  /** Its `cause`, then the cause of that, and so on. `fetch` has its `code` there. */
+  readonly causes?: readonly Cause[] | undefined;
 }
 
 /** The errors that JavaScript throws for a mistake in a program. */
@@ -35,22 +44,24 @@ const bugClasses = new Map<string, ErrorConstructor>([
   ['SyntaxError', SyntaxError],
 ]);
 
+const causedBy = '; caused by ';
+
 /** The properties that are no fields. */
 const reservedNames = new Set(['name', 'message', 'stack', 'cause', 'refusal', '__proto__']);
 
 /** What is kept of anything that was thrown. Never throws. */
 export function problemOf(thrown: unknown): Problem {
-  const short = (text: unknown): string | undefined =>
-    typeof text === 'string' ? text.slice(0, problemLimits.nameLengthMax) : undefined;
   try {
     const { name, code, details } = Object(thrown) as KommanderError;
     const fields = name === 'KommanderError' ? fieldsOf(details) : fieldsOf(thrown);
+    const causes = causesOf(thrown);
     return {
       name: short(name) ?? 'Error',
       message: messageOf(thrown).slice(0, problemLimits.messageLengthMax),
       code: short(code),
       refusal: short(details?.refusal),
       ...(fields && { fields }),
+      ...(causes.length > 0 && { causes }),
     };
   } catch {
     // A getter of the application has thrown.
@@ -64,14 +75,14 @@ export function ownProblem(code: ErrorCode, message: string, refusal?: string): 
 }
 
 /** The error that a function gets in place of the one that was thrown. */
-export function errorOf({ name, message, code, refusal, fields }: Problem, cause?: unknown): Error {
+export function errorOf(problem: Problem, cause: unknown = chainOf(problem.causes)): Error {
+  const { name, message, code, refusal, fields } = problem;
   if (name === 'KommanderError' && code !== undefined) {
     const details = { ...fields, ...(refusal !== undefined && { refusal }) };
     const options = { code: code as ErrorCode, details, cause, mayHaveCommitted: false };
     return new KommanderError(message, options);
   }
-  const error = new (bugClasses.get(name) ?? Error)(message);
-  return Object.assign(error, { name }, code === undefined ? {} : { code }, fields);
+  return Object.assign(plainErrorOf({ name, message, code }, cause), fields);
 }
 
 /** Whether an error tells of a mistake in the program, and not of a decision or an outage. */
@@ -86,8 +97,42 @@ export function isInDoubt(problem: Problem | undefined): boolean {
 }
 
 /** What a problem adds to the size of its entry. */
-export function problemSizeOf({ message, fields }: Problem): number {
-  return message.length + (fields === undefined ? 0 : JSON.stringify(fields).length);
+export function problemSizeOf({ message, fields, causes }: Problem): number {
+  const lengthOf = (part: unknown): number =>
+    part === undefined ? 0 : JSON.stringify(part).length;
+  return message.length + lengthOf(fields) + lengthOf(causes);
+}
+
+function short(text: unknown): string | undefined {
+  return typeof text === 'string' ? text.slice(0, problemLimits.nameLengthMax) : undefined;
+}
+
+function plainErrorOf({ name, message, code }: Cause, cause: unknown): Error {
+  const error = new (bugClasses.get(name) ?? Error)(message, cause === undefined ? {} : { cause });
+  return Object.assign(error, { name }, code === undefined ? {} : { code });
+}
+
+function chainOf(causes: readonly Cause[] = []): Error | undefined {
+  return causes.reduceRight<Error | undefined>(
+    (inner, cause) => plainErrorOf(cause, inner),
+    undefined,
+  );
+}
+
+function causesOf(thrown: unknown): Cause[] {
+  const causes: Cause[] = [];
+  let next = (Object(thrown) as Error).cause;
+  while (causes.length + 1 < problemLimits.causesMax) {
+    const { name, message, code, cause } = Object(next) as Record<string, unknown>;
+    if (typeof message !== 'string') break;
+    causes.push({
+      name: short(name) ?? 'Error',
+      message: message.slice(0, problemLimits.fieldLengthMax),
+      code: Number.isFinite(code) ? (code as number) : short(code),
+    });
+    next = cause;
+  }
+  return causes;
 }
 
 function messageOf(thrown: unknown): string {
@@ -96,10 +141,11 @@ function messageOf(thrown: unknown): string {
   let next = cause as { message?: unknown; cause?: unknown } | undefined;
   for (let count = 1; count < problemLimits.causesMax && next; count++) {
     const text = typeof next === 'string' ? next : next.message;
-    if (typeof text === 'string') texts.push(text);
+    // The copy of an error has the messages of its causes in its own.
+    if (typeof text === 'string' && !texts[0]?.includes(causedBy + text)) texts.push(text);
     next = next.cause as typeof next;
   }
-  return texts.join('; caused by ') || String(thrown);
+  return texts.join(causedBy) || String(thrown);
 }
 
 function fieldsOf(source: unknown): Record<string, Field> | undefined {

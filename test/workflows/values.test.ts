@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { createClient } from '../../src/client/with-recipes.ts';
 import { systemClock } from '../../src/index.ts';
 import { defineWorkflow, openWorkflows, workflowMachine } from '../../src/workflows/index.ts';
-import { problemLimits, problemOf } from '../../src/workflows/problems.ts';
+import { errorOf, problemLimits, problemOf } from '../../src/workflows/problems.ts';
 import { Reporter, warningLimits } from '../../src/workflows/worker/reporting.ts';
 import { eventually } from '../server/support.ts';
 import { portCluster, portTokens } from '../support/port-cluster.ts';
@@ -61,6 +61,35 @@ test('the error of a step keeps its class and plain properties, up to its parent
   const expected = [true, { name: 'RangeError', ...properties }];
   assert.deepEqual(await stage.flows.run(parent), expected);
   assert.deepEqual(await stage.flows.run(signUp).catch(seenCause), expected);
+});
+
+test('the error of a step keeps the codes of its first causes, also in a replay', async () => {
+  const socket = Object.assign(new Error('reset', { cause: new Error('deep') }), { code: 104 });
+  const request = Object.assign(new Error('closed', { cause: socket }), { code: 'UND_ERR_SOCKET' });
+  const fetching = new TypeError('fetch failed', { cause: request });
+  const chain = (error: Error & { code?: unknown }): unknown[] => [
+    error.code ?? error.name,
+    ...(error.cause instanceof Error ? chain(error.cause) : []),
+  ];
+  const quote = defineWorkflow('quote', async (flow) => {
+    const ask = () => Promise.reject(new Error('no quote', { cause: fetching }));
+    const seen = await flow.step('ask', ask, { attempts: 1 }).catch(chain);
+    await flow.waitFor('go');
+    return seen;
+  });
+  const first = stage.work(quote);
+  const id = await stage.flows.start(quote);
+  await reached(stage, [quote, id], 'waiting');
+  await first.stop();
+  stage.work(quote);
+  await stage.flows.signal(quote, id, 'go');
+  const expected = ['Error', 'TypeError', 'UND_ERR_SOCKET', 104];
+  assert.deepEqual(await stage.flows.result(quote, id), expected);
+});
+
+test('the copy of an error that is thrown again does not repeat its causes', () => {
+  const problem = problemOf(new TypeError('fetch failed', { cause: new Error('reset') }));
+  assert.equal(problemOf(errorOf(problem)).message, 'fetch failed; caused by reset');
 });
 
 test('an error keeps a bounded number of short properties, and always its code', () => {

@@ -137,6 +137,11 @@ export interface Listing {
 
 const field = v.nullable(v.union([longText, v.number(), v.boolean()]));
 const fields = v.pipe(v.record(longText, field), v.maxEntries(problemLimits.fieldsMax));
+const cause = v.object({
+  name: longText,
+  message: longText,
+  code: v.optional(v.union([longText, v.number()])),
+});
 
 const change = v.object({
   name: entryName,
@@ -150,6 +155,7 @@ const change = v.object({
       code: v.optional(longText),
       refusal: v.optional(longText),
       fields: v.optional(fields),
+      causes: v.optional(v.pipe(v.array(cause), v.maxLength(problemLimits.causesMax))),
     }),
   ),
   target: short,

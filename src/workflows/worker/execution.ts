@@ -215,11 +215,11 @@ export class Execution {
   }
 
   #record(given: Change): void {
-    // The function must get now what it will get in a replay, and version 1 drops the fields.
+    // The function must get now what it will get in a replay, and version 1 drops these parts.
     const { error } = given;
     const change =
-      this.#isFirstVersion && error?.fields
-        ? { ...given, error: { ...error, fields: undefined } }
+      this.#isFirstVersion && error !== undefined
+        ? { ...given, error: { ...error, fields: undefined, causes: undefined } }
         : given;
     this.replay.note(change);
     this.#unsaved.push(change);
