@@ -1,9 +1,9 @@
-// A worker is lost within a step, and the next one has code with new steps before that one.
+// A worker loses its run within a step, which must not go unnoticed, whatever `hasPassed` answers.
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { defineWorkflow, openWorkflows } from '../../src/workflows/index.ts';
-import { passedGuardsMax } from '../../src/workflows/worker/lost-steps.ts';
+import { triedGuardsMax } from '../../src/workflows/worker/lost-steps.ts';
 import { reached, until, workflowCluster } from './support.ts';
 
 /** @returns what remains of the run, which is cancelled unless it `goesOn` */
@@ -33,10 +33,30 @@ async function remainingBehind(t: TestContext, newCount: number, goesOn = false)
 test('a cancelled run names a lost step behind the new steps of a deployment (slow)', async (t) => {
   const named = [{ name: 'charge', reason: 'unknown' }];
   assert.deepEqual(await remainingBehind(t, 1), named);
-  assert.deepEqual(await remainingBehind(t, passedGuardsMax), named);
-  assert.deepEqual(await remainingBehind(t, passedGuardsMax + 1), []);
+  assert.deepEqual(await remainingBehind(t, triedGuardsMax), named);
+  assert.deepEqual(await remainingBehind(t, triedGuardsMax + 1), []);
 });
 
 test('a run that goes on does the new steps and the lost one, and nothing remains (slow)', async (t) => {
   assert.deepEqual(await remainingBehind(t, 2, true), []);
+});
+
+test('a lost guarded step is named if a parallel branch makes it look passed (slow)', async (t) => {
+  const cluster = await workflowCluster(1);
+  t.after(() => cluster.close());
+  const order = defineWorkflow('order', async (flow) => {
+    const screening = flow.hasPassed('screen') || flow.step('screen', () => new Promise(() => {}));
+    await Promise.all([screening, flow.step('quick', () => {})]);
+  });
+  const flows = openWorkflows(cluster.node());
+  const first = flows.work([order], { leaseMs: 2_000 });
+  const id = await flows.start(order);
+  await until(cluster, async () =>
+    (await flows.inspect(order, id))?.steps.some(({ status }) => status === 'done'),
+  );
+  await first.stop({ timeoutMs: 0 });
+  flows.work([order]);
+  await cluster.advance(4_000);
+  const { remaining } = await reached({ cluster, flows }, [order, id], 'completed');
+  assert.deepEqual(remaining, [{ name: 'screen', reason: 'unknown' }]);
 });

@@ -142,9 +142,9 @@ export class Execution {
       details: { reason },
     });
     this.#isLost = true;
-    const [oldest] = this.#running;
-    if (oldest !== undefined && !isExpected)
-      this.#host.reporter.ofRun({ error, run, step: oldest.task.name, isNotable: true });
+    const step = this.#stepAtRisk();
+    if (step !== undefined && !isExpected)
+      this.#host.reporter.ofRun({ error, run, step, isNotable: true });
     for (const attempt of this.#running) attempt.abort(error);
     this.wake();
   }
@@ -170,6 +170,13 @@ export class Execution {
     } finally {
       if (this.#isLost) this.#handInUnsaved();
     }
+  }
+
+  /** A step that runs, or whose outcome is not durable. The next worker may repeat it. */
+  #stepAtRisk(): string | undefined {
+    const [first] = [...this.#running, ...this.#ended];
+    if (first instanceof StepAttempt) return first.task.name;
+    return this.#unsaved.find(({ kind }) => kind === 'step')?.name;
   }
 
   async #work(): Promise<boolean> {

@@ -1,14 +1,15 @@
 // Finds the steps that a lost worker may have begun. A step begins without a write, so they follow
-// from the history and the code. But that worker may have had older code, without the steps that
-// `flow.hasPassed` guards, and then it has begun what follows them.
+// from the history and the code. But `flow.hasPassed` may have led that worker another way: older
+// code has begun what follows a guarded step, and a guarded step looks passed once a parallel
+// branch has an entry.
 
 import type { Workflow } from '../definition.ts';
 import type { Script } from '../service/views.ts';
 import { Replay } from './replay.ts';
 import type { Task } from './tasks.ts';
 
-/** The guarded steps in a row behind which it looks. Each costs a replay. */
-export const passedGuardsMax = 16;
+/** How many guards ahead of the history are tried, and how many within it. Each costs a replay. */
+export const triedGuardsMax = 16;
 
 /** @param replay has had the whole history */
 export async function lostStepsOf(
@@ -17,14 +18,23 @@ export async function lostStepsOf(
   replay: Replay,
 ): Promise<Task[]> {
   const tasks = [...replay.fresh];
-  let { guardCount } = replay;
-  for (let count = 1; count <= Math.min(guardCount, passedGuardsMax); count++) {
-    const older = new Replay(workflow, script, count);
-    for (const entry of replay.records.entries) older.note(entry);
-    await older.advance();
-    tasks.push(...older.fresh);
-    guardCount = older.guardCount;
-  }
+  const tryWith = async (assumed: ReadonlyMap<string, boolean>): Promise<Replay> => {
+    const other = new Replay(workflow, script, assumed);
+    for (const entry of replay.records.entries) other.note(entry);
+    await other.advance();
+    if (other.mismatch() === undefined) tasks.push(...other.fresh);
+    return other;
+  };
+  for (const name of guardsOf(replay, true).slice(-triedGuardsMax))
+    await tryWith(new Map([[name, false]]));
+  const skipped = new Map<string, boolean>();
+  let [next] = guardsOf(replay, false);
+  while (next !== undefined && skipped.size < triedGuardsMax)
+    [next] = guardsOf(await tryWith(skipped.set(next, true)), false);
   const steps = tasks.filter(({ work }) => work !== undefined);
   return [...new Map(steps.map((task) => [task.name, task])).values()];
+}
+
+function guardsOf({ guards }: Replay, hasPassed: boolean): string[] {
+  return [...guards.keys()].filter((name) => guards.get(name) === hasPassed);
 }

@@ -71,13 +71,13 @@ export class Replay {
   progress: Stored | undefined;
   /** Something that the function has done, and that version 1 of the service cannot serve. */
   newFeature: string | undefined;
-  /** How often the function has asked `hasPassed` of a step that lies ahead of the history. */
-  guardCount = 0;
+  /** What `hasPassed` has answered for names that the history lacks, in the order of the calls. */
+  readonly guards = new Map<string, boolean>();
   /** Called when a running step has made a mistake, or has published. */
   onNews: (() => void) | undefined;
 
   readonly #workflow: Workflow;
-  readonly #passedGuardCount: number;
+  readonly #assumed: ReadonlyMap<string, boolean> | undefined;
   #script: Script | undefined;
   readonly #scene: Scene = { round: 0, called: new WeakSet(), contestants: new WeakMap() };
   readonly #listeners = new Listeners(this.#scene);
@@ -97,9 +97,9 @@ export class Replay {
   /** The function may use `flow` only in answer to an outcome. */
   #isInRound = false;
 
-  /** @param passedGuardCount so many guarded steps ahead of the history count as passed */
-  constructor(workflow: Workflow, script: Script, passedGuardCount = 0) {
-    this.#passedGuardCount = passedGuardCount;
+  /** @param assumed answers of `hasPassed` that replace those which follow from the history */
+  constructor(workflow: Workflow, script: Script, assumed?: ReadonlyMap<string, boolean>) {
+    this.#assumed = assumed;
     this.#workflow = workflow;
     this.#script = script;
   }
@@ -259,9 +259,9 @@ export class Replay {
 
   #hasPassed(name: string): boolean {
     if (this.records.has(name)) return false;
-    if (this.#unasked.size > 0) return true;
-    this.guardCount += 1;
-    return this.guardCount <= this.#passedGuardCount;
+    const hasPassed = this.#assumed?.get(name) ?? this.#unasked.size > 0;
+    this.guards.set(name, hasPassed);
+    return hasPassed;
   }
 
   #checkRoom(name: string): void {
