@@ -43,7 +43,9 @@ export function audit(scene: Scene, order: Order, runs: Runs): void {
 }
 
 /** The text is all that a run keeps of its error. */
-const expectedFailure = new RegExp(`${planted}|not ended within|cancelled|instance of Response`);
+const expectedFailure = new RegExp(
+  `${planted}|not ended within|cancelled|instance of Response|could not be stored`,
+);
 
 function checkResult({ scene, order, runs, check }: Books, { outcomes }: Result): void {
   for (const receipt of outcomes.filter((outcome) => typeof outcome === 'object')) {

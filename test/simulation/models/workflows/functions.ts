@@ -208,7 +208,8 @@ async function fanOut(scope: Scope, part: Part & { kind: 'map' }): Promise<Outco
   const performOne = async (each: Part): Promise<Outcome[]> => {
     openCount += 1;
     expect(scene, order, 'A fan-out keeps its limit', {
-      holds: openCount <= concurrency,
+      // Code that does not fit a history tries whether a wider fan-out does, and runs no step.
+      holds: openCount <= concurrency || scene.features.has('changes'),
       what: `${openCount} items are under way`,
     });
     return await perform(scope, each).finally(() => {
