@@ -58,6 +58,8 @@ const carts: Record<string, (flow: Flow, reserve: Reserve) => Promise<string[]>>
     return cart.items;
   },
   async 'races a kept wait against a function'(flow, reserve) {
+    const unserved = defineWorkflow('unserved', async () => {});
+    await Promise.race([flow.child('stays open', unserved, undefined), flow.sleep('deadline', 1)]);
     const items: string[] = [];
     const checkout = flow.waitFor('checkout').then(() => undefined);
     const next = async (at: number) => await flow.waitFor<string>(`add ${at}`, { signal: 'add' });

@@ -21,7 +21,7 @@ type Stance = 'listens' | 'yields' | 'deaf';
 export interface Activity {
   /** A step or call is under way. */
   readonly isBusy: boolean;
-  /** Whether a step, call or child is under way that was asked for in this round or earlier. */
+  /** Whether one is under way that was asked for in this very round. */
   readonly isBusySince: (round: number) => boolean;
   /** Whether anything is open that ends without a signal, such as a sleep or a child. */
   readonly willWake: () => boolean;

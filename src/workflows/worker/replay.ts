@@ -164,7 +164,9 @@ export class Replay {
         (asked) => asked.task.kind !== 'signal' && !this.#listeners.hasLost(asked),
       );
     const isBusySince = (since: number): boolean =>
-      [...this.open.values()].some(({ task, round }) => round <= since && hasEffect(task));
+      [...this.open.values()].some(
+        ({ task, round }) => round === since && (task.kind === 'step' || task.kind === 'call'),
+      );
     return this.#listeners.listening({ isBusy, isBusySince, willWake });
   }
 
