@@ -100,6 +100,14 @@ const unfrozen: Readonly<Record<string, readonly [step: string, reason: RegExp]>
     'export const step = import(String(process.env.STEP));',
     /step\.ts:1 imports a module whose name is computed/,
   ],
+  'reads the environment': [
+    'export const step = Number(process.env.STEP ?? 1);',
+    /step\.ts reads process\.env, .* `var step = Number/,
+  ],
+  'takes the environment apart': [
+    'const { env } = process; export const step = Number(env.STEP);',
+    /step\.ts reads process\.env/,
+  ],
   'awaits at its top': ['export const step = await 1;', /step\.ts:1: Top-level await/],
   'opens a node': [
     "import { openNode } from 'kommander'; export const step = () => openNode({});",
@@ -126,6 +134,40 @@ test('a refusal names the way to what a package imports, and unused code does no
     'step.ts',
     "import { statSync } from 'node:fs'; export const step = 1, size = () => statSync('.');",
   );
+  await project.freeze();
+});
+
+test('authorize, packages and unused code may read the environment, but no command', async (t) => {
+  const project = new Project(t, withPackage('exports.step = process.env.DEBUG ? 1 : 1;'));
+  const rule = 'authorize: () => process.env.IS_OPEN === "yes",';
+  const other = `export const other = defineMachine({ initial: () => ({}), commands: {}, ${rule.replace('yes', 'too')} });`;
+  project.edit('shop.ts', '...versions,', `...versions, ${rule}`);
+  project.edit(
+    'shop.ts',
+    'export const',
+    `export const port = () => process.env.PORT;\n${other}\nexport const`,
+  );
+  await project.freeze();
+  project.edit('shop.ts', '+= step', '+= Number(process.env.STEP)');
+  await project.refuses(/shop\.ts reads process\.env/);
+});
+
+test('a rebuilt table does not lose a trigger unnoticed', async (t) => {
+  const project = new Project(t, tables);
+  const trigger =
+    'CREATE TRIGGER Greet AFTER INSERT ON users BEGIN INSERT INTO posts VALUES (NEW.name); END;';
+  project.write(
+    'sql/0001_trigger.sql',
+    `${trigger} INSERT INTO users VALUES (random(), date('now'));`,
+  );
+  await project.freeze('--migrations', '@/sql');
+  const rebuild = `CREATE TABLE fresh (name text PRIMARY KEY NOT NULL, city text DEFAULT 'Rome');
+    INSERT INTO fresh SELECT * FROM users; DROP TABLE users; ALTER TABLE fresh RENAME TO users;`;
+  project.write('sql/0002_rebuild.sql', rebuild);
+  await project.refuses(/rebuild the table "users", which loses its trigger "greet"/);
+  project.write('sql/0003_again.sql', trigger);
+  await project.freeze();
+  project.write('sql/0004_gone.sql', `${rebuild} DROP TRIGGER IF EXISTS "greet"`);
   await project.freeze();
 });
 

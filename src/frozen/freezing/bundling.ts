@@ -18,6 +18,8 @@ export interface Bundle {
   /** As in `VersionsRecord`. */
   readonly sources: Readonly<Record<string, string>>;
   readonly inputsHash: string;
+  /** The modules outside of packages, as the comments in `text` name them. */
+  readonly ownFiles: readonly string[];
 }
 
 /** The modules of Node.js that only compute. All others reach what a bundle cannot keep. */
@@ -57,6 +59,7 @@ export async function bundleOf(esbuild: Esbuild, service: Service): Promise<Bund
     text: headOf(built) + withoutPlaces(must(built.outputFiles[0], 'it has an entry').text, files),
     folders,
     sources: Object.fromEntries(sources.sort(([one], [other]) => (one < other ? -1 : 1))),
+    ownFiles: files.filter((path) => !path.includes('node_modules/')),
     inputsHash: exactHash([...new Set(hashes.map(({ hash }) => hash))].sort().join()),
   };
 }

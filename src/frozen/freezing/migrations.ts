@@ -3,7 +3,8 @@
 
 import { join } from 'node:path';
 import { messageOf } from '../../base/thrown.ts';
-import type { Migration, VersionsRecord } from '../record.ts';
+import { lostTriggers } from '../../sqlite/migrations/lost-triggers.ts';
+import { joinedSql, type Migration, type VersionsRecord } from '../record.ts';
 import { migrationsIn } from '../sql-folder.ts';
 import { refusal, shown } from './refusal.ts';
 
@@ -26,6 +27,20 @@ export function migrationsAfter(record: VersionsRecord, folder: string): Migrati
   }
   const frozen = new Set(record.migrations.map(({ name }) => name));
   return [...record.migrations, ...present.filter(({ name }) => !frozen.has(name))];
+}
+
+/** Looks at the migrations that are new in the last version. @throws INVALID_ARGUMENT */
+export function checkTriggers({ versions, migrations }: VersionsRecord): void {
+  const count = versions.at(-2)?.migrationCount ?? migrations.length;
+  if (count === 0 || count === migrations.length) return;
+  const [lost] = lostTriggers(
+    joinedSql(migrations.slice(0, count)),
+    joinedSql(migrations.slice(count)),
+  );
+  if (lost === undefined) return;
+  throw refusal(
+    `the new migrations rebuild the table "${lost.table}", which loses its trigger "${lost.name}". Create the trigger again at their end. If it is meant to go, add: DROP TRIGGER IF EXISTS "${lost.name}"`,
+  );
 }
 
 function readable(folder: string): Migration[] {

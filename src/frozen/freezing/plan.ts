@@ -6,9 +6,10 @@ import type { Parts } from '../chain.ts';
 import { exactHash } from '../hashes.ts';
 import { type FrozenVersion, joinedSql, recordFormat, type VersionsRecord } from '../record.ts';
 import { type Bundle, bundleOf, codeHash, pathFrom, withSchemas } from './bundling.ts';
+import { checkEnvironment } from './environment.ts';
 import type { Esbuild } from './esbuild.ts';
 import { checkBundles, type FolderChange, hasIndex, recordIn } from './folder.ts';
-import { migrationsAfter } from './migrations.ts';
+import { checkTriggers, migrationsAfter } from './migrations.ts';
 import { refusal, shown } from './refusal.ts';
 import type { Service } from './services.ts';
 import { loaded, newestIn, tryVersion } from './trial.ts';
@@ -123,6 +124,7 @@ async function planFor(
   }
   const text = withSchemas(bundle, schemaIn);
   const next = await loaded(service, text);
+  await checkEnvironment(service, bundle, text);
   const { migrate, version: firstNumber = 1 } = next.definition;
   const withoutMigrate =
     typeof migrate === 'function' ? bundle.text.replace(String(migrate), '') : bundle.text;
@@ -138,6 +140,7 @@ async function planFor(
   };
   const grown = { ...record, versions: [...base.versions, version] };
   tryVersion(service, { record: grown, sqlite }, { next, last: await newestIn(service, base) });
+  checkTriggers(grown);
   return {
     service,
     record: grown,

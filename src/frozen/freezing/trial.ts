@@ -12,24 +12,34 @@ import { bundleName, type VersionsRecord } from '../record.ts';
 import { refusal, shown } from './refusal.ts';
 import type { Service } from './services.ts';
 
+/** The exports of a bundle. Only one that is being examined has `others`. */
+interface Exports {
+  readonly service?: Partial<Bundled>;
+  readonly others?: readonly Partial<Bundled>[];
+}
+
 /**
  * Runs the text beside the service's module, from where it finds Kommander.
  *
  * @throws INVALID_ARGUMENT
  */
-export async function loaded(service: Service, text: string): Promise<Bundled> {
+export async function loadedModule(service: Service, text: string): Promise<Exports> {
   const path = join(service.folder, `.trial-${process.pid}.mjs`);
   const created = mkdirSync(service.folder, { recursive: true });
-  let exported: unknown;
   try {
     writeFileSync(path, text);
-    exported = await serviceIn(path, exactHash(text));
+    return await moduleIn(path, exactHash(text));
   } catch (cause) {
     const problem = `its bundle fails to load: ${messageOf(cause)}`;
     throw refusal(`"${service.name}" cannot be frozen: ${problem}`, cause);
   } finally {
     rmSync(created ?? path, { recursive: true, force: true });
   }
+}
+
+/** The service that the text exports. @throws INVALID_ARGUMENT */
+export async function loaded(service: Service, text: string): Promise<Bundled> {
+  const exported: unknown = (await loadedModule(service, text)).service;
   // Without the spread, `defineMachine` returns a function.
   if (typeof exported === 'object' && exported !== null && 'definition' in exported)
     return exported as Bundled;
@@ -45,13 +55,13 @@ export async function newestIn(
 ): Promise<Bundled | undefined> {
   const newest = versions.at(-1);
   if (newest === undefined) return undefined;
-  return (await serviceIn(join(folder, bundleName(newest.number)), newest.hashes.file)) as Bundled;
+  const path = join(folder, bundleName(newest.number));
+  return (await moduleIn(path, newest.hashes.file)).service as Bundled;
 }
 
 /** @param hash keeps Node.js from giving the module that the path had earlier */
-async function serviceIn(path: string, hash: string): Promise<unknown> {
-  const exported = (await import(`${pathToFileURL(path).href}?${hash}`)) as { service: unknown };
-  return exported.service;
+async function moduleIn(path: string, hash: string): Promise<Exports> {
+  return (await import(`${pathToFileURL(path).href}?${hash}`)) as Exports;
 }
 
 /**
