@@ -38,6 +38,11 @@ const blog = defineMachine({
       isOpen ? 'text' : refuse('CLOSED', { until: new Date(5) }),
     ),
     feed: () => nameOfTheAuthor({}),
+    inPackage: () => {
+      const error = new TypeError('no such column');
+      error.stack = `${error}\n    at Array.map (<anonymous>)\n    at all (/app/node_modules/orm/db.js:1:2)\n    at feed (/app/blog.ts:3:4)`;
+      throw error;
+    },
     missing: () => {
       throw new Error('no such post');
     },
@@ -105,6 +110,13 @@ test('a query refuses as a command does, on any node', async () => {
   await cluster.drive(b.service(blog).open());
   const attempt = await cluster.drive(b.service(blog).post.attempt());
   assert.deepEqual([attempt, logged('query-bug')], [{ refusal: undefined, result: 'text' }, []]);
+});
+
+test('a bug that a package has thrown is placed in the code that has called it', async () => {
+  await using nodes = await opened();
+  await nodes.cluster.driveFailure(nodes.a.service(blog).inPackage());
+  const [finding] = await nodes.findings('query-bug');
+  assert.equal(finding?.evidence[0], 'TypeError: no such column, at feed (/app/blog.ts:3:4)');
 });
 
 test('the bug of a query has a name, a stack and a count, and a plain error is none', async () => {

@@ -76,9 +76,12 @@ export function incidentReports(api: Api): IncidentReport[] {
   });
 }
 
-/** The message, and the place where it was thrown. */
+/** The message, and the place in the application's code: a package is seldom at fault. */
 function errorText({ name, message, stack = '' }: Error): string {
-  const [, place] = /^ +at (.+)$/m.exec(stack) ?? [];
+  const places = Array.from(stack.matchAll(/^ +at (.+)$/gm), ([, each = '']) => each);
+  const isOwn = (each: string): boolean =>
+    /:\d+:\d+/.test(each) && !/node_modules|\bnode:/.test(each);
+  const place = places.find(isOwn) ?? places[0];
   const what = messageText(`${name}: ${message}`);
   return place === undefined ? what : `${what}, at ${messageText(place)}`;
 }
