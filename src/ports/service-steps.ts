@@ -48,6 +48,8 @@ export interface Agenda {
   readonly _migrations?: {
     /** For each of those versions, in ascending order. */
     readonly kinds: readonly MigrationKind[];
+    /** Likewise, whether it may pass on one state and fail on another. */
+    readonly canFail?: readonly boolean[];
     /** What a `concurrent` migration is doing, in a few words. */
     readonly step: string | undefined;
   };

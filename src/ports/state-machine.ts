@@ -222,8 +222,10 @@ export interface StateMachine {
   /**
    * For a machine with `agenda`: migrates a copy of the state to a later version, and throws what
    * the switch would throw. No entry is applied meanwhile.
+   *
+   * @param _isLast for the library's machines: the writes wait anyway, so no copy is needed
    */
-  tryVersion?(version: number): void | Promise<void>;
+  tryVersion?(version: number, _isLast?: boolean): void | Promise<void>;
   /**
    * Lets a machine of `defineMachine` copy its state, within `roomBytes`, for the call that
    * follows. Each step yields the bytes that the copy holds. If that call then returns pieces that

@@ -82,7 +82,7 @@ export class SqliteStore implements ServiceStore {
       appliedIndex: (settledIndex) => this.#durableIndex(settledIndex),
       snapshot: () => this.#snapshot(),
       restore: (data) => this.#restore(data),
-      tryVersion: (number) => this.#migrator.tryVersion(number),
+      tryVersion: (number, isLast) => this.#migrator.tryVersion(number, isLast),
       // Without keys, the node calls this only to empty the replica.
       restoreRange: (...given) => this.#restoreRange(...given),
       ...(canSplit && { snapshotRange: (range) => this.#snapshotRange(range) }),
@@ -230,6 +230,10 @@ export class SqliteStore implements ServiceStore {
 
   changeRows(changes: RowChanges, sources: Sources): void {
     changeRows(this.#created(), changes, sources);
+  }
+
+  canMigrationFail(version: Version): boolean {
+    return this.#migrator.canFail(version);
   }
 
   switchTo(version: Version, sources: Sources): void {

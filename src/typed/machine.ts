@@ -217,8 +217,8 @@ function stateMachineOf(
       return instance.restoring;
     },
     agenda: () => agendaOf(replica),
-    async tryVersion(to) {
-      await store.methods.tryVersion?.(to);
+    async tryVersion(to, isLast) {
+      await store.methods.tryVersion?.(to, isLast);
       const span = { from: store.header.version, to };
       await checkTimers(versions, store.timers, span, instance.home?.clock ?? systemClock);
     },
@@ -272,7 +272,11 @@ function agendaOf(replica: Replica): Agenda {
 
 function migrationsOf({ versions, store }: Replica): NonNullable<Agenda['_migrations']> {
   const later = versions.all.filter(({ number }) => number > store.header.version);
-  return { kinds: later.map((each) => store.migrationKindOf(each)), step: store.migrationStep };
+  const kinds = later.map((each) => store.migrationKindOf(each));
+  const canFail = later.map(
+    (each, at) => kinds[at] !== 'none' && (store.canMigrationFail?.(each) ?? true),
+  );
+  return { kinds, canFail, step: store.migrationStep };
 }
 
 function journalStage({ store, isUpgradeAsked }: Replica, version: Version): JournalStage {

@@ -167,7 +167,7 @@ export interface MachineHandlers {
   shapeOf(id: PartitionId, name: string | undefined): Shape | undefined;
   forgetMachine(id: PartitionId): void;
   agenda(id: PartitionId): Agenda | Promise<Agenda>;
-  tryVersion(id: PartitionId, version: number): void | Promise<void>;
+  tryVersion(id: PartitionId, version: number, isLast?: boolean): void | Promise<void>;
   exchangeOutcomes(id: PartitionId, given: Outcomes | undefined): Outcomes | undefined;
   apply(id: PartitionId, entries: FlatEntries): SentResults | Promise<SentResults>;
   /** As `apply`, with the hashes of the outcomes. */

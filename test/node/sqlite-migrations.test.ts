@@ -161,6 +161,16 @@ test('writes go on during a trial, which leaves no file and no change', async (t
   );
 });
 
+test('the last trial needs no copy, and changes nothing', async (t) => {
+  await using replica = await filled();
+  during(t, 'VACUUM', () => assert.fail('it has made a copy'));
+  await replica.machine.tryVersion(2, true);
+  assert.deepEqual(await replica.read(cents), [5, 7]);
+  await replica.write((db) => db.run('UPDATE posts SET cents = 100'));
+  await assert.rejects(async () => await replica.machine.tryVersion(2, true), /CHECK/);
+  assert.deepEqual(await replica.read(cents), [100, 100]);
+});
+
 test('queries see the old version during a switch, and never the new tables with the old code', async (t) => {
   await using replica = await filled();
   const seen: Promise<unknown>[] = [];

@@ -20,6 +20,7 @@ import { tryVersion } from '../open-database.ts';
 import { ProcessFailure, processObstacle } from '../processes/sql-process.ts';
 import type { Span } from '../schema.ts';
 import { statementsOf } from '../sql.ts';
+import { canFailOnRows } from './hazards.ts';
 import type { Job } from './in-place.ts';
 import { type RemoteConnection, withRemote } from './remote.ts';
 import { type StandIn, switchRemotely } from './switch.ts';
@@ -51,6 +52,7 @@ export class Migrator {
   readonly #instance: Instance<object>;
   readonly #file: DatabaseFile;
   readonly #areEmpty = new Map<Version, boolean>();
+  readonly #canFail = new Map<Version, boolean>();
   #hasStartFailed = false;
   /** Ends the trial that is under way. */
   #trial: AbortController | undefined;
@@ -72,11 +74,20 @@ export class Migrator {
     return this.#wantsProcess() && processObstacle() === undefined ? 'concurrent' : 'blocking';
   }
 
+  /** Whether there may be rows at which the migration to a version fails. */
+  canFail(version: Version): boolean {
+    const { migrate = '' } = version.definition;
+    if (typeof migrate !== 'string') return true;
+    const canFail = this.#canFail.get(version) ?? statementsOf(migrate).some(canFailOnRows);
+    this.#canFail.set(version, canFail);
+    return canFail;
+  }
+
   /**
-   * Entries may be applied meanwhile.
+   * Entries may be applied meanwhile, unless it `isLast`.
    * @throws what the switch would throw; PARTITION_BUSY if the database has changed under the trial
    */
-  async tryVersion(to: number): Promise<void> {
+  async tryVersion(to: number, isLast = false): Promise<void> {
     const database = await this.#file.attached();
     const span = { from: database?.own.summary.header.version ?? 0, to };
     if (database === undefined || span.from === 0 || span.from >= to) return;
@@ -89,7 +100,7 @@ export class Migrator {
     try {
       const isDone = await this.#remotely(span, trial.signal, (job) => {
         if (isOvertaken()) throw overtaken();
-        return tryRemotely(job);
+        return tryRemotely(job, isLast);
       });
       if (!isDone) await this.#tryInline(database, to);
     } catch (error) {

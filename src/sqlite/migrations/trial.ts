@@ -1,5 +1,6 @@
-// Tries a migration in a process. That happens on a copy of the database, while entries go on. Only
-// without room for a copy it happens on the database itself, while entries wait.
+// Tries a migration in a process. That happens on a copy of the database, while entries go on. It
+// happens on the database itself if there is no room for a copy, and in the last trial, for which
+// the writes wait anyway.
 
 import { removeFile } from '../files.ts';
 import { isFull } from '../health.ts';
@@ -10,11 +11,11 @@ import { inPlace, type Job } from './in-place.ts';
 import type { Moment } from './remote.ts';
 
 /** @throws what the migration throws, a `ProcessFailure`, or the reason of the signal */
-export async function tryRemotely(job: Job): Promise<void> {
+export async function tryRemotely(job: Job, isLast: boolean): Promise<void> {
   const { database } = job;
   const entry = { partitionId: 0, index: 0, term: 0, timestamp: 0 };
   const moment = { entry, timeMs: database.own.summary.header.timeMs };
-  if (database.log.hasRoomForCopies() && (await tryOnCopy(job, moment))) return;
+  if (!isLast && database.log.hasRoomForCopies() && (await tryOnCopy(job, moment))) return;
   await database.log.lending((dropUncommitted) =>
     inPlace(job, { moment, dropUncommitted }, (remote) =>
       remote.runStages(trialStages(database, job), job.onStep),

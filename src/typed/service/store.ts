@@ -110,6 +110,8 @@ export interface ServiceStore {
   readonly migrationStep?: string | undefined;
   /** How the migration to a version runs, from the one before it. */
   migrationKindOf(version: Version): MigrationKind;
+  /** Whether that migration may pass on one state and fail on another. By default it may. */
+  canMigrationFail?(version: Version): boolean;
   /** Reads the application's tables for an operator, off the event loop. */
   select?(request: SqlRequest): Promise<SqlPage>;
   /** Changes all of these rows or none, during `applying`. Throws why it has changed none. */

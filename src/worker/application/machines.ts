@@ -107,7 +107,7 @@ export class Machines {
       shapeOf: (id, name) => this.#shapeOf(id, name),
       forgetMachine: (id) => void this.#replicas.delete(id),
       agenda: (id) => of(id).agenda(),
-      tryVersion: (id, version) => of(id).tryVersion(version),
+      tryVersion: (id, version, isLast) => of(id).tryVersion(version, isLast),
       exchangeOutcomes: (id, given) => {
         const instance = instanceOf(of(id));
         return instance && exchangeOutcomes(instance, { events: this.#events, given });

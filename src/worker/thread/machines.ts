@@ -228,7 +228,7 @@ export class StandIns {
       memoryUse: () => this.gauge.uses.get(id) ?? { stateBytes: undefined },
       freesMemory: () => false,
       agenda: () => channel.call('agenda', id),
-      tryVersion: (version) => channel.call('tryVersion', id, version),
+      tryVersion: (version, isLast) => channel.call('tryVersion', id, version, isLast),
     };
   }
 

@@ -33,7 +33,7 @@ import {
 } from '../proposals/proposals.ts';
 import { layOutStaged } from '../proposals/staging.ts';
 import { isFenced, proposeStep } from '../ranges/fence.ts';
-import { awaitsVersion } from '../service-steps/own-version.ts';
+import { awaitsVersion, holdsWrites } from '../service-steps/own-version.ts';
 import type { Replicas } from '../state/context.ts';
 import { isInDoubt, type Partition } from '../state/partition.ts';
 import type { Proposal } from '../state/proposals.ts';
@@ -71,6 +71,7 @@ export function drainProposals(replicas: Replicas, partition: Partition): void {
       refuse(replicas, partition, proposal, diskFull(replicas, partition));
     return;
   }
+  if (holdsWrites(partition)) return;
   if (!mayStamp(replicas) || awaitsPause(replicas, partition)) return;
   while (proposals.queue.length > 0 && !isFenced(replicas, partition)) {
     const batch = firstBatch(replicas, partition);

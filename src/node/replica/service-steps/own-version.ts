@@ -86,6 +86,11 @@ export function awaitsVersion(
   return true;
 }
 
+/** Whether writes wait for a last trial. That ends with the term, as another leader may append. */
+export function holdsWrites({ versioning, raft }: Partition): boolean {
+  return versioning?.heldInTerm === raft.currentTerm;
+}
+
 /** The name of a partition's machine in `holdVersions` and in the status of an upgrade. */
 export function machineNameOf(replicas: Replicas, { id }: Partition): string {
   const { settings, cluster } = replicas;

@@ -11,6 +11,7 @@ import { overtake, submitProposal } from '../proposals/proposals.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { LocalOrigin, Proposal } from '../state/proposals.ts';
+import { holdsWrites } from './own-version.ts';
 
 /** Resolves when this node has applied the step. @throws as `replicate` */
 export function submitStep(
@@ -34,7 +35,8 @@ export function submitStep(
     };
     submitProposal(replicas, partition, new Proposal([payload], handling));
     // The writes in the queue wait for this step.
-    if (step.kind === 'begin' || step.kind === 'journal') overtake(partition);
+    if (step.kind === 'begin' || step.kind === 'journal' || holdsWrites(partition))
+      overtake(partition);
   });
 }
 

@@ -16,7 +16,8 @@ import type { Partition } from '../state/partition.ts';
 import { mayFallSilent, notingTrial } from './blocking.ts';
 import { wantedVersionOf } from './demands.ts';
 import { planFirstSwitch, versionToBegin } from './first-switch.ts';
-import { heldVersionOf, machineNameOf } from './own-version.ts';
+import { needsLastTrial, passesLastTrial, releaseWrites } from './last-trial.ts';
+import { heldVersionOf, holdsWrites, machineNameOf } from './own-version.ts';
 import { isLed, noteStepFailed, submitStep } from './steps.ts';
 import { survey, surveyMachine } from './survey.ts';
 import { planSwitch } from './switch-plan.ts';
@@ -205,24 +206,47 @@ async function trySwitch(replicas: Replicas, partition: Partition, version: numb
   await checkTrusted(replicas, partition);
   const untried = await untriedNow();
   if (untried === undefined || !(await tryOn(replicas, untried, { partitionId, version }))) return;
-  const trial = partition.versioning?.trial;
-  const isChanged = isWorthRepeating(replicas, partition, version);
-  if (isChanged) await tryMigration(replicas, partition, version);
-  if (isChanged && partition.versioning?.trial === trial) return;
-  if (isChanged || untried.length > 0) await checkTrusted(replicas, partition);
-  // Meanwhile a node may have been restarted, or have got a replica.
-  if ((isChanged || untried.length > 0) && (await untriedNow())?.length !== 0) return;
+  const isLast = needsLastTrial(replicas, partition, version);
+  const isRepeated = isLast || isWorthRepeating(replicas, partition, version);
   // The merge would migrate the other partition without a trial.
-  if (changeOf(replicas.cluster.map, partitionId)?.kind === 'merge') return;
-  checkUpgraded(replicas.peers, 'services');
-  const fields = { partitionId, version, index: await switched(replicas, partition, version) };
+  const isMerging = (): boolean => changeOf(replicas.cluster.map, partitionId)?.kind === 'merge';
+  if (isMerging()) return;
+  let switching: Promise<LogIndex>;
+  try {
+    const repeat = isLast ? passesLastTrial : isTriedAgain;
+    if (isRepeated && !(await repeat(replicas, partition, version))) return;
+    // Passes may grow old during the last trial, and would do so again during the next.
+    const stale = isLast ? await untriedNow() : [];
+    if (stale === undefined || !(await tryOn(replicas, stale, { partitionId, version }))) return;
+    if (isRepeated || untried.length > 0) {
+      await checkTrusted(replicas, partition);
+      // Meanwhile a node may have been restarted, or have got a replica.
+      if ((await untriedNow())?.length !== 0) return;
+    }
+    if (isMerging() || (isLast && !holdsWrites(partition))) return;
+    checkUpgraded(replicas.peers, 'services');
+    switching = switched(replicas, partition, version);
+  } finally {
+    releaseWrites(replicas, partition);
+  }
+  const fields = { partitionId, version, index: await switching };
   replicas.observe({ level: 'info', name: 'version-switched', fields });
 }
 
+async function isTriedAgain(
+  replicas: Replicas,
+  partition: Partition,
+  version: number,
+): Promise<boolean> {
+  const before = partition.versioning?.trial;
+  await tryMigration(replicas, partition, version);
+  return partition.versioning?.trial !== before;
+}
+
 /**
- * The writes since the leader's trial may have added what the migration fails at. But another trial
- * would miss those that come while it runs, and one that takes the leadership away would be
- * repeated by every successor.
+ * Without a last trial, the writes since the leader's trial may still have added a timer that the
+ * new version does not take. But another trial would miss those that come while it runs, and one
+ * that takes the leadership away would be repeated by every successor.
  */
 function isWorthRepeating(replicas: Replicas, partition: Partition, version: number): boolean {
   const { index = 0, endedMs = 0, durationMs = 0 } = partition.versioning?.trial ?? {};

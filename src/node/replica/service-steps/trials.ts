@@ -15,7 +15,7 @@ import type { Replicas } from '../state/context.ts';
 import { isUnusable, type Partition } from '../state/partition.ts';
 import type { Trial, Versioning } from '../state/service-steps.ts';
 import { inTurn, migrationKindOf } from './blocking.ts';
-import { reviewVersion } from './own-version.ts';
+import { holdsWrites, reviewVersion } from './own-version.ts';
 
 export interface TrialRequest {
   readonly partitionId: PartitionId;
@@ -68,17 +68,25 @@ export function isLongAgo(replicas: Replicas, { endedMs, durationMs }: Trial): b
   return nowMs(replicas) >= endedMs + failedFactor * (replicas.settings.electionMs + durationMs);
 }
 
-/** Makes a trial, or waits for the one that is under way, whatever its version. Never rejects. */
+/**
+ * Makes a trial, or waits for the one that is under way, whatever its version. Never rejects.
+ *
+ * @param onTurn is called just before a trial of its own
+ */
 export function tryMigration(
   replicas: Replicas,
   partition: Partition,
   version: number,
+  onTurn?: () => void,
 ): Promise<void> {
   const { serviceSteps } = replicas;
   const { versioning } = partition;
   if (versioning === undefined) return Promise.resolve();
   if (versioning.trying !== undefined) return versioning.trying;
-  const trial = (): Promise<void> => tryFromPause(replicas, partition, versioning, version);
+  const trial = (): Promise<void> => {
+    onTurn?.();
+    return tryFromPause(replicas, partition, versioning, version);
+  };
   // Such a trial disturbs nobody, and must not wait for the long one of another service.
   const isLight = versioning.facts.isBuiltIn || migrationKindOf(partition, version) === 'none';
   const trying = isLight
@@ -136,7 +144,8 @@ function tryFromPause(
     await attempt().finally(resolve);
   };
   const timer = clock.setTimer(pauseElectionsMax * electionMs, miss);
-  const pause: Pause = { index: partition.raft.log.commitIndex, miss, run };
+  const { commitIndex, lastIndex } = partition.raft.log;
+  const pause: Pause = { index: holdsWrites(partition) ? lastIndex : commitIndex, miss, run };
   addPause(replicas, partition, pause);
   return promise;
 }
@@ -164,7 +173,7 @@ async function verdictOf(
     };
   const passed = { failure: undefined };
   try {
-    if (!isUnusable(partition)) await machine?.tryVersion?.(version);
+    if (!isUnusable(partition)) await machine?.tryVersion?.(version, holdsWrites(partition));
     return passed;
   } catch (error) {
     // The replica will get the state of a peer, which makes a trial of its own.

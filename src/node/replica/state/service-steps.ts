@@ -4,7 +4,7 @@
 import type { Agenda } from '../../../ports/service-steps.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { LogIndex } from '../../../raft/types.ts';
+import type { LogIndex, Term } from '../../../raft/types.ts';
 
 export interface ServiceSteps<Partition> {
   /** Led partitions whose state may have changed since their machine was last asked. */
@@ -93,6 +93,8 @@ export interface Versioning {
   trial: Trial | undefined;
   /** The trial that is under way. */
   trying: Promise<void> | undefined;
+  /** The term in which this leader appends nothing, from its last trial until the switch. */
+  heldInTerm?: Term | undefined;
   /** Whether the leader's `begin` is queued or not applied yet. */
   isBeginning: boolean;
   /** Until this tick, a caller is taken to wait for a switch. */

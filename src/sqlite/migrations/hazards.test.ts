@@ -1,0 +1,57 @@
+// Which statements get a last trial: all that rows can make fail, and not the everyday others.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { Connection } from '../connection.ts';
+import { statementsOf } from '../sql.ts';
+import { canFailOnRows } from './hazards.ts';
+
+function failsOn(rows: string, sql: string): boolean {
+  const connection = new Connection(':memory:');
+  const { raw } = connection;
+  try {
+    raw.exec(`PRAGMA foreign_keys = OFF; CREATE TABLE p (id INTEGER PRIMARY KEY);
+      CREATE TABLE t (a, b, p REFERENCES p); CREATE INDEX old ON t (p); ${rows}`);
+    raw.exec(sql);
+    return raw.prepare('PRAGMA foreign_key_check').all().length > 0;
+  } catch {
+    return true;
+  } finally {
+    connection.close();
+  }
+}
+
+const rows = "INSERT INTO p VALUES (1); INSERT INTO t VALUES ('{', NULL, 1), ('{', NULL, 1)";
+
+for (const sql of [
+  'CREATE UNIQUE INDEX i ON t (a)',
+  "CREATE INDEX i ON t (json_extract(a, '$.x'))",
+  "CREATE INDEX i ON t (a ->> 'x')",
+  'CREATE INDEX i ON t (b) WHERE json(a) = 1',
+  'CREATE TABLE u AS SELECT json(a) FROM t',
+  'ALTER TABLE t ADD c NOT NULL',
+  'ALTER TABLE t ADD c NOT NULL DEFAULT NULL',
+  'ALTER TABLE t ADD c DEFAULT CURRENT_TIMESTAMP',
+  'ALTER TABLE t ADD c DEFAULT (random())',
+  'ALTER TABLE t ADD c CHECK (b IS NOT NULL)',
+  'ALTER TABLE t ADD c AS (a) STORED',
+  'ALTER TABLE t ADD c DEFAULT 7 REFERENCES p',
+  'DROP TABLE p',
+  'UPDATE t SET p = 7',
+  'DELETE FROM p',
+  'CREATE INDEX i ON t (a, b DESC) WHERE p = 1',
+  'CREATE TABLE u (a NOT NULL UNIQUE, b AS (a))',
+  'CREATE VIEW v AS SELECT json(a) FROM t',
+  'CREATE TRIGGER r AFTER INSERT ON t BEGIN DELETE FROM p; END',
+  'ALTER TABLE t ADD c REFERENCES p (id)',
+  'ALTER TABLE `t` ADD `c` integer DEFAULT -1 NOT NULL',
+  'ALTER TABLE t RENAME a TO c',
+  'ALTER TABLE t DROP b',
+  'DROP INDEX old',
+  'PRAGMA foreign_keys=OFF',
+]) {
+  test(`the judgement agrees with SQLite: ${sql}`, () => {
+    assert.equal(failsOn('', sql), false);
+    assert.equal(statementsOf(sql).some(canFailOnRows), failsOn(rows, sql));
+  });
+}
