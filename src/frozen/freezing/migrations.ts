@@ -3,7 +3,6 @@
 
 import { join } from 'node:path';
 import { messageOf } from '../../base/thrown.ts';
-import { lostTriggers } from '../../sqlite/migrations/lost-triggers.ts';
 import { joinedSql, type Migration, type VersionsRecord } from '../record.ts';
 import { migrationsIn } from '../sql-folder.ts';
 import { refusal, shown } from './refusal.ts';
@@ -29,8 +28,17 @@ export function migrationsAfter(record: VersionsRecord, folder: string): Migrati
   return [...record.migrations, ...present.filter(({ name }) => !frozen.has(name))];
 }
 
+/** `lostTriggers` of SQLite, which only the command line loads. */
+export type TriggerSearch = (
+  schema: string,
+  added: string,
+) => readonly { readonly name: string; readonly table: string }[];
+
 /** Looks at the migrations that are new in the last version. @throws INVALID_ARGUMENT */
-export function checkTriggers({ versions, migrations }: VersionsRecord): void {
+export function checkTriggers(
+  { versions, migrations }: VersionsRecord,
+  lostTriggers: TriggerSearch,
+): void {
   const count = versions.at(-2)?.migrationCount ?? migrations.length;
   if (count === 0 || count === migrations.length) return;
   const [lost] = lostTriggers(

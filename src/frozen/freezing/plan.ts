@@ -9,7 +9,7 @@ import { type Bundle, bundleOf, codeHash, pathFrom, withSchemas } from './bundli
 import { checkEnvironment } from './environment.ts';
 import type { Esbuild } from './esbuild.ts';
 import { checkBundles, type FolderChange, hasIndex, recordIn } from './folder.ts';
-import { checkTriggers, migrationsAfter } from './migrations.ts';
+import { checkTriggers, migrationsAfter, type TriggerSearch } from './migrations.ts';
 import { refusal, shown } from './refusal.ts';
 import type { Service } from './services.ts';
 import { loaded, newestIn, tryVersion } from './trial.ts';
@@ -31,6 +31,7 @@ export interface Plan extends FolderChange {
 
 interface Tools extends Pick<Parts, 'sqlite'> {
   readonly esbuild: Esbuild;
+  readonly lostTriggers: TriggerSearch;
 }
 
 /** A service before its code is looked at. */
@@ -102,7 +103,7 @@ function keptVersions(
 }
 
 async function planFor(
-  { esbuild, sqlite }: Tools,
+  { esbuild, sqlite, lostTriggers }: Tools,
   start: Start,
   schemaIn: (folder: string) => string,
 ): Promise<Plan> {
@@ -140,7 +141,7 @@ async function planFor(
   };
   const grown = { ...record, versions: [...base.versions, version] };
   tryVersion(service, { record: grown, sqlite }, { next, last: await newestIn(service, base) });
-  checkTriggers(grown);
+  checkTriggers(grown, lostTriggers);
   return {
     service,
     record: grown,

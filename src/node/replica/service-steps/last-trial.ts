@@ -1,6 +1,6 @@
 // A write after the trials may add a row at which the migration fails, and a failure in the switch
-// stops all replicas. So the leader appends nothing from the start of a last trial until the switch,
-// which therefore migrates exactly the state that has passed. The log shows nothing of this.
+// stops all replicas. So the leader appends nothing from the start of a last trial until the
+// switch, which therefore migrates exactly the state that has passed. The log shows none of this.
 
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
