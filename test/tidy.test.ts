@@ -156,7 +156,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
   'recipes/http': ['index', 'base', 'net/index', 'http', 'client/protocol/', 'recipes'],
   dashboard: ['index', 'http', 'recipes', 'workflows/index'],
   // As the server, whose options it reads.
-  cli: [...forPrograms, 'server', 'frozen/freezing/'],
+  cli: [...forPrograms, 'server', 'frozen/freezing/', 'sqlite/migrations/lost-triggers'],
   // `main.ts` stays where releases have had it.
   server: [...forPrograms, 'cli/command-line'],
   testing: [
