@@ -1,5 +1,5 @@
-// What comes too late changes no run: the write of a worker that has lost its lease, and the answer
-// to a wait of an earlier run with the same id.
+// What comes too late misleads no run: the write of a worker that has lost its lease, the answer to
+// a wait of an earlier run with the same id, and an undo after a forced cancellation.
 
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
@@ -74,4 +74,37 @@ test('the child of a removed run does not answer the next run with that id', asy
   await cluster.settle();
   await flows.signal(child, second, 'go');
   assert.equal(await flows.result(parent, 'one'), 'second');
+});
+
+test('a child that was cancelled with force during an undo does not rely on that step again', async () => {
+  const undo = Promise.withResolvers<void>();
+  const facts = { chargedCount: 0, isUndoing: false, isDown: true };
+  const refunds = new Set<string>();
+  const child = defineWorkflow('paying', async (flow) => {
+    await flow.step('charge', () => ++facts.chargedCount, {
+      async undo(_, { idempotencyKey }) {
+        facts.isUndoing = true;
+        await undo.promise;
+        refunds.add(idempotencyKey);
+      },
+    });
+    await flow.step('ship', () => assert.ok(!facts.isDown), { attempts: 1 });
+  });
+  const parent = defineWorkflow('order', (flow) => flow.child('c', child, undefined));
+  const stage = { cluster, flows };
+  flows.work([parent, child], { onError() {} });
+  const id = await flows.start(parent);
+  await until(cluster, () => facts.isUndoing);
+  const [paying] = await flows.list({ workflow: 'paying' });
+  await flows.cancel(child, paying?.id ?? '', { force: true });
+  await reached(stage, [parent, id], 'failed');
+  undo.resolve();
+  facts.isDown = false;
+
+  // The first retry only finishes the undo.
+  for (const status of ['failed', 'completed'] as const) {
+    await flows.retry(parent, id);
+    await reached(stage, [parent, id], status);
+  }
+  assert.deepEqual([facts.chargedCount, refunds.size], [2, 1]);
 });

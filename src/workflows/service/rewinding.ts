@@ -21,16 +21,17 @@ import {
 const namedMax = 3;
 
 /** Whether a retry would only repeat undos. */
-export function hasFailedUndos({ history }: Run): boolean {
-  return failedUndosIn(history).size > 0;
+export function hasFailedUndos({ history, isForced, isStopping }: Run): boolean {
+  // A forced cancellation may have cut an undo short, which has then left no entry.
+  return (isForced === true && isStopping === true) || failedUndosIn(history).size > 0;
 }
 
 /** Why going forward again could move a wrong amount; undefined if it could not. */
 export function obstacleToRetry(run: Run): string | undefined {
   const { history } = run;
-  if (hasFailedUndos(run)) return undefined;
   const call = run.waits?.find(({ kind }) => kind === 'call');
   if (call !== undefined) return `its call "${call.name}" has not been answered yet`;
+  if (hasFailedUndos(run)) return undefined;
   const sequels = sequelsIn(history).slice(0, namedMax);
   if (sequels.length > 0)
     return `on its way to the failure it has done ${sequels.map((name) => `"${name}"`).join(', ')}, which may be a compensation, and which a retry would neither undo nor take into account`;
@@ -42,7 +43,7 @@ export function obstacleToRetry(run: Run): string | undefined {
 /** Removes from the history what is to run again. */
 export function rewind(run: Run, timeMs: number): void {
   const failedUndos = failedUndosIn(run.history);
-  run.isStopping = failedUndos.size > 0;
+  run.isStopping = hasFailedUndos(run);
   if (run.isStopping) return drop(run, ({ name }) => failedUndos.has(name));
   const dropped = droppedIn(run.history);
   const accounts = accountsOf(run.history);

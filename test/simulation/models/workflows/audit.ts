@@ -44,7 +44,7 @@ export function audit(scene: Scene, order: Order, runs: Runs): void {
 
 /** The text is all that a run keeps of its error. */
 const expectedFailure = new RegExp(
-  `${planted}|not ended within|cancelled|instance of Response|could not be stored`,
+  `${planted}|not ended within|cancelled|instance of Response|could not be stored|cannot be retried`,
 );
 
 function checkResult({ scene, order, runs, check }: Books, { outcomes }: Result): void {
