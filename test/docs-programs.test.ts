@@ -25,6 +25,8 @@ import {
 /** The number of fragments in a guide that are compiled only. */
 const fragmentCounts: Readonly<Record<string, number>> = {
   'docs/build/versions.md': 1,
+  // test/workflows/patterns.test.ts and signals.test.ts run the same patterns.
+  'docs/build/workflow-patterns.md': 6,
   'docs/low-level/simulation.md': 1,
   'docs/operate/backup-and-recovery.md': 1,
   'docs/operate/deploy.md': 1,

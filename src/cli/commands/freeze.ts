@@ -34,7 +34,7 @@ export function addFreezeCommand(program: Command): void {
   const repeated = (value: string, earlier: string[] = []): string[] => [...earlier, value];
   addClusterCommand(program, {
     name: 'freeze',
-    summary: 'keep the present code of your services as their next version',
+    summary: 'keep the code of your services as their next version',
     description:
       'Bundles each service that has changed, with all that it imports, as its next version. It takes the services that FILE defines or imports, ' +
       'and whose definitions spread the import of a folder NAME.versions. Commit that folder. It needs the package esbuild.',

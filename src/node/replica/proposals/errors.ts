@@ -115,7 +115,7 @@ export function partitionMoved(partitionId: PartitionId): KommanderError {
 }
 
 /** @param need what the call would have needed, if it is not a write itself */
-export function readOnly(partitionId: number, need = 'takes no writes'): KommanderError {
+export function refusedByCopy(partitionId: number, need = 'takes no writes'): KommanderError {
   return new KommanderError(
     `this node is a read-only copy of a backup, and ${need}; nothing was changed. Ask the live cluster, or restore again without --read-only (readOnly)`,
     { code: 'READ_ONLY', details: { partitionId } },

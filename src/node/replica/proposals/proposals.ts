@@ -28,7 +28,7 @@ import {
   outcomeUnknown,
   partitionMoved,
   queueFull,
-  readOnly,
+  refusedByCopy,
   timedOut,
 } from './errors.ts';
 import { answerRefusal, forward, forwardAll } from './forwarding.ts';
@@ -59,7 +59,7 @@ export function checkSubmittable(
   const { proposals } = partition;
   // The ledger carries the writes of sessions. The library's other entries are for upkeep.
   const isWrite = proposal.systemType === undefined || proposal.systemType === systemTypes.ledger;
-  if (isWrite && replicas.cluster.genesis.isReadOnly) throw readOnly(partition.id);
+  if (isWrite && replicas.cluster.genesis.isReadOnly) throw refusedByCopy(partition.id);
   const isLeader = partition.raft.role === Role.leader;
   if (!isLeader && !proposal.mayForward) throw notLeader(replicas, partition);
   // The disk of another leader may have room.

@@ -5,7 +5,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import { poll } from '../../peers/index.ts';
 import type { VersionObstacle, WaitLimits, WaitOptions } from '../../shared/index.ts';
 import { limitsIn, limitsOf, nowMs, waited } from '../../shared/index.ts';
-import { readOnly } from '../proposals/errors.ts';
+import { refusedByCopy } from '../proposals/errors.ts';
 import type { Replicas } from '../state/context.ts';
 import { demandVersion, gateRefusal, isGated } from './demands.ts';
 import { planFirstSwitch } from './first-switch.ts';
@@ -34,7 +34,7 @@ export async function awaitSwitch(
   const { partitionId, version } = call;
   if (version > 0 && replicas.cluster.genesis.isReadOnly) {
     if (call.isOptional) return;
-    throw readOnly(
+    throw refusedByCopy(
       partitionId,
       `stays in version ${version}, which does not take this call of ${call.command}`,
     );
