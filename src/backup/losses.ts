@@ -1,15 +1,40 @@
 // Tells an object that the newest cut has lost from one that only seems lost. The repair costs new
 // bases and a gap, so it must not begin because a volume was unmounted for a moment.
 
-import type { Chain } from './chain.ts';
+import type { Chain, Head } from './chain.ts';
 import { recordsPrefix, sequenceIn } from './format.ts';
-import { type Objects, unlessDamaged } from './objects.ts';
-import { checkPlace } from './place.ts';
-import { RecordReader } from './record-reader.ts';
-import { missingObject, tailSequence } from './retention.ts';
+import { getObject, listedOnce, type Objects, unlessDamaged } from './objects.ts';
+import { checkPlace, newestSequence } from './place.ts';
+import { RecordReader, wholeContent } from './record-reader.ts';
+import { missingObject, neededStates, tailSequence } from './retention.ts';
 
 /** More records than this take too many listings while they are not merged. A sweep lists them. */
 const unmergedMax = 4_000;
+
+/** Whether the newest cut needs too many single records for a frequent look. */
+export function isTooLongToList({ origin }: Chain, head: Head): boolean {
+  return head.sequence - tailSequence(head) > unmergedMax && !origin.mayMerge();
+}
+
+/**
+ * Whether one listing of the whole place shows all that the newest cut needs, and no later record.
+ * Listings are most of what an idle backup costs, and this one saves three.
+ *
+ * @returns undefined if one listing cannot tell
+ */
+export async function seemsWhole(chain: Chain, objects: Objects): Promise<boolean | undefined> {
+  const { head, expected } = chain;
+  if (head === undefined) return false;
+  const listed = await listedOnce(objects);
+  if (listed === undefined) return undefined;
+  if ((await newestSequence(listed)) > expected.sequenceMax) return false;
+  return (await missingObject(listed, head)) === undefined;
+}
+
+/** Whether a layout or a piece is there, and matches its checksum. */
+export async function isStateSound(objects: Objects, name: string): Promise<boolean> {
+  return (await unlessDamaged(getObject(objects, name, wholeContent))) !== undefined;
+}
 
 /**
  * An object that the newest cut needs and the store lacks, by a few listings.
@@ -19,9 +44,8 @@ export async function findLoss(
   chain: Chain,
   objects: Objects = chain.objects,
 ): Promise<string | undefined> {
-  const { head, origin } = chain;
-  if (head === undefined) return undefined;
-  if (head.sequence - tailSequence(head) > unmergedMax && !origin.mayMerge()) return undefined;
+  const { head } = chain;
+  if (head === undefined || isTooLongToList(chain, head)) return undefined;
   const missing = await missingObject(objects, head);
   return missing && (await confirmedLoss(chain, missing, objects));
 }
@@ -40,12 +64,18 @@ export async function confirmedLoss(
   await checkPlace(objects, chain.expected);
   const { head } = chain;
   if (head === undefined) return undefined;
-  const sequence = name.startsWith(recordsPrefix) ? (sequenceIn(name) ?? 0) : 0;
-  // A damaged record is listed like any other.
-  const isUnread =
-    sequence >= tailSequence(head) &&
-    (await unlessDamaged(new RecordReader(objects).get(sequence))) === undefined;
-  const missing = isUnread ? name : await missingObject(objects, head);
+  const missing =
+    (await missingObject(objects, head)) ??
+    ((await isNeededAndUnread(objects, head, name)) ? name : undefined);
   await checkPlace(objects, chain.expected);
   return missing;
+}
+
+/** A damaged object is listed like any other. */
+async function isNeededAndUnread(objects: Objects, head: Head, name: string): Promise<boolean> {
+  if (!name.startsWith(recordsPrefix))
+    return neededStates(head).includes(name) && !(await isStateSound(objects, name));
+  const sequence = sequenceIn(name) ?? 0;
+  if (sequence < tailSequence(head)) return false;
+  return (await unlessDamaged(new RecordReader(objects).get(sequence))) === undefined;
 }

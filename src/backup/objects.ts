@@ -174,6 +174,27 @@ export async function* namesIn(
   }
 }
 
+/**
+ * Lists the whole place, and gives objects that answer all their listings from that one.
+ *
+ * @returns undefined if the place has more than one page of names, or cannot be listed as a whole,
+ * as when it has a folder of another user
+ */
+export async function listedOnce(objects: Objects): Promise<Objects | undefined> {
+  const page = await called(objects, (store, call) =>
+    store.list('', { ...call, after: undefined, limit: pageNamesMax }),
+  ).catch((error: unknown) => {
+    if (!isKommanderError(error)) throw error;
+    return undefined;
+  });
+  if (page === undefined || page.hasMore) return undefined;
+  const list: BackupStore['list'] = async (prefix, { after = '', limit }) => {
+    const names = page.names.filter((name) => name.startsWith(prefix) && name > after);
+    return { names: names.slice(0, limit), hasMore: names.length > limit };
+  };
+  return { ...objects, store: { ...objects.store, list } };
+}
+
 /** Deletes a few objects at a time. @throws BACKUP_STORE_FAILED, ABORTED */
 export async function deleteObjects(
   objects: Objects,

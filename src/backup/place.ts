@@ -43,7 +43,7 @@ async function soundRecord(objects: Objects, sequence: number): Promise<BackupRe
 }
 
 /** The highest number that a record has; 0 if there is none. */
-async function newestSequence(objects: Objects): Promise<number> {
+export async function newestSequence(objects: Objects): Promise<number> {
   return (await newestSequences(objects))[0] ?? 0;
 }
 
@@ -58,7 +58,8 @@ async function newestSequences(objects: Objects): Promise<number[]> {
   return sequences;
 }
 
-const newPlace = 'To begin another backup, give all nodes a new place';
+const newPlace =
+  'To begin another backup, restart all nodes with a new place in backup.to (--backup-to)';
 
 /** Only an `unknown` difference may pass by itself, because the mark may be outdated. */
 export function placeError(
@@ -85,7 +86,7 @@ export function placeError(
 /** The error for a backup that cannot be proved to be this cluster's. */
 export function foreignError(title: string, reason: string): KommanderError {
   return new KommanderError(
-    `the backup in ${title} ${reason}, and nothing is written there; give this cluster a place of its own`,
+    `the backup in ${title} ${reason}, and nothing is written there; give this cluster a place of its own in backup.to (--backup-to). If it has lost its data, restore from that backup instead`,
     { code: 'WRONG_CLUSTER' },
   );
 }

@@ -16,7 +16,8 @@ const keptBundlesMax = 2;
 /** Listings in the search for one record. A record is moved twice, and one listing may be stale. */
 const listingsMax = 4;
 
-const wholeContent: Codec<Uint8Array> = {
+/** Reads any object without decoding it. */
+export const wholeContent: Codec<Uint8Array> = {
   write: () => assert(false, 'records are written with their own codec'),
   read: (reader) => reader.view(reader.remaining),
 };

@@ -60,7 +60,7 @@ export function tailSequence({ sequence, tails }: BackupRecord): number {
  * @throws BACKUP_STORE_FAILED, ABORTED
  */
 export async function missingObject(objects: Objects, head: Head): Promise<string | undefined> {
-  const unseen = new Set([head.layout, ...head.bases.flatMap(pieceNames)]);
+  const unseen = new Set(neededStates(head));
   for await (const name of namesIn(objects, statesPrefix)) unseen.delete(name);
   const [missing] = unseen;
   if (missing !== undefined) return missing;
@@ -76,6 +76,11 @@ export async function missingObject(objects: Objects, head: Head): Promise<strin
   }
   const at = isStored.lastIndexOf(0);
   return at === -1 ? undefined : recordName(fromSequence + at);
+}
+
+/** The names of the layout and the pieces that the newest cut needs. */
+export function neededStates(head: Head): string[] {
+  return [head.layout, ...head.bases.flatMap(pieceNames)];
 }
 
 function pieceNames(base: Base): string[] {

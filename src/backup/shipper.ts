@@ -9,7 +9,7 @@ import { messageOf } from '../base/thrown.ts';
 import { pause } from '../ports/pauses.ts';
 import { type Chain, type Head, isBehind, loadChain, rememberHead, tryAppend } from './chain.ts';
 import { type Cuts, forgetKnown, newCuts, recallCuts, takeNext } from './cuts.ts';
-import { confirmedLoss, findLoss } from './losses.ts';
+import { confirmedLoss, findLoss, seemsWhole } from './losses.ts';
 import type { Gathered } from './memory.ts';
 import { damagedObject, type Objects } from './objects.ts';
 import type { BackupSettings } from './options.ts';
@@ -17,7 +17,8 @@ import type { Origin } from './origin.ts';
 import { checkMayBegin, checkOwn } from './ownership.ts';
 import { checkPlace, isRefusal } from './place.ts';
 import { beginNeeded, draftRecord, hasEndedUpload } from './records.ts';
-import { keepUp } from './upkeep.ts';
+import { freeRoom, keepUp } from './upkeep.ts';
+import { keepVerifying } from './verifying.ts';
 import { type KnownBases, reviewVersions } from './versions.ts';
 
 /** How far a shipper has come. */
@@ -58,6 +59,8 @@ interface Shipping {
   readonly sleepers: Set<() => void>;
   /** When the last attempt at a cut began, on the monotonic clock; -Infinity asks for a cut now. */
   cutMs: number;
+  /** Since when chains have ended without storing a cut, and without freeing room. */
+  stuckMs: number | undefined;
 }
 
 /** Copies beyond one for each partition that stay on the disks while the store is away. */
@@ -68,6 +71,10 @@ const failurePauseMs = 1_000;
 const sleepMsMax = 1_000;
 /** Between two looks at the objects of the newest cut. A loss is to be told within 30 s. */
 const lookIntervalMs = 20_000;
+/** After so long, old cuts are deleted although no record has given them up. */
+const stuckMsMax = 10_000;
+/** After one listing of the whole place has not sufficed for a look. */
+const wholeListingPauseMs = 3_600_000;
 const versionsIntervalMs = 2_000;
 
 /** Begins to ship. No failure ends a shipper: it tells the failure, and tries again. */
@@ -82,6 +89,7 @@ export function startShipper(origin: Origin, settings: BackupSettings): Shipper 
     failures: new Map(),
     sleepers: new Set(),
     cutMs: -Infinity,
+    stuckMs: undefined,
   };
   void keepCutting(shipping);
   void keepWriting(shipping);
@@ -199,16 +207,36 @@ async function ship(
   const chain = await loadChain({ origin, objects, keepMs, intervalMs }, () => wake(shipping));
   await takeOver(shipping, chain, gathered);
   shipping.chain = chain;
-  void keepUp(chain, (name) => {
+  const onSuspect = (name: string): void => {
     confirmedLoss(chain, name).then(
       (missing) => noteDamage(shipping, chain, missing),
       // `keepLooking` tells that the place is away, and finds the loss when it is back.
       (error: unknown) => isKommanderError(error, 'BACKUP_STORE_FAILED') || fail(error),
     );
-  });
+  };
+  void keepUp(chain, onSuspect);
+  void keepVerifying(chain, onSuspect);
   void keepVersions(shipping, chain);
   keepLooking(shipping, chain).catch(fail);
-  await writeRecords(shipping, chain);
+  try {
+    await writeRecords(shipping, chain);
+  } catch (error) {
+    if (isKommanderError(error, 'BACKUP_STORE_FAILED')) await freeIfStuck(shipping, chain, error);
+    throw error;
+  }
+}
+
+/**
+ * A write that is not repeated, such as that of a log, ends the chain. If the store is full, every
+ * chain ends so before its sweeps can delete anything.
+ */
+async function freeIfStuck(shipping: Shipping, chain: Chain, error: unknown): Promise<void> {
+  const nowMs = shipping.origin.clock.monotonicMs();
+  shipping.stuckMs ??= nowMs;
+  if (nowMs - shipping.stuckMs < stuckMsMax) return;
+  shipping.stuckMs = nowMs;
+  noteFailure(shipping, 'write', error);
+  await freeRoom(chain);
 }
 
 /** @throws why this cluster must not write to the place */
@@ -251,7 +279,10 @@ async function writeRecords(shipping: Shipping, chain: Chain): Promise<void> {
     if (!(await tryAppend(chain, draft, chain.map))) return;
     failures.delete('write');
     failures.delete('look');
-    if (chain.storedCut !== undefined) failures.delete('damage');
+    if (chain.storedCut !== undefined) {
+      failures.delete('damage');
+      shipping.stuckMs = undefined;
+    }
     wake(shipping);
   }
 }
@@ -261,13 +292,16 @@ async function keepLooking(shipping: Shipping, chain: Chain): Promise<void> {
   const { origin, failures } = shipping;
   const { signal } = chain.objects;
   const objects = { ...chain.objects, mayRepeat: () => false };
+  let nextTryMs = -Infinity;
   for (;;) {
     await pause(origin.clock, failures.has('look') ? failurePauseMs : lookIntervalMs, { signal });
     if (signal.aborted) return;
     try {
-      await checkPlace(objects, chain.expected, true);
-      const missing = await findLoss(chain, objects);
-      noteDamage(shipping, chain, missing);
+      const nowMs = origin.clock.monotonicMs();
+      const isWhole = nowMs >= nextTryMs && (await seemsWhole(chain, objects));
+      if (isWhole === undefined) nextTryMs = nowMs + wholeListingPauseMs;
+      await checkPlace(objects, chain.expected, !isWhole);
+      if (!isWhole) noteDamage(shipping, chain, await findLoss(chain, objects));
       failures.delete('look');
     } catch (error) {
       if (!isKommanderError(error, 'BACKUP_STORE_FAILED')) throw error;
@@ -295,7 +329,7 @@ function noteDamage(shipping: Shipping, chain: Chain, missing: string | undefine
   // The repair that is under way must not begin again.
   if (failures.has('damage') && chain.awaited.size + chain.broken.size > 0) return;
   origin.observe({ level: 'error', name: 'backup-damaged', fields: { missing } });
-  failures.set('damage', damagedObject(chain.objects, missing, 'is missing'));
+  failures.set('damage', damagedObject(chain.objects, missing, 'is missing, or cannot be read'));
   for (const partitionId of chain.bases.keys()) chain.broken.add(partitionId);
   chain.lastCut = undefined;
   chain.storedCut = undefined;

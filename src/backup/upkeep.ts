@@ -5,6 +5,7 @@ import { pause } from '../ports/pauses.ts';
 import type { Chain, Head } from './chain.ts';
 import { recordName } from './format.ts';
 import { merge, mergeLimits, newMerging } from './merging.ts';
+import type { Objects } from './objects.ts';
 import { deleteBefore, floorOf, missingObject, tailSequence } from './retention.ts';
 
 const sweepMsMax = 3_600_000;
@@ -18,16 +19,9 @@ const attemptsMax = 3;
 export async function keepUp(chain: Chain, onMissing: (name: string) => void): Promise<void> {
   const { origin, keepMs } = chain;
   const { clock, signal } = chain.objects;
-  const objects = {
-    ...chain.objects,
-    mayRepeat: (_: unknown, count: number) => count < attemptsMax,
-  };
+  const objects = impatient(chain);
   const merging = newMerging(objects);
   const sweepMs = Math.min(sweepMsMax, keepMs / 8);
-  const logged = (name: string, work: Promise<void>): Promise<void> =>
-    work.catch((error: unknown) => {
-      if (!signal.aborted) origin.observe({ level: 'warn', name, fields: { error } });
-    });
   const sweep = async (head: Head): Promise<void> => {
     // A record gives up old cuts first, and their objects go one sweep later, so that every listed
     // time can be restored. But a full store takes no record until something is deleted.
@@ -54,10 +48,32 @@ export async function keepUp(chain: Chain, onMissing: (name: string) => void): P
     const wasUnlisted = chain.floor !== undefined;
     if (clock.monotonicMs() >= sweepAtMs || (isFloorNew && wasUnlisted)) {
       sweepAtMs = clock.monotonicMs() + sweepMs;
-      await logged('backup-not-swept', sweep(chain.head));
+      await logged(chain, 'backup-not-swept', sweep(chain.head));
       isFloorNew = !wasUnlisted && chain.floor !== undefined;
     }
     // An earlier release would take merged records for lost.
-    if (origin.mayMerge()) await logged('backup-not-merged', mergeOnce(chain.head));
+    if (origin.mayMerge()) await logged(chain, 'backup-not-merged', mergeOnce(chain.head));
   }
+}
+
+/** Deletes the cuts beyond `keep` at once, although no record has given them up. Never rejects. */
+export function freeRoom(chain: Chain): Promise<void> {
+  const objects = impatient(chain);
+  const free = async ({ head }: Chain): Promise<void> => {
+    if (head === undefined || (await missingObject(objects, head)) !== undefined) return;
+    const floor = await floorOf({ ...chain, objects }, head);
+    const firstSequence = floor?.sequence ?? head.spans[0]?.fromSequence;
+    if (firstSequence !== undefined) await deleteBefore(objects, firstSequence);
+  };
+  return logged(chain, 'backup-not-swept', free(chain));
+}
+
+function impatient({ objects }: Chain): Objects {
+  return { ...objects, mayRepeat: (_, count) => count < attemptsMax };
+}
+
+function logged({ origin, objects }: Chain, name: string, work: Promise<void>): Promise<void> {
+  return work.catch((error: unknown) => {
+    if (!objects.signal.aborted) origin.observe({ level: 'warn', name, fields: { error } });
+  });
 }

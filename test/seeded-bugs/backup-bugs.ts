@@ -92,7 +92,7 @@ export const backupBugs: readonly SeededBug[] = [
     profile: 'calm',
     model: 'backup-places',
     seed: 1,
-    places: [{ function: 'findLoss', change: { returns: 'undefined' } }],
+    places: [{ function: 'confirmedLoss', change: { returns: 'undefined' } }],
   },
   {
     id: 'outage-ends-with-its-shipper',

@@ -35,7 +35,9 @@ async function bareStore(opening: Opening): Promise<OpenedStore> {
   const scheme = /^([a-z][a-z0-9+.-]+):\//i.exec(typeof location === 'string' ? location : '')?.[1];
   if (typeof location === 'string' && /^s3:\/\//i.test(location)) {
     const { s3Store } = await import('./s3.ts');
-    return { store: s3Store({ ...opening, location }, process.env), title: location };
+    // The title stands for the place, which a slash at the end does not change.
+    const title = location.replace(/\/$/, '');
+    return { store: s3Store({ ...opening, location }, process.env), title };
   }
   if (scheme === 's3') throw invalidOption(option, 'lacks a slash; write s3://bucket/path');
   if (scheme !== undefined)

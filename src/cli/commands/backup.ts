@@ -223,10 +223,15 @@ async function runCheck(flags: PlaceFlags, command: Command): Promise<void> {
   show(command, { ...check, periods: periodsOf(check) }, checkText);
   const [reason] = check.problems;
   if (reason === undefined) return;
-  throw new KommanderError('the backup is damaged; only the listed times can be restored', {
-    code: 'BACKUP_CORRUPT',
-    details: { reason },
-  });
+  const advice =
+    'If the present is not among them, restart the nodes one at a time; they then upload new snapshots';
+  throw new KommanderError(
+    `the backup is damaged; only the listed times can be restored. ${advice}`,
+    {
+      code: 'BACKUP_CORRUPT',
+      details: { reason },
+    },
+  );
 }
 
 function periodsOf({ periods }: Listing): ListingJson['periods'] {

@@ -20,7 +20,7 @@ export function restoredText(
 ): string {
   const found = discovery === 'static' ? '' : ` --discovery '${withoutPassword(discovery)}'`;
   const flags = `--node-id ${nodeId} --data ${data} --wal ${wal} --partitions ${partitions} --members ${memberItems(members).join()}${found}`;
-  const restored = `restored node ${nodeId} of cluster ${clusterId}; when every member is, start it`;
+  const restored = `restored node ${nodeId} of cluster ${clusterId}, which needs a new place for its own backup;\nwhen every member is restored, start it`;
   if (machines.every((name) => name === 'recipes'))
     return `${restored} with its --security and\n  kommander serve ${flags}\n`;
   return (
