@@ -91,7 +91,7 @@ export const backupBugs: readonly SeededBug[] = [
     says: 'A shipper looks for the objects of its newest cut only in a sweep.',
     profile: 'calm',
     model: 'backup-places',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'confirmedLoss', change: { returns: 'undefined' } }],
   },
   {
