@@ -34,6 +34,7 @@ const tones = {
   running: 'info',
   waiting: 'info',
   due: 'info',
+  abandoned: 'unknown',
 } as const;
 const shownLimits = { valueLengthMax: 2_000, stepsMax: 200 } as const;
 

@@ -60,3 +60,25 @@ test('a lost guarded step is named if a parallel branch makes it look passed (sl
   const { remaining } = await reached({ cluster, flows }, [order, id], 'completed');
   assert.deepEqual(remaining, [{ name: 'screen', reason: 'unknown' }]);
 });
+
+test('a lost step is named although a deployment has removed it, and no other is (slow)', async (t) => {
+  const cluster = await workflowCluster(1);
+  t.after(() => cluster.close());
+  const before = defineWorkflow('order', async (flow) => {
+    await flow.step('load', () => {});
+    await flow.step('fax', () => new Promise(() => {}));
+    await flow.step('telex', () => {});
+  });
+  const after = defineWorkflow({ name: 'order', removed: ['load', 'fax', 'telex'] }, (flow) =>
+    flow.step('mail', () => {}),
+  );
+  const flows = openWorkflows(cluster.node());
+  const first = flows.work([before], { leaseMs: 2_000 });
+  const id = await flows.start(before);
+  await until(cluster, async () => (await flows.inspect(before, id))?.waitsFor === 'fax');
+  await first.stop({ timeoutMs: 0 });
+  flows.work([after]);
+  await cluster.advance(4_000);
+  const { remaining } = await reached({ cluster, flows }, [after, id], 'completed');
+  assert.deepEqual(remaining, [{ name: 'fax', reason: 'unknown' }]);
+});

@@ -304,3 +304,27 @@ test('the sleeps that have lost their races do not count as open', async () => {
     [undefined, { waits: [`${taskLimits.openMax + 10}`] }],
   );
 });
+
+test('a kept wait overtakes no signal while a step that began with its race still runs', async () => {
+  const { flows } = stage;
+  const stock = Promise.withResolvers<void>();
+  const cart = defineWorkflow('watched-cart', async (flow) => {
+    const items: string[] = [];
+    const checkout = flow.waitFor('checkout').then(() => undefined);
+    const soldOut = flow.step('watch', () => new Promise<undefined>(() => {}));
+    const next = async (at: number) => await flow.waitFor<string>(`add ${at}`, { signal: 'add' });
+    for (let at = 0; ; at++) {
+      const item = await Promise.race([next(at), checkout, soldOut]);
+      if (item === undefined) return items;
+      await flow.step(`reserve ${at}`, () => stock.promise);
+      items.push(item);
+    }
+  });
+  const id = await flows.start(cart);
+  for (const item of ['apple', 'bread', 'cheese']) await flows.signal(cart, id, 'add', item);
+  await flows.signal(cart, id, 'checkout');
+  stage.work(cart);
+  await stage.cluster.advance(100);
+  stock.resolve();
+  assert.deepEqual(await flows.result(cart, id), ['apple', 'bread', 'cheese']);
+});

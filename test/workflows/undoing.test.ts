@@ -335,3 +335,60 @@ test('a forced cancellation names all that remains, and a late result undoes not
   );
   assert.equal(await stage.balanceOf('dee'), -100);
 });
+
+test('the runs above a child learn that its late step was undone', async () => {
+  const answer = Promise.withResolvers<void>();
+  const seat = defineWorkflow('late-seat', (flow) =>
+    flow.step('book', () => answer.promise, { timeout: 200, attempts: 1, undo() {} }),
+  );
+  const leg = defineWorkflow('late-leg', (flow) => flow.child('seat', seat, undefined));
+  const trip = defineWorkflow('late-trip', (flow) => flow.child('leg', leg, undefined));
+  stage.work(seat, leg, trip);
+  const id = await stage.flows.start(trip);
+  const { remaining } = await reached(stage, [trip, id], 'failed');
+  assert.partialDeepStrictEqual(remaining, [{ name: 'leg', reason: 'unknown' }]);
+  answer.resolve();
+  await stage.cluster.advance(1_000);
+  assert.deepEqual((await reached(stage, [trip, id], 'failed')).remaining, []);
+});
+
+test('a parent that still waits learns that the late step of its child has taken effect', async () => {
+  const answer = Promise.withResolvers<void>();
+  const mail = defineWorkflow('late-mail', (flow) =>
+    flow.step('send', () => answer.promise, { timeout: 200, attempts: 1 }),
+  );
+  const signup = defineWorkflow('late-signup', async (flow) => {
+    await flow.child('mail', mail, undefined).catch(() => {});
+    await flow.waitFor('delivered');
+  });
+  stage.work(mail, signup);
+  await paid('late-signup', 'ada');
+  answer.resolve();
+  await stage.cluster.advance(1_000);
+  await stage.flows.cancel(signup, 'ada');
+  const { remaining } = await reached(stage, [signup, 'ada'], 'cancelled');
+  assert.partialDeepStrictEqual(remaining, [{ name: 'mail', reason: 'no-undo' }]);
+});
+
+test('a run that has ended shows what it no longer waits for as abandoned', async () => {
+  const open = defineWorkflow('open', (flow) =>
+    Promise.all([
+      flow.waitFor('delivered'),
+      flow.sleep('deadline', '1d'),
+      flow.step('notify', () => assert.fail('the mail is down'), { backoff: '1h' }),
+    ]),
+  );
+  stage.work(open);
+  const id = await stage.flows.start(open);
+  const before = await reached(stage, [open, id], 'waiting');
+  await stage.flows.cancel(open, id);
+  const after = await reached(stage, [open, id], 'cancelled');
+  assert.deepEqual(
+    before.steps.map(({ status }) => status),
+    Array(3).fill('waiting'),
+  );
+  assert.deepEqual(
+    after.steps.map(({ status, dueMs }) => [status, dueMs]),
+    Array(3).fill(['abandoned', undefined]),
+  );
+});

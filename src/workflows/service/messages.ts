@@ -8,6 +8,7 @@ import {
   type Address,
   type Change,
   type Entry,
+  isEnd,
   isStop,
   isUndo,
   keyOf,
@@ -168,6 +169,14 @@ export function answerParent(turn: Turn, run: Run): void {
     // The result is too large for a message.
     sendAnswer(turn, { ...done, error: unavailable });
   }
+}
+
+/** Changes a history. A child that has told what it has left answers again, if that changes. */
+export function keepingParentInformed(turn: Turn, run: Run, change: () => unknown): void {
+  const hasTold = run.parent !== undefined && isEnd(run.status) && run.status !== 'completed';
+  const before = hasTold ? worstOf(remainingOf(run)) : undefined;
+  change();
+  if (hasTold && worstOf(remainingOf(run)) !== before) answerParent(turn, run);
 }
 
 function outcomeOfStopped(run: Run, wasToUndo: boolean): Outcome {

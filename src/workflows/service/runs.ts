@@ -6,7 +6,13 @@ import { hasBuffers } from '../buffers.ts';
 import { ownProblem } from '../problems.ts';
 import { stored } from '../values.ts';
 import { idLimits, noIds, rememberId } from './ids.ts';
-import { answerParent, leavePlace, releaseChildren, stopChildren } from './messages.ts';
+import {
+  answerParent,
+  keepingParentInformed,
+  leavePlace,
+  releaseChildren,
+  stopChildren,
+} from './messages.ts';
 import { isUnsettled } from './remaining.ts';
 import { indexedRun } from './shard-runs.ts';
 import {
@@ -131,7 +137,7 @@ export function arrive(turn: Turn, run: Run, change: Change): void {
 function amend(turn: Turn, run: Run, change: Change): void {
   unkeep(turn.shard, run);
   const entry = entryOf(turn, run, change);
-  run.history.push(entry);
+  keepingParentInformed(turn, run, () => run.history.push(entry));
   if (run.status === 'completed') noteUnused(turn, run, [entry]);
   keep(turn, run);
 }

@@ -24,7 +24,7 @@ export const limits = {
   signalsMax: 1_000,
   /** The idempotency keys of signals that one run remembers. */
   signalKeysMax: 10_000,
-  /** The running steps of one run that its worker shows. */
+  /** The running steps of one run that its worker shows, and that it keeps of lost workers. */
   shownStepsMax: 100,
   /** The remaining effects that a run carries over when it continues as new. */
   carriedMax: 100,
@@ -198,6 +198,8 @@ export interface Run {
   earlyCalls?: Map<string, { readonly reason: string; isSent: boolean }> | undefined;
   /** The workers that have fallen silent since the run's last progress. */
   lossCount: number;
+  /** The steps that they had told of, for code that no longer has these steps. */
+  lostSteps?: readonly string[] | undefined;
   /** How often it has been stuck since then, or since the last review or retry. */
   stuckCount?: number;
   /** How often a retry has begun a step anew, which gives it another idempotency key. */

@@ -52,7 +52,8 @@ export interface StepSummary {
   readonly name: string;
   /** A `place` is the wait for a limit of concurrency. */
   readonly kind: Kind;
-  readonly status: 'running' | 'waiting' | 'due' | 'done' | 'failed';
+  /** It is `abandoned` if its run has ended, and no outcome will come. */
+  readonly status: 'running' | 'waiting' | 'due' | 'done' | 'failed' | 'abandoned';
   /** When it got this status. */
   readonly sinceMs: number;
   /** When a sleep, a timeout or the wait for the next attempt ends. */
@@ -126,6 +127,8 @@ export interface Claim extends Script {
   readonly token: number;
   /** A step may have been running on a worker that has fallen silent. */
   readonly wasLost: boolean;
+  /** The steps that such workers had told of. They may have begun others too. */
+  readonly lostSteps?: readonly string[] | undefined;
 }
 
 /** Most workers have seen a run before, or it is short. The others ask for the rest. */
@@ -225,7 +228,14 @@ function stepsOf(run: Run, running: readonly RunningStep[]): StepSummary[] {
     if (!ended.has(name)) steps.set(name, { ...known(name, sinceMs), status: 'running', sinceMs });
   for (const [name, { reason }] of run.earlyCalls ?? [])
     steps.set(name, { ...known(name, run.sinceMs), error: reason });
-  return [...steps.values()];
+  if (!isEnd(run.status)) return [...steps.values()];
+  // The answers to calls and children are still recorded.
+  const awaited = new Set(run.waits?.map(({ name }) => name));
+  return Array.from(steps.values(), (step) =>
+    ended.has(step.name) || awaited.has(step.name)
+      ? step
+      : { ...step, status: 'abandoned', sinceMs: run.sinceMs, dueMs: undefined },
+  );
 }
 
 function withEntry(before: StepSummary, entry: Entry): StepSummary {

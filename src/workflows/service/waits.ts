@@ -5,6 +5,7 @@ import { ownProblem } from '../problems.ts';
 import { stored } from '../values.ts';
 import {
   type Answer,
+  keepingParentInformed,
   type Outcome,
   sendFor,
   sendRelease,
@@ -123,11 +124,26 @@ export function answer(turn: Turn, given: Answer): void {
   const found = waitAt(turn, given);
   const canUndo = found !== undefined && !isEnd(found.run.status);
   if (given.pinned !== undefined && !canUndo) sendRelease(turn, [given.pinned]);
-  if (found === undefined) return;
+  if (found === undefined) return correctLeft(turn, given);
   const { run, wait } = found;
   const { size, ...kept } = keptOf(given);
   forgetEarlyCall(turn, run, wait.name);
   endWait(turn, run, wait, { ...kept, size: sizeOf(wait.name, size, kept.error) });
+}
+
+/**
+ * A child answers again when a late result or a repeated undo has changed what it has left. The
+ * function never sees that part of an outcome, so the entry is replaced and no worker is needed.
+ */
+function correctLeft(turn: Turn, { run: key, stamp, name, left }: Answer): void {
+  const run = runAt(turn.shard, key);
+  if (left === undefined || run?.stamp !== stamp) return;
+  for (const entries of [run.history, run.arrived ?? []]) {
+    const at = entries.findLastIndex((entry) => entry.name === name);
+    const entry = entries[at];
+    if (entry?.left !== undefined)
+      keepingParentInformed(turn, run, () => entries.splice(at, 1, { ...entry, left }));
+  }
 }
 
 /** What the run can keep of an answer. The details of a refusal may hold errors. */

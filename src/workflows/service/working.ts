@@ -27,6 +27,7 @@ import {
   isEnd,
   isNote,
   isUndo,
+  type Lease,
   limits,
   nameOf,
   type Run,
@@ -60,8 +61,9 @@ export function take(turn: Turn, { workflows, count, leaseMs }: Take): Taken {
       return { claims, hasMore: oldest !== undefined };
     const token = lease(turn, oldest, leaseMs);
     const script = scriptOf(oldest);
-    const wasLost = oldest.lossCount > 0;
-    claims.push({ ...script, ...backlogOf(oldest), token, wasLost, version: serviceVersion });
+    const { lossCount, lostSteps } = oldest;
+    const losses = { wasLost: lossCount > 0, ...(lostSteps && { lostSteps }) };
+    claims.push({ ...script, ...backlogOf(oldest), ...losses, token, version: serviceVersion });
     size += (oldest.continuation ?? oldest).inputSize;
     for (const entry of script.entries) size += entry.size;
   }
@@ -108,7 +110,7 @@ export function save(turn: Turn, given: Save): Saved | undefined {
 function append(turn: Turn, run: Run, { changes, status, listening }: Save): void {
   // The note of a lost attempt is no progress: the step may end the next worker too.
   if (status === 'waiting' || changes.some((change) => !isNote(change))) {
-    run.lossCount = 0;
+    forgetLosses(run);
     resetStuckCount(run);
   }
   for (const change of changes) {
@@ -159,6 +161,11 @@ function setStuck(turn: Turn, run: Run, { error, hasLostWork }: Save): void {
     setTimer(turn, run, '', turn.context.timeMs + 2 ** run.stuckCount * 500);
 }
 
+function forgetLosses(run: Run): void {
+  run.lossCount = 0;
+  if (run.lostSteps !== undefined) run.lostSteps = undefined;
+}
+
 function resetStuckCount(run: Run): void {
   if (run.stuckCount !== undefined) run.stuckCount = 0;
 }
@@ -185,7 +192,7 @@ function continueAsNew(turn: Turn, run: Run, { value: input, size: inputSize }: 
   run.history = [];
   run.waits = undefined;
   run.repeats = undefined;
-  run.lossCount = 0;
+  forgetLosses(run);
   run.hasStoppedChildren = false;
   run.isRetryForced = false;
 }
@@ -227,13 +234,15 @@ export function check(turn: Turn): void {
     held.missedCount += 1;
     if (held.missedCount <= held.checkCount || lapsedCount === limits.batchCountMax) continue;
     lapsedCount += 1;
-    lapse(turn, indexedRun(shard, key));
+    lapse(turn, indexedRun(shard, key), held);
   }
   if (shard.leases.size > 0) planCheck(turn);
 }
 
-function lapse(turn: Turn, run: Run): void {
+function lapse(turn: Turn, run: Run, { steps = [] }: Lease): void {
   const { context } = turn;
+  const names = new Set([...(run.lostSteps ?? []), ...steps.map(({ name }) => name)]);
+  if (names.size > 0) run.lostSteps = [...names].slice(0, limits.shownStepsMax);
   run.lossCount += 1;
   const count = run.lossCount;
   if (count >= limits.lossesMax) {

@@ -123,14 +123,22 @@ export class Answer<Value = never> extends Promise<Value> {
 
   fulfil(value: Value): void {
     this.#resolve(value);
-    this.#watchForHiddenWin();
   }
 
   /** The replay reports a rejection that nobody awaits, so Node.js must not. */
   fail(error: unknown): void {
     void this.#plainThen(undefined, () => {});
     this.#reject(error);
-    this.#watchForHiddenWin();
+  }
+
+  /** Call it as it settles. Marks the round just before a race could go on with its outcome. */
+  watchForHiddenWin(): void {
+    const mark = (): void => {
+      this.#scene.hiddenWinRound = this.#scene.round;
+    };
+    // The function that has returned it is settled by now, which is one microtask ahead.
+    if (this.#isAdopted) void Promise.resolve().then(mark);
+    else if (this.#awaitCount > 0) void Promise.resolve().then().then(mark);
   }
 
   // biome-ignore lint/suspicious/noThenProperty: It is a promise.
@@ -149,7 +157,7 @@ export class Answer<Value = never> extends Promise<Value> {
       try {
         const result = work();
         derived.#resolve(result as Result);
-        if (!(result instanceof Promise)) derived.#watchForHiddenWin();
+        if (!(result instanceof Promise)) derived.watchForHiddenWin();
       } catch (error) {
         derived.#reject(error);
       }
@@ -194,16 +202,6 @@ export class Answer<Value = never> extends Promise<Value> {
 
   get #isAdopted(): boolean {
     return this.#mayBeAdopted && this.#lastRound === undefined;
-  }
-
-  /** Called as it settles. Marks the round just before a race could go on with its outcome. */
-  #watchForHiddenWin(): void {
-    const mark = (): void => {
-      this.#scene.hiddenWinRound = this.#scene.round;
-    };
-    // The function that has returned it is settled by now, which is one microtask ahead.
-    if (this.#isAdopted) void Promise.resolve().then(mark);
-    else if (this.#awaitCount > 0) void Promise.resolve().then().then(mark);
   }
 
   #isDecided(contest: Contest): boolean {

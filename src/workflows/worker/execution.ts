@@ -23,7 +23,7 @@ import type { Saved } from '../service/working.ts';
 import { sequelsOf, untriedUndosOf, unusedOf } from './accounting.ts';
 import { type Owner, StepAttempt, successOf } from './attempt.ts';
 import { handIn } from './late-results.ts';
-import { lostStepsOf } from './lost-steps.ts';
+import { lostStepsOf, removedStepsOf } from './lost-steps.ts';
 import { Replay } from './replay.ts';
 import { errorAt, type Reporter } from './reporting.ts';
 import { presentStep, type Task } from './tasks.ts';
@@ -241,6 +241,8 @@ export class Execution {
       if (this.#isFirstVersion) replay.records.lost.add(name);
       else this.#record(noteOf('lost', name, undo !== undefined));
     }
+    for (const name of removedStepsOf(this.#workflow, this.claim, replay))
+      this.#record(noteOf('lost', name));
   }
 
   #onEnd(attempt: StepAttempt): void {

@@ -48,6 +48,8 @@ export class Listeners {
   #signalRound = 0;
   /** The last round in which a signal has made the function go on. */
   #reactionRound = 0;
+  /** The last of those whose signal seems to have raced asynchronous functions. */
+  #hiddenWinRound = 0;
 
   constructor(scene: Scene) {
     this.#scene = scene;
@@ -59,6 +61,7 @@ export class Listeners {
     this.#passed.set(round, this.#scene.round);
     if (task.kind === 'signal') this.#reactionRound = this.#scene.round;
     if (this.#scene.hiddenWinRound !== this.#scene.round) return;
+    if (task.kind === 'signal') this.#hiddenWinRound = this.#scene.round;
     // A wait that a whole further turn has not replaced runs beside the loop, and is no part of it.
     for (const earlier of this.#raced)
       if ((this.#passed.get(earlier) ?? 0) <= round) this.#raced.delete(earlier);
@@ -138,10 +141,12 @@ export class Listeners {
     if (!isBusy && !(seemsLost && (willWake() || this.#hasLaterTimeout(asked)))) return 'listens';
     if (this.#isPassed(asked) && hasSuccessors) return 'deaf';
     if (this.#isPassed(asked) && !answer.isInContest) return 'yields';
-    // A race looks undecided if a promise that is no answer has won it. One against a step goes on.
+    // A race looks undecided if a promise that is no answer has won it. One against a step goes on,
+    // unless there is a sign of such a winner.
     const { lastRound = 0 } = answer;
-    if (lastRound < this.#reactionRound && answer.isInContest && !isBusySince(lastRound))
-      return 'yields';
+    const wonRound = (): number =>
+      isBusySince(lastRound) ? this.#hiddenWinRound : this.#reactionRound;
+    if (answer.isInContest && lastRound < wonRound()) return 'yields';
     return answer.attention === 'none' ? 'yields' : 'listens';
   }
 

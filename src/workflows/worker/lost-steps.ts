@@ -4,7 +4,7 @@
 // branch has an entry.
 
 import type { Workflow } from '../definition.ts';
-import type { Script } from '../service/views.ts';
+import type { Claim, Script } from '../service/views.ts';
 import { Replay } from './replay.ts';
 import type { Task } from './tasks.ts';
 
@@ -33,6 +33,18 @@ export async function lostStepsOf(
     [next] = guardsOf(await tryWith(skipped.set(next, true)), false);
   const steps = tasks.filter(({ work }) => work !== undefined);
   return [...new Map(steps.map((task) => [task.name, task])).values()];
+}
+
+/** The code cannot tell where a step was that it has removed, so only the lease can name it. */
+export function removedStepsOf(
+  { removed }: Workflow,
+  { lostSteps = [] }: Claim,
+  { records }: Replay,
+): string[] {
+  // A renewal may have been overtaken by the write with the step's outcome.
+  const lacksOutcome = (name: string): boolean =>
+    (records.get(name)?.entry.state ?? 'due') === 'due' && !records.lost.has(name);
+  return lostSteps.filter((name) => removed?.includes(name) && lacksOutcome(name));
 }
 
 function guardsOf({ guards }: Replay, hasPassed: boolean): string[] {

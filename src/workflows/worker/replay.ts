@@ -354,6 +354,8 @@ export class Replay {
       this.outcomeRounds.set(name, this.#scene.round);
       if (error === undefined) answer.fulfil(stored('the result', value).value);
       else answer.fail(error);
+      // Only these count as the winners of hidden races, so a step is spared the microtasks.
+      if (task.kind === 'sleep' || task.kind === 'signal') answer.watchForHiddenWin();
     });
   }
 
