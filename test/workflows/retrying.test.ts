@@ -161,3 +161,43 @@ test('a parent is not retried if its child has compensated in a catch', async ()
     unsafe(/its child "saga" cannot be retried: .*"refund"/),
   );
 });
+
+test('a retry resumes what the forced cancellation of a child has stopped below it', async () => {
+  const { flows } = stage;
+  const seat = defineWorkflow('forced-seat', (flow) => flow.waitFor('chosen'));
+  const leg = defineWorkflow('forced-leg', (flow) => flow.child('seat', seat, undefined));
+  const trip = defineWorkflow('forced-trip', (flow) => flow.child('leg', leg, undefined));
+  const idOf = async (workflow: string) => (await flows.list({ workflow }))[0]?.id ?? 'none';
+  stage.work(seat, leg, trip);
+  const id = await flows.start(trip);
+  await stage.cluster.advance(1_000);
+  await flows.cancel(leg, await idOf(leg.name), { force: true });
+  await stage.cluster.advance(1_000);
+  await reached(stage, [trip, id], 'failed');
+  await flows.retry(trip, id);
+  const { id: seatId } = await reached(stage, [seat, await idOf(seat.name)], 'waiting');
+  await flows.signal(seat, seatId, 'chosen', '12A');
+  assert.equal(await flows.result(trip, id), '12A');
+});
+
+test('a child that was undone runs its race again, and does not get the abort of the loser', async () => {
+  const { flows } = stage;
+  let isRepaired = false;
+  const quote = defineWorkflow('raced-quote', (flow) =>
+    Promise.race([
+      flow.step('near', () => (isRepaired ? new Promise(() => {}) : 'near'), { undo() {} }),
+      flow.step('far', () => (isRepaired ? 'far' : new Promise(() => {}))),
+    ]),
+  );
+  const order = defineWorkflow('raced-order', async (flow) => {
+    const chosen = await flow.child('quote', quote, undefined, { undo: true });
+    await flow.step('ship', () => assert.ok(isRepaired), { attempts: 1 });
+    return chosen;
+  });
+  stage.work(quote, order);
+  const id = await flows.start(order);
+  await reached(stage, [order, id], 'failed');
+  isRepaired = true;
+  await flows.retry(order, id);
+  assert.equal(await flows.result(order, id), 'far');
+});

@@ -392,3 +392,19 @@ test('a run that has ended shows what it no longer waits for as abandoned', asyn
     Array(3).fill(['abandoned', undefined]),
   );
 });
+
+test('a run names more losers of races than one write can hold (slow)', async () => {
+  const crowd = defineWorkflow('crowd', async (flow) => {
+    for (const heat of ['first', 'second']) {
+      await Promise.race(
+        Array.from({ length: 1_100 }, (_, at) => flow.step(`${heat} ${at}`, () => {})),
+      );
+      await flow.sleep(`after the ${heat}`, 100);
+    }
+  });
+  stage.work(crowd);
+  const id = await stage.flows.start(crowd);
+  await stage.cluster.advance(1_000);
+  const { status, error, remaining } = (await stage.flows.inspect(crowd, id)) ?? {};
+  assert.deepEqual([status, error, remaining?.length], ['completed', undefined, 2_198]);
+});

@@ -89,9 +89,12 @@ function droppedIn(history: readonly Entry[]): Set<string> {
   const dropped = new Set<string>();
   const { target } = history[stopAt] ?? {};
   if (target !== undefined) dropped.add(target);
-  // The function has not seen these failures, and the stop may have caused them.
-  for (const { name, state } of stopAt === -1 ? [] : history.slice(stopAt + 1))
-    if (state === 'failed' && name !== '') dropped.add(name);
+  // The function has not seen these failures, and its stop or its end may have caused them.
+  const unused = new Set(history.filter(({ kind }) => kind === 'unused').map((it) => it.target));
+  for (const [at, { name, state }] of history.entries()) {
+    const isUnseen = (stopAt !== -1 && at > stopAt) || unused.has(name);
+    if (isUnseen && state === 'failed' && name !== '') dropped.add(name);
+  }
   const last = lastEntriesIn(history);
   for (const entry of last)
     if (!isFinal(entry) || entry.kind === 'place' || lacksResult(entry)) dropped.add(entry.name);

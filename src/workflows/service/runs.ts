@@ -225,6 +225,10 @@ export interface End {
 export function endRun(turn: Turn, run: Run, { status, result, error }: End, resultSize = 0): void {
   assert(!isEnd(run.status), 'a run ends once, unless it is reopened');
   assert(status !== 'completed' || !run.isStopping, 'a run that has stopped does not complete');
+  // Its parent may resume it, and the function must not then get the failures that this end causes.
+  if (run.parent !== undefined && !run.isStopping)
+    for (const { name } of run.waits?.filter(hasEffect) ?? [])
+      run.history.push(entryOf(turn, run, noteOf('unused', name)));
   closeWaits(turn, run);
   const { arrived = [] } = run;
   setStatus(turn, run, status);

@@ -72,7 +72,7 @@ export const stopKinds = ['failure', 'cancel'] as const;
  *
  * - `lost`: an attempt may have taken effect, and its outcome is not in the history.
  * - `late`: an attempt has succeeded after it was given up. The note has its result.
- * - `unused`: it has taken effect, but the function has returned without its result.
+ * - `unused`: the function has ended without its outcome.
  */
 export const noteKinds = ['lost', 'late', 'unused'] as const;
 /** One of `noteKinds`. */

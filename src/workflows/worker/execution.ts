@@ -70,7 +70,8 @@ export class Execution {
   #unsavedSize = 0;
   /** The steps that the service was last told of. */
   #shown: readonly Running[] = [];
-  #hasNotedUnused = false;
+  /** Once the function has returned: the unused effects that still lack their note. */
+  #unnoted: string[] | undefined;
   #hasNews = false;
   #isLost = false;
   #mayHaveEnded = false;
@@ -183,7 +184,7 @@ export class Execution {
     while (!this.#isLost) {
       this.#plan();
       if (this.#unsaved.length === 0) this.#beginSteps();
-      while (this.#unsavedSize < limits.batchSize) {
+      while (this.#hasRoomInWrite) {
         const ended = this.#ended.shift();
         if (ended === undefined) break;
         this.#record(ended instanceof StepAttempt ? this.#changeOf(ended) : ended);
@@ -199,6 +200,10 @@ export class Execution {
       else if (!(await this.#save(next))) return !this.#isLost && next.status === 'waiting';
     }
     return false;
+  }
+
+  get #hasRoomInWrite(): boolean {
+    return this.#unsavedSize < limits.batchSize;
   }
 
   /** Version 1 of the service keeps no notes, and lacks some features. */
@@ -324,19 +329,23 @@ export class Execution {
     if (replay.records.stop !== undefined) this.#planUndo();
     else if (replay.isOver) this.#planReturn();
     for (const { name, kind, wait, undo } of replay.fresh)
-      if (wait !== undefined && this.#unsavedSize < limits.batchSize)
+      if (wait !== undefined && this.#hasRoomInWrite)
         this.#record({ name, kind, state: 'waiting', ...wait, ...(undo && { hasUndo: true }) });
   }
 
   /** The function has returned, so whatever still runs has lost a race. */
   #planReturn(): void {
     this.replay.fresh.clear();
-    for (const attempt of this.#running)
+    for (const attempt of this.#running) {
+      if (!this.#hasRoomInWrite) return;
+      // The note keeps a retry from taking this failure for the step's own.
+      if (!this.#isFirstVersion) this.#record(noteOf('unused', attempt.task.name));
       attempt.giveUp(aborted('the run has ended without this step'));
-    if (this.#ended.length > 0 || this.#hasNotedUnused || this.#isFirstVersion) return;
-    this.#hasNotedUnused = true;
-    for (const name of unusedOf(this.replay, this.#workflow.removed))
-      this.#record(noteOf('unused', name));
+    }
+    if (this.#ended.length > 0 || this.#isFirstVersion) return;
+    this.#unnoted ??= unusedOf(this.replay, this.#workflow.removed);
+    while (this.#unnoted.length > 0 && this.#hasRoomInWrite)
+      this.#record(noteOf('unused', this.#unnoted.pop()));
   }
 
   #planUndo(): void {
@@ -407,6 +416,7 @@ export class Execution {
   #ending(): Next | undefined {
     const { records, result, nextInput } = this.replay;
     const { stop } = records;
+    if (stop === undefined && this.#unnoted?.length) return { status: 'running' };
     if (stop === undefined && nextInput !== undefined)
       return { status: 'ready', next: { input: nextInput.value } };
     if (stop === undefined) return result && { status: 'completed', result: result.value };
