@@ -328,3 +328,44 @@ test('a kept wait overtakes no signal while a step that began with its race stil
   stock.resolve();
   assert.deepEqual(await flows.result(cart, id), ['apple', 'bread', 'cheese']);
 });
+
+test('no signal overtakes one that is held back from a kept function', async () => {
+  const { flows, cluster } = stage;
+  const cart = defineWorkflow('patient-cart', async (flow) => {
+    const items: string[] = [];
+    const next = async (at: number) => await flow.waitFor<string>(`add ${at}`, { signal: 'add' });
+    const checkout = flow.waitFor('checkout').then(() => null);
+    for (let at = 0, added = next(at); ; at++) {
+      const item = await Promise.race([added, checkout, awaiting(deadline)(flow, at)]);
+      if (item === null) return items;
+      if (typeof item === 'string') added = next(items.push(item));
+    }
+  });
+  stage.work(cart);
+  const id = await flows.start(cart);
+  await cluster.advance(1.5 * hourMs);
+  await flows.signal(cart, id, 'add', 'apple');
+  await flows.signal(cart, id, 'checkout');
+  await cluster.advance(hourMs);
+  assert.deepEqual((await flows.inspect(cart, id))?.result, ['apple']);
+});
+
+test('a signal that is held back does not delay a wait that races the whole loop', async () => {
+  const { flows, cluster } = stage;
+  const dunning = defineWorkflow('stoppable-dunning', (flow) => {
+    const stop = flow.waitFor('stop');
+    const remind = async (): Promise<never> => {
+      for (let at = 0; ; at++) {
+        await Promise.race([awaiting(payment)(flow, at), awaiting(deadline)(flow, at)]);
+        await flow.sleep(`grace ${at}`, '30d');
+      }
+    };
+    return flow.sleep('at first', 1).then(() => Promise.race([remind(), stop]));
+  });
+  stage.work(dunning);
+  const id = await flows.start(dunning);
+  await cluster.advance(1.5 * hourMs);
+  await flows.signal(dunning, id, 'payment', 30);
+  await flows.signal(dunning, id, 'stop', 'stopped');
+  assert.equal((await reached(stage, [dunning, id], 'completed')).result, 'stopped');
+});

@@ -110,8 +110,9 @@ export class Listeners {
 
   /** For each signal, the wait that is to get it. */
   listening(activity: Activity): Listening {
-    const waits: string[] = [];
-    const yielding: string[] = [];
+    const chosen: { readonly asked: Asked; readonly stance: Stance }[] = [];
+    // Since this round, a signal is held back on a guess.
+    let heldRound = Infinity;
     for (const own of this.#waits.values()) {
       const stances = Array.from(own, (asked) => ({
         asked,
@@ -120,9 +121,18 @@ export class Listeners {
       const first =
         stances.find(({ stance }) => stance === 'listens') ??
         stances.findLast(({ stance }) => stance === 'yields');
-      if (first !== undefined) waits.push(first.asked.task.name);
-      if (first?.stance === 'yields') yielding.push(first.asked.task.name);
+      const guessed = first ? undefined : [...own].findLast((asked) => !this.hasLost(asked));
+      if (first) chosen.push(first);
+      if (guessed) heldRound = Math.min(heldRound, this.#passed.get(guessed.round) ?? Infinity);
     }
+    // The wait that seems to have lost may be hidden in a later race, whose other waits must not
+    // overtake it.
+    const mayRaceHeld = ({ answer }: Asked): boolean =>
+      (answer.lastRound ?? 0) >= heldRound && answer.isSoleContestant;
+    const waits = chosen.map(({ asked }) => asked.task.name);
+    const yielding = chosen
+      .filter(({ asked, stance }) => stance === 'yields' || mayRaceHeld(asked))
+      .map(({ asked }) => asked.task.name);
     return yielding.length === 0 ? { waits } : { waits, yielding };
   }
 
