@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { defineWorkflow, openWorkflows } from '../../src/workflows/index.ts';
+import { defineWorkflow, openWorkflows, type Workflow } from '../../src/workflows/index.ts';
 import { triedGuardsMax } from '../../src/workflows/worker/lost-steps.ts';
 import { reached, until, workflowCluster } from './support.ts';
 
@@ -81,4 +81,44 @@ test('a lost step is named although a deployment has removed it, and no other is
   await cluster.advance(4_000);
   const { remaining } = await reached({ cluster, flows }, [after, id], 'completed');
   assert.deepEqual(remaining, [{ name: 'fax', reason: 'unknown' }]);
+});
+
+/** @returns what remains of a run whose first worker dies as soon as it begins a step */
+async function remainingAfter(t: TestContext, lost: Code, next: Code) {
+  const cluster = await workflowCluster(1);
+  t.after(() => cluster.close());
+  const flows = openWorkflows(cluster.node());
+  const begun = { count: 0 };
+  const hang = () => new Promise(() => ++begun.count);
+  const first = flows.work([lost(hang)], { leaseMs: 2_000 });
+  const id = await flows.start('order');
+  await until(cluster, () => begun.count > 0);
+  await first.stop({ timeoutMs: 0 });
+  flows.work([next(() => {})]);
+  await cluster.advance(4_000);
+  return (await reached({ cluster, flows }, ['order', id], 'completed')).remaining;
+}
+
+type Code = (work: () => unknown) => Workflow;
+
+const withFax: Code = (work) => defineWorkflow('order', (flow) => flow.step('fax', work));
+const withoutFax: Code = (work) =>
+  defineWorkflow({ name: 'order', removed: ['fax'] }, (flow) => flow.step('mail', work));
+const withScreen: Code = (work) =>
+  defineWorkflow('order', async (flow) => {
+    if (!flow.hasPassed('screen')) await flow.step('screen', work);
+    await flow.step('fax', work);
+  });
+
+test('an unlisted step is in doubt if the lost code has removed other steps (slow)', async (t) => {
+  const anyStep = [{ name: undefined, reason: 'unknown' }];
+  assert.deepEqual(await remainingAfter(t, withFax, withoutFax), anyStep);
+  assert.deepEqual(await remainingAfter(t, withoutFax, withFax), anyStep);
+  assert.deepEqual(await remainingAfter(t, withoutFax, withoutFax), []);
+});
+
+test('older code names the guarded step that a lost worker had just begun (slow)', async (t) => {
+  assert.deepEqual(await remainingAfter(t, withScreen, withFax), [
+    { name: 'screen', reason: 'unknown' },
+  ]);
 });

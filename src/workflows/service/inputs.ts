@@ -60,6 +60,8 @@ export interface Start extends RunName {
   readonly input?: unknown;
   /** Claims the run for the caller's worker. */
   readonly leaseMs?: number | undefined;
+  /** With `leaseMs`: see `Lease`. */
+  readonly codeMark?: number | undefined;
   /** For how long after the run's end its id prevents a start. Default: seven days. */
   readonly idLifetimeMs?: number | undefined;
 }
@@ -84,6 +86,8 @@ export interface Forcible extends RunName {
 export interface Take {
   readonly shard: string;
   readonly workflows: readonly string[];
+  /** For each of the workflows: see `Lease`. Absent if all are 0. */
+  readonly codeMarks?: readonly number[] | undefined;
   readonly count: number;
   readonly leaseMs: number;
 }
@@ -210,6 +214,7 @@ export const inputs = {
       ...named,
       input: data,
       leaseMs: v.optional(leaseMs),
+      codeMark: v.optional(count()),
       idLifetimeMs: v.optional(count(2 ** 42)),
     }),
     byName,
@@ -226,6 +231,7 @@ export const inputs = {
     v.object({
       shard,
       workflows: v.array(workflowName),
+      codeMarks: v.optional(v.array(count())),
       count: count(limits.batchCountMax),
       leaseMs,
     }),

@@ -45,8 +45,10 @@ export function start(turn: Turn, given: Start): Started | Refusal<'OTHER_INPUT'
       ? progressOfId(keyOf(given), recalled.outcome)
       : turn.context.refuse('OTHER_INPUT');
   const run = newRun(turn, given);
-  if (given.leaseMs !== undefined)
-    return { stamp: run.stamp, token: lease(turn, run, given.leaseMs), version: serviceVersion };
+  if (given.leaseMs !== undefined) {
+    const token = lease(turn, run, given.leaseMs, given.codeMark);
+    return { stamp: run.stamp, token, version: serviceVersion };
+  }
   setStatus(turn, run, 'ready');
   return { stamp: run.stamp };
 }

@@ -88,13 +88,14 @@ export function setStatus({ shard, context }: Turn, run: Run, status: RunStatus)
 }
 
 /** Gives the run to a worker. @returns the token that its writes need */
-export function lease(turn: Turn, run: Run, leaseMs: number): number {
+export function lease(turn: Turn, run: Run, leaseMs: number, codeMark = 0): number {
   const { shard } = turn;
   assert(!shard.leases.has(run.key), 'a run has one worker at a time');
   if (shard.leases.size === 0) planCheck(turn);
   const checkCount = Math.ceil(leaseMs / limits.checkMs);
   shard.lastToken += 1;
-  shard.leases.set(run.key, { token: shard.lastToken, checkCount, missedCount: 0 });
+  const held = { token: shard.lastToken, checkCount, missedCount: 0 };
+  shard.leases.set(run.key, codeMark === 0 ? held : { ...held, codeMark });
   setStatus(turn, run, 'running');
   return shard.lastToken;
 }

@@ -121,7 +121,7 @@ export interface Entry extends Change {
 
 /** Something that a run has done, or may have done, and that an operator should know of. */
 export interface RemainingEffect {
-  /** Of the step, call or child. Absent for any step that had begun at a forced cancellation. */
+  /** Of the step, call or child. Absent for any step that a worker may have begun unseen. */
   readonly name?: string | undefined;
   /**
    * - `no-undo`: it has taken effect, and has no undo.
@@ -198,8 +198,8 @@ export interface Run {
   earlyCalls?: Map<string, { readonly reason: string; isSent: boolean }> | undefined;
   /** The workers that have fallen silent since the run's last progress. */
   lossCount: number;
-  /** The steps that they had told of, for code that no longer has these steps. */
-  lostSteps?: readonly string[] | undefined;
+  /** What they may have begun. */
+  losses?: Losses | undefined;
   /** How often it has been stuck since then, or since the last review or retry. */
   stuckCount?: number;
   /** How often a retry has begun a step anew, which gives it another idempotency key. */
@@ -253,15 +253,29 @@ export interface RunningStep {
   readonly hasTimeout: boolean;
 }
 
+/** What lapsed leases tell the next worker, whose code may have other steps. */
+export interface Losses {
+  /** The steps that they have listed. */
+  readonly steps: readonly string[];
+  /** The marks of those whose workers may have begun further steps. */
+  readonly codeMarks: readonly number[];
+}
+
 /** A worker's hold on a run. */
 export interface Lease {
   readonly token: number;
+  /** A hash of the option `removed` in the worker's code; 0 or absent without that option. */
+  readonly codeMark?: number;
+  /** The worker has had no news since its last write, so it has begun only the listed steps. */
+  hasListedAll?: boolean;
   /** The checks that a lease lasts. */
   readonly checkCount: number;
   /** The checks since the worker was last heard. */
   missedCount: number;
   /** As the worker has last told, oldest first. */
   steps?: readonly RunningStep[] | undefined;
+  /** After a renewal: those of the last write, whose outcomes may still be on their way. */
+  writtenSteps?: readonly RunningStep[] | undefined;
   /** A signal or an overdue timer waits for the worker's next write. */
   hasBacklog?: boolean;
 }

@@ -15,6 +15,7 @@ import {
   isNote,
   isStop,
   type Kind,
+  type Losses,
   limits,
   lineOf,
   nameOf,
@@ -127,8 +128,7 @@ export interface Claim extends Script {
   readonly token: number;
   /** A step may have been running on a worker that has fallen silent. */
   readonly wasLost: boolean;
-  /** The steps that such workers had told of. They may have begun others too. */
-  readonly lostSteps?: readonly string[] | undefined;
+  readonly losses?: Losses | undefined;
 }
 
 /** Most workers have seen a run before, or it is short. The others ask for the rest. */

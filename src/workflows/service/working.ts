@@ -28,6 +28,7 @@ import {
   isNote,
   isUndo,
   type Lease,
+  type Losses,
   limits,
   nameOf,
   type Run,
@@ -47,7 +48,7 @@ export interface Taken {
 }
 
 /** Takes the runs that have been ready for longest. */
-export function take(turn: Turn, { workflows, count, leaseMs }: Take): Taken {
+export function take(turn: Turn, { workflows, codeMarks, count, leaseMs }: Take): Taken {
   const { shard } = turn;
   const queues = workflows.flatMap((name) => shard.lines.get(name)?.ready ?? []);
   const claims: Claim[] = [];
@@ -59,11 +60,12 @@ export function take(turn: Turn, { workflows, count, leaseMs }: Take): Taken {
     }
     if (oldest === undefined || claims.length === count || size >= limits.batchSize)
       return { claims, hasMore: oldest !== undefined };
-    const token = lease(turn, oldest, leaseMs);
+    const codeMark = codeMarks?.[workflows.indexOf(nameOf(oldest.key).workflow)];
+    const token = lease(turn, oldest, leaseMs, codeMark);
     const script = scriptOf(oldest);
-    const { lossCount, lostSteps } = oldest;
-    const losses = { wasLost: lossCount > 0, ...(lostSteps && { lostSteps }) };
-    claims.push({ ...script, ...backlogOf(oldest), ...losses, token, version: serviceVersion });
+    const { lossCount, losses } = oldest;
+    const past = { wasLost: lossCount > 0, ...(losses && { losses }) };
+    claims.push({ ...script, ...backlogOf(oldest), ...past, token, version: serviceVersion });
     size += (oldest.continuation ?? oldest).inputSize;
     for (const entry of script.entries) size += entry.size;
   }
@@ -92,12 +94,15 @@ export function save(turn: Turn, given: Save): Saved | undefined {
   const nextInput = given.next && stored('the input', given.next.input);
   held.missedCount = 0;
   held.steps = runningStepsOf(turn, given.running);
+  if (held.writtenSteps !== undefined) held.writtenSteps = undefined;
   if (held.hasBacklog) held.hasBacklog = false;
   if (progress !== undefined) publish(run, progress);
   append(turn, run, given);
   const from = run.history.length;
   if (status === 'running' || hasNews(run, given)) {
     takeArrived(run);
+    held.hasListedAll =
+      run.history.length === from && (held.steps?.length ?? 0) < limits.shownStepsMax;
     return { isHeld: true, ...tailOf(run, from), ...backlogOf(run) };
   }
   if (isEnd(status)) endRun(turn, run, { status, result: result.value, error }, result.size);
@@ -163,7 +168,7 @@ function setStuck(turn: Turn, run: Run, { error, hasLostWork }: Save): void {
 
 function forgetLosses(run: Run): void {
   run.lossCount = 0;
-  if (run.lostSteps !== undefined) run.lostSteps = undefined;
+  if (run.losses !== undefined) run.losses = undefined;
 }
 
 function resetStuckCount(run: Run): void {
@@ -221,6 +226,7 @@ export function renew(turn: Turn, { leases }: Renew): (boolean | null)[] {
     const held = shard.leases.get(key);
     if (held?.token !== token) return null;
     held.missedCount = 0;
+    held.writtenSteps ??= held.steps ?? [];
     held.steps = runningStepsOf(turn, running);
     return held.hasBacklog === true || indexedRun(shard, key).arrived !== undefined;
   });
@@ -239,10 +245,21 @@ export function check(turn: Turn): void {
   if (shard.leases.size > 0) planCheck(turn);
 }
 
-function lapse(turn: Turn, run: Run, { steps = [] }: Lease): void {
+function lossesWith({ losses }: Run, held: Lease): Losses {
+  const { writtenSteps = [], steps = [], codeMark = 0, hasListedAll } = held;
+  const listed = [...writtenSteps, ...steps].map(({ name }) => name);
+  const names = new Set([...(losses?.steps ?? []), ...listed]);
+  const codeMarks = new Set([...(losses?.codeMarks ?? []), ...(hasListedAll ? [] : [codeMark])]);
+  // Of two different marks, one differs from that of any worker.
+  return {
+    steps: [...names].slice(0, limits.shownStepsMax),
+    codeMarks: [...codeMarks].slice(0, 2),
+  };
+}
+
+function lapse(turn: Turn, run: Run, held: Lease): void {
   const { context } = turn;
-  const names = new Set([...(run.lostSteps ?? []), ...steps.map(({ name }) => name)]);
-  if (names.size > 0) run.lostSteps = [...names].slice(0, limits.shownStepsMax);
+  run.losses = lossesWith(run, held);
   run.lossCount += 1;
   const count = run.lossCount;
   if (count >= limits.lossesMax) {

@@ -23,7 +23,7 @@ import type { Saved } from '../service/working.ts';
 import { sequelsOf, untriedUndosOf, unusedOf } from './accounting.ts';
 import { type Owner, StepAttempt, successOf } from './attempt.ts';
 import { handIn } from './late-results.ts';
-import { lostStepsOf, removedStepsOf } from './lost-steps.ts';
+import { lostStepsOf, otherLostStepsOf } from './lost-steps.ts';
 import { Replay } from './replay.ts';
 import { errorAt, type Reporter } from './reporting.ts';
 import { presentStep, type Task } from './tasks.ts';
@@ -70,6 +70,8 @@ export class Execution {
   #unsavedSize = 0;
   /** The steps that the service was last told of. */
   #shown: readonly Running[] = [];
+  /** The guarded steps that were about to begin at the last write. */
+  #toldGuarded: readonly Task[] = [];
   /** Once the function has returned: the unused effects that still lack their note. */
   #unnoted: string[] | undefined;
   #hasNews = false;
@@ -161,6 +163,7 @@ export class Execution {
     this.claim = claim;
     this.confirmedMs = sentMs;
     this.#shown = [];
+    this.#toldGuarded = [];
     try {
       await this.#catchUp(claim);
       if (claim.wasLost) await this.#noteLostSteps();
@@ -246,7 +249,9 @@ export class Execution {
       if (this.#isFirstVersion) replay.records.lost.add(name);
       else this.#record(noteOf('lost', name, undo !== undefined));
     }
-    for (const name of removedStepsOf(this.#workflow, this.claim, replay))
+    const { losses } = this.claim;
+    if (losses === undefined) return;
+    for (const name of otherLostStepsOf(this.#workflow, losses, replay))
       this.#record(noteOf('lost', name));
   }
 
@@ -377,6 +382,7 @@ export class Execution {
   #beginSteps(): void {
     const { fresh, records } = this.replay;
     if (fresh.size === 0 || this.#host.isStopping || this.#isStale()) return;
+    if (this.#freshGuarded().some((task) => !this.#toldGuarded.includes(task))) return;
     for (const task of fresh) {
       assert(task.work !== undefined, 'every wait is recorded before a step begins');
       fresh.delete(task);
@@ -391,6 +397,13 @@ export class Execution {
       attempt.begin(this.claim);
       if (records.stop !== undefined) this.#limitAfterStop(attempt);
     }
+  }
+
+  /** Older code may take the run over, and lacks these steps. So a write lists them first. */
+  #freshGuarded(): Task[] {
+    const { fresh, guards } = this.replay;
+    if (guards.size === 0 || this.#isFirstVersion) return [];
+    return [...fresh].filter(({ name }) => guards.has(name));
   }
 
   /** A lease that is about to end is renewed before a step begins under it. */
@@ -471,6 +484,7 @@ export class Execution {
     const progress = this.#isFirstVersion ? undefined : replay.progress;
     if (progress !== undefined) replay.progress = undefined;
     this.#hasNews = false;
+    this.#toldGuarded = next.status === 'running' ? this.#freshGuarded() : [];
     return {
       run,
       token,

@@ -1,10 +1,12 @@
 // Finds the steps that a lost worker may have begun. A step begins without a write, so they follow
 // from the history and the code. But `flow.hasPassed` may have led that worker another way: older
 // code has begun what follows a guarded step, and a guarded step looks passed once a parallel
-// branch has an entry.
+// branch has an entry. What this code cannot reach at all, only the lapsed lease can tell.
 
+import { crc32 } from 'node:zlib';
 import type { Workflow } from '../definition.ts';
-import type { Claim, Script } from '../service/views.ts';
+import { isUndo, type Losses } from '../service/state.ts';
+import type { Script } from '../service/views.ts';
 import { Replay } from './replay.ts';
 import type { Task } from './tasks.ts';
 
@@ -35,16 +37,27 @@ export async function lostStepsOf(
   return [...new Map(steps.map((task) => [task.name, task])).values()];
 }
 
-/** The code cannot tell where a step was that it has removed, so only the lease can name it. */
-export function removedStepsOf(
-  { removed }: Workflow,
-  { lostSteps = [] }: Claim,
+/** Tells apart the versions of a workflow of which one has removed a step. */
+export function codeMarkOf({ removed = [] }: Workflow): number {
+  return removed.length === 0 ? 0 : crc32(JSON.stringify(removed.toSorted()));
+}
+
+/**
+ * What workers with other code may have begun, beyond the steps that the history notes as lost.
+ *
+ * @returns names; undefined stands for any step
+ */
+export function otherLostStepsOf(
+  workflow: Workflow,
+  { steps, codeMarks }: Losses,
   { records }: Replay,
-): string[] {
+): (string | undefined)[] {
   // A renewal may have been overtaken by the write with the step's outcome.
   const lacksOutcome = (name: string): boolean =>
     (records.get(name)?.entry.state ?? 'due') === 'due' && !records.lost.has(name);
-  return lostSteps.filter((name) => removed?.includes(name) && lacksOutcome(name));
+  const listed = steps.filter((name) => !isUndo(name) && lacksOutcome(name));
+  const ownMark = codeMarkOf(workflow);
+  return codeMarks.every((mark) => mark === ownMark) ? listed : [...listed, undefined];
 }
 
 function guardsOf({ guards }: Replay, hasPassed: boolean): string[] {

@@ -12,6 +12,7 @@ import type { Started } from '../service/operating.ts';
 import { keyOf, limits, nameOf, type RunName, shardOf } from '../service/state.ts';
 import type { Claim } from '../service/views.ts';
 import { Execution, type Host } from './execution.ts';
+import { codeMarkOf } from './lost-steps.ts';
 import { Reporter } from './reporting.ts';
 import { presentStep, refuseInStep } from './tasks.ts';
 
@@ -28,6 +29,8 @@ export class RunWorker implements Host {
   readonly reporter: Reporter;
   readonly leaseMs: number;
   readonly #workflows: ReadonlyMap<string, Workflow>;
+  /** Only those that are not 0. */
+  readonly #codeMarks = new Map<string, number>();
   readonly #held = new Map<string, Execution>();
   /** The one that has waited for longest comes first. */
   readonly #parked = new Map<string, Execution>();
@@ -58,6 +61,8 @@ export class RunWorker implements Host {
     this.link = link;
     this.leaseMs = options.leaseMs ?? 6_000;
     this.#workflows = workflows;
+    for (const [name, workflow] of workflows)
+      if (workflow.removed?.length) this.#codeMarks.set(name, codeMarkOf(workflow));
     this.reporter = new Reporter(link.clock, options.onError);
     this.#concurrency = options.concurrency ?? 100;
     const life = link.clock.keepAlive?.();
@@ -86,7 +91,9 @@ export class RunWorker implements Host {
     const sentMs = this.link.clock.monotonicMs();
     this.#usedCount += 1;
     try {
-      const started = await this.link.service.start({ ...name, input, leaseMs: this.leaseMs });
+      const codeMark = this.#codeMarks.get(name.workflow);
+      const claiming = { leaseMs: this.leaseMs, ...(codeMark !== undefined && { codeMark }) };
+      const started = await this.link.service.start({ ...name, input, ...claiming });
       const { stamp, token, version } = started;
       const script = { run: keyOf(name), uid: stamp, stamp, input, length: 0, entries: [] };
       // A step of another run may be the caller.
@@ -168,7 +175,10 @@ export class RunWorker implements Host {
     this.#usedCount += count;
     try {
       const workflows = [...this.#workflows.keys()];
-      const { claims, hasMore } = await link.service.take({ shard, workflows, count, leaseMs });
+      const marks = this.#codeMarks;
+      const code = marks.size > 0 && { codeMarks: workflows.map((name) => marks.get(name) ?? 0) };
+      const asked = { shard, workflows, ...code, count, leaseMs };
+      const { claims, hasMore } = await link.service.take(asked);
       for (const claim of claims) void this.#drive(claim, sentMs);
       if (hasMore) this.#hinted.add(shard);
     } catch (error) {

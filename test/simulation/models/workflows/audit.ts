@@ -15,12 +15,14 @@ import {
   type Receipt,
   type Scene,
 } from './orders.ts';
-import { removableNames } from './programs.ts';
+import { lastVersion, removedUpTo } from './programs.ts';
 import { planted } from './steps.ts';
 
 /** The runs of one order, by `WORKFLOW/ID`. */
 export type Runs = ReadonlyMap<string, RunDetails>;
 type Expect = (rule: string, holds: boolean, what: string) => void;
+
+const removableNames = new Set(removedUpTo(lastVersion));
 
 export function audit(scene: Scene, order: Order, runs: Runs): void {
   const check: Expect = (rule, holds, what) =>
@@ -83,8 +85,9 @@ function checkAccounted({ scene, order, runs, check }: Books, effect: Effect): v
     const isCompleted = details.status === 'completed';
     // What an earlier lap has done is final.
     if (!isCompleted && isEarlierLap(member, details)) return;
-    // Code that has dropped a step does not know that a lost worker may have begun it.
-    if (removableNames.includes(name) && (isCompleted || !isListedAsDone(details, name))) return;
+    // Code that has dropped a step does without its result on purpose.
+    const mayBeDone = member.isContinued === true || isListedAsDone(details, name);
+    if (isCompleted && mayBeDone && removableNames.has(name)) return;
     const isNamed = details.remaining?.some(
       (each) => each.name === name || (each.name === undefined && link === effect),
     );

@@ -94,6 +94,8 @@ async function checkHanging(desk: Desk): Promise<void> {
       what: `${name} runs since ${attempt.sinceMs}`,
       runs,
     });
+    // A cancellation may have come before the end was written. Then the undos wait for the step.
+    if (runs[0]?.isStopping) continue;
     expect(scene, order, 'A step that has lost a race does not hold its run', {
       holds: run.nowMs() - (attempt.returnedMs() ?? Infinity) < noticeMs,
       what: `the function has returned at ${attempt.returnedMs()}, and ${name} is not aborted`,

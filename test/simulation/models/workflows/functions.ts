@@ -20,7 +20,7 @@ import {
   type InboxPart,
   type Part,
   type Program,
-  removableNames,
+  removedUpTo,
   type StepPart,
   type Wrapping,
 } from './programs.ts';
@@ -60,8 +60,9 @@ interface Scope extends Place {
 const inboxLimits = { roundCount: 6, waitMs: 150 } as const;
 
 export function workflowsOf(scene: Scene, service: Service, worker: WorkerProcess): Workflow[] {
+  const removed = removedUpTo(worker.version);
   const define = (name: string, options = {}): Workflow<Input, Result> =>
-    defineWorkflow({ name, removed: removableNames, ...options }, async (flow, input: Input) => {
+    defineWorkflow({ name, removed, ...options }, async (flow, input: Input) => {
       const order = must(scene.orders[input.order], 'the order was drawn');
       const { earlier, parent } = input;
       const { body, lapCount } = parent ? childIn(order.program, parent[1]) : order.program;

@@ -113,8 +113,12 @@ interface Drawing {
 const nameCountEnough = 10;
 const depthMax = 3;
 
-/** The names that steps may have which a deployment removes. */
-export const removableNames = Array.from({ length: 64 }, (_, at) => `old${at}`);
+const removableCount = 32;
+
+/** The names that steps may have which the deployments up to this version remove. */
+export function removedUpTo(version: number): string[] {
+  return Array.from({ length: version * removableCount }, (_, at) => `old${at}`);
+}
 
 export function drawProgram(random: Random, features: Features): Program {
   const drawing = { random, features, nameCount: 0 };
@@ -205,7 +209,7 @@ function drawStep(drawing: Drawing): StepPart {
 function withChange({ random, features, nameCount }: Drawing, step: StepPart): StepPart {
   if (!features.has('changes') || random.below(6) > 0) return step;
   const version = 1 + random.below(lastVersion);
-  const name = removableNames[nameCount];
+  const name = removedUpTo(version).slice(-removableCount)[nameCount];
   if (name === undefined || random.below(2) === 0) return { ...step, addedIn: version };
   // Code that lacks a step cannot follow the way that its failure has led a run.
   const harmless = { manner: 'sound', undo: undefined, timeoutMs: undefined } as const;
