@@ -108,3 +108,17 @@ test('a child that was cancelled with force during an undo does not rely on that
   }
   assert.deepEqual([facts.chargedCount, refunds.size], [2, 1]);
 });
+
+test('a lapsed lease hands on a step that has ended, and whose outcome was never written', async () => {
+  const { take, save, renew } = cluster.node().service(workflowMachine);
+  const [run, shard] = ['lapsed/one', shardOf('lapsed/one')];
+  const claim = async () =>
+    (await take({ shard, workflows: ['lapsed'], count: 1, leaseMs: 2_000 })).claims[0] ??
+    assert.fail('the run is not ready');
+  await flows.start('lapsed', undefined, { id: 'one' });
+  const { token } = await claim();
+  await save({ run, token, changes: [], status: 'running', running: [['fax', 0, false]] });
+  await renew({ shard, leases: [[run, token, []]] });
+  await cluster.advance(4_000);
+  assert.deepEqual((await claim()).losses, { steps: ['fax'], codeMarks: [] });
+});

@@ -329,26 +329,30 @@ test('a kept wait overtakes no signal while a step that began with its race stil
   assert.deepEqual(await flows.result(cart, id), ['apple', 'bread', 'cheese']);
 });
 
-test('no signal overtakes one that is held back from a kept function', async () => {
-  const { flows, cluster } = stage;
-  const cart = defineWorkflow('patient-cart', async (flow) => {
-    const items: string[] = [];
-    const next = async (at: number) => await flow.waitFor<string>(`add ${at}`, { signal: 'add' });
-    const checkout = flow.waitFor('checkout').then(() => null);
-    for (let at = 0, added = next(at); ; at++) {
-      const item = await Promise.race([added, checkout, awaiting(deadline)(flow, at)]);
-      if (item === null) return items;
-      if (typeof item === 'string') added = next(items.push(item));
-    }
+for (const isHidden of [false, true])
+  test(`${isHidden ? 'a function' : 'a wait'} overtakes no signal that is held back from a kept function`, async () => {
+    const { flows, cluster } = stage;
+    const cart = defineWorkflow(`patient-cart-${isHidden}`, async (flow) => {
+      const items: string[] = [];
+      const next = async (at: number) => await flow.waitFor<string>(`add ${at}`, { signal: 'add' });
+      const wait = flow.waitFor('checkout').then(() => null);
+      const checkout = isHidden ? (async () => await wait)() : wait;
+      for (let at = 0, added = next(at); ; at++) {
+        const item = await Promise.race([added, checkout, awaiting(deadline)(flow, at)]);
+        if (item === null) return items;
+        if (typeof item === 'string') added = next(items.push(item));
+      }
+    });
+    stage.work(cart);
+    const id = await flows.start(cart);
+    await cluster.advance(0.5 * hourMs);
+    await flows.signal(cart, id, 'add', 'bread');
+    await cluster.advance(1.5 * hourMs);
+    await flows.signal(cart, id, 'add', 'apple');
+    await flows.signal(cart, id, 'checkout');
+    await cluster.advance(hourMs);
+    assert.deepEqual((await flows.inspect(cart, id))?.result, ['bread', 'apple']);
   });
-  stage.work(cart);
-  const id = await flows.start(cart);
-  await cluster.advance(1.5 * hourMs);
-  await flows.signal(cart, id, 'add', 'apple');
-  await flows.signal(cart, id, 'checkout');
-  await cluster.advance(hourMs);
-  assert.deepEqual((await flows.inspect(cart, id))?.result, ['apple']);
-});
 
 test('a signal that is held back does not delay a wait that races the whole loop', async () => {
   const { flows, cluster } = stage;

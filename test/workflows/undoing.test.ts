@@ -5,6 +5,8 @@ import { test } from 'node:test';
 import { defineWorkflow, type StepContext } from '../../src/workflows/index.ts';
 import { patience } from '../../src/workflows/service/health.ts';
 import { stopLimits } from '../../src/workflows/worker/execution.ts';
+import { Replay } from '../../src/workflows/worker/replay.ts';
+import { Undos } from '../../src/workflows/worker/undos.ts';
 import { aborted, bank, reached, sharedStage, until } from './support.ts';
 
 const stage = sharedStage();
@@ -407,4 +409,16 @@ test('a run names more losers of races than one write can hold (slow)', async ()
   await stage.cluster.advance(1_000);
   const { status, error, remaining } = (await stage.flows.inspect(crowd, id)) ?? {};
   assert.deepEqual([status, error, remaining?.length], ['completed', undefined, 2_198]);
+});
+
+test('a step whose result only its worker has counts as at risk until it is undone', async () => {
+  const order = defineWorkflow('w', (flow) => flow.step('charge', () => {}, { undo() {} }));
+  const replay = new Replay(order, { run: 'w/a', uid: '', stamp: '', length: 0, entries: [] });
+  const undos = new Undos(replay, (change) => replay.note(change));
+  await replay.advance();
+  assert.equal(undos.stepAtRisk(), undefined);
+  undos.unstored.set('charge', new URL('charge:7'));
+  assert.equal(undos.stepAtRisk(), 'charge');
+  replay.note({ name: 'undo:charge', kind: 'step', state: 'done', size: 0 });
+  assert.equal(undos.stepAtRisk(), undefined);
 });

@@ -180,7 +180,7 @@ export class Execution {
   #stepAtRisk(): string | undefined {
     const [first] = [...this.#running, ...this.#ended];
     if (first instanceof StepAttempt) return first.task.name;
-    return this.#unsaved.find(({ kind }) => kind === 'step')?.name;
+    return this.#unsaved.find(({ kind }) => kind === 'step')?.name ?? this.#undos.stepAtRisk();
   }
 
   async #work(): Promise<boolean> {

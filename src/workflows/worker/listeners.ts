@@ -126,9 +126,12 @@ export class Listeners {
       if (guessed) heldRound = Math.min(heldRound, this.#passed.get(guessed.round) ?? Infinity);
     }
     // The wait that seems to have lost may be hidden in a later race, whose other waits must not
-    // overtake it.
-    const mayRaceHeld = ({ answer }: Asked): boolean =>
-      (answer.lastRound ?? 0) >= heldRound && answer.isSoleContestant;
+    // overtake it: those that race functions since then, and those that are kept and hidden too.
+    const mayRaceHeld = (asked: Asked): boolean => {
+      if (heldRound === Infinity) return false;
+      const { lastRound = 0, isSoleContestant, mayBeHidden } = asked.answer;
+      return (lastRound >= heldRound && isSoleContestant) || (mayBeHidden && this.#isPassed(asked));
+    };
     const waits = chosen.map(({ asked }) => asked.task.name);
     const yielding = chosen
       .filter(({ asked, stance }) => stance === 'yields' || mayRaceHeld(asked))

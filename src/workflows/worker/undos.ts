@@ -30,6 +30,14 @@ export class Undos {
     return this.#pending?.length === 0 && this.#lateCount === this.#replay.records.late.size;
   }
 
+  /** A step whose undo needs a result that only this worker has. Any other runs the step again. */
+  stepAtRisk(): string | undefined {
+    const { records, effects } = this.#replay;
+    const isAtRisk = ({ name, undo }: Task): boolean =>
+      undo !== undefined && this.unstored.has(name) && !records.successOf(undoPrefix + name);
+    return effects.find(({ task }) => isAtRisk(task))?.task.name;
+  }
+
   /** A sentence for each undo that has failed, in their order. */
   failures(): string[] {
     return this.#replay.records.entries
