@@ -101,7 +101,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'Nobody notes the steps that a lost worker may have begun.',
     profile: 'calm',
     model: 'workflows',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'lostStepsOf', change: { returns: '[]' } }],
   },
   {
@@ -117,7 +117,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A completed run does not name an effect whose result its function has not got.',
     profile: 'calm',
     model: 'workflows',
-    seed: 5,
+    seed: 4,
     places: [{ function: 'noteUnused', change: { returns: 'undefined' } }],
   },
   {
@@ -149,7 +149,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A fan-out has one item too many under way.',
     profile: 'calm',
     model: 'workflows',
-    seed: 1,
+    seed: 7,
     places: [{ function: 'fill', beside: 'tryBegin', change: { replace: '<', by: '<=' } }],
   },
 ];
