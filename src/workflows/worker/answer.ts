@@ -138,7 +138,8 @@ export class Answer<Value = never> extends Promise<Value> {
     };
     // The function that has returned it is settled by now, which is one microtask ahead.
     if (this.#isAdopted) void Promise.resolve().then(mark);
-    else if (this.#awaitCount > 0) void Promise.resolve().then().then(mark);
+    else if (this.#awaitCount > 0)
+      void Promise.resolve().then(() => void Promise.resolve().then(mark));
   }
 
   // biome-ignore lint/suspicious/noThenProperty: It is a promise.
