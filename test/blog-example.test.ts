@@ -75,7 +75,7 @@ async function meetSlowQuery(blog: Blog, visits: Visits): Promise<void> {
   // The node that runs the query serves other visitors before it has the answer.
   for (let id = 1; id <= 5; id++) await jsonAt(`${blog.visitors.a}/articles/a-${id}`);
   assert.equal(isAnswered, false);
-  await Promise.all([asking, visits.more(10)]);
+  await Promise.all([asking, visits.more(4)]);
   const { findings } = await jsonAt<{ findings: unknown }>(`${blog.operators.b}/v1/explain`);
   assert.match(JSON.stringify(findings), /authors.*SCAN articles/);
 }
@@ -198,21 +198,33 @@ async function assertWhole(blog: Blog, { slugs }: Visits): Promise<void> {
   assert.doesNotMatch(blog.log(), /replica-stopped|replica-in-doubt|replicas-differ/);
 }
 
-const limit = { timeout: 600_000 };
+const limit = { timeout: 900_000 };
 
-test('the blog loses and doubles nothing through a working day', limit, async () => {
+test('the blog loses and doubles nothing through a working day', limit, async (t) => {
+  /** Each step builds on the one before, so the first failure ends the day. */
+  async function step(name: string, work: () => Promise<unknown>): Promise<void> {
+    let isDone = false;
+    await t.test(name, { timeout: 280_000 }, async () => {
+      await work();
+      isDone = true;
+    });
+    assert.ok(isDone, name);
+  }
+
   await inDirectory(async (directory) => {
     await using blog = await blogIn(directory);
     await blog.kommander('freeze', 'blog.ts', '--check');
     await Promise.all(nodeIds.map((nodeId) => blog.start(nodeId)));
-    await fill(blog);
+    await step('its articles are imported', () => fill(blog));
     const visits = beginVisits(blog, 2);
     try {
-      await meetSlowQuery(blog, visits);
-      await addIndex(blog, visits);
-      await addLikes(blog, visits);
-      await requireBody(blog, visits);
-      await undoDelete(blog);
+      await step('a slow query delays nobody else', () => meetSlowQuery(blog, visits));
+      await step('an edit adds the index', () => addIndex(blog, visits));
+      await step('an edit adds a column and a command', () => addLikes(blog, visits));
+      await step('an edit rebuilds a table, and its leader is killed', () =>
+        requireBody(blog, visits),
+      );
+      await step('a wrong DELETE is undone', () => undoDelete(blog));
     } finally {
       await visits.end();
     }

@@ -114,9 +114,8 @@ test(
       assert.equal(written.result_json, JSON.stringify({ outcome: 'applied', index }));
       assert.ok(Number(index) > 0 && Number(written.term) > 0 && Number(written.timestamp) > 0);
       for (const reader of [0, 1, 2]) {
-        const read = await cluster
-          .client(reader)
-          .call('Read', { partition_id: 1, query: queryFor('köy') });
+        const asked = { partition_id: 1, query: queryFor('köy') };
+        const read = await callUntilTaken(cluster.client(reader), 'Read', asked);
         assert.deepEqual(
           read.answer,
           Buffer.from(`${String.fromCharCode(Number(index))}of ${nodeId}`),

@@ -140,7 +140,10 @@ test('every example of the documentation compiles', async () => {
       await mkdir(path.dirname(file), { recursive: true });
       await writeFile(file, `${text}\nexport {};\n`);
     }
-    await cp(path.join(root, 'examples'), path.join(directory, 'ts/examples'), { recursive: true });
+    // Drizzle's own declarations need skipLibCheck, with which `npm run verify` compiles the blog.
+    const filter = (source: string): boolean => source !== path.join(root, 'examples/blog');
+    const copy = path.join(directory, 'ts/examples');
+    await cp(path.join(root, 'examples'), copy, { recursive: true, filter });
     assert.equal(complaintsOfCompiler(directory, ['-b', 'ts', 'js']), '');
   });
 });

@@ -578,7 +578,7 @@ export const seededBugs: readonly SeededBug[] = [
     model: 'outcomes',
     isCompared: true,
     seed: 1,
-    places: [{ function: 'isInDoubt', change: { returns: 'false' } }],
+    places: [{ function: 'isInDoubt', beside: 'hasReplica', change: { returns: 'false' } }],
   },
   {
     id: 'caller-not-noted',

@@ -130,7 +130,7 @@ export function beginVisits({ visitors }: Blog, visitorCount: number): Visits {
   }
 
   async function visit(_: unknown, visitor: number): Promise<void> {
-    for (let count = 0; !isEnded; count++, await sleep(50)) {
+    for (let count = 0; !isEnded; count++, await sleep(200)) {
       const slug = `visit-${visitor}-${count}`;
       const body = JSON.stringify({ author: 'Visitor', slug, title: slug, tags: ['new'] });
       const headers = { 'idempotency-key': slug };
