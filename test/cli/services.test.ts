@@ -424,6 +424,20 @@ test('a change and a command take effect once although their answer is lost', as
   );
 });
 
+test('a call waits for a switch that is under way, but not for one that is blocked', async (t) => {
+  const early = (details: object) => [503, { code: 'MACHINE_VERSION', message: 'early', details }];
+  const answers = [early({}), [200, { result: 7 }], early({ reason: 'down' }), [200, {}]];
+  const server = createServer((_, response) => {
+    const [status, json] = answers.shift() ?? [];
+    response.writeHead(Number(status)).end(JSON.stringify(json));
+  }).listen(0, '127.0.0.1');
+  t.after(() => server.close().closeAllConnections());
+  await once(server, 'listening');
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  assert.equal((await run(['call', 'carts', 'count'], url)).stdout, '7\n');
+  assert.match((await run(['call', 'carts', 'count'], url)).stderr, /early \(MACHINE_VERSION\)/);
+});
+
 test('a change goes on, and loses no command, when its later rows are changed meanwhile', async (t) => {
   const total = async () => ((await select('select sum(free) n from shows'))[0] as { n: number }).n;
   const earlier = await total();

@@ -35,7 +35,7 @@ export function addCallCommands(program: Command): void {
   call.action(async (service: string, name?: string, input?: string) => {
     const { idempotencyKey, timeout } = call.opts<CallFlags>();
     const body = { service, name, input: input === undefined ? undefined : jsonText(input) };
-    const request = { body, idempotencyKey, timeoutMs: timeoutMsIn(timeout) };
+    const request = { body, idempotencyKey, timeoutMs: timeoutMsIn(timeout), waitsForSwitch: true };
     const { result, refusal, details } = await postOnce<CallJson>(
       targetOf(call),
       '/v1/call',

@@ -32,6 +32,8 @@ interface OnceRequest {
   readonly body: object;
   readonly idempotencyKey?: string | undefined;
   readonly timeoutMs: number;
+  /** The request is also repeated while its partition is switching to a version that takes it. */
+  readonly waitsForSwitch?: boolean;
 }
 
 /** @throws OUTCOME_UNKNOWN if an attempt may have taken effect, and else the last error */
@@ -40,7 +42,7 @@ export async function postOnce<Json>(
   path: string,
   request: OnceRequest,
 ): Promise<Json> {
-  const { body, idempotencyKey = randomUUID(), timeoutMs } = request;
+  const { body, idempotencyKey = randomUUID(), timeoutMs, waitsForSwitch = false } = request;
   const startMs = systemClock.monotonicMs();
   const spentMs = (): number => Math.floor(systemClock.monotonicMs() - startMs);
   let isUncertain = false;
@@ -58,9 +60,11 @@ export async function postOnce<Json>(
       if (error.code === 'PARTITION_MOVED' && error.details.rangeVersion !== undefined) throw error;
       isUncertain ||= error.mayHaveCommitted;
       const isLost = error.mayHaveCommitted || error.retryable || error.code === 'TRANSPORT_FAILED';
+      // An error with a reason names what blocks the switch, which only an operator can remove.
+      const isSwitching = error.code === 'MACHINE_VERSION' && error.details.reason === undefined;
       const mayPass = isUncertain
         ? isLost && error.code !== 'SESSION_EXPIRED'
-        : passingCodes.includes(error.code);
+        : passingCodes.includes(error.code) || (waitsForSwitch && isSwitching);
       if (!mayPass || spentMs() + pauseMs >= timeoutMs) {
         if (!isUncertain) throw error;
         throw new FreeKommanderError(
