@@ -34,7 +34,6 @@ const tones = {
   running: 'info',
   waiting: 'info',
   due: 'info',
-  abandoned: 'unknown',
 } as const;
 const shownLimits = { valueLengthMax: 2_000, stepsMax: 200 } as const;
 

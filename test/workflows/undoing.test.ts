@@ -372,7 +372,7 @@ test('a parent that still waits learns that the late step of its child has taken
   assert.partialDeepStrictEqual(remaining, [{ name: 'mail', reason: 'no-undo' }]);
 });
 
-test('a run that has ended shows what it no longer waits for as abandoned', async () => {
+test('a run that has ended still shows what it was waiting for, as in release 0.4.0', async () => {
   const open = defineWorkflow('open', (flow) =>
     Promise.all([
       flow.waitFor('delivered'),
@@ -389,10 +389,7 @@ test('a run that has ended shows what it no longer waits for as abandoned', asyn
     before.steps.map(({ status }) => status),
     Array(3).fill('waiting'),
   );
-  assert.deepEqual(
-    after.steps.map(({ status, dueMs }) => [status, dueMs]),
-    Array(3).fill(['abandoned', undefined]),
-  );
+  assert.deepEqual(after.steps, before.steps);
 });
 
 test('a run names more losers of races than one write can hold (slow)', async () => {

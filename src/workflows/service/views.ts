@@ -53,8 +53,8 @@ export interface StepSummary {
   readonly name: string;
   /** A `place` is the wait for a limit of concurrency. */
   readonly kind: Kind;
-  /** It is `abandoned` if its run has ended, and no outcome will come. */
-  readonly status: 'running' | 'waiting' | 'due' | 'done' | 'failed' | 'abandoned';
+  /** A run that has ended shows what it was waiting for at that time. */
+  readonly status: 'running' | 'waiting' | 'due' | 'done' | 'failed';
   /** When it got this status. */
   readonly sinceMs: number;
   /** When a sleep, a timeout or the wait for the next attempt ends. */
@@ -228,14 +228,7 @@ function stepsOf(run: Run, running: readonly RunningStep[]): StepSummary[] {
     if (!ended.has(name)) steps.set(name, { ...known(name, sinceMs), status: 'running', sinceMs });
   for (const [name, { reason }] of run.earlyCalls ?? [])
     steps.set(name, { ...known(name, run.sinceMs), error: reason });
-  if (!isEnd(run.status)) return [...steps.values()];
-  // The answers to calls and children are still recorded.
-  const awaited = new Set(run.waits?.map(({ name }) => name));
-  return Array.from(steps.values(), (step) =>
-    ended.has(step.name) || awaited.has(step.name)
-      ? step
-      : { ...step, status: 'abandoned', sinceMs: run.sinceMs, dueMs: undefined },
-  );
+  return [...steps.values()];
 }
 
 function withEntry(before: StepSummary, entry: Entry): StepSummary {
