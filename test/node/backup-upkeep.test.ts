@@ -83,9 +83,9 @@ test('a full store is freed while a partition without snapshots needs a new base
 
 test('an idle backup costs less than $1.50 in 30 days', async (t) => {
   let dollars = 0;
-  const prices = { get: 0.4e-6, list: 5e-6, putIfAbsent: 5e-6, delete: 0 };
+  const prices: Record<string, number> = { get: 0.4e-6, list: 5e-6, putIfAbsent: 5e-6 };
   const store = memoryStore((call, moment) => {
-    if (moment === 'before') dollars += prices[call];
+    if (moment === 'before') dollars += prices[call] ?? 0;
   });
   await using cluster = await opened({ settings: settingsFor(store) });
   await writeSlowly(cluster, 'ab');

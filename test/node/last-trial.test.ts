@@ -43,7 +43,7 @@ async function deployed(
         await afterTrial(cluster, { nodeId, isLast });
       };
       // Under the clock of a test, SQL would hold the event loop.
-      const agenda = machine.agenda.bind(machine);
+      const agenda = machine.agenda?.bind(machine) ?? assert.fail('a service has an agenda');
       machine.agenda = async () => {
         const { _migrations, ...rest } = await agenda();
         return {

@@ -181,7 +181,7 @@ export function applicationOf(outside: Outside) {
       parent: () => flow.child('part', part, undefined),
       async calling() {
         const filed = { account: flow.id, id: 'file' };
-        return (await flow.call('file', commandOf('archive', 'post'), filed)).id;
+        return ((await flow.call('file', commandOf('archive', 'post'), filed)) as Posting).id;
       },
       'has a long history': async () => [
         await Promise.all(Array.from({ length: 150 }, (_, at) => stepIn(flow, `item ${at}`))),
@@ -190,7 +190,7 @@ export function applicationOf(outside: Outside) {
     };
     const payment = { account: flow.id, id: 'pay' };
     const undo = commandOf(bank, 'undo');
-    const paid = await flow.call('pay', commandOf(bank, 'post'), payment, { undo });
+    const paid = (await flow.call('pay', commandOf(bank, 'post'), payment, { undo })) as Posting;
     const [packed, booked] = [await undoable('pack'), await undoable('book')];
     const more = await fates[fate]?.();
     return { paid: paid.code, packed, booked, more, sent: await stepIn(flow, 'send') };
