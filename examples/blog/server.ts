@@ -2,6 +2,7 @@
 //
 //   node server.ts a
 
+import type { Server } from 'node:http';
 import process from 'node:process';
 import { serve } from '@hono/node-server';
 import { type Context, Hono } from 'hono';
@@ -63,7 +64,11 @@ app.onError((error, c) => {
 });
 
 const [hostname, port] = visitors[nodeId].split(':') as [string, string];
-const server = serve({ fetch: app.fetch, hostname, port: Number(port) });
+const server = serve({ fetch: app.fetch, hostname, port: Number(port) }) as Server;
 for (const signal of ['SIGINT', 'SIGTERM'])
-  process.once(signal, () => server.close(() => void node.close()));
+  process.once(signal, () => {
+    server.close();
+    // A visitor who keeps using a connection would otherwise keep the process alive.
+    void node.close().finally(() => server.closeAllConnections());
+  });
 console.log(`${nodeId} serves the blog at http://${visitors[nodeId]}/articles`);
