@@ -1,5 +1,5 @@
 // The option `http` of `openNode`: checks it, opens the port with the groups of routes that the
-// node's machines call for, and gives the node `http` and a `close` that closes both.
+// node's machines call for, and gives the node `http`.
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { invalidArgument, invalidOption } from '../base/errors.ts';
@@ -71,14 +71,10 @@ export async function openWithPort(
     clock: options.clock,
     observer: guardedObserver(options.logger ?? (() => {})),
   });
-  const { node, close } = await openBehindPort({ api, start, options, open, givenFor: () => ({}) });
+  const { node } = await openBehindPort({ api, start, options, open, givenFor: () => ({}) });
   const handler = (request: IncomingMessage, response: ServerResponse): Promise<void> =>
     takeMounted({ api, path }, request, response);
-  return Object.assign(node, {
-    http: { url: api.url, handler },
-    close,
-    [Symbol.asyncDispose]: close,
-  });
+  return Object.assign(node, { http: { url: api.url, handler } });
 }
 
 /** The routes that machines bring. The node has not checked the machines yet. */

@@ -1,11 +1,13 @@
-// Opens a node behind its HTTP API, and closes both in order. The API listens first, so that a node
-// that restores its data or waits for its cluster passes liveness probes. At the end it refuses new
-// requests and answers pending ones before the node hands leadership over.
+// Opens a node behind its HTTP API, and attaches the API to it. The API listens first, so that a
+// node that restores its data or waits for its cluster passes liveness probes. At the end it
+// refuses new requests and answers pending ones before the node hands leadership over.
 
 import { must } from '../base/assert.ts';
 import type { KommanderNode, OwnNode } from '../node/shared/api/node.ts';
 import type { NodeOptions } from '../node/shared/api/options.ts';
+import type { Life } from '../node/shared/life.ts';
 import { nodeOptionTable } from '../node/shared/options.ts';
+import { lifeOf } from '../node/shared/own-node.ts';
 import type { Observer } from '../ports/observer.ts';
 import { guardedObserver } from '../ports/observer.ts';
 import { systemClock } from '../time/system-clock.ts';
@@ -28,12 +30,12 @@ export interface NodeBehindPort<Given> {
 }
 
 /**
- * @returns the node, and the function that closes it and the API; that function is idempotent
+ * @returns the node, which closes the API too, and its life, for further attachments
  * @throws what `open` throws; the API is closed then
  */
 export async function openBehindPort<Given>(
   parts: NodeBehindPort<Given>,
-): Promise<{ readonly node: KommanderNode; readonly close: () => Promise<void> }> {
+): Promise<{ readonly node: KommanderNode; readonly life: Life }> {
   const { api, start, options } = parts;
   const { clock = systemClock, logger = () => {}, transport, worker } = options;
   const opening = parts.open({ ...options, logger: notingWaits(logger, start) });
@@ -56,17 +58,9 @@ export async function openBehindPort<Given>(
     sessionMs: options.sessionMs ?? must(nodeOptionTable.sessionMs.byDefault, 'it has a default'),
     ...parts.givenFor(node),
   });
-  const closeNode = node.close.bind(node);
-  const closeAll = async (): Promise<void> => {
-    await api.drain(drainMsMax);
-    try {
-      await closeNode();
-    } finally {
-      await api.close();
-    }
-  };
-  let closed: Promise<void> | undefined;
-  return { node, close: () => (closed ??= closeAll()) };
+  const life = lifeOf(node);
+  life.attach({ beforeClose: () => api.drain(drainMsMax), afterClose: () => api.close() });
+  return { node, life };
 }
 
 /** Until `openNode` resolves, only the node's events tell what the node waits for. */

@@ -9,6 +9,7 @@ import { hashOfBytes } from '../cluster/hash-ranges.ts';
 import type { Timer, Timestamp } from '../ports/clock.ts';
 import type { Wal, WalContents } from '../ports/wal.ts';
 import { apiTopics, newApi, noteUnwatched, relayMessages, sendAllGathered } from './api/index.ts';
+import { closeLayers } from './closing.ts';
 import type { FirstState } from './control/index.ts';
 import {
   applySystemEntry,
@@ -61,6 +62,7 @@ import {
   decodeNumber,
   encodeNumber,
   eventHub,
+  Life,
   membersMetadata,
   metaKeys,
   newLifecycle,
@@ -208,7 +210,7 @@ export async function buildLayers(
     replays,
     stopTimer: () => {},
     keepAlive,
-    closing: undefined,
+    life: new Life(() => closeLayers(layers)),
   };
   answerTopics(peers, peers, [cancelTopic]);
   answerTopics(peers, replicas, replicaTopics);

@@ -28,10 +28,9 @@ import { enterState } from './shared/index.ts';
 /** The time limit of each step: accepted writes, snapshots, state machines, the disk, the store. */
 const drainMsMax = 2_000;
 
-/** Idempotent: further calls wait for the first one. */
+/** Only the node's `Life` calls this, and only once. */
 export function closeLayers(layers: Layers): Promise<void> {
-  layers.closing ??= close(layers).finally(() => layers.keepAlive?.cancel());
-  return layers.closing;
+  return close(layers).finally(() => layers.keepAlive?.cancel());
 }
 
 async function close(layers: Layers): Promise<void> {

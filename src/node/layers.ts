@@ -8,7 +8,7 @@ import type { Control } from './control/index.ts';
 import type { Peers } from './peers/index.ts';
 import type { Replays } from './replays.ts';
 import type { Replicas } from './replica/index.ts';
-import type { Shared } from './shared/index.ts';
+import type { Life, Shared } from './shared/index.ts';
 
 export interface Layers extends Shared {
   readonly peers: Peers;
@@ -20,6 +20,5 @@ export interface Layers extends Shared {
   stopTimer: () => void;
   /** Keeps the process alive until the timer is cancelled. */
   readonly keepAlive: Timer | undefined;
-  /** The running or finished `close`. */
-  closing: Promise<void> | undefined;
+  readonly life: Life;
 }

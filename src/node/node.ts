@@ -1,4 +1,4 @@
-// The public interface of a node. `opening.ts` opens it, and `closing.ts` closes it.
+// The public interface of a node. `opening.ts` opens it, and its `Life` closes it.
 
 import { withoutEffect } from '../base/errors.ts';
 import { asError } from '../base/thrown.ts';
@@ -34,9 +34,9 @@ import {
   timeMethods,
   upgradeStatus,
   verify,
+  withAdviceOnPort,
   writeOnce,
 } from './api/index.ts';
-import { closeLayers } from './closing.ts';
 import {
   awaitPlaced,
   balanceMethods,
@@ -115,10 +115,8 @@ export async function openNode(options: NodeOptions): Promise<KommanderNode> {
 /** The public interface of an open node. */
 export function nodeOf(layers: Layers): KommanderNode {
   const byId = partitionMethods(layers.control);
-  const close = (): Promise<void> =>
-    closeLayers(layers).finally(() => {
-      for (const listener of owner.onClose) listener();
-    });
+  const close = (): Promise<void> => layers.life.close();
+  const diagnosis = diagnosisMethods(layers.api);
   const node: OwnNode = {
     nodeId: layers.settings.nodeId,
     ...(layers.settings.clock !== systemClock && { clock: layers.settings.clock }),
@@ -128,7 +126,8 @@ export function nodeOf(layers: Layers): KommanderNode {
       route: (key) => routeOf(layers.api, key),
     }),
     ...balanceMethods(layers.control),
-    ...diagnosisMethods(layers.api),
+    ...diagnosis,
+    explain: async (options) => withAdviceOnPort(node, await diagnosis.explain(options)),
     ...ticketMethods(layers.api),
     ...timeMethods(layers.peers),
     ...eventMethods(() => owner),
@@ -226,6 +225,7 @@ export function nodeOf(layers: Layers): KommanderNode {
       await waited<NodeId>(limits, (wait) => submitTransfer(layers.replicas, partition, to, wait));
     },
     _readLog: (range) => layers.replicas.wal.read(range),
+    _life: layers.life,
     // oxlint-disable-next-line typescript/no-deprecated -- This implements it.
     changeMembership: (partitionId, changes, options) =>
       waiting<MembershipResult>(
@@ -247,16 +247,7 @@ export function nodeOf(layers: Layers): KommanderNode {
           ),
       ),
     setMembers: (wanted, options) => changeMembers(layers, wanted, options),
-    leave: async (options) => {
-      const { timeoutMs = setMembersMsMax, signal } = checkedOptions(options);
-      const limits = signal === undefined ? { timeoutMs } : { timeoutMs, signal };
-      await changeMembers(layers, { [layers.settings.nodeId]: 'removed' }, limits).catch(
-        (error: unknown) => {
-          if (!hasLeft(layers.control)) throw error;
-        },
-      );
-      await closeLayers(layers);
-    },
+    leave: (options) => leaveCluster(layers, options).then(close),
     readmit: (nodeId, options) => readmit(layers, nodeId, options),
     forgetLeader: (partitionId) => {
       checkOpen(layers.replicas);
@@ -288,7 +279,7 @@ export function nodeOf(layers: Layers): KommanderNode {
     indexOf: (partitionId) => deliveredIndex(partitionOf(layers.replicas, partitionId)),
     timeMs: () => Math.floor(layers.time.steady.wallMs()),
     timing: { clock: layers.settings.clock, attemptMs: layers.settings.proposalTimeoutMs },
-    onClose: new Set(),
+    life: layers.life,
     metering: layers,
     awaitEntry: (...given) => awaitEntry(layers.api, ...given),
     awaitSwitch: (call, options) => awaitSwitch(layers.replicas, call, options),
@@ -307,6 +298,17 @@ export function nodeOf(layers: Layers): KommanderNode {
     }),
   };
   return node;
+}
+
+/** The first half of `leave`: the node is no member any more, but still open. */
+export async function leaveCluster(layers: Layers, options?: WaitOptions): Promise<void> {
+  const { timeoutMs = setMembersMsMax, signal } = checkedOptions(options);
+  const limits = signal === undefined ? { timeoutMs } : { timeoutMs, signal };
+  try {
+    await changeMembers(layers, { [layers.settings.nodeId]: 'removed' }, limits);
+  } catch (error) {
+    if (!hasLeft(layers.control)) throw error;
+  }
 }
 
 async function changeMembers(

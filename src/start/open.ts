@@ -6,7 +6,6 @@ import { settingsOf } from '../base/option-table.ts';
 import { openNode as openInThisThread } from '../node/node.ts';
 import type { KommanderNode } from '../node/shared/api/node.ts';
 import type { NodeOptions } from '../node/shared/api/options.ts';
-import { withAdviceOnPort } from './advice.ts';
 import { withDefaults } from './defaults.ts';
 import {
   type DirectoryOptions,
@@ -48,7 +47,7 @@ export async function openNode(
   const open = Object.values(limits).every((limit) => limit === undefined)
     ? openInAnyThread
     : (await import('./resized.ts')).resizingOpener(limits, options, openInAnyThread);
-  if (http === undefined) return withAdviceOnPort(await open(options));
+  if (http === undefined) return open(options);
   const { openWithPort } = await import('../http/option.ts');
   return openWithPort(http, options, open);
 }

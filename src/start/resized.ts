@@ -4,6 +4,7 @@
 import { invalidOption } from '../base/errors.ts';
 import type { KommanderNode } from '../node/shared/api/node.ts';
 import type { NodeOptions } from '../node/shared/api/options.ts';
+import { lifeOf } from '../node/shared/own-node.ts';
 import { guardedObserver } from '../ports/observer.ts';
 import { resizeServices } from '../resizing/services.ts';
 import { systemClock } from '../time/system-clock.ts';
@@ -39,14 +40,10 @@ export function resizingOpener(
   const limits = { splitBytes, splitWritesPerSecond, partitionsMin };
   return async (options) => {
     const node = await open(options);
-    const closing = new AbortController();
+    const stopping = new AbortController();
     const observer = guardedObserver(logger);
-    resizeServices({ node, names, limits, clock, observer, signal: closing.signal });
-    const closeNode = node.close.bind(node);
-    const close = (): Promise<void> => {
-      closing.abort();
-      return closeNode();
-    };
-    return Object.assign(node, { close, [Symbol.asyncDispose]: close });
+    resizeServices({ node, names, limits, clock, observer, signal: stopping.signal });
+    lifeOf(node).attach({ stop: () => stopping.abort() });
+    return node;
   };
 }

@@ -152,6 +152,8 @@ export interface ThreadHandlers {
 export interface ApplicationHandlers extends MachineHandlers {
   /** The answer shows that all earlier messages were handled. */
   ping(): void;
+  /** The node has failed, was removed, or closes. */
+  stopped(): void;
   event(name: keyof NodeEvents, event: NodeEvents[keyof NodeEvents]): void;
   log(event: ObservedEvent): void;
   duration(name: DurationName, durationMs: number): void;

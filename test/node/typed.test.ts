@@ -183,7 +183,7 @@ clusterTest('a read that meets a restore sees the whole new state', scores, asyn
     awaitMessages: async () => {},
     keysOf: () => assert.fail(),
     metering: undefined as never,
-    onClose: new Set<() => void>(),
+    life: undefined as never,
     indexOf: () => 1,
   };
   const { promise: released, resolve: release } = Promise.withResolvers<void>();

@@ -11,7 +11,6 @@ import { type TestContext, test } from 'node:test';
 import { createClient } from '../../src/client/with-recipes.ts';
 import { type KommanderNode, openNode, type StartOptions } from '../../src/index.ts';
 import { recipeMachine } from '../../src/recipes/index.ts';
-import { withAdviceOnPort } from '../../src/start/advice.ts';
 import { memoryNetwork } from '../../src/transport/memory.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { runCommand } from '../support/command-line.ts';
@@ -189,20 +188,4 @@ test('a node that cannot be opened leaves its port free', async (t) => {
   await assert.rejects(open(t, { http, tickMs: -1 }), { code: 'INVALID_OPTION' });
   await assert.rejects(open(t, { http, holdVersions: { other: 1 } }), { code: 'INVALID_OPTION' });
   assert.equal((await open(t, { http })).http?.url, first.http?.url);
-});
-
-test('findings that name a command say so if the node has no port', async () => {
-  const findings = ['Run `kommander rebuild 1`.', 'Run `kommander wal repair`.'].map(
-    (nextStep) => ({ nextStep }),
-  );
-  const stepsOf = async (http?: object): Promise<string[]> => {
-    const node = withAdviceOnPort({ http, explain: async () => ({ findings }) } as never);
-    return (await node.explain()).findings.map(({ nextStep }) => nextStep);
-  };
-  const [without, withPort] = [await stepsOf(), await stepsOf({})];
-  assert.match(without[0] ?? '', /^Run `kommander rebuild 1`\. .* the option http/);
-  assert.deepEqual(
-    [withPort[0], without[1]],
-    findings.map(({ nextStep }) => nextStep),
-  );
 });

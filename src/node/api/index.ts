@@ -16,6 +16,7 @@ export { noteBug } from './diagnosis/bugs.ts';
 export { noteUnwatched, tickHistory } from './diagnosis/history.ts';
 export { noteIncident } from './diagnosis/incidents.ts';
 export { diagnosisMethods } from './diagnosis/methods.ts';
+export { withAdviceOnPort } from './diagnosis/port-advice.ts';
 export { liveOf } from './events/live.ts';
 export { eventMethods } from './events/methods.ts';
 export { awaitEntry, feedOf } from './feed/feed.ts';

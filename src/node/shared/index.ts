@@ -254,6 +254,7 @@ export {
 export { encodeSpaces, storedSpaces } from './formats/spaces.ts';
 export { isReserved, isSystemType, reservedPrefix, systemTypes } from './formats/system-types.ts';
 export { formingReason } from './forming-reason.ts';
+export { Life } from './life.ts';
 export { enterState, newLifecycle, takeRequestId } from './lifecycle.ts';
 export {
   factoryOf,

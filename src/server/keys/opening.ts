@@ -21,7 +21,7 @@ export async function openKeyStore(
   options: ServeOptions,
 ): ReturnType<typeof openBehindPort> {
   const { machines, stateMachine, listeners } = watchedMachines(options.watchHistoryBytes);
-  const { node, close } = await openBehindPort({
+  const { node, life } = await openBehindPort({
     ...port,
     open: openNode,
     options: {
@@ -47,11 +47,6 @@ export async function openKeyStore(
   const context = { node, machines, limits, clock, observer, signal: closing.signal };
   startResizing({ ...context, machine: resizedKeys(context) });
   startSweeping(context);
-  return {
-    node,
-    close() {
-      closing.abort();
-      return close();
-    },
-  };
+  life.attach({ stop: () => closing.abort() });
+  return { node, life };
 }

@@ -108,7 +108,7 @@ export async function openServer(
     logger: observer,
   };
   const { splitBytes, splitWritesPerSecond, partitionsMin } = options;
-  const { node, close } =
+  const { node, life } =
     ownApi === undefined || services === undefined
       ? await openKeyStore({ api, start, options: nodeOptions }, options)
       : await openBehindPort({
@@ -122,12 +122,13 @@ export async function openServer(
           givenFor: () => ({}),
         });
   services?.onOpen?.();
+  const close = (): Promise<void> => node.close();
   const stopWork = await workFor(options, node, observer).catch(async (error: unknown) => {
     await close();
     throw error;
   });
-  const closeAll = stopWork === undefined ? close : () => stopWork().then(close);
-  return { node, http: api.endpoint, log, removed: removal.promise, close: closeAll };
+  if (stopWork !== undefined) life.attach({ beforeClose: stopWork });
+  return { node, http: api.endpoint, log, removed: removal.promise, close };
 }
 
 async function servicesOf(

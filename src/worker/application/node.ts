@@ -5,6 +5,7 @@
 import { isKommanderError } from '../../base/errors.ts';
 import { hashOfKey, partitionOfHash } from '../../cluster/hash-ranges.ts';
 import { isMerged, partitionIdsOf, spaceOf } from '../../cluster/partition-map.ts';
+import { withAdviceOnPort } from '../../node/api/diagnosis/port-advice.ts';
 import { liveOf } from '../../node/api/events/live.ts';
 import { eventMethods } from '../../node/api/events/methods.ts';
 import { keysByMachine } from '../../node/api/routing/machine-keys.ts';
@@ -25,6 +26,7 @@ import type { Route } from '../../node/shared/api/routing.ts';
 import { badArgument } from '../../node/shared/bad-argument.ts';
 import { checkedOptions } from '../../node/shared/call-options.ts';
 import type { EventHub } from '../../node/shared/events.ts';
+import type { Life } from '../../node/shared/life.ts';
 import { factoryOf, nameOfMachine } from '../../node/shared/machine-options.ts';
 import type { NodeSettings } from '../../node/shared/options.ts';
 import type { Telemetry } from '../../node/shared/state/telemetry.ts';
@@ -55,15 +57,12 @@ export interface Parts {
   readonly metering: Metering;
   /** Gives the node's thread what `metering` has counted. */
   readonly sendMeters: () => void;
-  readonly close: () => Promise<void>;
+  readonly life: Life;
 }
 
 export function nodeProxy(parts: Parts): KommanderNode {
-  const { settings, thread, view, machines, events } = parts;
-  const close = (): Promise<void> =>
-    parts.close().finally(() => {
-      for (const listener of owner.onClose) listener();
-    });
+  const { settings, thread, view, machines, events, life } = parts;
+  const close = (): Promise<void> => life.close();
   const { nodeId } = settings;
   const proxied = <Name extends keyof ProxiedMethods>(name: Name) =>
     ((...given: Parameters<Methods[Name]>) =>
@@ -71,10 +70,11 @@ export function nodeProxy(parts: Parts): KommanderNode {
   const node: OwnNode = {
     nodeId,
     _readLog: (range) => thread.call('_readLog', [range]),
+    _life: life,
     // oxlint-disable-next-line typescript/no-deprecated -- This implements it.
     changeMembership: proxied('changeMembership'),
     createPartition: proxied('createPartition'),
-    explain: proxied('explain'),
+    explain: async (options) => withAdviceOnPort(node, await thread.call('explain', [options])),
     explainBalance: proxied('explainBalance'),
     mergeTimestamp: proxied('mergeTimestamp'),
     overview: proxied('overview'),
@@ -181,7 +181,7 @@ export function nodeProxy(parts: Parts): KommanderNode {
       ]),
     indexOf: (id) => replicaOf(id).index,
     timing: { clock: settings.clock, attemptMs: settings.proposalTimeoutMs },
-    onClose: new Set(),
+    life,
     metering: parts.metering,
     awaitEntry: (...given) => thread.call('awaitEntry', given),
     keysOf: keysByMachine({

@@ -6,6 +6,7 @@ import { closeStores } from '../../node/own-stores.ts';
 import type { KommanderNode, NodeEvents } from '../../node/shared/api/node.ts';
 import type { NodeOptions } from '../../node/shared/api/options.ts';
 import { eventHub } from '../../node/shared/events.ts';
+import { Life } from '../../node/shared/life.ts';
 import { checkOptions } from '../../node/shared/options.ts';
 import type { AdapterName, ApplicationHandlers } from '../protocol.ts';
 import { Machines } from './machines.ts';
@@ -34,9 +35,11 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
     onIncident: (incident) => channel.tell('incident', incident),
   });
   settings.storeHome.onTrouble = (...given) => channel.tell('storeTrouble', ...given);
+  const life = new Life(close);
   channel.serve<Exclude<keyof ApplicationHandlers, Later>>({
     ...machines.handlers(channel),
     ping() {},
+    stopped: () => life.fail(),
     event: (name, event) => events.emit(name, event),
     log: logger,
     openDiscovery: async (self) =>
@@ -68,24 +71,21 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
   ];
   void thread.failure.then((error) => {
     observation.close();
+    life.fail();
     logger({ level: 'error', name: 'node-failed', fields: { error } });
     for (const partitionId of partitionIdsOf(view.map()))
       events.emit('replicationError', { partitionId, error });
   });
-  let closing: Promise<void> | undefined;
-  const close = (): Promise<void> => {
-    closing ??= (async () => {
-      try {
-        sendMeters();
-        await closeThread({ thread, view }, options);
-      } finally {
-        observation.close();
-        for (const restore of restorations) restore();
-        await closeStores(settings.storeHome);
-      }
-    })();
-    return closing;
-  };
+  async function close(): Promise<void> {
+    try {
+      sendMeters();
+      await closeThread({ thread, view }, options);
+    } finally {
+      observation.close();
+      for (const restore of restorations) restore();
+      await closeStores(settings.storeHome);
+    }
+  }
   return nodeProxy({
     settings,
     thread,
@@ -95,7 +95,7 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
     telemetry,
     metering,
     sendMeters,
-    close,
+    life,
   });
 }
 

@@ -1,11 +1,13 @@
 // Makes the application's asynchronous calls on the node. Most calls need no translation. This file
 // translates abort signals, and the calls that involve callbacks, streams or results of a machine.
 
+import { diagnosisMethods } from '../../node/api/diagnosis/methods.ts';
 import { awaitEntry } from '../../node/api/feed/feed.ts';
 import { awaitMessages } from '../../node/api/messages/waiting.ts';
 import { routeAt } from '../../node/api/routing/route.ts';
 import { awaitPlaced } from '../../node/control/partitions/naming.ts';
 import type { Layers } from '../../node/layers.ts';
+import { leaveCluster } from '../../node/node.ts';
 import { partitionMoved } from '../../node/replica/proposals/errors.ts';
 import { routedVersion } from '../../node/replica/ranges/fence.ts';
 import { partitionOf } from '../../node/replica/replicas.ts';
@@ -69,6 +71,9 @@ function methodsOf(parts: Parts): Methods {
   };
   return {
     ...node,
+    // The proxy adds the advice on the port, and closes the node behind its own attachments.
+    ...diagnosisMethods(layers.api),
+    leave: (options) => leaveCluster(layers, options),
     replicate: (rangeVersion, id, ...given) =>
       withFreeing(parts, id, given, (first, second, third) =>
         node.replicate(fenced(id, rangeVersion), first as string, second as Uint8Array, third),

@@ -67,6 +67,7 @@ async function open(): Promise<Picture> {
     (built) => {
       for (const name of options.eventNames) notices.listen(built, name, true);
       standIns.attach(built);
+      built.life.attach({ stop: () => channel.tell('stopped') });
       channel.serve<'applyBug' | 'incident' | 'storeTrouble'>({
         incident: (incident) => noteIncident(built.api, incident),
         applyBug: (bug) => noteBug(built.api, bug),

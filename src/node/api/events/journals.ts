@@ -119,17 +119,19 @@ export class Journals {
   /** Ends early when the node closes. @throws ABORTED */
   async pause(delayMs: number): Promise<void> {
     const { signal } = this.#limits;
-    const { timing, onClose } = this.access.owner;
+    const { timing, life } = this.access.owner;
     let wake = (): void => {};
+    // The timers of a closed node may never fire.
+    const waking = { afterClose: () => wake() };
     const timer = timing.clock.setTimer(delayMs, () => wake());
     try {
       await waited<void>({ deadlineMs: Number.POSITIVE_INFINITY, signal }, (wait) => {
         wake = () => wait.succeed();
-        onClose.add(wake);
+        life.attach(waking);
       });
     } finally {
       timer.cancel();
-      onClose.delete(wake);
+      life.detach(waking);
     }
   }
 

@@ -21,6 +21,7 @@ import { partitionMoved } from '../../replica/index.ts';
 import type {
   CommitResult,
   KommanderNode,
+  Life,
   Metering,
   ReadOptions,
   Route,
@@ -53,8 +54,7 @@ export interface Owner {
   /** The node's time in milliseconds since 1970. */
   readonly timeMs: () => number;
   readonly timing: Timing;
-  /** Called when the node has closed, after which its timers may never fire. */
-  readonly onClose: Set<() => void>;
+  readonly life: Life;
   readonly metering: Metering;
   /** Waits until some replica has applied this entry. @throws as `entries` */
   readonly awaitEntry: (id: PartitionId, index: LogIndex, options: WaitOptions) => Promise<void>;

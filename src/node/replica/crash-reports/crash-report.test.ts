@@ -20,7 +20,6 @@ import {
 import { virtualClock } from '../../../testing/virtual-clock.ts';
 import { memoryNetwork } from '../../../transport/memory.ts';
 import { memoryWal } from '../../../wal/memory.ts';
-import { closeLayers } from '../../closing.ts';
 import { nodeOf } from '../../node.ts';
 import { openLayers } from '../../opening.ts';
 import { recordingBytesFor } from '../state/partition.ts';
@@ -173,7 +172,7 @@ test('a report can be made of a running replica', async () => {
   );
   const outcome = replayCrashReport(report, () => {});
   assert.deepEqual([outcome.kind, outcome.differences, outcome.end.role], ['clean', [], 'leader']);
-  const closing = closeLayers(host);
+  const closing = host.life.close();
   await clock.run(10_000);
   await closing;
 });

@@ -13,6 +13,7 @@ import type { Endpoint, NodeId } from '../../../ports/transport.ts';
 import type { PartitionId, Wal, WalStats } from '../../../ports/wal.ts';
 import type { ConfState, LogIndex, ReplicaId, Role, Term } from '../../../raft/types.ts';
 import type { TypedMachine } from '../../../typed/machine.ts';
+import type { Life } from '../life.ts';
 import type { BackupStatus } from './backup.ts';
 import type { BalanceMethods } from './balance.ts';
 import type {
@@ -520,4 +521,6 @@ export interface KommanderNode
 export interface OwnNode extends KommanderNode {
   /** For the port, which serves stored entries to the repair of another node. */
   readonly _readLog?: Wal['read'];
+  /** For what must end with the node. */
+  readonly _life?: Life;
 }
