@@ -2,8 +2,6 @@
 // Slow: it mounts file systems, and traces clusters of processes.
 
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { must } from '../src/base/assert.ts';
@@ -37,6 +35,7 @@ import {
 import { eventually, isReady, type StatusJson, statusOf } from './server/support.ts';
 import { exhaustQuota, smallDisk, traceSyncs } from './support/disk-faults.ts';
 import { freePorts } from './support/ports.ts';
+import { temporaryDirectory } from './support/temporary-directory.ts';
 import { onlyInSoak } from './support/test-size.ts';
 
 interface Engine {
@@ -287,8 +286,7 @@ for (const { wal, reserveMebibytes } of engines) {
     async (t) => {
       const disk = smallDisk(t, diskMebibytes);
       if (disk === undefined) return;
-      const directory = mkdtempSync(join(tmpdir(), 'kommander-disk-'));
-      t.after(() => rmSync(directory, { recursive: true }));
+      const directory = temporaryDirectory(t);
       await using servers = new ServersInProcess();
       const nodeIds = ['a', 'b', 'c'];
       const ports = await freePorts(nodeIds.length);

@@ -5,8 +5,6 @@
 
 import assert from 'node:assert/strict';
 import { fork } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -24,6 +22,7 @@ import type { SecurityOptions } from '../src/transport/security/security-options
 import { memoryWal } from '../src/wal/memory.ts';
 import type { HostileOptions, HostileReport } from './fixtures/hostile-callers.ts';
 import { freePorts } from './support/ports.ts';
+import { temporaryDirectory } from './support/temporary-directory.ts';
 import { sized } from './support/test-size.ts';
 
 const seed = Number(process.env.SEED ?? Math.floor(Math.random() * 0x7fff_ffff));
@@ -64,8 +63,7 @@ for (const isEncrypted of sized([true], [false, true])) {
     timeout: 60_000 + 20_000 * rounds,
   }, async (t) => {
     t.diagnostic(`SEED=${seed}`);
-    const directory = mkdtempSync(path.join(tmpdir(), 'kommander-hostile-'));
-    t.after(() => rmSync(directory, { recursive: true }));
+    const directory = temporaryDirectory(t);
     if (isEncrypted) await writeCertificates({ directory, nodes: nodeIds, hosts: [] });
     const securityOf = (nodeId: string): SecurityOptions => ({
       ...{ mode: 'shared-secret', secrets },

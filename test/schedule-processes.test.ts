@@ -5,8 +5,6 @@
 import assert from 'node:assert/strict';
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { openNode } from '../src/index.ts';
@@ -18,10 +16,10 @@ import {
 } from '../src/recipes/index.ts';
 import { eventually } from './server/support.ts';
 import { freePorts } from './support/ports.ts';
+import { temporaryDirectory } from './support/temporary-directory.ts';
 
 test('the run and the jobs of a killed leader are repeated, and it loses its lock and its entry', async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'kommander-'));
-  t.after(() => rmSync(directory, { recursive: true, force: true }));
+  const directory = temporaryDirectory(t);
   const ports = await freePorts(3);
   const members = Object.fromEntries(
     ['a', 'b', 'c'].map((id, at) => [id, `127.0.0.1:${ports[at]}`]),

@@ -1,10 +1,11 @@
 // Which host names count as this machine's.
 
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { hostname, tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
+import { hostname } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { temporaryDirectory } from '../../test/support/temporary-directory.ts';
 import { virtualClock } from '../testing/virtual-clock.ts';
 import { hostsBytesMax, localNames, publicNamesMax } from './local-names.ts';
 
@@ -12,8 +13,7 @@ import { hostsBytesMax, localNames, publicNamesMax } from './local-names.ts';
  * Returns a function that replaces the hosts file, and tells which of some names are local then.
  */
 function fixture(t: TestContext): (text: string | undefined, names: string[]) => string[] {
-  const directory = mkdtempSync(join(tmpdir(), 'kommander-hosts-'));
-  t.after(() => rmSync(directory, { recursive: true, force: true }));
+  const directory = temporaryDirectory(t);
   const clock = virtualClock();
   const isLocal = localNames(clock, join(directory, 'hosts'));
   return (text, names) => {

@@ -2,10 +2,11 @@
 // does.
 
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { temporaryDirectory } from '../../test/support/temporary-directory.ts';
 import type { ObservedEvent } from '../ports/observer.ts';
 import { type VirtualClock, virtualClock } from '../testing/virtual-clock.ts';
 import { parseTokens, tokensMax } from './token-lines.ts';
@@ -23,8 +24,7 @@ interface Fixture {
 }
 
 function fixture(t: TestContext, text: string): Fixture {
-  const directory = mkdtempSync(join(tmpdir(), 'kommander-tokens-'));
-  t.after(() => rmSync(directory, { recursive: true, force: true }));
+  const directory = temporaryDirectory(t);
   const file = join(directory, 'tokens');
   writeFileSync(file, text);
   const clock = virtualClock();

@@ -1,15 +1,14 @@
 // Files named on the command line: unreadable ones are refused with advice.
 
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { temporaryDirectory } from '../../test/support/temporary-directory.ts';
 import { readWrittenText } from './written-file.ts';
 
 test('a directory, a file without end, another encoding and a path that only a shell knows are refused in words', (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'kommander-files-'));
-  t.after(() => rmSync(directory, { recursive: true }));
+  const directory = temporaryDirectory(t);
   const latin1 = join(directory, 'latin1');
   writeFileSync(latin1, Buffer.from('größe', 'latin1'));
   for (const [path, message] of [

@@ -5,14 +5,14 @@
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { connect as connectHttp2, createServer as createHttp2Server } from 'node:http2';
 import { request as requestHttps } from 'node:https';
 import { type AddressInfo, connect as connectTcp, createServer, type Socket } from 'node:net';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { writeSelfSigned } from '../../test/support/certificates.ts';
+import { temporaryDirectory } from '../../test/support/temporary-directory.ts';
 import { must } from '../base/assert.ts';
 import { KommanderError } from '../base/errors.ts';
 import { writeCertificates } from '../cli/certificates/certificates.ts';
@@ -88,15 +88,9 @@ function rule(name: string, body: (bench: SecurityBench, t: TestContext) => Prom
 
 const withSecrets = (...secrets: string[]): SecurityOptions => ({ mode: 'shared-secret', secrets });
 
-function directoryFor(t: TestContext): string {
-  const directory = mkdtempSync(path.join(tmpdir(), 'kommander-security-'));
-  t.after(() => rmSync(directory, { recursive: true }));
-  return directory;
-}
-
 /** A file with these secrets, which `write` changes. */
 function secretFileFor(t: TestContext, ...first: string[]) {
-  const secretFile = path.join(directoryFor(t), 'secret');
+  const secretFile = path.join(temporaryDirectory(t), 'secret');
   const write = (...secrets: string[]): void =>
     writeFileSync(secretFile, `${secrets.join('\n')}\n`, { mode: 0o600 });
   write(...first);
@@ -262,7 +256,7 @@ rule(
 rule(
   'a node with the key of another node is refused, as caller and when called (slow)',
   async ({ secured }, t) => {
-    const directory = directoryFor(t);
+    const directory = temporaryDirectory(t);
     const nodes = ['a', 'b', 'c'];
     await writeCertificates({ directory, nodes, hosts: [] });
     const fileOf = (name: string): string => path.join(directory, `${name}.pem`);
@@ -292,7 +286,7 @@ rule(
 test('with mtls a caller without a valid certificate gets no answer, whatever it asks (slow)', {
   timeout,
 }, async (t) => {
-  const directory = directoryFor(t);
+  const directory = temporaryDirectory(t);
   await writeCertificates({ directory, nodes: ['a', 'b'], hosts: [] });
   await writeSelfSigned(directory, 'stranger', { dnsNames: ['b'] });
   const pairOf = (
@@ -365,7 +359,7 @@ function askHttp2(url: string, route: string, certificate: object): Promise<numb
 }
 
 test('a node does not start with the certificate of another node', async (t) => {
-  const directory = directoryFor(t);
+  const directory = temporaryDirectory(t);
   await writeCertificates({ directory, nodes: ['c'], hosts: [] });
   const transport = grpcTransport({
     security: {

@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { createPrivateKey, X509Certificate } from 'node:crypto';
-import { mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
-import { networkInterfaces, tmpdir } from 'node:os';
+import { readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { networkInterfaces } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { signCertificate } from '../../src/cli/certificates/signing.ts';
@@ -12,6 +12,7 @@ import { allReady, type NodeProcess, openProcesses } from '../server/node-proces
 import { statusOf } from '../server/support.ts';
 import type { CertificatesOf } from '../support/certificates.ts';
 import { runCommand } from '../support/command-line.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
 
 type Three = Readonly<Record<'a' | 'b' | 'c', NodeProcess>> & {
@@ -30,8 +31,7 @@ export async function threeNodes(
 
 /** A path in a directory that lasts as long as the test. */
 export function scratchPath(t: TestContext, name: string): string {
-  const directory = mkdtempSync(join(tmpdir(), 'kommander-accident-'));
-  t.after(() => rmSync(directory, { recursive: true }));
+  const directory = temporaryDirectory(t);
   return join(directory, name);
 }
 

@@ -3,10 +3,9 @@
 // Slow: cuts are taken in real seconds.
 
 import assert from 'node:assert/strict';
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { type TestContext, test } from 'node:test';
+import { test } from 'node:test';
 import { lagText } from '../../src/cli/text/backup.ts';
 import { openNode } from '../../src/index.ts';
 import { readServeOptions } from '../../src/server/options/serve.ts';
@@ -17,18 +16,13 @@ import { runCommand, startCommand } from '../support/command-line.ts';
 import { memoryStore } from '../support/memory-store.ts';
 import { freePorts } from '../support/ports.ts';
 import { faultyProxy, s3Bucket, s3Keys, serveHttp, simpleS3 } from '../support/s3-servers.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
 import { wallet } from '../support/wallet.ts';
 
 const [key, otherKey] = ['0f'.repeat(32), 'f0'.repeat(32)];
 const bucket = `s3://${s3Bucket}/shop`;
 const variables = { AWS_ACCESS_KEY_ID: 'id', AWS_SECRET_ACCESS_KEY: 'hush', AWS_REGION: 'r' };
-
-async function folder(t: TestContext): Promise<string> {
-  const path = await mkdtemp(join(tmpdir(), 'kommander-'));
-  t.after(() => rm(path, { recursive: true, force: true }));
-  return path;
-}
 
 test('a node in a worker thread asks the function credentials, and outlasts its failure', async (t) => {
   await using store = await simpleS3();
@@ -40,7 +34,7 @@ test('a node in a worker thread asks the function credentials, and outlasts its 
   let hasRole = false;
   const credentials = async () => (hasRole ? { ...s3Keys, renew() {} } : assert.fail('no role'));
   const backup = { to: bucket, endpoint: proxy.endpoint, credentials, key };
-  const options = { data: await folder(t), machines: { wallet }, logger() {} };
+  const options = { data: temporaryDirectory(t), machines: { wallet }, logger() {} };
   await using node = await openNode({ ...options, worker: true, backup });
   await until(
     () => /credentials has failed: no role/.test(node.status().backup?.failure ?? ''),
@@ -72,7 +66,7 @@ test('a writer adds nothing to a backup that has another key, or none', async ()
 });
 
 test('the server and the commands take the key and the endpoint, and say how they read a time', async (t) => {
-  const directory = await folder(t);
+  const directory = temporaryDirectory(t);
   const keyFile = join(directory, 'key');
   await writeFile(keyFile, `${key}\n`);
   await using store = await simpleS3();
@@ -163,7 +157,7 @@ test('serve --check refuses a place that a start would refuse', async () => {
 });
 
 test('a refused command names the flag, and says how it has read a time', async (t) => {
-  const directory = await folder(t);
+  const directory = temporaryDirectory(t);
   const to = join(directory, 'backup');
   await using node = await openNode({ data: join(directory, 'now'), backup: { to }, logger() {} });
   await until(() => node.status().backup?.newestCutMs !== undefined, 50);

@@ -2,8 +2,6 @@
 // outcome the new code changes.
 
 import assert from 'node:assert/strict';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { before, describe, test } from 'node:test';
 import * as v from 'valibot';
@@ -12,6 +10,7 @@ import { listBackup } from '../../src/offline/backup/checking.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
 import { checkDeployment, testCluster } from '../../src/testing/index.ts';
 import { type MemoryStore, memoryStore } from '../support/memory-store.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 type Sold = Map<string, number>;
 const Booking = v.object({ show: v.string(), seats: v.number() });
@@ -179,8 +178,7 @@ test('commands from before the deployed version are not compared, and the list h
   const report = await checkDeployment({ from: deployed, to, backup: { from: store } });
   assert.deepEqual([report.differenceCount, report.differences.length], [101, 100]);
 
-  const directory = await mkdtemp(join(tmpdir(), 'kommander-'));
-  t.after(() => rm(directory, { recursive: true }));
+  const directory = temporaryDirectory(t);
   const backup = join(directory, 'single');
   await saveBackup(node.backup(), backup);
   const broken = next({ version: 3, previous: deployed, migrate: () => assert.fail('no way') });
@@ -192,8 +190,7 @@ test('commands from before the deployed version are not compared, and the list h
 });
 
 test('a backup in a version that from lacks is refused with advice for the check (slow)', async (t) => {
-  const directory = await mkdtemp(join(tmpdir(), 'kommander-'));
-  t.after(() => rm(directory, { recursive: true }));
+  const directory = temporaryDirectory(t);
   const store = memoryStore();
   const [old, later] = [
     { shows, notes },

@@ -1,18 +1,14 @@
 // What the tests of the command line share: folders, scripted nodes, and lines of JSON.
 
 import { once } from 'node:events';
-import { mkdtempSync, rmSync } from 'node:fs';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import type { TestContext } from 'node:test';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 export function newFolder(t: TestContext): string {
-  const folder = mkdtempSync(join(tmpdir(), 'kommander-cli-'));
-  t.after(() => rmSync(folder, { recursive: true, force: true }));
-  return folder;
+  return temporaryDirectory(t);
 }
 
 /** @returns its URL */

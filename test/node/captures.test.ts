@@ -1,9 +1,6 @@
 // A large typed state is captured for its snapshot or digest, and writes go on meanwhile.
 
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { test } from 'node:test';
 import { defineMachine, openNode } from '../../src/index.ts';
 import type { MemoryReading } from '../../src/ports/memory-gauge.ts';
@@ -16,6 +13,7 @@ import {
 import { bytesOfSnapshot } from '../../src/testing/snapshot-bytes.ts';
 import { electionMs, nodeCluster } from '../support/node-cluster.ts';
 import { compacted } from '../support/snapshot-cluster.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
 
 const mib = 1_048_576;
@@ -113,8 +111,7 @@ test('the captures of a node share its room, and give it back (slow)', async () 
 
 test('writes go on during a checkpoint of a node in a worker thread (slow)', async (t) => {
   const { open, close, machine } = gate();
-  const data = mkdtempSync(join(tmpdir(), 'kommander-captures-'));
-  t.after(() => rmSync(data, { recursive: true }));
+  const data = temporaryDirectory(t);
   await using node = await openNode({ data, worker: true, stateMachine: machine });
   await until(() => (node.status().memory.process?.heapLimitBytes ?? 0) > limitBytes);
   await node.partition(1, counter).replicate(null);

@@ -2,8 +2,7 @@
 // and is overwritten only by a majority that has it. Harmless differences raise no alarm.
 
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { type CommandContext, command, defineMachine, query } from '../../src/index.ts';
@@ -15,6 +14,7 @@ import { type Database, sqlite } from '../../src/sqlite/index.ts';
 import { bytesOfSnapshot } from '../../src/testing/snapshot-bytes.ts';
 import { loadSqlite } from '../../src/wal/directory/node-sqlite.ts';
 import { codeOf, type NodeClusterOptions, nodeCluster } from '../support/node-cluster.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 type Fault =
   | 'bug'
@@ -426,8 +426,7 @@ for (const [what, sql, asideCount] of [
   ['another row', 'INSERT INTO orders VALUES (?, 2)', 1],
 ] as const) {
   test(`a replica whose statement has ${what} keeps its database aside, and takes that of the others (slow)`, async (t) => {
-    const directory = mkdtempSync(join(tmpdir(), 'kommander-outcomes-'));
-    t.after(() => rmSync(directory, { recursive: true, force: true }));
+    const directory = temporaryDirectory(t);
     const shops = { a: shop(sound), b: shop(sound), c: shop(sql) };
     await using cluster = nodeCluster({ settings, machine: undefined });
     const opening = Object.entries(shops).map(([id, stateMachine]) =>
@@ -450,8 +449,7 @@ for (const [what, sql, asideCount] of [
 }
 
 test('a replica that keeps differing is compared after each rebuild, keeps its first state aside, and is given up (slow)', async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'kommander-outcomes-'));
-  t.after(() => rmSync(directory, { recursive: true, force: true }));
+  const directory = temporaryDirectory(t);
   const shops = { a: shop(sound), b: shop(sound), c: shop('INSERT INTO orders VALUES (?, 2)') };
   await using cluster = nodeCluster({ settings, machine: undefined });
   const opening = Object.entries(shops).map(([id, stateMachine]) =>
@@ -481,8 +479,7 @@ test('a replica that keeps differing is compared after each rebuild, keeps its f
 });
 
 test('a deployment whose earlier version was edited loses no order, and does not switch (slow)', async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'kommander-outcomes-'));
-  t.after(() => rmSync(directory, { recursive: true, force: true }));
+  const directory = temporaryDirectory(t);
   const first = shop(sound);
   const second = shop(sound, shop('INSERT INTO orders (id, note) VALUES (?, 1)'));
   await using cluster = nodeCluster({ ...kept, machine: undefined });
@@ -503,8 +500,7 @@ test('a deployment whose earlier version was edited loses no order, and does not
 });
 
 test('a statement that does not fit is noticed although no peer remembers its own outcome (slow)', async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'kommander-outcomes-'));
-  t.after(() => rmSync(directory, { recursive: true, force: true }));
+  const directory = temporaryDirectory(t);
   const [first, edited] = [shop(sound), shop('INSERT INTO orders (id, note) VALUES (?, 1)')];
   await using cluster = nodeCluster({ settings, machine: undefined });
   const begin = (id: string, stateMachine: typeof first) =>

@@ -5,11 +5,11 @@ import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { X509Certificate } from 'node:crypto';
 import dns from 'node:dns';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { entryFile, runCommand, startCommand } from '../support/command-line.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { type FakeService, fakeError, fakeService, openFakeApi } from './fake-node.ts';
 
 async function openFake(t: TestContext): Promise<{ url: string; service: FakeService }> {
@@ -90,8 +90,7 @@ test('a wrong command line exits with 2 and says what would be right (slow)', as
 });
 
 test('certs dev writes what mutual TLS needs, and says how a node is started with it (slow)', async (t) => {
-  const out = mkdtempSync(join(tmpdir(), 'kommander-certs-'));
-  t.after(() => rmSync(out, { recursive: true }));
+  const out = temporaryDirectory(t);
   const { code, stdout, stderr } = await runCommand([
     'certs',
     'dev',
@@ -197,8 +196,7 @@ test('a client command says that nothing listens', async (t) => {
 });
 
 test('an address that is taken ends a server with 1 and a readable message (slow)', async (t) => {
-  const parent = mkdtempSync(join(tmpdir(), 'kommander-'));
-  t.after(() => rmSync(parent, { recursive: true, force: true }));
+  const parent = temporaryDirectory(t);
   const { url } = await openFake(t);
   const taken = new URL(url).host;
   const flags = ['--node-id', 'a', '--members', 'a=127.0.0.1:8971', '--http', taken];
@@ -209,8 +207,7 @@ test('an address that is taken ends a server with 1 and a readable message (slow
 
 test('commands ask with the token of a file or a variable, and say what is missing (slow)', async (t) => {
   const token = 'a-token-of-the-test';
-  const directory = mkdtempSync(join(tmpdir(), 'kommander-'));
-  t.after(() => rmSync(directory, { recursive: true, force: true }));
+  const directory = temporaryDirectory(t);
   const file = join(directory, 'tokens');
   writeFileSync(file, `# the newest first\n${token}\nan-older-one-of-it\n`);
   const api = await openFakeApi({ listen: '127.0.0.1:0', tokens: { token } });

@@ -1,8 +1,7 @@
 // `kommander explain` and its routes, and the causes that only real connections show.
 
 import assert from 'node:assert/strict';
-import { globSync, mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { globSync } from 'node:fs';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { isNearlyFull } from '../../src/base/thresholds.ts';
@@ -31,6 +30,7 @@ import { testCertificates } from '../support/certificates.ts';
 import { runCommand } from '../support/command-line.ts';
 import { read, root } from '../support/pages.ts';
 import { freePorts } from '../support/ports.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { singleServer } from './in-process.ts';
 import { eventually } from './support.ts';
 
@@ -138,9 +138,8 @@ test('a disk is nearly full by its share or by its bytes, and a store that canno
 });
 
 test('the command explains a cluster, a partition and a key, and refuses other parameters (slow)', async (t) => {
-  const data = mkdtempSync(path.join(tmpdir(), 'kommander-explain-'));
+  const data = temporaryDirectory(t);
   const url = await singleServer(t, { wal: 'segment', data });
-  t.after(() => rmSync(data, { recursive: true }));
   const explain = (...rest: string[]) => runCommand(['explain', ...rest, '--url', url]);
   assert.match((await explain()).stdout, /5 of 5 partitions have a known leader/);
   assert.match((await explain('2')).stdout, /^Partition 2\n {2}leader {2}a leads in term 1/m);

@@ -4,13 +4,12 @@
 // Slow: its servers are processes.
 
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { must } from '../../src/base/assert.ts';
 import { multicastOf } from '../support/network-namespaces.ts';
 import { freePorts } from '../support/ports.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { type ServerPlace, ServersInProcess } from './in-process.ts';
 import { allReady, assertKeys, NodeProcess, writeKeys } from './node-process.ts';
 import { eventually, isReady, statusOf } from './support.ts';
@@ -28,9 +27,8 @@ async function membersOf(node: ServerPlace): Promise<string> {
 test('servers form a cluster by multicast, survive one that comes back under another port, and take in no stranger', async (t) => {
   const discovery = await multicastOf(t);
   if (discovery === undefined) return;
-  const directory = mkdtempSync(join(tmpdir(), 'kommander-'));
+  const directory = temporaryDirectory(t);
   const ports = await freePorts(9);
-  t.after(() => rmSync(directory, { recursive: true, force: true }));
   await using servers = new ServersInProcess();
   const optionsOf = (nodeId: string, members: string, [raft, http]: readonly [number, number]) => ({
     ...{ members, listen: `127.0.0.1:${ports[raft]}`, http: `127.0.0.1:${ports[http]}` },

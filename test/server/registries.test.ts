@@ -2,8 +2,6 @@
 // down, and find a member that comes back elsewhere.
 // Slow: it starts real registries and servers.
 
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { freePorts } from '../support/ports.ts';
@@ -14,6 +12,7 @@ import {
   skipWithout,
   startServer,
 } from '../support/registry-servers.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { ServersInProcess } from './in-process.ts';
 import { allReady, assertKeys, NodeProcess, writeKeys } from './node-process.ts';
 import { eventually, isReady } from './support.ts';
@@ -31,8 +30,7 @@ for (const [command, discoveryAt] of [
     `servers form a cluster through ${command.command}, and go on without it`,
     limits,
     async (t) => {
-      const directory = mkdtempSync(join(tmpdir(), 'kommander-'));
-      t.after(() => rmSync(directory, { recursive: true, force: true }));
+      const directory = temporaryDirectory(t);
       await using registry = await startServer(command);
       await using servers = new ServersInProcess();
       const ports = await freePorts(8);

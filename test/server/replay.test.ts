@@ -2,10 +2,9 @@
 // says of a file that is none; and that `kommander serve` leaves such files in its data directory.
 
 import assert from 'node:assert/strict';
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { type TestContext, test } from 'node:test';
+import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import {
   type CrashReport,
@@ -21,12 +20,6 @@ import { freePorts } from '../support/ports.ts';
 import { eventually, serveOptions } from './support.ts';
 
 const sampleFile = fileURLToPath(new URL('../fixtures/evidence.ndjson', import.meta.url));
-
-function temporaryDirectory(t: TestContext): string {
-  const path = mkdtempSync(join(tmpdir(), 'kommander-replay-'));
-  t.after(() => rmSync(path, { recursive: true, force: true }));
-  return path;
-}
 
 const shown = `crash report of node b, partition 7, taken 2026-01-02T00:00:00.000Z
 kommander 0.1.0, cluster f00d, start 3 of the node

@@ -2,8 +2,8 @@
 // Slow: its nodes are processes.
 
 import assert from 'node:assert/strict';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { availableParallelism, tmpdir, totalmem } from 'node:os';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { availableParallelism, totalmem } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { createClient } from '../../src/client/with-recipes.ts';
@@ -11,14 +11,9 @@ import { type StartNodesOptions, startNodes } from '../../src/index.ts';
 import { readServeOptions, type ServeOptions } from '../../src/server/options/serve.ts';
 import { plannedNodes } from '../../src/server/serve/several-nodes.ts';
 import { freePorts } from '../support/ports.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
 import { NodeProcess } from './node-process.ts';
-
-function directory(t: TestContext): string {
-  const path = mkdtempSync(join(tmpdir(), 'kommander-nodes-'));
-  t.after(() => rmSync(path, { recursive: true, force: true, maxRetries: 20, retryDelay: 250 }));
-  return path;
-}
 
 /** The first of two free ports in a row. */
 async function portPair(): Promise<number> {
@@ -67,7 +62,7 @@ test('a number of nodes, ids and ports that cannot work are refused before anyth
 });
 
 test('a start that would leave stored data unused is refused', (t) => {
-  const data = directory(t);
+  const data = temporaryDirectory(t);
   mkdirSync(join(data, 'a.4'));
   writeFileSync(join(data, 'a.4', 'KOMMANDER'), '');
   assert.throws(() => planned({ data }), /nodes is 3, but .* has the data of a\.4: start as many/);
@@ -81,7 +76,7 @@ test('a start that would leave stored data unused is refused', (t) => {
 test('one command runs two nodes, restarts one that is killed, and passes signals on', async (t) => {
   const [raft, http] = [await portPair(), await portPair()];
   const server = new NodeProcess('a', `127.0.0.1:${http}`, [
-    ...['--nodes', '2', '--members', `a=127.0.0.1:${raft}`, '--data', directory(t)],
+    ...['--nodes', '2', '--members', `a=127.0.0.1:${raft}`, '--data', temporaryDirectory(t)],
     ...['--partitions', '2', '--tick-ms', '20'],
   ]);
   t.after(() => server.child.kill('SIGKILL'));
@@ -104,7 +99,7 @@ test('one command runs two nodes, restarts one that is killed, and passes signal
 async function startOptions(t: TestContext): Promise<StartNodesOptions> {
   const module = new URL('../fixtures/started-node.ts', import.meta.url);
   const members = { a: `127.0.0.1:${await portPair()}` };
-  return { module, nodes: 2, nodeId: 'a', members, data: directory(t), logger() {} };
+  return { module, nodes: 2, nodeId: 'a', members, data: temporaryDirectory(t), logger() {} };
 }
 
 test('one call runs a module for each node, and closes what the modules have opened', async (t) => {

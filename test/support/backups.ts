@@ -2,8 +2,6 @@
 // made of it.
 
 import { createHash } from 'node:crypto';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import type { BackupManifest } from '../../src/node/shared/formats/backup.ts';
@@ -12,12 +10,11 @@ import { type RestoreResult, restoreBackup } from '../../src/offline/backup/rest
 import type { Wal } from '../../src/ports/wal.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
 import { codeOf, type NodeCluster, nodeCluster, text } from './node-cluster.ts';
+import { temporaryDirectory } from './temporary-directory.ts';
 
 /** A directory of the test's own. */
 export async function folder(t: TestContext): Promise<string> {
-  const path = await mkdtemp(join(tmpdir(), 'kommander-backup-'));
-  t.after(() => rm(path, { recursive: true, force: true }));
-  return path;
+  return temporaryDirectory(t);
 }
 
 /** One acknowledged write. */

@@ -2,14 +2,14 @@
 // names of one's own, signed by nobody else.
 
 import { generateKeyPairSync } from 'node:crypto';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type { TestContext } from 'node:test';
 import { writeCertificates } from '../../src/cli/certificates/certificates.ts';
 import { type CertificateContent, signCertificate } from '../../src/cli/certificates/signing.ts';
 import type { TlsFiles } from '../../src/ports/tls-files.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
+import { temporaryDirectory } from './temporary-directory.ts';
 
 /** The files of `name`, which is a node or `client`. */
 export type CertificatesOf = (name: string) => TlsFiles & { readonly caFile: string };
@@ -23,8 +23,7 @@ export async function testCertificates(
   nodes: readonly string[],
   hosts: readonly string[] = [],
 ): Promise<CertificatesOf> {
-  const directory = mkdtempSync(path.join(tmpdir(), 'kommander-certificates-'));
-  t.after(() => rmSync(directory, { recursive: true }));
+  const directory = temporaryDirectory(t);
   await writeCertificates({ directory, nodes, hosts });
   return (name) => ({
     caFile: path.join(directory, 'ca.pem'),

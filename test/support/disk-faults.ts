@@ -9,6 +9,7 @@ import { mkdtempSync, readFileSync, rmSync, statfsSync, writeFileSync } from 'no
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
+import { temporaryDirectory } from './temporary-directory.ts';
 
 /** Skips the test, or fails it where it must run. @returns whether it can run */
 function isPermitted(t: TestContext, outcome: { readonly problem: string | undefined }): boolean {
@@ -99,8 +100,7 @@ async function trace(
   pid: number | undefined,
   calls: readonly string[],
 ): Promise<Tracer | undefined> {
-  const directory = mkdtempSync(join(tmpdir(), 'kommander-trace-'));
-  t.after(() => rmSync(directory, { recursive: true }));
+  const directory = temporaryDirectory(t);
   const output = join(directory, 'calls');
   const child = spawn('strace', ['-f', ...calls, '-o', output, '-p', `${pid}`], {
     stdio: ['ignore', 'ignore', 'pipe'],

@@ -3,8 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
-import { mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { readdir, readFile, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import type { PartitionWrite, Wal, WalBatch } from '../../src/ports/wal.ts';
@@ -19,12 +18,11 @@ import {
 } from '../../src/testing/contracts/wal/model.ts';
 import { importRocksDb, type RocksDbOperation } from '../../src/wal/rocksdb/library.ts';
 import { durableEngines } from './durable-engines.ts';
+import { temporaryDirectory } from './temporary-directory.ts';
 
 /** A directory that is gone after the test. */
 export async function newDirectory(t: TestContext): Promise<string> {
-  const path = await mkdtemp(join(tmpdir(), 'kommander-tools-'));
-  t.after(() => rm(path, { recursive: true, force: true }));
-  return path;
+  return temporaryDirectory(t);
 }
 
 /**

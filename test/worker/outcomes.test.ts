@@ -1,12 +1,11 @@
 // Outcomes are compared when the machines run in another thread than their nodes.
 
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { defineMachine, openNode } from '../../src/index.ts';
 import { freePorts } from '../support/ports.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 function counter(isFaulty: boolean) {
   return defineMachine({
@@ -17,8 +16,7 @@ function counter(isFaulty: boolean) {
 }
 
 test('a replica in a worker thread takes the state of the majority (slow)', async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'kommander-outcomes-'));
-  t.after(() => rmSync(directory, { recursive: true, force: true }));
+  const directory = temporaryDirectory(t);
   await using stack = new AsyncDisposableStack();
   const members: Record<string, string> = {};
   const ports = await freePorts(3);

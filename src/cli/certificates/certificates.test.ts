@@ -2,26 +2,12 @@
 
 import assert from 'node:assert/strict';
 import { createPrivateKey, X509Certificate } from 'node:crypto';
-import {
-  mkdtempSync,
-  readFileSync,
-  rmSync,
-  statSync,
-  symlinkSync,
-  unlinkSync,
-  writeFileSync,
-} from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, rmSync, statSync, symlinkSync, unlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { type TestContext, test } from 'node:test';
+import { test } from 'node:test';
+import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { type CertificateOrder, writeCertificates } from './certificates.ts';
-
-function newDirectory(t: TestContext): string {
-  const directory = mkdtempSync(path.join(tmpdir(), 'kommander-certificates-'));
-  t.after(() => rmSync(directory, { recursive: true }));
-  return directory;
-}
 
 function certificateIn(directory: string, name: string): X509Certificate {
   return new X509Certificate(readFileSync(path.join(directory, `${name}.pem`)));
@@ -30,7 +16,7 @@ function certificateIn(directory: string, name: string): X509Certificate {
 const hosts = ['127.0.0.1', '::1', 'localhost'];
 
 test('every node gets a certificate of the authority with its id, its hosts and a key of its own', async (t) => {
-  const directory = newDirectory(t);
+  const directory = temporaryDirectory(t);
   const nodes = ['a', 'b_2.c'];
   const nowMs = Date.UTC(2026, 0, 1);
   const clock = { wallMs: () => nowMs };
@@ -66,7 +52,7 @@ test('every node gets a certificate of the authority with its id, its hosts and 
 });
 
 test('what is there is kept, and its authority signs what is missing', async (t) => {
-  const directory = newDirectory(t);
+  const directory = temporaryDirectory(t);
   await writeCertificates({ directory, nodes: ['a'], hosts });
   const before = ['ca.pem', 'ca.key', 'a.pem', 'a.key', 'client.pem', 'client.key'].map((file) => [
     path.join(directory, file),
@@ -82,7 +68,7 @@ test('what is there is kept, and its authority signs what is missing', async (t)
 });
 
 test('a host that is the id of a node is in the certificate of no other node', async (t) => {
-  const directory = newDirectory(t);
+  const directory = temporaryDirectory(t);
   await writeCertificates({ directory, nodes: ['a', 'b'], hosts: ['a', 'b', 'host'] });
   await writeCertificates({ directory, nodes: ['c'], hosts: ['a', 'b', 'c', 'host'] });
   for (const node of ['a', 'b', 'c']) {
@@ -94,7 +80,7 @@ test('a host that is the id of a node is in the certificate of no other node', a
 });
 
 test('a certificate that has expired is not kept as if it were good', async (t) => {
-  const directory = newDirectory(t);
+  const directory = temporaryDirectory(t);
   const order = { directory, nodes: ['a'], hosts: [], days: 1 };
   const clock = { wallMs: () => systemClock.wallMs() - 2 * 86_400_000 };
   await writeCertificates({ ...order, clock });
@@ -105,7 +91,7 @@ test('a certificate that has expired is not kept as if it were good', async (t) 
 });
 
 test('no node gets an id that is a host in the certificate of another node', async (t) => {
-  const directory = newDirectory(t);
+  const directory = temporaryDirectory(t);
   await writeCertificates({ directory, nodes: ['a'], hosts: ['b', 'host'] });
   writeFileSync(path.join(directory, 'other.pem'), 'something else');
   await assert.rejects(writeCertificates({ directory, nodes: ['c', 'b'], hosts: [] }), {
@@ -116,7 +102,7 @@ test('no node gets an id that is a host in the certificate of another node', asy
 });
 
 test('a bad value and files that do not fit together are refused by name', async (t) => {
-  const directory = newDirectory(t);
+  const directory = temporaryDirectory(t);
   const order: CertificateOrder = { directory, nodes: ['a'], hosts };
   async function refused(changes: Partial<CertificateOrder>, message: RegExp): Promise<void> {
     await assert.rejects(writeCertificates({ ...order, ...changes }), {
@@ -147,7 +133,7 @@ test('a bad value and files that do not fit together are refused by name', async
 });
 
 test('what could not be written is written by the next try', async (t) => {
-  const directory = newDirectory(t);
+  const directory = temporaryDirectory(t);
   const order: CertificateOrder = { directory, nodes: ['a'], hosts };
   const obstacle = path.join(directory, 'ca.pem');
   symlinkSync(path.join(directory, 'nowhere'), obstacle);

@@ -2,15 +2,14 @@
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { makeRunDirectory } from './run-directory.ts';
 
 test('a new run removes the directories of ended runs, and nothing else', (t) => {
-  const parent = mkdtempSync(join(tmpdir(), 'kommander-runs-'));
-  t.after(() => rmSync(parent, { recursive: true, force: true }));
+  const parent = temporaryDirectory(t);
   const endedProcess = spawnSync(process.execPath, ['--version']).pid;
   const ended = join(parent, `demo-20260101000000-${endedProcess}`);
   // In a container every run may have the same process id.
@@ -28,8 +27,7 @@ test('a new run removes the directories of ended runs, and nothing else', (t) =>
 });
 
 test('a place that cannot be written to is a typed error that names the option', (t) => {
-  const parent = mkdtempSync(join(tmpdir(), 'kommander-runs-'));
-  t.after(() => rmSync(parent, { recursive: true, force: true }));
+  const parent = temporaryDirectory(t);
   const file = join(parent, 'file');
   writeFileSync(file, '');
   assert.throws(() => makeRunDirectory(file, 0), {

@@ -2,11 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import path from 'node:path';
+import { readFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
 import { writeSelfSigned } from '../../../test/support/certificates.ts';
+import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { belongsTo, fingerprintOf, ownerNames, pinnedKeys } from './certificate-owner.ts';
 
 async function certificateOf(
@@ -14,8 +13,7 @@ async function certificateOf(
   name: string,
   dnsNames: readonly string[],
 ): Promise<X509Certificate> {
-  const directory = mkdtempSync(path.join(tmpdir(), 'kommander-owner-'));
-  t.after(() => rmSync(directory, { recursive: true }));
+  const directory = temporaryDirectory(t);
   const { certificateFile } = await writeSelfSigned(directory, name, { dnsNames });
   return new X509Certificate(readFileSync(certificateFile));
 }

@@ -7,7 +7,6 @@ import { once } from 'node:events';
 import {
   copyFileSync,
   mkdirSync,
-  mkdtempSync,
   readFileSync,
   renameSync,
   rmSync,
@@ -16,7 +15,6 @@ import {
 } from 'node:fs';
 import { connect as connectHttp2, createSecureServer } from 'node:http2';
 import type { AddressInfo, Server } from 'node:net';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
@@ -28,6 +26,7 @@ import {
   type Server as TlsServer,
 } from 'node:tls';
 import { writeSelfSigned } from '../../../test/support/certificates.ts';
+import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { writeCertificates } from '../../cli/certificates/certificates.ts';
 import type { ObservedEvent } from '../../ports/observer.ts';
 import type { TlsFiles } from '../../ports/tls-files.ts';
@@ -38,15 +37,9 @@ import { openTlsMaterial, type TlsMaterial } from './material.ts';
 
 const dayMs = 86_400_000;
 
-function newDirectory(t: TestContext): string {
-  const directory = mkdtempSync(path.join(tmpdir(), 'kommander-tls-'));
-  t.after(() => rmSync(directory, { recursive: true }));
-  return directory;
-}
-
 /** A directory with an authority and certificates of these nodes. */
 async function certificatesOf(t: TestContext, ...nodes: string[]): Promise<string> {
-  const directory = newDirectory(t);
+  const directory = temporaryDirectory(t);
   await writeCertificates({ directory, nodes, hosts: [] });
   return directory;
 }
@@ -177,7 +170,7 @@ test('a certificate of another authority is refused on both sides', async (t) =>
 });
 
 test('a certificate that has expired is refused', async (t) => {
-  const directory = newDirectory(t);
+  const directory = temporaryDirectory(t);
   const wallMs = systemClock.wallMs() - 10 * dayMs;
   const clock = { wallMs: () => wallMs };
   await writeCertificates({ directory, nodes: ['a'], hosts: [] });
@@ -219,7 +212,7 @@ test('with tls only the called node authenticates', async (t) => {
 });
 
 test('a pinned key is accepted whoever signed its certificate, even if it has expired', async (t) => {
-  const directory = newDirectory(t);
+  const directory = temporaryDirectory(t);
   const a = await writeSelfSigned(directory, 'a');
   const b = await writeSelfSigned(directory, 'b', { isOver: true });
   const c = await writeSelfSigned(directory, 'c');
@@ -237,7 +230,7 @@ test('a pinned key is accepted whoever signed its certificate, even if it has ex
 });
 
 test('with pinned keys a caller with another key or none is refused', async (t) => {
-  const directory = newDirectory(t);
+  const directory = temporaryDirectory(t);
   const a = await writeSelfSigned(directory, 'a');
   const stranger = await writeSelfSigned(directory, 'stranger');
   const ofA = (await open(t, { ...a, pins: { a: pinOf(a) } })).material;
@@ -256,7 +249,7 @@ test('with pinned keys a caller with another key or none is refused', async (t) 
 });
 
 test('a node with a wrong key is detected before anything is sent to it', async (t) => {
-  const directory = newDirectory(t);
+  const directory = temporaryDirectory(t);
   const a = await writeSelfSigned(directory, 'a');
   const b = await writeSelfSigned(directory, 'b');
   const ofA = (await open(t, { ...a, pins: { a: pinOf(a), b: pinOf(a) } })).material;
@@ -395,7 +388,7 @@ test("a new file with another node's certificate is not used", async (t) => {
 });
 
 test('a directory that is replaced through its symbolic link is noticed, as in Kubernetes', async (t) => {
-  const directory = newDirectory(t);
+  const directory = temporaryDirectory(t);
   for (const version of ['1', '2']) {
     const target = path.join(directory, version);
     mkdirSync(target);
@@ -417,7 +410,7 @@ test('a directory that is replaced through its symbolic link is noticed, as in K
 });
 
 test('there is a warning once a day for a certificate that expires within 14 days', async (t) => {
-  const directory = newDirectory(t);
+  const directory = temporaryDirectory(t);
   await writeCertificates({ directory, nodes: ['a'], hosts: [], days: 16 });
   const { clock, events, look } = await open(t, filesOf(directory, 'a'));
   const days: number[] = [];

@@ -2,10 +2,10 @@
 // them.
 
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import { discoveryFor, isDiscoveryOption, secretLines } from './discovery.ts';
 
@@ -122,8 +122,7 @@ test('secrets of multicast are what older nodes read; what those cannot use is r
 });
 
 test('secrets come from a file, one per line, and no message shows them', (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'kommander-secret-'));
-  t.after(() => rmSync(directory, { recursive: true }));
+  const directory = temporaryDirectory(t);
   const path = join(directory, 'secret');
   const text = `multicast?secret-file=${path}`;
   writeFileSync(path, 'the first long secret\nthe second long secret\n');

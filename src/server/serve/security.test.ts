@@ -1,10 +1,10 @@
 // What the options of `serve` about security mean, and which do not fit together.
 
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { readServeOptions, type ServeOptions } from '../options/serve.ts';
 import { httpSecurityOf, nodeSecurityOf, openTransport } from './security.ts';
 
@@ -23,8 +23,7 @@ const ownFiles = { certificateFile: 'a.pem', keyFile: 'a.key' };
 const secret = 'x'.repeat(32);
 
 function pinFile(t: TestContext, text: string): string {
-  const directory = mkdtempSync(join(tmpdir(), 'kommander-pins-'));
-  t.after(() => rmSync(directory, { recursive: true, force: true }));
+  const directory = temporaryDirectory(t);
   const file = join(directory, 'pins.json');
   writeFileSync(file, text);
   return file;

@@ -4,7 +4,7 @@
 
 import assert from 'node:assert/strict';
 import { type EventEmitter, once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import {
   type ClientHttp2Session,
   type ClientHttp2Stream,
@@ -14,10 +14,10 @@ import {
   type SecureClientSessionOptions,
 } from 'node:http2';
 import { connect as connectTcp, type Socket } from 'node:net';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { connect as connectTls } from 'node:tls';
+import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { writeCertificates } from '../../cli/certificates/certificates.ts';
 import type { NodeCalls } from '../../ports/calls.ts';
 import { Lane } from '../../ports/transport.ts';
@@ -196,8 +196,7 @@ for (const [what, beginning] of Object.entries(slowRequests)) {
 test('TLS: a caller that sends nothing, or too slowly, is disconnected', {
   timeout,
 }, async (t) => {
-  const directory = mkdtempSync(path.join(tmpdir(), 'kommander-hostile-'));
-  t.after(() => rmSync(directory, { recursive: true }));
+  const directory = temporaryDirectory(t);
   await writeCertificates({ directory, nodes: ['a', 'b'], hosts: [] });
   const file = (name: string): string => path.join(directory, name);
   const target = await openTarget(t, {

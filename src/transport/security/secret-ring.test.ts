@@ -1,20 +1,12 @@
 // The secrets of a node: which ones are valid, and how changes of their file are handled.
 
 import assert from 'node:assert/strict';
-import {
-  chmodSync,
-  mkdirSync,
-  mkdtempSync,
-  renameSync,
-  rmSync,
-  symlinkSync,
-  writeFileSync,
-} from 'node:fs';
-import { tmpdir } from 'node:os';
+import { chmodSync, mkdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { inspect } from 'node:util';
+import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import type { ObservedEvent } from '../../ports/observer.ts';
 import { type VirtualClock, virtualClock } from '../../testing/virtual-clock.ts';
@@ -39,18 +31,12 @@ interface FollowedFile {
   readonly look: () => Promise<void>;
 }
 
-function scratchDirectory(t: TestContext): string {
-  const directory = mkdtempSync(join(tmpdir(), 'kommander-secrets-'));
-  t.after(() => rmSync(directory, { recursive: true }));
-  return directory;
-}
-
 function write(file: string, ...lines: readonly string[]): void {
   writeFileSync(file, lines.map((line) => `${line}\n`).join(''), { mode: 0o600 });
 }
 
 async function follow(t: TestContext, ...lines: readonly string[]): Promise<FollowedFile> {
-  const directory = scratchDirectory(t);
+  const directory = temporaryDirectory(t);
   const file = join(directory, 'secrets');
   write(file, ...lines);
   return { directory, file, ...(await openFile(t, file)) };
@@ -113,7 +99,7 @@ test('secrets may be given as strings', async () => {
 });
 
 test('a node does not start without valid secrets, and the error does not show invalid ones', async (t) => {
-  const directory = scratchDirectory(t);
+  const directory = temporaryDirectory(t);
   const file = join(directory, 'secrets');
   const content = (bytes: string | Uint8Array): SecretSource => {
     writeFileSync(file, bytes);
@@ -222,7 +208,7 @@ test('a file that is being written is used once it stops changing', async (t) =>
 });
 
 test('a symbolic link with a new target is a change, as in Kubernetes', async (t) => {
-  const directory = scratchDirectory(t);
+  const directory = temporaryDirectory(t);
   for (const [version, secret] of [
     ['..1', first],
     ['..2', second],

@@ -1,16 +1,13 @@
 // The files of a store in a real directory.
 
 import assert from 'node:assert/strict';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { nextTick } from 'node:process';
 import { test } from 'node:test';
+import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { directoryFiles } from './node-files.ts';
 
 test('the writer of a long file gives way to others after a mebibyte', async (t) => {
-  const path = await mkdtemp(join(tmpdir(), 'kommander-files-'));
-  t.after(() => rm(path, { recursive: true }));
+  const path = temporaryDirectory(t);
   const files = directoryFiles(path, 'snapshots');
   await files.claim();
   const file = await files.open('long', { create: true });

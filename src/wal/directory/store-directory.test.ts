@@ -2,18 +2,17 @@
 // systems and people have left there is no data, and stays as it is.
 
 import assert from 'node:assert/strict';
-import { chmod, mkdir, mkdtemp, readdir, readFile, rm, symlink, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { chmod, mkdir, readdir, readFile, rm, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { dataNamesIn } from './ignored-names.ts';
 import { claimStoreDirectory } from './store-directory.ts';
 
 const format = { engine: 'segment', version: 1 } as const;
 
 async function folder(t: TestContext): Promise<string> {
-  const path = await mkdtemp(join(tmpdir(), 'kommander claim 🗂 '));
-  t.after(() => rm(path, { recursive: true, force: true }));
+  const path = temporaryDirectory(t, 'kommander claim 🗂 ');
   return path;
 }
 

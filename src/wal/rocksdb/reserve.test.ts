@@ -1,19 +1,13 @@
 // The file that makes room for opening a store on a full disk.
 
 import assert from 'node:assert/strict';
-import { mkdtemp, readdir, rm, stat, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { readdir, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { type TestContext, test } from 'node:test';
+import { test } from 'node:test';
+import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { bytesToOpen, fillReserve, makeRoomToOpen, reserveBytesFor } from './reserve.ts';
 
 const mebibyte = 1_048_576;
-
-async function folder(t: TestContext): Promise<string> {
-  const path = await mkdtemp(join(tmpdir(), 'kommander-reserve-'));
-  t.after(() => rm(path, { recursive: true, force: true }));
-  return path;
-}
 
 test('the reserve suffices for the logs, and has a bound', () => {
   for (const loggedBytes of [0, 1, 5 * mebibyte, 20 * mebibyte, 64 * mebibyte])
@@ -23,7 +17,7 @@ test('the reserve suffices for the logs, and has a bound', () => {
 });
 
 test('the reserve is freed only if the store could not be opened without it', async (t) => {
-  const path = await folder(t);
+  const path = temporaryDirectory(t);
   await writeFile(join(path, '000004.log'), new Uint8Array(mebibyte));
   const room = { wantedBytes: 2 * mebibyte, freeBytes: 100 * mebibyte };
   assert.equal(await fillReserve(path, room), 2 * mebibyte);
@@ -34,7 +28,7 @@ test('the reserve is freed only if the store could not be opened without it', as
 });
 
 test('the reserve grows to its intended size, and leaves some space on a nearly full disk', async (t) => {
-  const path = await folder(t);
+  const path = temporaryDirectory(t);
   const wantedBytes = 4 * mebibyte;
   assert.equal(await fillReserve(path, { wantedBytes, freeBytes: 3 * mebibyte }), 2 * mebibyte);
   assert.equal(await fillReserve(path, { wantedBytes, freeBytes: 0 }), 2 * mebibyte);

@@ -1,11 +1,9 @@
 // The files of a segment store: the reserve for a full disk, files that are used again, and holes.
 
 import assert from 'node:assert/strict';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
+import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import { seededRandom } from '../../base/random.ts';
@@ -114,8 +112,7 @@ test('the short runs of a segment that is emptied are read together', async () =
 });
 
 test('old entries in a reused file are not taken for records, even if they hold those of another store', async (t) => {
-  const path = await mkdtemp(join(tmpdir(), 'kommander-reused-'));
-  t.after(() => rm(path, { recursive: true }));
+  const path = temporaryDirectory(t);
   const record = { kind: StreamKind.closed, partitionId: 0, body: new Uint8Array(0) };
   const payload = new Uint8Array(10_000);
   // Records of the first segments, each at every alignment.

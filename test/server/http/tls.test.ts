@@ -4,8 +4,7 @@ import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
 import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
-import { copyFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { copyFileSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { connect } from 'node:tls';
@@ -22,13 +21,13 @@ import { fingerprintOf } from '../../../src/net/tls/certificate-owner.ts';
 import type { ServerApi } from '../../../src/server/api.ts';
 import { writeSelfSigned } from '../../support/certificates.ts';
 import { freePorts } from '../../support/ports.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 import { fakeService, openFakeApi } from '../fake-node.ts';
 import { entryFile } from '../node-process.ts';
 import { rawClient, until } from './support.ts';
 
 async function certificates(t: TestContext, nodes: readonly string[] = ['a']): Promise<string> {
-  const directory = mkdtempSync(path.join(tmpdir(), 'kommander-http-tls-'));
-  t.after(() => rmSync(directory, { recursive: true, force: true }));
+  const directory = temporaryDirectory(t);
   await writeCertificates({ directory, nodes, hosts: ['127.0.0.1'] });
   return directory;
 }

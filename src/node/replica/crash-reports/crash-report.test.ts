@@ -2,10 +2,9 @@
 // replayed.
 
 import assert from 'node:assert/strict';
-import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { type TestContext, test } from 'node:test';
+import { test } from 'node:test';
 import { evidenceSample as sample } from '../../../../test/support/evidence-sample.ts';
 import { impostorOf } from '../../../../test/support/impostor.ts';
 import { type NodeCluster, nodeCluster, text } from '../../../../test/support/node-cluster.ts';
@@ -30,12 +29,6 @@ import {
   parseCrashReport,
   writeCrashReport,
 } from './crash-report-file.ts';
-
-function temporaryDirectory(t: TestContext): string {
-  const path = mkdtempSync(join(tmpdir(), 'kommander-evidence-'));
-  t.after(() => rmSync(path, { recursive: true, force: true }));
-  return path;
-}
 
 /** The failure of the replica of partition 1 on node a, which leads it. */
 async function breakRule(cluster: NodeCluster): Promise<KommanderError> {
