@@ -1,3 +1,5 @@
+// The order in which the runner ends a test is what the temporary directory relies on.
+
 import assert from 'node:assert/strict';
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
