@@ -35,6 +35,8 @@ const knownFailures: readonly { node: string; test: RegExp; reason: string }[] =
 /** The exit code of a program that lacks something on this machine, such as root. */
 const cannotRunCode = 77;
 
+const repeatedLineCount = 60;
+
 const parts: readonly Part[] = [
   {
     name: 'slow-tests',
@@ -73,11 +75,13 @@ build();
 // Installations first: they block this process, and two parts need the same ones.
 const commands = new Map(chosen.map((part) => [part, part.command()]));
 const outputs: string[] = [];
+/** The last lines of each part that has failed, which would be hard to find in the whole output. */
+const failures: string[] = [];
 const endings = await Promise.all([
   runInTurn(chosen.filter(({ isBeside }) => !isBeside)),
   runInTurn(chosen.filter(({ isBeside }) => isBeside)),
 ]);
-process.stdout.write(`${outputs.join('')}\n${endings.flat().join('\n')}\n`);
+process.stdout.write(`${outputs.join('')}${failures.join('')}\n${endings.flat().join('\n')}\n`);
 
 function own(...parameters: readonly string[]): Command {
   return [process.execPath, ...parameters];
@@ -115,11 +119,19 @@ async function runInTurn(some: readonly Part[]): Promise<readonly string[]> {
 
 async function run(part: Part): Promise<number | null> {
   const [program, ...parameters] = commands.get(part) ?? fail('a part has its command');
-  const print = (text: string): unknown =>
-    part.isBeside ? outputs.push(text) : process.stdout.write(text);
+  let output = '';
+  const print = (text: string): void => {
+    output += text;
+    if (part.isBeside) outputs.push(text);
+    else process.stdout.write(text);
+  };
   print(`\n== ${part.name}\n`);
   const child = spawn(program, parameters, { cwd: root, stdio: ['ignore', 'pipe', 'pipe'] });
   for (const stream of [child.stdout, child.stderr]) stream.setEncoding('utf8').on('data', print);
   const [code] = (await once(child, 'close')) as [number | null];
+  if (code !== 0 && code !== cannotRunCode) {
+    const lastLines = output.split('\n').slice(-repeatedLineCount).join('\n');
+    failures.push(`\n== the end of ${part.name}, which has failed\n${lastLines}`);
+  }
   return code;
 }

@@ -40,6 +40,7 @@ test('every relative link of the documentation leads to a file and a heading tha
     'README.md',
     'ARCHITECTURE.md',
     'CONTRIBUTING.md',
+    'SECURITY.md',
     ...globSync('{docs,examples}/**/*.md', { cwd: root }),
   ];
   assert.ok(pages.length > 10, 'the pages are found at all');
