@@ -105,6 +105,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'node',
     'transport/network-transport',
     'client/protocol/',
+    'backup/loaded',
   ],
   resizing: ['base', 'ports', 'node'],
   start: [
@@ -154,7 +155,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
   // As a user's code, with two utilities that know nothing of a node.
   workflows: ['index', 'client/with-recipes', 'base/assert', 'base/durations', 'base/wording'],
   'recipes/http': ['index', 'base', 'net/index', 'http', 'client/protocol/', 'recipes'],
-  dashboard: ['index', 'http', 'recipes', 'workflows/index'],
+  dashboard: ['index', 'http', 'recipes', 'workflows/index', 'workflows/service/timeline'],
   // As the server, whose options it reads.
   cli: [...forPrograms, 'server', 'frozen/freezing/', 'sqlite/migrations/lost-triggers'],
   // `main.ts` stays where releases have had it.

@@ -67,3 +67,20 @@ export function spanAt(spans: readonly Span[], timeMs: number): Span | undefined
     begun.find((span) => span === last)
   );
 }
+
+/** Milliseconds since 1970, both inclusive. */
+export interface Period {
+  readonly fromMs: number;
+  readonly untilMs: number;
+}
+
+/** A short stretch between two spans is no gap: the cut before it stands for it. */
+export function periodsOf(spans: readonly Period[]): Period[] {
+  const periods: Period[] = [];
+  for (const { fromMs, untilMs } of spans) {
+    const last = periods.at(-1);
+    const isNear = last && fromMs >= last.untilMs && fromMs - last.untilMs <= gapMsMin;
+    periods.push({ fromMs: isNear ? (periods.pop()?.fromMs ?? fromMs) : fromMs, untilMs });
+  }
+  return periods;
+}

@@ -4,6 +4,7 @@
 import type { LeaderHint, Outcome } from '../client/protocol/batch.ts';
 import type { Answer, BoundedRoute, RouteContext, RouteTable } from '../net/index.ts';
 import type { KommanderNode } from '../node/shared/api/node.ts';
+import type { NodeOptions } from '../node/shared/api/options.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Observer } from '../ports/observer.ts';
 import type { MachineFactory } from '../ports/state-machine.ts';
@@ -22,6 +23,8 @@ export interface Attached {
   readonly sessionMs: number;
   /** The node's log store. */
   readonly log: Pick<Wal, 'read'>;
+  /** The option `backup` of the node. */
+  readonly backup?: NodeOptions['backup'];
   readonly catchUp?: CatchUp;
   /** Of the partitions of `stateMachine`. Absent: that machine does not count its keys. */
   readonly keyCounts?: KeyCounts;

@@ -53,6 +53,7 @@ export async function openBehindPort<Given>(
   api.attach({
     node,
     catchUp,
+    backup: options.backup,
     namedMachines: options.machines ?? {},
     log: { read: must((node as OwnNode)._readLog, 'every node of the library reads its log') },
     sessionMs: options.sessionMs ?? must(nodeOptionTable.sessionMs.byDefault, 'it has a default'),

@@ -1,7 +1,7 @@
 // `kommander messages`: lists, retries and removes the messages that have failed in a service.
 
 import type { Command } from 'commander';
-import type { FailedMessagesJson } from '../../http/operators/services/messages.ts';
+import type { FailedMessagesJson } from '../../http/operators/services/failed.ts';
 import { countIn } from '../arguments.ts';
 import { addClusterCommand, addCommand } from '../command.ts';
 import { callRoute } from '../remote/requests.ts';

@@ -81,17 +81,17 @@ async function loadFiles(): Promise<ReadonlyMap<string, string>> {
   for (const name of await readdir(new URL('assets', folder)))
     found.set(name, await textAt(`assets/${name}`));
   const ending = extname(import.meta.filename);
-  for (const name of await readdir(folder)) {
+  for (const name of await readdir(folder, { recursive: true })) {
     if (!name.endsWith(ending)) continue;
     const source = await textAt(name);
     // Not imported by its name: Bun lacks the function, and only the sources need it.
     const code = ending === '.ts' ? nodeModule.stripTypeScriptTypes(source) : source;
-    found.set(name.replace(ending, '.js'), withFlatImports(code));
+    found.set(`${basename(name, ending)}.js`, withFlatImports(code));
   }
   return found;
 }
 
-/** All modules are served from one folder, under names that end with `.js`. */
+/** All modules are served from one folder, so no two may have one name. It ends with `.js`. */
 function withFlatImports(code: string): string {
   return code.replaceAll(
     /\} ?from ?["'](?:[\w.-]+\/)*([\w-]+)(?:\.[jt]s)?["']/g,

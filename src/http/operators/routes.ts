@@ -3,7 +3,8 @@
 // full access alone until `openTo` says otherwise, which test/server/http/prefixes.test.ts checks.
 
 import { runBatch } from '../batch.ts';
-import type { RouteGroup, Served } from '../group.ts';
+import type { RouteGroup } from '../group.ts';
+import { getBackupTimes, type KeepsBackupTimes } from './backup-times.ts';
 import { rebuildReplica, verifyReplicas } from './comparison.ts';
 import { getAccess, getDashboardFile } from './dashboard.ts';
 import { clusterRoute, explainRoute } from './explain.ts';
@@ -29,15 +30,20 @@ import {
 } from './partitions.ts';
 import { callOperation, showState } from './services/calls.ts';
 import { applyRows } from './services/changes.ts';
+import {
+  listFailedEvents,
+  listFailedMessages,
+  settlingBy,
+  settlingEventBy,
+} from './services/failed.ts';
 import { describeImports } from './services/imports.ts';
-import { listFailedMessages, settlingBy } from './services/messages.ts';
 import { planRows, selectRows } from './services/sql.ts';
 import { getHealth, getReadiness, getStatus } from './status.ts';
 import { getUpgrade } from './upgrade.ts';
 
 const isForOperators = true;
 
-const routes: RouteGroup<Served>['routes'] = {
+const routes: RouteGroup<KeepsBackupTimes>['routes'] = {
   'POST /v1/batch': { answer: runBatch, openTo: 'key-holders' },
   'GET /v1/status': { answer: getStatus, isForOperators, openTo: 'every-token', isForPages: true },
   'GET /v1/explain': { ...explainRoute, openTo: 'monitors' },
@@ -57,6 +63,7 @@ const routes: RouteGroup<Served>['routes'] = {
   'POST /v1/balance': { answer: setBalance, isForOperators },
   'GET /v1/upgrade': { answer: getUpgrade, isForOperators, openTo: 'monitors' },
   'POST /v1/backup': { answer: takeBackup, isForOperators },
+  'GET /v1/backup/times': { answer: getBackupTimes, isForOperators, openTo: 'monitors' },
   'GET /v1/members': { answer: getMembers, isForOperators, openTo: 'monitors' },
   'POST /v1/members': { answer: setMembers, isForOperators },
   'POST /v1/members/{node}/readmit': { answer: startReadmission, isForOperators },
@@ -65,6 +72,9 @@ const routes: RouteGroup<Served>['routes'] = {
   'POST /v1/messages/failed': { answer: listFailedMessages },
   'POST /v1/messages/retry': { answer: settlingBy('retryFailedMessage') },
   'POST /v1/messages/remove': { answer: settlingBy('removeFailedMessage') },
+  'POST /v1/events/failed': { answer: listFailedEvents },
+  'POST /v1/events/retry': { answer: settlingEventBy('retryFailedEvent') },
+  'POST /v1/events/remove': { answer: settlingEventBy('removeFailedEvent') },
   'POST /v1/sql': { answer: selectRows },
   'POST /v1/sql/plan': { answer: planRows },
   'POST /v1/sql/imports': { answer: describeImports },
@@ -77,8 +87,8 @@ const routes: RouteGroup<Served>['routes'] = {
   'GET /dashboard/{file}': { answerAlways: getDashboardFile, isForOperators },
 };
 
-export const operatorRoutes: RouteGroup<Served> = {
+export const operatorRoutes: RouteGroup<KeepsBackupTimes> = {
   routes,
   parameters: { file: '[^/]{1,64}', p: '\\d{1,10}', node: '[^/]{1,192}' },
-  open: (served) => served,
+  open: (served) => ({ ...served }),
 };

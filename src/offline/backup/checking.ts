@@ -1,9 +1,10 @@
 // Tells which times of a backup can be restored: by its newest record, or by reading every object
 // that any of its cuts needs, each once.
 
-import { type Base, gapMsMin, type Layout, layoutCodec, type Span } from '../../backup/format.ts';
+import { type Base, type Layout, layoutCodec, type Span } from '../../backup/format.ts';
 import { getObject, isDamage, type Objects, unlessDamaged } from '../../backup/objects.ts';
 import { RecordReader } from '../../backup/record-reader.ts';
+import { type Period, periodsOf } from '../../backup/spans.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import { timestampWallMs } from '../../time/timestamp.ts';
@@ -12,12 +13,6 @@ import { openBackup } from './directory.ts';
 import { keptAlive, type OpenedBackup, openPlace, type Place, problemOf } from './opening.ts';
 import { singleSource } from './single-source.ts';
 import { checkSource } from './source.ts';
-
-/** Milliseconds since 1970, both inclusive. */
-export interface Period {
-  readonly fromMs: number;
-  readonly untilMs: number;
-}
 
 export interface Listing {
   readonly clusterId: string;
@@ -48,22 +43,11 @@ export function listBackup(place: Place): Promise<Listing> {
 async function listingOf(backup: OpenedBackup): Promise<Listing> {
   if (backup.kind === 'continuous') {
     const { head, damage } = backup;
-    return { clusterId: head.clusterId, periods: joined(head.spans), ...(damage && { damage }) };
+    return { clusterId: head.clusterId, periods: periodsOf(head.spans), ...(damage && { damage }) };
   }
   const { clusterId, timestamp } = (await openBackup(backup.directory)).manifest;
   const timeMs = timestampWallMs(timestamp);
   return { clusterId, periods: [{ fromMs: timeMs, untilMs: timeMs }] };
-}
-
-/** A short stretch between two spans is no gap: the cut before it stands for it. */
-function joined(spans: readonly Period[]): Period[] {
-  const periods: Period[] = [];
-  for (const { fromMs, untilMs } of spans) {
-    const last = periods.at(-1);
-    const isNear = last && fromMs >= last.untilMs && fromMs - last.untilMs <= gapMsMin;
-    periods.push({ fromMs: isNear ? (periods.pop()?.fromMs ?? fromMs) : fromMs, untilMs });
-  }
-  return periods;
 }
 
 /** @throws as `listBackup`; BACKUP_CORRUPT also for any damage to a single backup */
@@ -145,7 +129,12 @@ export async function checkSpans(
   const { problems } = reading;
   if (damagedCount > 0 && problems.length === 0) problems.push('the entries have a hole');
   const sound = periods.map(({ fromMs, untilMs }) => ({ fromMs, untilMs }));
-  return { periods: problems.length > 0 ? sound : joined(sound), cutCount, damagedCount, problems };
+  return {
+    periods: problems.length > 0 ? sound : periodsOf(sound),
+    cutCount,
+    damagedCount,
+    problems,
+  };
 }
 
 function isWithin(span: Span, sequence: number, timeMs: number): boolean {

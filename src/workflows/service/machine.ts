@@ -25,6 +25,7 @@ import {
   shardOf,
   type Turn,
 } from './state.ts';
+import { type TimelineQuestion, timelineOf } from './timeline.ts';
 import { firstVersion } from './v1/machine.ts';
 import { publishedOf } from './views.ts';
 import { answer, due, reply } from './waits.ts';
@@ -103,7 +104,13 @@ const machine = defineMachine({
     enter: command({ key: ({ place }: Entering) => shardOf(place) }, inShard(enter)),
     leave: command({ key: ({ place }: Leaving) => shardOf(place) }, inShard(leave)),
   },
-  queries: { ...queries, published: query(inputs.published, ofRun(publishedOf)) },
+  queries: {
+    ...queries,
+    published: query(inputs.published, ofRun(publishedOf)),
+    timeline: query(byName, (state: State, question: TimelineQuestion) =>
+      ofRun((run, shard) => timelineOf(run, shard, question))(state, question),
+    ),
+  },
 });
 
 type Inferred = typeof machine;

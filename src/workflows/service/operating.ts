@@ -124,7 +124,7 @@ export function retry(
 }
 
 /** Its parent has had the failure, and may have undone what the child's work belongs to. */
-function obstacleAsChild(run: Run): string | undefined {
+export function obstacleAsChild(run: Run): string | undefined {
   if (run.parent === undefined || hasFailedUndos(run)) return undefined;
   return `it is a child of the run ${run.parent.run}, which no longer waits for it; a retry of that run resumes this one`;
 }

@@ -94,6 +94,7 @@ const forMonitors = [
   ...['balance', 'cluster', 'explain', 'members', 'partitions', 'upgrade', ...lists].map(
     (name) => `GET /v1/${name}`,
   ),
+  'GET /v1/backup/times',
   'GET /metrics',
 ];
 const forEverybody = ['GET /healthz', 'GET /readyz', 'GET /', 'GET /dashboard/{file}'];

@@ -1,5 +1,5 @@
 // `POST /v1/messages/failed` lists the messages that have failed in a service, and `retry` and
-// `remove` beside it settle one.
+// `remove` beside it settle one. `/v1/events` has the same for the events of a consumer.
 
 import type { Answer } from '../../../net/index.ts';
 import type { FailedMessage } from '../../../node/shared/api/events.ts';
@@ -30,6 +30,25 @@ export function settlingBy(
     const { service, id, signal } = await optionsOf(context, { service: someText, id: someText });
     const receiver = receiverNamed(served, service);
     const found = await served.node[method](receiver, id as string, { signal });
+    return { status: 200, body: `${JSON.stringify({ found })}\n` };
+  };
+}
+
+export async function listFailedEvents(served: Served, context: HttpContext): Promise<Answer> {
+  const fields = { service: someText, consumer: someText, limit: someNumber };
+  const { service, consumer = '', ...options } = await optionsOf(context, fields);
+  const events = await served.node.failedEvents(receiverNamed(served, service), consumer, options);
+  return { status: 200, body: `${answerText({ events }, plainJson)}\n` };
+}
+
+export function settlingEventBy(
+  method: 'retryFailedEvent' | 'removeFailedEvent',
+): (served: Served, context: HttpContext) => Promise<Answer> {
+  return async (served, context) => {
+    const fields = { service: someText, consumer: someText, id: someText };
+    const { service, consumer = '', id, signal } = await optionsOf(context, fields);
+    const machine = receiverNamed(served, service);
+    const found = await served.node[method](machine, consumer, id as string, { signal });
     return { status: 200, body: `${JSON.stringify({ found })}\n` };
   };
 }

@@ -1,0 +1,148 @@
+// The query `timeline`, which the dashboard draws: a page of the steps of a run, each with its
+// attempts. It is not public, and unlike `inspect` its answer does not grow with the history.
+
+import type { Problem } from '../problems.ts';
+import { obstacleAsChild } from './operating.ts';
+import { obstacleToRetry } from './rewinding.ts';
+import {
+  type AnyShard,
+  type Entry,
+  isNote,
+  isStop,
+  isUndo,
+  nameOf,
+  type Run,
+  type RunName,
+} from './state.ts';
+import { detailsOf, type RunDetails, type StepSummary } from './views.ts';
+
+/** Of one answer. The attempts of a step are its last ones. */
+export const timelineLimits = { stepsMax: 50, phasesMax: 20, namesMax: 100 } as const;
+
+/** Which steps of which run. */
+export interface TimelineQuestion extends RunName {
+  /** The position of the first step, among those that pass `isNarrowed`. */
+  readonly from?: number | undefined;
+  /** Only undos, and the steps that are not done or have not succeeded at once. */
+  readonly isNarrowed?: boolean | undefined;
+  /** The one step whose input and result are wanted. */
+  readonly opened?: string | undefined;
+}
+
+/** An attempt, a wait, or the pause between two attempts. */
+export interface Phase {
+  readonly outcome: 'done' | 'failed' | 'lost' | 'pause' | 'open';
+  readonly fromMs: number;
+  /** Absent while it lasts. */
+  readonly untilMs?: number | undefined;
+  /** The history has only the end of a first attempt, so `fromMs` is the last entry before that. */
+  readonly isStartUnknown?: boolean;
+  /** Except in the opened step, it has only a name and a message. */
+  readonly error?: Problem | undefined;
+}
+
+/** Only the opened step has `input` and `result`. */
+export interface TimelineStep extends StepSummary {
+  readonly phases: readonly Phase[];
+  readonly input?: unknown;
+}
+
+/** The answer of the query. */
+export interface Timeline extends RunDetails {
+  readonly steps: readonly TimelineStep[];
+  readonly from: number;
+  readonly stepsMax: number;
+  readonly stepCount: number;
+  readonly narrowedCount: number;
+  readonly remainingCount: number;
+  readonly parent?: RunName | undefined;
+  /** What has made the run stop. */
+  readonly problem?: Problem | undefined;
+  /** Why a retry would be refused with RETRY_UNSAFE. */
+  readonly obstacle?: string | undefined;
+  readonly hasContinued: boolean;
+}
+
+/** A position beyond the last step gives the last page. */
+export function timelineOf(run: Run, shard: AnyShard, question: TimelineQuestion): Timeline {
+  const { stepsMax, phasesMax, namesMax } = timelineLimits;
+  const details = detailsOf(run, shard);
+  const narrowed = details.steps.filter(deservesLook);
+  const all = question.isNarrowed ? narrowed : details.steps;
+  const lastFrom = Math.max(0, Math.ceil(all.length / stepsMax) - 1) * stepsMax;
+  const from = Math.min(question.from ?? 0, lastFrom);
+  const page = all.slice(from, from + stepsMax);
+  const entries = [...run.history, ...(run.arrived ?? [])];
+  const phases = phasesOf(entries, page, run.startedAtMs);
+  const steps = page.map((step): TimelineStep => {
+    const own = withRunning(phases.get(step.name) ?? [], step).slice(-phasesMax);
+    if (step.name !== question.opened)
+      return { ...step, result: undefined, phases: own.map(withShortError) };
+    const hasInput = step.kind === 'call' || step.kind === 'child';
+    const input = hasInput ? entries.find(({ name }) => name === step.name)?.value : undefined;
+    return { ...step, input, phases: own };
+  });
+  return {
+    ...details,
+    steps,
+    from,
+    stepsMax,
+    stepCount: details.steps.length,
+    narrowedCount: narrowed.length,
+    remaining: details.remaining.slice(0, namesMax),
+    remainingCount: details.remaining.length,
+    parent: run.parent && nameOf(run.parent.run),
+    problem: run.history.find(isStop)?.error,
+    obstacle: run.status === 'failed' ? (obstacleAsChild(run) ?? obstacleToRetry(run)) : undefined,
+    hasContinued: run.continuation !== undefined,
+  };
+}
+
+function deservesLook({ name, status, failureCount, lostCount = 0 }: StepSummary): boolean {
+  return status !== 'done' || failureCount + lostCount > 0 || isUndo(name);
+}
+
+function phasesOf(
+  entries: readonly Entry[],
+  steps: readonly StepSummary[],
+  startedAtMs: number,
+): Map<string, Phase[]> {
+  const phases = new Map(steps.map(({ name }): [string, Phase[]] => [name, []]));
+  // Entries of one write have one time, which tells nothing about the start of any of them.
+  let [earlierMs, lastMs] = [startedAtMs, startedAtMs];
+  for (const entry of entries) {
+    if (entry.atMs > lastMs) [earlierMs, lastMs] = [lastMs, entry.atMs];
+    const own = phases.get(isNote(entry) ? (entry.target ?? '') : entry.name);
+    if (own !== undefined) addEntry(own, entry, Math.min(earlierMs, entry.atMs));
+  }
+  return phases;
+}
+
+function addEntry(phases: Phase[], entry: Entry, earlierMs: number): void {
+  const { kind, state, atMs, error } = entry;
+  if (kind === 'unused') return;
+  const open = phases.at(-1)?.untilMs === undefined ? phases.pop() : undefined;
+  if (open?.outcome === 'pause') phases.push({ ...open, untilMs: atMs });
+  if (state === 'due' || (state === 'waiting' && kind !== 'step')) {
+    phases.push(open?.outcome === 'open' ? open : { outcome: 'open', fromMs: atMs });
+    return;
+  }
+  const start =
+    open?.outcome === 'open'
+      ? { fromMs: open.fromMs }
+      : { fromMs: open === undefined ? earlierMs : atMs, isStartUnknown: true };
+  const outcome = kind === 'lost' ? 'lost' : state === 'done' ? 'done' : 'failed';
+  phases.push({ ...start, outcome, untilMs: atMs, error });
+  if (state === 'waiting') phases.push({ outcome: 'pause', fromMs: atMs });
+}
+
+/** A first attempt that is under way has no entry yet. */
+function withRunning(phases: Phase[], { status, sinceMs }: StepSummary): Phase[] {
+  if (status !== 'running' || phases.at(-1)?.outcome === 'open') return phases;
+  const ended = phases.map((phase) => ({ ...phase, untilMs: phase.untilMs ?? sinceMs }));
+  return [...ended, { outcome: 'open', fromMs: sinceMs }];
+}
+
+function withShortError({ error, ...phase }: Phase): Phase {
+  return { ...phase, error: error && { name: error.name, message: error.message.slice(0, 200) } };
+}
