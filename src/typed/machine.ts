@@ -176,7 +176,7 @@ function stateMachineOf(
   };
   const store: ServiceStore =
     storageOf(newest.definition)?.open(versions, instance) ?? new MemoryStore(versions, instance);
-  const schemas = new SchemaRunner(versions, store);
+  const schemas = new SchemaRunner();
   const replica: Replica = { versions, store, instance, failedTimers: {}, schemas };
   // The library's own machines are the same code on all nodes of a release.
   const isCompared = store.methods.stateDigest !== undefined && !newest.definition.builtIn;

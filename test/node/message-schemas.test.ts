@@ -7,13 +7,10 @@ import * as v from 'valibot';
 import { z } from 'zod';
 import { command, defineMachine, query, type Schema, type StateMachine } from '../../src/index.ts';
 import { testCluster } from '../../src/testing/index.ts';
+import { JournalList } from '../../src/typed/memory/journal-list.ts';
 import { messageLimits } from '../../src/typed/service/messages/formats.ts';
-import {
-  noteOrigin,
-  type Origins,
-  originLimits,
-  valuesIn,
-} from '../../src/typed/service/messages/origins.ts';
+import { Origins, originLimits } from '../../src/typed/service/messages/origins.ts';
+import { versionsOf } from '../../src/typed/service/versions.ts';
 
 type Run = (state: { notes: unknown[] }, input: unknown) => void;
 
@@ -40,19 +37,26 @@ const Euros = z.number().max(1_000).transform(toCents);
 const Transfer = z.object({ to: z.string().trim(), amount: Euros });
 const valibotEuros = (): v.GenericSchema<number> => v.pipe(v.number(), v.transform(toCents));
 
-/** `pay` passes its amount on to `take`, less a fee, by way of a timer. */
-function bankWith(schemas: { readonly pay?: Schema; readonly take: Schema }) {
-  type Payment = { readonly to: string; readonly amount: number };
+type Payment = { readonly to: string; readonly amount: number };
+
+/** `pay` sends `take` what `sent` makes of its input. `later` does so by way of a timer. */
+function bankWith(
+  schemas: { readonly pay?: Schema; readonly take: Schema },
+  sent = ({ to, amount }: Payment): Payment => ({ to, amount }),
+) {
   const [pay, take] = [schemas.pay, schemas.take] as Schema<Payment>[];
   const bank = defineMachine({
     name: 'bank',
     initial: () => ({ notes: [] as unknown[] }),
     commands: {
-      pay: command({ ...(pay && { input: pay }) }, (_state, { amount }: Payment, context): void => {
-        context.setTimer('', { afterMs: 1 }, bank.commands.pass, amount - 1);
+      pay: command({ ...(pay && { input: pay }) }, (_state, payment: Payment, context): void => {
+        context.send(bank.commands.take, sent(payment));
       }),
-      pass: (_state, amount: number, context): void => {
-        context.send(bank.commands.take, { to: ' bob', amount });
+      forward: (_state, payment: Payment, context): void => {
+        context.send(bank.commands.pay, payment as never);
+      },
+      later: (_state, payment: Payment, context): void => {
+        context.setTimer('', { afterMs: 1 }, 'pay', payment);
       },
       take: command({ ...(take && { input: take }) }, (state, input: Payment) =>
         note(state, input),
@@ -63,11 +67,13 @@ function bankWith(schemas: { readonly pay?: Schema; readonly take: Schema }) {
   return bank;
 }
 
+const shared = { pay: Transfer, take: Transfer };
+
 for (const [name, schemas] of Object.entries({
-  'the same schema': { pay: Transfer, take: Transfer },
+  'the same schema': shared,
   'a shared field': { pay: Transfer.extend({ memo: z.string() }), take: Transfer },
   'an equal field': {
-    pay: v.object({ memo: v.string(), amount: valibotEuros() }),
+    pay: v.object({ memo: v.string(), to: v.string(), amount: valibotEuros() }),
     take: v.object({ to: v.string(), amount: valibotEuros() }),
   },
   'an asynchronous schema': { pay: Transfer, take: Transfer.refine(async () => true) },
@@ -79,7 +85,8 @@ for (const [name, schemas] of Object.entries({
     await node.service(bank).pay({ to: 'bob', amount: 3, memo: '' } as never);
     await cluster.advance(1_000);
     const [failed] = await node.failedMessages(bank);
-    assert.match(String(failed?.refusal.details), /convert amount, .* command pay may have/);
+    assert.equal(failed?.refusal.code, 'CONVERTED_TWICE');
+    assert.match(String(failed?.refusal.details), /convert amount again, which pay has got/);
     await assert.rejects(node.retryFailedMessage(bank, failed?.id ?? ''), /is not retried/);
     assert.deepEqual(await node.service(bank).notes(), []);
 
@@ -87,57 +94,109 @@ for (const [name, schemas] of Object.entries({
     const mended = await cluster.restart('a', { machines: { bank: checking } });
     await mended.retryFailedMessage(checking, failed?.id ?? '');
     await cluster.settle();
-    assert.deepEqual(await mended.service(checking).notes(), [{ amount: 299 }]);
+    assert.deepEqual(await mended.service(checking).notes(), [{ amount: 300 }]);
   });
 
-test('a message is converted if its sender has converted the value back, or has not converted it', async () => {
-  const Plain = z.object({ to: z.string(), amount: z.number() });
-  const bank = defineMachine({
-    name: 'bank',
-    initial: () => ({ notes: [] as unknown[] }),
-    commands: {
-      pass: command({ input: Transfer }, (_state, transfer, context): void => {
-        context.send(bank.commands.take, transfer);
-      }),
-      passBack: command({ input: Transfer }, (_state, { to, amount }, context): void => {
-        context.send(bank.commands.take, { to, amount: amount / 100 });
-      }),
-      passPlain: command({ input: Plain }, (_state, transfer, context): void => {
-        context.send(bank.commands.take, transfer);
-      }),
-      take: command({ input: Transfer }, (state, { amount }) => note(state, amount)),
-    },
-    queries: { notes: query({}, (state) => state.notes) },
-  });
+test('a command that runs for a message does not pass its converted input on either', async () => {
+  const bank = bankWith(shared);
   await using cluster = await testCluster({ nodes: 1, machines: { bank } });
-  const service = cluster.node().service(bank);
-  for (const [at, name] of (['pass', 'passBack', 'passPlain'] as const).entries())
-    await service[name]({ to: 'bob', amount: at + 1 }, { waitForMessages: true });
-  assert.deepEqual(await service.notes(), [200, 300]);
-});
-
-test('a replica remembers the origins of only so many messages, and few values of each', () => {
-  const origins: Origins = new Map();
-  const origin = { key: '', command: 'pass', values: [] };
-  for (let position = 0; position <= originLimits.countMax; position++)
-    noteOrigin(origins, position, origin);
-  assert.deepEqual([origins.has(0), origins.has(originLimits.countMax)], [false, true]);
-  const input = { text: 'x'.repeat(100), numbers: Array.from({ length: 1_000 }, (_, at) => at) };
-  assert.deepEqual(valuesIn(input), input.numbers.slice(0, originLimits.valuesMax - 3));
-});
-
-test('a message is converted once if its sender shares only harmless changes with the receiver', async () => {
-  // `Transfer` rejects its own output here, which must not make the trimming suspect.
-  const pay = z.object({ to: z.string().trim(), amount: z.number() });
-  const bank = bankWith({ pay, take: Transfer });
-  await using cluster = await testCluster({ nodes: 1, machines: { bank } });
-  await cluster.node().service(bank).pay({ to: 'bob', amount: 21 });
+  await cluster.node().service(bank).forward({ to: 'bob', amount: 3 });
   await cluster.advance(1_000);
-  assert.deepEqual(await cluster.node().service(bank).notes(), [{ to: 'bob', amount: 2_000 }]);
+  const [failed] = await cluster.node().failedMessages(bank);
+  assert.deepEqual([failed?.command, failed?.refusal.code], ['take', 'CONVERTED_TWICE']);
 });
+
+const Plain = z.object({ to: z.string().trim(), amount: z.number() });
+
+/** Each is called with 3 euros for bob, and sends so many cents. */
+const rightSenders: Record<string, [ReturnType<typeof bankWith>, 'pay' | 'later', number]> = {
+  'sends a constant': [bankWith(shared, ({ to }) => ({ to, amount: 5 })), 'pay', 500],
+  'sends to another a constant that is like its input': [
+    bankWith(shared, () => ({ to: 'fees', amount: 300 })),
+    'pay',
+    30_000,
+  ],
+  'converts the value back in place': [
+    bankWith(shared, (payment) => Object.assign(payment, { amount: payment.amount / 100 })),
+    'pay',
+    300,
+  ],
+  'runs for a timer': [bankWith(shared), 'later', 300],
+  'has only trimmed its input': [bankWith({ pay: Plain, take: Transfer }), 'pay', 300],
+  'converts only another field': [
+    bankWith({ pay: Plain.extend({ fee: Euros }), take: Transfer }),
+    'pay',
+    300,
+  ],
+};
+
+for (const [name, [bank, sender, cents]] of Object.entries(rightSenders))
+  test(`a message is converted once if its sender ${name}`, async () => {
+    await using cluster = await testCluster({ nodes: 1, machines: { bank } });
+    const service = cluster.node().service(bank);
+    await service[sender]({ to: ' bob', amount: 3, fee: 3 } as never);
+    await cluster.advance(1_000);
+    const notes = (await service.notes()) as Payment[];
+    assert.deepEqual(
+      notes.map(({ amount }) => amount),
+      [cents],
+    );
+  });
+
+test('a message that its schema has rejected is retried with one that converts it', async () => {
+  const strict = bankWith({ take: Transfer.refine(() => false) });
+  await using cluster = await testCluster({ nodes: 1, machines: { bank: strict } });
+  await cluster.node().service(strict).pay({ to: 'bob', amount: 3 }, { waitForMessages: true });
+  const bank = bankWith({ take: Transfer });
+  const node = await cluster.restart('a', { machines: { bank } });
+  const [failed] = await node.failedMessages(bank);
+  await node.retryFailedMessage(bank, failed?.id ?? '');
+  await cluster.settle();
+  assert.deepEqual(await node.service(bank).notes(), [{ to: 'bob', amount: 300 }]);
+});
+
+test('a replica keeps the origins of all unsent messages, and few others', () => {
+  const [origins, journal] = [new Origins(), new JournalList()];
+  const version = versionsOf(bankWith(shared).definition as never).newest;
+  const origin = { version, command: 'pay', timestamp: 7, given: '1' };
+  const message = { command: 'take', key: '', from: '', input: '1', timestamp: 7, firstVersion: 1 };
+  journal.append({ position: 1, key: '', timeMs: 0, kind: 'message', name: '', data: '' });
+  for (let position = 1; position <= 3 * originLimits.sweptCountMin; position++)
+    origins.note(journal, { ...message, position }, origin);
+  assert.ok(origins.size <= originLimits.sweptCountMin + 1);
+  assert.equal(origins.of({ ...message, position: 1 })?.command, 'pay');
+  assert.equal(origins.of({ ...message, position: 1, timestamp: 8 }), undefined);
+  const given = 'x'.repeat(originLimits.surplusMax + 2);
+  origins.note(journal, { ...message, position: 0 }, { ...origin, given });
+  assert.equal(origins.of({ ...message, position: 0 }), undefined);
+});
+
+const isLink = async (text: string): Promise<boolean> => new URL(text).host !== '';
+
+for (const [name, input] of Object.entries({
+  'a refinement': z.string().refine(isLink),
+  'a function that returns a promise': z.string().superRefine((text) => isLink(text) as never),
+  'a transform in a union': z.union([z.number(), z.string().transform(isLink)]),
+  'a lazy schema': z.lazy(() => z.string().refine(isLink).refine(isLink)),
+}))
+  test(`${name} that throws later fails only its call or query`, async () => {
+    const options = { input: z.object({ links: z.array(input).optional() }) };
+    const links = defineMachine({
+      initial: () => ({}),
+      commands: { keep: command(options, () => 'kept') },
+      queries: { find: query(options, () => 'found') },
+    });
+    await using cluster = await testCluster({ nodes: 1, machines: { links } });
+    const { keep, find } = cluster.node().service(links);
+    assert.equal(await keep({}), 'kept');
+    for (const call of [keep, find])
+      await assert.rejects(call({ links: ['no link'] }), { code: 'INVALID_ARGUMENT' });
+    // The test runner fails a test during which a rejection is unhandled.
+    await setImmediate();
+    assert.equal(await find({ links: ['nats://a'] }), 'found');
+  });
 
 test('a schema that leaves rejections unhandled fails only its message', async () => {
-  const isLink = async (text: string): Promise<boolean> => new URL(text).host !== '';
   const later = z.string().refine(isLink).refine(isLink);
   for (const schema of [
     later,
@@ -157,18 +216,18 @@ test('a schema that leaves rejections unhandled fails only its message', async (
 
 test('a new schema that throws for a pending timer blocks the switch, and ends no node', async () => {
   const first = bankWith({ take: Transfer });
-  const pass = command({ input: z.number().refine(async () => assert.fail('a bug')) }, note);
+  const pay = command({ input: Plain.refine(async () => assert.fail('a bug')) }, note);
   const second = defineMachine({
     name: 'bank',
     version: 2,
     previous: first,
     initial: () => ({ notes: [] as unknown[] }),
-    commands: { pass },
+    commands: { pay },
   });
   const replica = second() as Required<StateMachine>;
   const place = { partitionId: 1, index: 1, term: 1, timestamp: 1, restored: false };
   await replica.apply([
-    { ...place, ...first.encode({ name: 'pay', input: { to: '', amount: 2 } }) },
+    { ...place, ...first.encode({ name: 'later', input: { to: '', amount: 2 } }) },
   ]);
   await assert.rejects(async () => replica.tryVersion(2), /cannot check at once/);
   await setImmediate();

@@ -3,6 +3,8 @@
 
 import v8 from 'node:v8';
 import { type Context, createContext, Script } from 'node:vm';
+import type { Schema } from '../../base/operation-types.ts';
+import { isObject } from '../../base/plain-object.ts';
 import type { Timer } from '../../ports/clock.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { propertyOf } from './thrown.ts';
@@ -24,6 +26,7 @@ class RejectionGuard {
 
   /** Throws what `work` throws. */
   run<Result>(work: () => Result): Result {
+    if (this.#isInside) return work();
     this.#stop ??= this.#watch();
     this.#isInside = true;
     this.#hasPromised = false;
@@ -71,6 +74,43 @@ class RejectionGuard {
 /** Hooks belong to the thread, so all replicas share one guard, and one context for time limits. */
 const guard = new RejectionGuard();
 let caller: { readonly script: Script; readonly context: Context } | undefined;
+
+/** The objects of one schema that are searched for the application's functions. */
+const searchedCountMax = 10_000;
+/** Under this key a schema keeps what `mayDropPromises` has found, because it never changes. */
+const verdictKey = Symbol('mayDropPromises');
+
+/**
+ * Whether a schema needs `withRejectionsHandled`, which takes longer than most schemas do. Zod
+ * first tries a schema synchronously, and drops the promises of the application's functions.
+ */
+export function mayDropPromises(schema: Schema): boolean {
+  if (schema['~standard'].vendor !== 'zod') return false;
+  if (Object.hasOwn(schema, verdictKey)) return Reflect.get(schema, verdictKey) === true;
+  const value = hasOwnCode(schema);
+  Reflect.defineProperty(schema, verdictKey, { value });
+  return value;
+}
+
+/** The kinds of schemas in Zod 4 and Zod 3 that have or hide the application's functions. */
+const kindsWithCode = /^(?:custom|transform|lazy|promise|Zod(?:Effects|Lazy|Promise))$/;
+
+function hasOwnCode(schema: Schema): boolean {
+  const objects = new Set<unknown>([schema]);
+  for (const object of objects) {
+    if (!isObject(object)) continue;
+    const definition = propertyOf(object._zod, 'def') ?? object._def ?? object;
+    for (const [name, value] of Object.entries(definition)) {
+      const isKind = name === 'type' || name === 'check' || name === 'typeName';
+      if (isKind && typeof value === 'string' && kindsWithCode.test(value)) return true;
+      // A codec has its function under this name.
+      if (name === 'transform' || objects.size > searchedCountMax) return true;
+      // Zod 3 has the fields of an object behind a function.
+      objects.add(name === 'shape' ? object.shape : value);
+    }
+  }
+  return false;
+}
 
 /** Runs `work`, whose promises may be rejected unhandled. Throws what it throws. */
 export function withRejectionsHandled<Result>(work: () => Result): Result {

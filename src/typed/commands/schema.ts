@@ -5,6 +5,7 @@
 import type { Schema, Verdict } from '../../base/operation-types.ts';
 import { isObject } from '../../base/plain-object.ts';
 import { isThenable } from '../../base/thenables.ts';
+import { mayDropPromises, withRejectionsHandled } from './containment.ts';
 import { issuesText } from './verdict.ts';
 
 export type { Schema };
@@ -32,7 +33,10 @@ export interface Parsed {
 /** @throws an error with the schema's messages, and its `issues` */
 export function parsed(schema: Schema | undefined, given: unknown): Parsed | Promise<Parsed> {
   if (schema === undefined) return { value: given };
-  const verdict = schema['~standard'].validate(given);
+  const standard = schema['~standard'];
+  const verdict = mayDropPromises(schema)
+    ? withRejectionsHandled(() => standard.validate(given))
+    : standard.validate(given);
   return isThenable(verdict) ? Promise.resolve(verdict).then(accepted) : accepted(verdict);
 }
 

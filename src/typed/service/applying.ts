@@ -32,7 +32,7 @@ import { addRecord, blockerOf } from './journal.ts';
 import { countOtherKeys } from './keys.ts';
 import { isUpgraded, upgradeMarks } from './marks.ts';
 import { decodeMessageStep, type MessageStep, messagesType } from './messages/formats.ts';
-import { noteOrigin, type Origin, valuesIn } from './messages/origins.ts';
+import type { Origin } from './messages/origins.ts';
 import { allHeld, applyMessageStep } from './messages/receiving.ts';
 import type { SchemaRunner } from './messages/schema-runner.ts';
 import { addMessage, lacksRoom, noteSender, tooManyUnsent } from './messages/sending.ts';
@@ -108,7 +108,7 @@ function plainOutcome(replica: Replica, version: Version, entry: CommittedEntry)
   const { onError, resultCodec } = definition;
   const apply: typeof definition.apply = (state, command, place) => {
     const result = store.running(context, () => definition.apply(state, command, place, context));
-    takeEffects(replica, occasion, context, { name: '', input: command, isTimer: false });
+    takeEffects(replica, occasion, context, { name: '' });
     return result;
   };
   return outcomeOf(
@@ -255,13 +255,12 @@ function runCommand(
   noteCommand(replica, occasion);
   let step: Bug = 'apply';
   let outcome: unknown;
-  let input: unknown;
   try {
     const command = version.commands.get(name);
     if (command === undefined)
       throw new TypeError(`a timer has fired "${name}", which version ${version.number} lacks`);
     const otherCount = definition.keyed ? countOtherKeys(store.state, key) : 0;
-    input = 'inputs' in cause ? inputAt(cause, version.number) : decodeValue(cause.input);
+    const input = 'inputs' in cause ? inputAt(cause, version.number) : decodeValue(cause.input);
     const result = store.running(context, () => command(store.state, input, context as never));
     if (definition.keyed && countOtherKeys(store.state, key) !== otherCount)
       reportOtherKey(instance, entry, name);
@@ -292,22 +291,31 @@ function runCommand(
     }
     outcome = failure;
   }
-  takeEffects(replica, occasion, context, { name, input, isTimer: timer?.isMessage === false });
+  if (Context.effectsOf(context) !== undefined)
+    takeEffects(replica, occasion, context, { name, origin: originOf(occasion, name, cause) });
   return outcome;
+}
+
+/** Undefined unless a schema has made the command's input. Timers and answers pass none. */
+function originOf(
+  { version, entry, message }: Occasion & { readonly entry: CommittedEntry },
+  command: string,
+  cause: Call | Timer,
+): Origin | undefined {
+  if (version.commands.get(command)?.options?.input === undefined) return undefined;
+  const { timestamp } = entry;
+  if ('inputs' in cause) return { version, command, timestamp, given: entry.data };
+  const isParsed = message !== undefined && message.refusal === undefined;
+  return isParsed ? { version, command, timestamp, given: cause.input } : undefined;
 }
 
 function takeEffects(
   { store, hasher, schemas }: Replica,
   occasion: Occasion,
   context: Context,
-  {
-    name,
-    input,
-    isTimer,
-  }: { readonly name: string; readonly input: unknown; readonly isTimer: boolean },
+  { name, origin }: { readonly name: string; readonly origin?: Origin | undefined },
 ): void {
   const { key } = occasion;
-  let origin: Origin | undefined;
   for (const effect of Context.effectsOf(context) ?? []) {
     hasher?.effect(effect);
     if (effect.kind === 'setTimer') store.timers.set(effect.timer);
@@ -315,8 +323,8 @@ function takeEffects(
     else if (effect.kind === 'send') {
       noteSender(store, name);
       addMessage({ ...occasion, store }, key, effect);
-      origin ??= { key, command: isTimer ? undefined : name, values: valuesIn(input) };
-      noteOrigin(schemas.origins, store.header.marks.lastPosition, origin);
+      const sent = { position: store.header.marks.lastPosition, input: effect.message.input };
+      if (origin !== undefined) schemas.origins.note(store.journal, sent, origin);
     } else addRecord(store, occasion, { key, kind: 'event', name: effect.name, data: effect.data });
   }
 }

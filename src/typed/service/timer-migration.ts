@@ -5,7 +5,6 @@ import { isDeepStrictEqual, types } from 'node:util';
 import { nextTurn } from '../../base/sleep.ts';
 import { watch } from '../../base/thenables.ts';
 import type { Clock } from '../../ports/clock.ts';
-import { withRejectionsHandled } from '../commands/containment.ts';
 import type { Operation } from '../commands/operations.ts';
 import { parsed, type Schema } from '../commands/schema.ts';
 import { reasonOf } from '../commands/thrown.ts';
@@ -118,7 +117,7 @@ function problemOf(
 
 function misfitOf(schema: Schema | undefined, input: string): string | undefined {
   try {
-    const parsing = withRejectionsHandled(() => parsed(schema, decodeValue(input)));
+    const parsing = parsed(schema, decodeValue(input));
     if (!types.isPromise(parsing)) {
       const { value } = parsing;
       return isDeepStrictEqual(value, decodeValue(input)) ? undefined : 'would change';

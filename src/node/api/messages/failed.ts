@@ -4,7 +4,7 @@
 import { invalidArgument } from '../../../base/errors.ts';
 import { causeIn } from '../../../typed/commands/kept-cause.ts';
 import { decodeValue } from '../../../typed/service/formats.ts';
-import type { Message } from '../../../typed/service/messages/formats.ts';
+import { convertedTwice, type Message } from '../../../typed/service/messages/formats.ts';
 import type { FailedMessageData } from '../../../typed/service/messages/receiving.ts';
 import { isConverted } from '../../../typed/service/messages/schema-runner.ts';
 import type { JournalRecord } from '../../../typed/service/store.ts';
@@ -19,19 +19,19 @@ export function failedMessageOf({ key, data, timeMs: failedAtMs }: JournalRecord
 }
 
 /**
- * A retried message comes from its receiver, so the relay cannot tell whether the first sender had
- * converted its input. It has looked at that only if the schema has taken the message before.
+ * A retried message comes from its receiver, so the relay no longer knows that its sender has
+ * passed a converted value on.
  *
  * @throws INVALID_ARGUMENT
  */
 export async function checkRetry(access: ServiceAccess, { data }: JournalRecord): Promise<void> {
   const { error, record } = JSON.parse(data) as FailedMessageData;
-  if (error !== 'INVALID_ARGUMENT') return;
+  if (error !== convertedTwice) return;
   const { command, input } = JSON.parse(record.data) as Message;
   const schema = access.versions.newest.commands.get(command)?.options?.input;
   if (!(await isConverted(schema, input, access.owner.timing.clock))) return;
   throw invalidArgument(
     'id',
-    `the message is not retried, because the schema of ${command} would convert a value that its sender may have converted already; deploy a schema that only checks it, or call the command yourself and remove the message`,
+    `the message is not retried, because the schema of ${command} would still convert a value a second time; deploy a schema that only checks it, or call the command yourself and remove the message`,
   );
 }

@@ -1,14 +1,15 @@
-// Finds the messages that a schema might convert a second time. A command gets its input converted,
-// say from euros to cents, and may pass it on, at once or by way of a timer or the state. Nothing
-// tells such a number from one in euros, so a message fails if the command that has sent it
-// converts in the same way as its receiver (docs/internals/messages.md#schemas).
+// Finds the messages that a schema would convert a second time. A command gets its input converted,
+// say from euros to cents, and may pass it on. Nothing tells such a number from one in euros, so
+// only the plain case is caught: the message has the sender's own value under the same name, and
+// both schemas convert it alike (docs/internals/messages.md#schemas).
 
 import { isDeepStrictEqual } from 'node:util';
 import { isObject } from '../../../base/plain-object.ts';
 import { isThenable } from '../../../base/thenables.ts';
-import { isSchema, type Parsed, parsed, type Schema } from '../../commands/schema.ts';
+import { type Parsed, parsed, type Schema } from '../../commands/schema.ts';
 import { propertyOf } from '../../commands/thrown.ts';
 import { decodeValue, encodeValue } from '../formats.ts';
+import { inputOf, type Origin } from './origins.ts';
 
 /**
  * Work with schemas. It yields the promise of an asynchronous one, and is resumed with its result.
@@ -16,17 +17,14 @@ import { decodeValue, encodeValue } from '../formats.ts';
 export type Parsing<Result> = Generator<PromiseLike<Parsed>, Result, Parsed>;
 
 /** A value of the input that its schema has replaced by another of the same type. */
-export interface Conversion {
+interface Conversion {
   readonly path: readonly string[];
+  readonly input: unknown;
   readonly output: unknown;
 }
 
-const searchLimits = {
-  /** The fields of one input whose conversions are looked at. */
-  conversionsMax: 64,
-  /** The objects within one schema that are searched for inner schemas. */
-  objectsMax: 2_000,
-} as const;
+/** The fields of one message whose conversions are looked at. */
+const conversionsMax = 64;
 
 /** Throws what `parsed` throws. */
 export function* outputOf(schema: Schema | undefined, given: unknown): Parsing<unknown> {
@@ -35,10 +33,39 @@ export function* outputOf(schema: Schema | undefined, given: unknown): Parsing<u
 }
 
 /**
- * The conversions that would do harm if they were made twice, unlike trimming or a default.
- * @param texts the input and the schema's output, by `encodeValue`
+ * The path of a value that the message passes on from its sender's input, and that the receiver's
+ * schema converts as the sender's does.
+ *
+ * @param texts the message's input and the schema's output, by `encodeValue`
  */
-export function* unrepeatableConversions(
+export function* secondConversion(
+  schema: Schema | undefined,
+  texts: { readonly input: string; readonly output: string },
+  origin: Origin,
+): Parsing<readonly string[] | undefined> {
+  const conversions = yield* unrepeatableConversions(schema, texts);
+  if (conversions.length === 0) return undefined;
+  const [sent, given] = [decodeValue(texts.input), inputOf(origin)];
+  const own = origin.version.commands.get(origin.command)?.options?.input;
+  const ofSender = conversionsBetween(given, yield* outputIfValid(own, encodeValue(given)));
+  for (const { path, input, output } of conversions) {
+    const isSame = (other: Conversion): boolean =>
+      other.path.at(-1) === path.at(-1) &&
+      isDeepStrictEqual([other.input, other.output], [input, output]) &&
+      agree(valueAt(sent, path.slice(0, -1)), valueAt(given, other.path.slice(0, -1)));
+    if (ofSender.some(isSame)) return path;
+  }
+  return undefined;
+}
+
+/** Throws what the schema throws. @param input by `encodeValue` */
+export function* convertsUnrepeatably(schema: Schema | undefined, input: string): Parsing<boolean> {
+  const output = encodeValue(yield* outputOf(schema, decodeValue(input)));
+  return (yield* unrepeatableConversions(schema, { input, output })).length > 0;
+}
+
+/** The conversions that would do harm if they were made twice, unlike trimming or a default. */
+function* unrepeatableConversions(
   schema: Schema | undefined,
   texts: { readonly input: string; readonly output: string },
 ): Parsing<Conversion[]> {
@@ -47,7 +74,7 @@ export function* unrepeatableConversions(
   // The items of a list have one schema, so one of them stands for all.
   const byField = new Map(all.map((each) => [each.path.join('.').replace(/\b\d+\b/g, ''), each]));
   const found: Conversion[] = [];
-  for (const conversion of [...byField.values()].slice(0, searchLimits.conversionsMax)) {
+  for (const conversion of [...byField.values()].slice(0, conversionsMax)) {
     // Each is tried alone, because a schema may reject other parts of its own output.
     const again = yield* outputIfValid(schema, withConversion(texts.input, conversion));
     if (!isDeepStrictEqual(valueAt(again, conversion.path), conversion.output))
@@ -56,37 +83,12 @@ export function* unrepeatableConversions(
   return found;
 }
 
-/**
- * The first of the conversions of `input` that one of these schemas, or a part of one, makes too.
- * @param schemas by the names of their commands
- */
-export function* sharedConversion(
-  schemas: ReadonlyMap<Schema, string>,
-  input: string,
-  conversions: readonly Conversion[],
-): Parsing<{ readonly path: readonly string[]; readonly command: string } | undefined> {
-  for (const { path, output } of conversions)
-    for (let depth = 0; depth <= path.length; depth++) {
-      const given = encodeValue(valueAt(decodeValue(input), path.slice(0, depth)));
-      for (const [schema, command] of schemas) {
-        const made = yield* outputIfValid(schema, given);
-        if (isDeepStrictEqual(valueAt(made, path.slice(depth)), output)) return { path, command };
-      }
-    }
-  return undefined;
-}
-
-/** A schema and those within it, such as the schemas of its fields. */
-export function partsOf(schema: Schema): Schema[] {
-  const objects = new Set<object>([schema]);
-  // Zod 3 shows the fields of an object only through the inherited getter `shape`.
-  for (const object of objects)
-    for (const name of [...Object.keys(object), 'shape']) {
-      const value = propertyOf(object, name);
-      if (objects.size < searchLimits.objectsMax && (isObject(value) || isSchema(value)))
-        objects.add(value);
-    }
-  return [...objects].filter(isSchema);
+/** Whether all fields that both have are equal. A constant may be like the sender's by chance. */
+function agree(one: unknown, other: unknown): boolean {
+  if (!isObject(one) || !isObject(other)) return true;
+  return Object.entries(one).every(
+    ([name, value]) => !Object.hasOwn(other, name) || isDeepStrictEqual(value, other[name]),
+  );
 }
 
 function* outputIfValid(schema: Schema | undefined, text: string): Parsing<unknown> {
@@ -106,7 +108,7 @@ function conversionsBetween(input: unknown, output: unknown): Conversion[] {
   for (const { path, input: before, output: after } of pairs) {
     if (typeOf(before) !== typeOf(after)) continue;
     if (!isComparedByParts(before, after)) {
-      if (!isDeepStrictEqual(before, after)) found.push({ path, output: after });
+      if (!isDeepStrictEqual(before, after)) found.push({ path, input: before, output: after });
     } else if (!seen.has(before)) {
       seen.add(before);
       for (const [name, value] of Object.entries(before))

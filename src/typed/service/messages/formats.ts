@@ -35,6 +35,9 @@ export const messageLimits = {
 /** The refusal of a message with a `version`. It has not run, and may be sent again later. */
 export const tooEarly = '_TOO_EARLY';
 
+/** The refusal of a message whose schema would convert what its sender has got converted. */
+export const convertedTwice = 'CONVERTED_TWICE';
+
 /** The data of a record of the kind `message`, whose name is that of the receiving service. */
 export interface Message {
   readonly command: string;

@@ -1,49 +1,69 @@
-// Remembers which command has sent each of a replica's latest messages, and the values of its
-// input. `conversions.ts` tells by them that a value cannot have been converted yet. Nothing here
-// is replicated, so a message from before a snapshot, a split or a merge has no known origin.
+// Knows, for a replica's unsent messages, the input that the sending command has got from its
+// schema. `conversions.ts` tells by it that a message passes a converted value on. A record cannot
+// have this, because replicas of earlier releases must store the same bytes. So it comes from the
+// entries that the replica applies, and a message from a snapshot has no origin.
 
-import { isObject } from '../../../base/plain-object.ts';
+import type { CommittedEntry } from '../../../ports/state-machine.ts';
+import { decodeCall, decodeValue, inputAt } from '../formats.ts';
+import type { JournalTable } from '../store.ts';
+import type { Version } from '../versions.ts';
+import type { Parsed } from './formats.ts';
 
-/** What has sent a message. */
+/** A command that has got its input from a schema. */
 export interface Origin {
-  /** The sender's key. */
-  readonly key: string;
-  /** Undefined for a timer, whose input any command may have given it. */
-  readonly command: string | undefined;
-  /** The first numbers and short texts in its input, as its schema has returned them. */
-  readonly values: readonly unknown[];
+  readonly version: Version;
+  readonly command: string;
+  readonly timestamp: CommittedEntry['timestamp'];
+  /** The entry of its call, or the encoded input of its message. The command may change a copy. */
+  readonly given: Uint8Array | string;
 }
 
-export const originLimits = { countMax: 16_384, valuesMax: 64, textLengthMax: 64 } as const;
+export const originLimits = {
+  /** By how much an input may be longer than its message. So the journal bounds the origins. */
+  surplusMax: 1_024,
+  /** Below this number, the origins of the messages that have left are not looked for. */
+  sweptCountMin: 1_024,
+} as const;
 
-const forgottenCount = 1_024;
+export class Origins {
+  /** By the positions of the messages. */
+  readonly #all = new Map<number, Origin>();
+  #sweptCount: number = originLimits.sweptCountMin;
 
-/** By the positions of the messages, oldest first. */
-export type Origins = Map<number, Origin>;
+  get size(): number {
+    return this.#all.size;
+  }
 
-/** Notes the origin of the message at a position, and forgets the oldest beyond the limit. */
-export function noteOrigin(origins: Origins, position: number, origin: Origin): void {
-  origins.set(position, origin);
-  if (origins.size <= originLimits.countMax) return;
-  // Many at a time, because each new iterator first passes over the deleted entries.
-  for (const oldest of origins.keys()) {
-    origins.delete(oldest);
-    if (origins.size <= originLimits.countMax - forgottenCount) return;
+  /** Called when the journal has got the message. */
+  note(
+    journal: JournalTable,
+    { position, input }: Pick<Parsed, 'position' | 'input'>,
+    origin: Origin,
+  ): void {
+    const { given } = origin;
+    if (given.length > input.length + originLimits.surplusMax) return;
+    // An entry is a view of the log, which must not be kept alive.
+    const own = typeof given === 'string' ? given : new Uint8Array(given);
+    this.#all.set(position, { ...origin, given: own });
+    if (this.#all.size >= this.#sweptCount) this.#sweep(journal);
+  }
+
+  /** After a merge or a restore, another message may have the position. */
+  of({ position, timestamp }: Parsed): Origin | undefined {
+    const origin = this.#all.get(position);
+    return origin?.timestamp === timestamp ? origin : undefined;
+  }
+
+  #sweep(journal: JournalTable): void {
+    const unsent = new Set(Array.from(journal.after(0, 'message'), ({ position }) => position));
+    for (const position of this.#all.keys()) if (!unsent.has(position)) this.#all.delete(position);
+    this.#sweptCount = this.#all.size + Math.max(originLimits.sweptCountMin, unsent.size);
   }
 }
 
-/** The field `values` of an origin. */
-export function valuesIn(input: unknown): unknown[] {
-  const { valuesMax, textLengthMax } = originLimits;
-  const all = [input];
-  for (const value of all) {
-    if (!isObject(value) || ArrayBuffer.isView(value)) continue;
-    for (const name in value) {
-      if (all.length >= valuesMax) break;
-      all.push(value[name]);
-    }
-  }
-  return all.filter((value) =>
-    typeof value === 'string' ? value.length <= textLengthMax : !isObject(value),
-  );
+/** The input as the command has got it. */
+export function inputOf({ given, version }: Origin): unknown {
+  return typeof given === 'string'
+    ? decodeValue(given)
+    : inputAt(decodeCall(given), version.number);
 }

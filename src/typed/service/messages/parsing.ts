@@ -1,26 +1,20 @@
 // Decides what each version of its receiver makes of a message. As with a call, the outcome of a
 // schema goes into the entry, so it need not be deterministic.
 
-import type { Schema } from '../../commands/schema.ts';
 import { reasonOf } from '../../commands/thrown.ts';
 import { keyOf } from '../calls.ts';
 import { decodeValue, encodeValue, keyLengthMax } from '../formats.ts';
 import type { Version, Versions } from '../versions.ts';
+import { outputOf, type Parsing, secondConversion } from './conversions.ts';
 import {
-  outputOf,
-  type Parsing,
-  sharedConversion,
-  unrepeatableConversions,
-} from './conversions.ts';
-import { type Message, messageLimits, type Parsed, type Rejection, tooEarly } from './formats.ts';
-
-/** What is known of a message's sender. */
-export type SenderSchemas = () => {
-  /** Those that may have converted what it sends, with the names of their commands. */
-  readonly schemas: ReadonlyMap<Schema, string>;
-  /** The values of its own input, as far as they are known. */
-  readonly values: readonly unknown[];
-};
+  convertedTwice,
+  type Message,
+  messageLimits,
+  type Parsed,
+  type Rejection,
+  tooEarly,
+} from './formats.ts';
+import type { Origin } from './origins.ts';
 
 type Step<Result> = ReturnType<Parsing<Result>['next']>;
 
@@ -28,11 +22,10 @@ type Step<Result> = ReturnType<Parsing<Result>['next']>;
 export function* parsing<Given extends Parsed>(
   versions: Versions,
   message: Given,
-  senderSchemas?: SenderSchemas,
+  origin?: Origin,
 ): Parsing<Given> {
   const verdicts: (string | Rejection)[] = [];
-  for (const version of versions.all)
-    verdicts.push(yield* verdictOf(version, message, senderSchemas));
+  for (const version of versions.all) verdicts.push(yield* verdictOf(version, message, origin));
   return withVerdicts(versions, message, verdicts);
 }
 
@@ -95,7 +88,7 @@ function withVerdicts<Given extends Parsed>(
 function* verdictOf(
   version: Version,
   message: Message,
-  senderSchemas: SenderSchemas | undefined,
+  origin: Origin | undefined,
 ): Parsing<string | Rejection> {
   const { command, key, input, refusal } = message;
   const operation = version.commands.get(command);
@@ -111,29 +104,15 @@ function* verdictOf(
     const output = encodeValue(value);
     if (output.length > 2 * messageLimits.lengthMax)
       throw new Error(`it has ${output.length} characters after its schema, too many for an entry`);
-    if (senderSchemas !== undefined)
-      yield* checkConvertedOnce(schema, { input, output }, senderSchemas);
-    return output;
+    const path = origin && (yield* secondConversion(schema, { input, output }, origin));
+    if (origin === undefined || path === undefined) return output;
+    return rejection(
+      convertedTwice,
+      `the schema of ${command} would convert ${path.join('.') || 'its input'} again, which ${origin.command} has got converted and passes on; give ${command} a schema that only checks it`,
+    );
   } catch (error) {
     return invalid(message, reasonOf(error));
   }
-}
-
-function* checkConvertedOnce(
-  schema: Schema | undefined,
-  texts: { readonly input: string; readonly output: string },
-  senderSchemas: SenderSchemas,
-): Parsing<void> {
-  const conversions = yield* unrepeatableConversions(schema, texts);
-  if (conversions.length === 0) return;
-  const { schemas, values } = senderSchemas();
-  // If the receiver gets the very value that the sender has got, the sender has converted it back.
-  const suspects = conversions.filter(({ output }) => !values.includes(output));
-  const shared = yield* sharedConversion(schemas, texts.input, suspects);
-  if (shared === undefined) return;
-  throw new Error(
-    `its schema would convert ${shared.path.join('.') || 'it'}, which the schema of the sender's command ${shared.command} may have converted already; send the converted value to a command whose schema only checks it`,
-  );
 }
 
 function invalid({ command }: Message, reason: string): Rejection {

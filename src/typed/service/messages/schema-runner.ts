@@ -8,13 +8,11 @@ import type { Clock } from '../../../ports/clock.ts';
 import { systemClock } from '../../../time/system-clock.ts';
 import { tryContained } from '../../commands/containment.ts';
 import type { Schema } from '../../commands/schema.ts';
-import { decodeValue, encodeValue } from '../formats.ts';
-import type { ServiceStore } from '../store.ts';
 import type { Versions } from '../versions.ts';
-import { outputOf, type Parsing, partsOf, unrepeatableConversions } from './conversions.ts';
+import { convertsUnrepeatably, type Parsing } from './conversions.ts';
 import { messageLimits, type Parsed } from './formats.ts';
-import type { Origins } from './origins.ts';
-import { awaited, parsing, type SenderSchemas, unparsed } from './parsing.ts';
+import { Origins } from './origins.ts';
+import { awaited, parsing, unparsed } from './parsing.ts';
 
 /** A message before its schemas have run. */
 export interface Unparsed {
@@ -33,21 +31,13 @@ const overdueCountMax = 1_024;
 /** One for each replica. Nothing in it is replicated. */
 export class SchemaRunner {
   /** The applier adds to them. */
-  readonly origins: Origins = new Map();
-  readonly #sender: Versions;
-  readonly #store: ServiceStore;
+  readonly origins: Origins = new Origins();
   /** The commands, as `SERVICE NAME`, for which a schema has returned a promise. */
   readonly #asynchronous = new Set<string>();
   /**
    * The latest messages whose time has run out. One that blocks the thread may cost the leadership.
    */
   readonly #overdue = new Set<string>();
-  readonly #parts = new Map<Schema, readonly Schema[]>();
-
-  constructor(sender: Versions, store: ServiceStore) {
-    this.#sender = sender;
-    this.#store = store;
-  }
 
   /** @returns undefined in the place of each message that needs `parseLater` */
   parseAtOnce(all: readonly Unparsed[]): (Parsed | undefined)[] {
@@ -74,7 +64,7 @@ export class SchemaRunner {
 
   /** Never rejects, and ends within the time that a schema has. */
   async parseLater(each: Unparsed, clock: Clock): Promise<Parsed> {
-    const work = parsing(each.versions, each.message, this.#senderSchemas(each));
+    const work = parsing(each.versions, each.message, this.origins.of(each.message));
     const parsed = await contained(work, clock);
     if (parsed === undefined) this.#noteOverdue(each);
     return parsed ?? timedOut(each);
@@ -82,7 +72,7 @@ export class SchemaRunner {
 
   #tryParse(each: Unparsed): Parsed | undefined {
     const { service, versions, message } = each;
-    const work = parsing(versions, message, this.#senderSchemas(each));
+    const work = parsing(versions, message, this.origins.of(message));
     if (!runsSchema(each)) return work.next().value as Parsed;
     if (this.#overdue.has(idOf(message))) return timedOut(each);
     const command = `${service} ${message.command}`;
@@ -100,52 +90,16 @@ export class SchemaRunner {
     if (this.#overdue.size === overdueCountMax) this.#overdue.delete(oldest);
     this.#overdue.add(idOf(each.message));
   }
-
-  /** A retried message has lost its sender; `checkRetry` looks at it instead. */
-  #senderSchemas({ service, message }: Unparsed): SenderSchemas | undefined {
-    if (service === '') return undefined;
-    return () => {
-      const found = this.origins.get(message.position);
-      const origin = found?.key === message.from ? found : undefined;
-      const isOwn = service === this.#sender.newest.definition.name;
-      const sends = this.#store.header.messages?.senders.includes(message.command) === true;
-      const schemas = new Map<Schema, string>();
-      for (const { commands } of this.#sender.all)
-        for (const [name, { options }] of commands) {
-          // The receiving command does not count against itself, unless it passes inputs on too.
-          const mayHaveSent =
-            origin?.command === undefined
-              ? !isOwn || sends || name !== message.command
-              : name === origin.command;
-          if (options?.input === undefined || !mayHaveSent) continue;
-          for (const part of this.#partsOf(options.input))
-            if (!schemas.has(part)) schemas.set(part, name);
-        }
-      return { schemas, values: origin?.values ?? [] };
-    };
-  }
-
-  #partsOf(schema: Schema): readonly Schema[] {
-    const parts = this.#parts.get(schema) ?? partsOf(schema);
-    this.#parts.set(schema, parts);
-    return parts;
-  }
 }
 
-/**
- * Whether the schema takes this encoded input, and converts it in a way that must not be repeated.
- */
+/** Whether the schema takes this encoded input, and converts it in a way not to be repeated. */
 export async function isConverted(
   schema: Schema | undefined,
   input: string,
   clock: Clock,
 ): Promise<boolean> {
-  function* work(): Parsing<boolean> {
-    const output = encodeValue(yield* outputOf(schema, decodeValue(input)));
-    return (yield* unrepeatableConversions(schema, { input, output })).length > 0;
-  }
   // The relay will report why the schema rejects the input.
-  return (await contained(work(), clock).catch(() => false)) ?? true;
+  return (await contained(convertsUnrepeatably(schema, input), clock).catch(() => false)) ?? true;
 }
 
 /** @returns undefined if the schemas have used up their time */
