@@ -8,14 +8,19 @@ import type { RemoteSubscriptions } from './services/stream-api.ts';
 export interface ClientOptions {
   /**
    * Nodes or load balancers of one cluster, the nearest first. No request goes elsewhere, and no
-   * redirect is followed.
+   * redirect is followed. In a web page, a path such as `/kommander` will do.
    */
   readonly urls: readonly string[];
   /**
    * A [token](docs/reference/http-api.md#who-may-ask), or a function that returns one, or a promise
-   * of one, for each call.
+   * of one, for each call. When a node refuses a token, the function is
+   * [asked again](docs/build/web-pages.md#tokens) with `{ refused }`.
    */
-  readonly token?: string | (() => string | PromiseLike<string>) | undefined;
+  readonly token?:
+    | string
+    | (() => string | PromiseLike<string>)
+    | ((refusal?: { readonly refused: string }) => string | PromiseLike<string>)
+    | undefined;
   /** Milliseconds for a call with all its attempts. Range: 1 to 2,147,483,647. Default: 30,000. */
   readonly timeoutMs?: number | undefined;
   /**
@@ -265,6 +270,9 @@ export interface ServerStatus {
     readonly keys: number | null;
   }[];
 }
+
+/** A client for services alone, which is all that most web pages need. */
+export type ServiceClient = Pick<Client, 'service' | 'subscribe' | 'close'>;
 
 /** Every call tries the servers until its time-out, and fails with a `KommanderError`. */
 export interface Client extends SharedRecipes, ListMethods, RemoteSubscriptions {

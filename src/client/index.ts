@@ -2,7 +2,8 @@
 // no package, because such a page has no import map. `kommander/client` is `with-recipes.ts`.
 
 import type { ClientOptions } from './api.ts';
-import { clientParts, type KeyClient } from './client.ts';
+import { newWriter } from './core/writer.ts';
+import { type KeyClient, keysOf } from './keys/methods.ts';
 
 export {
   type ErrorCode,
@@ -12,5 +13,5 @@ export {
 
 /** @throws INVALID_OPTION */
 export function createClient(options: ClientOptions): KeyClient {
-  return clientParts(options).keys;
+  return keysOf(newWriter(options));
 }

@@ -15,11 +15,12 @@ import {
 } from '../recipes/watching/lists.ts';
 import type { CallOptions, Client } from './api.ts';
 import { whenAdmitted } from './core/admission.ts';
-import { checkOptions, getRules, scheduleListRules, writeRules } from './core/arguments.ts';
+import { aText, callRules, checkOptions, getRules, writeRules } from './core/arguments.ts';
 import type { Request } from './core/attempts.ts';
 import { callServers } from './core/calling.ts';
+import { tokenThrew } from './core/credentials.ts';
+import { recipesKey } from './core/key-leaders.ts';
 import { stopwatch, webClock } from './core/runtime.ts';
-import { recipesKey } from './core/servers.ts';
 import { inSession, type Writer } from './core/sessions.ts';
 import { type Fields, fieldsIn } from './protocol/answers.ts';
 import { batchLimits, type RecipeOperation } from './protocol/batch.ts';
@@ -56,7 +57,8 @@ export function recipesOf(
 function linkOf(writer: Writer, ownerId: string): RemoteLink {
   async function send(request: Request<Outcome>, limits: CallOptions): Promise<unknown> {
     const { result, leader } = await callServers(writer, request, limits).catch(forRecipes);
-    writer.servers.recipesLeader = leader;
+    const { keyLeaders } = writer.servers;
+    if (keyLeaders) keyLeaders.recipesLeader = leader;
     return result;
   }
 
@@ -104,7 +106,7 @@ async function readPage<List extends keyof Listed>(
   { prefix, after }: PageRequest,
   options: CallOptions,
 ): Promise<Page<Listed[List]>> {
-  checkOptions(options, scheduleListRules);
+  checkOptions(options, { ...callRules, prefix: aText });
   const request: Request<Fields> = {
     method: 'GET',
     key: recipesKey,
@@ -131,10 +133,7 @@ function inQuery(text: string): string {
 
 function forRecipes(cause: unknown): never {
   // A renewal has no caller, so any other error would end the process.
-  if (!isKommanderError(cause)) {
-    const details = { option: 'token' };
-    throw new KommanderError('option token has thrown', { code: 'INVALID_OPTION', details, cause });
-  }
+  if (!isKommanderError(cause)) throw tokenThrew(cause);
   // To the recipes, NODE_CLOSED would mean that they themselves were closed.
   if (cause.code !== 'NODE_CLOSED') throw cause;
   throw new KommanderError(cause.message, { code: 'SERVER_CLOSING', cause });

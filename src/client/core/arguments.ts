@@ -15,25 +15,21 @@ import {
 import type {
   CallOptions,
   ClientOptions,
-  DeleteRangeOptions,
   GetOptions,
-  ImportOptions,
-  KeyLeaseOptions,
-  ListOptions,
-  PutOptions,
   TransactionOptions,
-  WatchOptions,
   WriteOptions,
 } from '../api.ts';
 import { consistencies } from '../protocol/batch.ts';
-import { aLeaseId, keyTtls, leaseTtls } from '../protocol/lifetimes.ts';
+import { tab } from './runtime.ts';
 
 type ClientSettings = WithDefaults<ClientOptions, 'token' | 'fetch' | 'owner'>;
+export type SharedSettings = Omit<ClientSettings, 'owner' | 'batch'>;
 
 const aDuration = { min: 1, max: timerMsMax };
 export const aText: TestRule = { expected: 'a string without lone surrogates', accepts: isText };
 
-export const clientOptionTable: OptionTable<ClientSettings> = {
+/** The options that every kind of client has. */
+export const sharedOptionTable: OptionTable<SharedSettings> = {
   urls: { expected: 'a list of URLs', accepts: Array.isArray, isRequired: true, isSecret: true },
   token: {
     expected: 'printable ASCII without spaces or line ends, or a function',
@@ -44,6 +40,10 @@ export const clientOptionTable: OptionTable<ClientSettings> = {
   // A server gives up after five seconds, and says why.
   attemptMs: { ...aDuration, byDefault: 6_000 },
   fetch: aFunction,
+};
+
+export const clientOptionTable: OptionTable<ClientSettings> = {
+  ...sharedOptionTable,
   owner: {
     expected: '1 to 256 characters',
     accepts: (value) => typeof value === 'string' && /^.{1,256}$/s.test(value),
@@ -62,33 +62,6 @@ export const getRules: OptionTable<GetOptions> = {
   maxStalenessMs: { min: 0, max: timerMsMax },
 };
 
-const boundRules = { prefix: aText, from: aText, before: aText };
-
-export const exportRules: OptionTable<ListOptions> = { ...getRules, ...boundRules, after: aText };
-export const listRules: OptionTable<ListOptions & { values?: boolean }> = {
-  ...exportRules,
-  values: aFlag,
-};
-export const scheduleListRules: OptionTable<CallOptions & { prefix?: string }> = {
-  ...callRules,
-  prefix: aText,
-};
-export const importRules: OptionTable<ImportOptions> = { ...callRules, onProgress: aFunction };
-
-export const deleteRangeRules: OptionTable<DeleteRangeOptions> = {
-  ...callRules,
-  ...boundRules,
-  all: aFlag,
-  onProgress: aFunction,
-};
-
-export const watchRules: OptionTable<WatchOptions> = {
-  ...callRules,
-  prefix: aText,
-  from: aText,
-  list: aFlag,
-};
-
 export const transactionRules: OptionTable<TransactionOptions> = {
   ...callRules,
   idempotencyKey: {
@@ -103,14 +76,6 @@ export const writeRules: OptionTable<WriteOptions> = {
   ifIndex: { min: 0, max: Number.MAX_SAFE_INTEGER - 1 },
 };
 
-export const putRules: OptionTable<PutOptions> = {
-  ...writeRules,
-  ttlMs: keyTtls,
-  lease: { ...aLeaseId, isSecret: true },
-};
-
-export const leaseRules: OptionTable<KeyLeaseOptions> = { ...callRules, ttlMs: leaseTtls };
-
 /** @throws INVALID_OPTION, INVALID_ARGUMENT */
 export function checkOptions(options: object, table: Readonly<Record<string, OptionRow>>): void {
   if (typeof options !== 'object' || options === null)
@@ -122,10 +87,12 @@ export function checkOptions(options: object, table: Readonly<Record<string, Opt
 export function checkedUrls(urls: readonly string[]): readonly string[] {
   if (urls.length === 0) throw invalidOption('urls', 'must name a server');
   return urls.map((given, at) => {
-    const url = URL.canParse(given) ? new URL(given) : undefined;
+    const base = /^\.{0,2}\//.test(given) ? tab.location()?.href : undefined;
+    const url = URL.canParse(given, base) ? new URL(given, base) : undefined;
     if (url && /^https?:$/.test(url.protocol) && url.href === url.origin + url.pathname)
       return url.href.replace(/\/$/, '');
-    const expected = 'a URL such as http://127.0.0.1:7101, without password or query';
+    const expected =
+      'a URL such as http://127.0.0.1:7101, without password or query; a path alone works only in a web page';
     throw invalidOption('urls', `must have at position ${at} ${expected}`);
   });
 }

@@ -7,16 +7,21 @@ import type { ClientOptions } from '../api.ts';
 import { errorIn, type Fields, noAnswer, strangeAnswer, timePassed } from '../protocol/answers.ts';
 import type { Part } from '../protocol/batch.ts';
 import type { Admission, Limits } from './admission.ts';
-import { type Batcher, joinBatch, takesBatches } from './batching.ts';
+import type { Batcher, joinBatch } from './batching.ts';
+import type { RenewToken } from './credentials.ts';
 import type { Holding } from './holding.ts';
 import { alarm, stopwatch } from './runtime.ts';
 import { type Reply, send } from './sending.ts';
-import { noteHeaders, type Server } from './servers.ts';
+import { type Server, takesBatches } from './servers.ts';
 
 /** What the calls of a client share. */
 export interface Caller extends Batcher, Pick<ClientOptions, 'token'> {
   readonly timeoutMs: number;
   readonly admission: Admission;
+  /** Absent in a client that makes no batches. */
+  readonly joinBatch: typeof joinBatch | undefined;
+  /** Present if the option `token` is a function, also where `token` is what that has given. */
+  readonly renewToken: RenewToken | undefined;
 }
 
 export interface Request<Result> {
@@ -112,11 +117,11 @@ export function makeAttempt<Result>(
   const { caller, credentials, signal } = call;
   const { server } = attempt;
   const request = requestOf(call, attempt);
-  if (!request.operation || !takesBatches(caller, server))
+  if (!request.operation || !caller.joinBatch || !takesBatches(server))
     return void outcomeAlone(call, attempt, undefined).then(onOutcome);
   const operation = request.operation(doubtAgeMs(call, attempt));
   const part = { operation, credentials, limitMs: limitMsOf(call), signal };
-  attempt.hangUp = joinBatch(caller, server, part, (joined) => {
+  attempt.hangUp = caller.joinBatch(caller, server, part, (joined) => {
     if (joined === undefined || joined instanceof KommanderError)
       void outcomeAlone(call, attempt, joined).then(onOutcome);
     else if ('tooLarge' in joined) {
@@ -215,8 +220,10 @@ async function exchange<Result>(
     if (
       (key ?? request.leader) !== undefined &&
       (reply.ok || reply.headers.get('kommander-node') !== null)
-    )
-      noteHeaders(caller.servers, server, reply.headers);
+    ) {
+      server.nodeId = reply.headers.get('kommander-node') ?? '';
+      caller.servers.keyLeaders?.noteHeaders(reply.headers);
+    }
     if (reply.ok) return (await request.take?.(reply, server)) ?? strangeAnswer(url, reply.status);
     const error = errorIn(url, reply.status, await reply.text());
     return isOfEarlierRelease(error) || request.isUnknown?.(error)

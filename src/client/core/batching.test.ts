@@ -15,7 +15,8 @@ import {
 import { hashEnd } from '../../cluster/hash-ranges.ts';
 import type { Client } from '../api.ts';
 import { batchLimits, type Operation } from '../protocol/batch.ts';
-import { gateMs, lineCharsMax, unbatchedMs } from './batching.ts';
+import { gateMs, lineCharsMax } from './batching.ts';
+import { unbatchedMs } from './servers.ts';
 
 const batch = true;
 const operationsOf = ({ init }: Sent): Operation[] =>

@@ -18,7 +18,7 @@ import { batchLimits, type OutcomeLine, type Part } from '../protocol/batch.ts';
 import type { CommandGroup } from '../protocol/services.ts';
 import { afterTurn, alarm, stopwatch } from './runtime.ts';
 import { type Sending, send } from './sending.ts';
-import { noteLeader, noteRange, type Server, type Servers } from './servers.ts';
+import type { Server, Servers } from './servers.ts';
 
 /**
  * The next batch gathers attempts until the previous batch has its first answer, but for at most
@@ -26,8 +26,6 @@ import { noteLeader, noteRange, type Server, type Servers } from './servers.ts';
  * ever smaller batches.
  */
 export const gateMs = 10;
-/** Milliseconds without batches for a server that has refused one: it may be upgraded meanwhile. */
-export const unbatchedMs = 60_000;
 /** Characters of a line of an answer: more than a node ever sends. */
 export const lineCharsMax = 8_388_608;
 /**
@@ -76,10 +74,6 @@ interface Batch extends Pick<BatchedAttempt, 'credentials'> {
   /** An upper bound of the bytes of the request's body. */
   bytes: number;
   sending: Sending | undefined;
-}
-
-export function takesBatches({ gathering }: Batcher, { batchRefusalAgeMs }: Server): boolean {
-  return gathering !== undefined && (batchRefusalAgeMs?.() ?? unbatchedMs) >= unbatchedMs;
 }
 
 /** Makes an attempt together with others. @returns a function that gives it up */
@@ -234,8 +228,8 @@ function takeLine({ servers }: Batcher, { server, members }: Batch, line: string
   if (typeof node !== 'string') return;
   server.nodeId = node;
   for (const hint of leaders) {
-    noteLeader(servers, hint);
-    noteRange(servers, hint);
+    servers.keyLeaders?.noteLeader(hint);
+    servers.keyLeaders?.noteRange(hint);
   }
   for (const outcome of outcomes) {
     const member = members[outcome.at];

@@ -21,17 +21,21 @@ import {
   type Request,
   ServerAttempt,
 } from './attempts.ts';
-import { tokenOf, withToken } from './credentials.ts';
+import { isSameCaller, type RenewToken, tokenOf, withToken } from './credentials.ts';
 import type { Holding } from './holding.ts';
-import { alarm, jittered, stopwatch } from './runtime.ts';
-import { noteFailure, ranked, rankedFor, type Server } from './servers.ts';
+import { alarm, jittered, pause, stopwatch } from './runtime.ts';
+import { noteFailure, rankedFor, type Server } from './servers.ts';
 
 /** The state of a call. It is a class, so that V8 allocates it in the young generation. */
 class ClientCall<Result> implements Attempts<Result> {
   readonly caller: Caller;
   readonly request: Request<Result>;
   readonly isWrite: boolean;
-  readonly credentials: Readonly<Record<string, string>>;
+  token: string | undefined;
+  credentials: Readonly<Record<string, string>>;
+  /** Present while it asks for a token in the place of a refused one: whether it has got one. */
+  renewal: Promise<boolean> | undefined;
+  renewalCount = 0;
   readonly signal: AbortSignal | undefined;
   readonly restMs: () => number;
   readonly keyAgeMs: Limits['keyAgeMs'];
@@ -62,7 +66,8 @@ class ClientCall<Result> implements Attempts<Result> {
     this.caller = caller;
     this.request = request;
     this.isWrite = request.isWrite ?? (request.method === 'PUT' || request.method === 'DELETE');
-    this.credentials = token ? { authorization: `Bearer ${token}` } : noCredentials;
+    this.token = token;
+    this.credentials = credentialsOf(token);
     this.signal = signal;
     this.keyAgeMs = options.keyAgeMs;
     this.restMs = () => timeoutMs - elapsedMs();
@@ -71,6 +76,10 @@ class ClientCall<Result> implements Attempts<Result> {
 
 const none: readonly never[] = [];
 const noCredentials = {};
+
+export function credentialsOf(token: string | undefined): Readonly<Record<string, string>> {
+  return token ? { authorization: `Bearer ${token}` } : noCredentials;
+}
 
 /** Milliseconds without any answer from a server after which the next one is asked too. */
 export const patienceMs = 1_000;
@@ -87,6 +96,8 @@ const impatientCallsMax = 64;
 const hangMsMin = 50;
 /** Rounds in which a call of an unknown name hopes for the servers that cannot be reached. */
 const lackingRoundsMax = 3;
+/** Further tokens that a call tries, unless only an attempt can tell whether it has written. */
+export const renewalsMax = 2;
 
 /** Repeats a request until it has a final answer or the time is over. @throws KommanderError */
 export function callServers<Result>(
@@ -160,9 +171,9 @@ function goOn<Result>(call: ClientCall<Result>): number {
   const { open, caller, request } = call;
   call.awaited = undefined;
   if (call.servers === none) {
-    call.servers = request.leader
-      ? rankedFor(caller.servers, request.leader())
-      : ranked(caller.servers, request.key);
+    const { servers } = caller;
+    const leader = request.leader ? request.leader() : servers.keyLeaders?.leaderOf(request.key);
+    call.servers = rankedFor(servers, leader);
     call.askedCount = 0;
     call.hasTransientError = false;
   }
@@ -225,15 +236,67 @@ function begin<Result>(call: ClientCall<Result>, server: Server): ServerAttempt 
   const attempt = new ServerAttempt(server, isLarge);
   attempt.isBrief = request.holding?.needsBrief(server) ?? false;
   call.open = call.open.concat(attempt);
-  makeAttempt(call, attempt, (outcome) => {
-    const isLate = call.resolve === undefined;
-    attempt.isRunning = false;
-    // The stream of a watch that comes second must not stay open.
-    if (isLate) return attempt.hangUp?.();
-    takeOutcome(call, attempt, outcome);
-    step(call, true);
-  });
+  run(call, attempt);
   return attempt;
+}
+
+/** Makes the attempt, and again with each new token that a refusal brings. */
+function run<Result>(call: ClientCall<Result>, attempt: ServerAttempt): void {
+  const { token, caller } = call;
+  makeAttempt(call, attempt, (outcome) => {
+    const { renewToken } = caller;
+    if (!renewToken || !attempt.isRunning || !isKommanderError(outcome, 'NOT_AUTHENTICATED'))
+      return endAttempt(call, attempt, outcome);
+    if (call.token !== token) return run(call, attempt);
+    call.renewal ??= tryRenewToken(call, renewToken);
+    void call.renewal.then((isRenewed) => {
+      call.renewal = undefined;
+      if (isRenewed && attempt.isRunning) run(call, attempt);
+      else endAttempt(call, attempt, outcome);
+    });
+  });
+}
+
+function endAttempt<Result>(
+  call: ClientCall<Result>,
+  attempt: ServerAttempt,
+  outcome: Result | KommanderError,
+): void {
+  const isLate = call.resolve === undefined;
+  attempt.isRunning = false;
+  // The stream of a watch that comes second must not stay open.
+  if (isLate) return attempt.hangUp?.();
+  takeOutcome(call, attempt, outcome);
+  step(call, true);
+}
+
+/**
+ * Gives the call a token in the place of its refused one. A write that may have taken effect waits
+ * for one as long as it has time. Any other call ends as soon as it gets the same token again.
+ */
+async function tryRenewToken<Result>(
+  call: ClientCall<Result>,
+  renewToken: RenewToken,
+): Promise<boolean> {
+  const { signal, restMs } = call;
+  const refused = must(call.token, 'a function has given the token');
+  const mayHaveWritten = (): boolean =>
+    call.isWrite && (call.open.length > 1 || call.open.some(({ hasRun }) => hasRun));
+  // An attempt that the time-out cuts off would make the outcome of a write unknown.
+  const mayGoOn = (): boolean =>
+    call.resolve !== undefined && !signal?.aborted && restMs() > hangMsMin;
+  while (mayGoOn() && (call.renewalCount < renewalsMax || mayHaveWritten())) {
+    if (call.renewalCount > 0)
+      await pause(Math.min(pauseMsOf(call.renewalCount), restMs()), signal);
+    call.renewalCount += 1;
+    const token = (await renewToken(refused, { signal, timeoutMs: restMs() })) ?? refused;
+    if (token === refused && mayHaveWritten()) continue;
+    if (token === refused || !isSameCaller([refused, token], mayHaveWritten())) return false;
+    call.token = token;
+    call.credentials = credentialsOf(token);
+    return mayGoOn();
+  }
+  return false;
 }
 
 /**

@@ -1,17 +1,25 @@
-// The token of a call, from an option that may be a function, and an asynchronous one.
+// The token of a call, from an option that may be a function, and an asynchronous one. When a node
+// refuses a token, that function is asked for another.
 
 import { invalidOption, KommanderError } from '../../base/errors.ts';
 import { isThenable } from '../../base/thenables.ts';
 import { messageOf } from '../../base/thrown.ts';
-
-import { aborted, timePassed } from '../protocol/answers.ts';
+import type { ClientOptions } from '../api.ts';
+import { aborted, fieldsIn, timePassed } from '../protocol/answers.ts';
 import type { Limits } from './admission.ts';
 import { isToken } from './arguments.ts';
-import type { Caller } from './attempts.ts';
 import { alarm, stopwatch } from './runtime.ts';
 
+/** What is known here of a caller. */
+interface Bearer extends Pick<ClientOptions, 'token'> {
+  readonly timeoutMs: number;
+}
+
+/** Asks for a token in the place of one that was refused. Undefined: it has given none. */
+export type RenewToken = (refused: string, limits: Limits) => Promise<string | undefined>;
+
 /** @throws INVALID_OPTION */
-export function tokenOf({ token }: Caller): string | PromiseLike<string> | undefined {
+export function tokenOf({ token }: Bearer): string | PromiseLike<string> | undefined {
   if (typeof token !== 'function') return token;
   const present = token();
   return isThenable(present) ? present : checked(present);
@@ -21,7 +29,7 @@ export function tokenOf({ token }: Caller): string | PromiseLike<string> | undef
  * Waits for a token within the limits of a call, and goes on with a caller that has it.
  * @throws TRANSPORT_FAILED, ABORTED, INVALID_OPTION
  */
-export async function withToken<Own extends Caller, Result>(
+export async function withToken<Own extends Bearer, Result>(
   caller: Own,
   pending: PromiseLike<string>,
   { signal, timeoutMs = caller.timeoutMs, keyAgeMs }: Limits,
@@ -39,6 +47,47 @@ export async function withToken<Own extends Caller, Result>(
   });
   const rest = { signal, timeoutMs: Math.max(1, timeoutMs - elapsedMs()), keyAgeMs };
   return await go({ ...caller, token: checked(token) }, rest);
+}
+
+export function renewalOf(bearer: Bearer): RenewToken | undefined {
+  const ask = bearer.token;
+  if (typeof ask !== 'function') return undefined;
+  // All calls under way are refused together, and share one answer.
+  const pending = new Map<string, Promise<string>>();
+  return async (refused, limits) => {
+    const asked = pending.get(refused) ?? (async () => await ask({ refused }))();
+    pending.set(refused, asked);
+    try {
+      return await withToken(bearer, asked, limits, async ({ token }) => token as string);
+    } catch {
+      // The call reports the refusal, which says more.
+      return undefined;
+    } finally {
+      if (pending.get(refused) === asked) pending.delete(refused);
+    }
+  };
+}
+
+/**
+ * Whether a call that began with one token may go on with another. A command must not run for a
+ * user who has logged in since. Each signed caller also has idempotency keys of its own, so another
+ * one would repeat a write that may have taken effect. Without an id, its keys tell who it is.
+ */
+export function isSameCaller(tokens: readonly [string, string], mayHaveWritten: boolean): boolean {
+  const [first, second] = tokens.map((token) => {
+    const payload = /^[\w-]+\.([\w-]+)\.[\w-]+$/.exec(token)?.[1] ?? '';
+    const base64 = payload.replaceAll('-', '+').replaceAll('_', '/');
+    // No base64 has such a length.
+    const { sub, write } = fieldsIn(base64.length % 4 === 1 ? '' : atob(base64));
+    return JSON.stringify(sub ?? (mayHaveWritten ? [write] : null));
+  });
+  return first === second;
+}
+
+/** For those who can pass on only a `KommanderError`. Nothing else of a call throws another. */
+export function tokenThrew(cause: unknown): KommanderError {
+  const details = { option: 'token' };
+  return new KommanderError('option token has thrown', { code: 'INVALID_OPTION', details, cause });
 }
 
 function checked(token: string): string {

@@ -1,15 +1,26 @@
-// Reads server-sent events in the form that a node sends: lines end with LF, and an event has one
-// line of data.
+// Opens a stream of server-sent events, and reads them in the form that a node sends: lines end
+// with LF, and an event has one line of data.
 
-import { KommanderError } from '../../base/errors.ts';
+import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { noAnswer } from '../protocol/answers.ts';
-import { alarm } from './runtime.ts';
+import type { Limits } from './admission.ts';
+import type { Caller, Request } from './attempts.ts';
+import { callServers, pauseMsOf } from './calling.ts';
+import { alarm, stopwatch } from './runtime.ts';
+import type { Reply } from './sending.ts';
+import type { Server } from './servers.ts';
 
 /**
- * Milliseconds without a byte after which a connection counts as lost. A node sends some every ten
- * seconds.
+ * Milliseconds without a byte after which a connection counts as lost. A node sends some at least
+ * every ten seconds.
  */
 export const silenceMsMax = 25_000;
+/** Milliseconds between two looks at a quiet stream. A timer stands still while a laptop sleeps. */
+const lookMs = 2_000;
+/** A stream that may not stay open has sent what was due once it has been quiet for so long. */
+const quietMs = 200;
+/** If it is never quiet, it ends after so long. */
+const busyMsMax = 1_000;
 /**
  * Characters of a line, or of the events that wait for their revision. The largest value takes 6 Mi
  * as JSON.
@@ -17,6 +28,48 @@ export const silenceMsMax = 25_000;
 export const heldCharsMax = 16_777_216;
 
 export type SentEvent = Partial<Record<'event' | 'id' | 'data', string>>;
+
+export interface OpenStream extends Pick<Reply, 'isOnSocket'> {
+  readonly server: Server;
+  readonly body: ReadableStream<Uint8Array>;
+}
+
+/** @throws as `callServers` */
+export function openStream(
+  caller: Caller,
+  request: Omit<Request<OpenStream>, 'take'>,
+  limits: Limits,
+): Promise<OpenStream> {
+  // Only `fetch` gives a stream.
+  const streaming = { ...caller, fetch: caller.fetch ?? fetch };
+  return callServers(streaming, { ...request, take: streamIn }, limits);
+}
+
+async function streamIn(reply: Reply, server: Server): Promise<OpenStream | undefined> {
+  const { headers, body, isOnSocket } = reply;
+  if (body && headers.get('content-type')?.startsWith('text/event-stream'))
+    return { server, body, isOnSocket };
+  await body?.cancel();
+  return undefined;
+}
+
+/** Whether a node has refused a token for which the option `token` may yet give another. */
+export function awaitsToken({ renewToken }: Caller, error: unknown): boolean {
+  return renewToken !== undefined && isKommanderError(error, 'NOT_AUTHENTICATED');
+}
+
+/** Milliseconds before a stream is opened again. Each try for a token may ask a backend. */
+export function reopeningMsOf(failedCount: number, error: unknown): number {
+  return pauseMsOf(failedCount) * (isKommanderError(error, 'NOT_AUTHENTICATED') ? 4 : 1);
+}
+
+export interface Reading {
+  readonly silenceMs?: number;
+  /** Present if the stream may have to make room for others. Asked between two events. */
+  readonly mayEnd?: (() => boolean) | undefined;
+  /** Called if it ends for that reason. */
+  readonly onEnded?: () => void;
+}
 
 /**
  * The complete events of a stream, until it ends, falls silent or is aborted. It reads no further
@@ -29,6 +82,7 @@ export async function* sentEvents(
   url: string,
   body: ReadableStream<Uint8Array>,
   signal: AbortSignal | undefined,
+  { silenceMs = silenceMsMax, mayEnd, onEnded }: Reading = {},
 ): AsyncGenerator<SentEvent, void> {
   const reader = body.getReader();
   // Only a stream that has failed cannot be cancelled, and `read` reports that.
@@ -37,9 +91,20 @@ export async function* sentEvents(
   const decoder = new TextDecoder();
   let unfinished = '';
   let event: SentEvent = {};
+  const ageMs = stopwatch();
+  let cancelAlarm = (): void => {};
+  function look(silentMs: () => number): void {
+    const isDue = silentMs() >= quietMs || ageMs() >= busyMsMax;
+    const isOver = isDue && unfinished === '' && mayEnd?.() === true;
+    if (isOver) onEnded?.();
+    if (isOver || silentMs() >= silenceMs) return hangUp();
+    const restMs = Math.min(mayEnd ? quietMs : lookMs, silenceMs - silentMs());
+    cancelAlarm = alarm(restMs, undefined, () => look(silentMs));
+  }
   try {
     while (!signal?.aborted) {
-      const reading = reader.read().finally(alarm(silenceMsMax, undefined, hangUp));
+      look(stopwatch());
+      const reading = reader.read().finally(() => cancelAlarm());
       const { value } = await reading.catch((error: unknown) =>
         Promise.reject(noAnswer(url, error)),
       );

@@ -9,9 +9,13 @@ import type { Clock } from '../../recipes/library.ts';
  * which only the wall clock sees.
  */
 export function stopwatch(): () => number {
-  const wallMs = Date.now();
+  const startMs = Date.now();
   const monotonicMs = performance.now();
-  return () => Math.ceil(Math.max(Date.now() - wallMs, performance.now() - monotonicMs));
+  return () => Math.ceil(Math.max(Date.now() - startMs, performance.now() - monotonicMs));
+}
+
+export function wallMs(): number {
+  return Date.now();
 }
 
 /** Calls `end` after `delayMs` or with `signal`, unless the returned function was called. */
@@ -82,7 +86,7 @@ export function randomId(): string {
 /** The clock of the recipes. */
 export const webClock: Clock = {
   monotonicMs: () => performance.now(),
-  wallMs: () => Date.now(),
+  wallMs,
   setTimer(delayMs, callback) {
     const dueMs = performance.now() + delayMs;
     // A timer may fire a little early, and a very long one at once.
@@ -96,3 +100,47 @@ export const webClock: Clock = {
   },
   defer: afterTurn,
 };
+
+/** What only browsers have. A worker has no document. */
+const page = globalThis as {
+  readonly location?: { readonly href: string; readonly origin: string };
+  readonly document?: EventTarget & { readonly hidden: boolean };
+} & Partial<EventTarget>;
+
+/** The tab of a browser in which the client runs, if it does. */
+export const tab = {
+  location: (): typeof page.location => page.location,
+  hasOthers: (): boolean => page.location !== undefined && 'BroadcastChannel' in globalThis,
+  isHidden: (): boolean => page.document?.hidden === true,
+  /** Calls back when the tab is shown, hidden or left. @returns what ends that */
+  onChange(callback: (isGone: boolean) => void): () => void {
+    const stops = [
+      listen(page.document, 'visibilitychange', () => callback(false)),
+      listen(page, 'pageshow', () => callback(false)),
+      listen(page, 'pagehide', () => callback(true)),
+    ];
+    return () => {
+      for (const stop of stops) stop();
+    };
+  },
+  /** @returns what ends that */
+  onOffline: (callback: () => void): (() => void) => listen(page, 'offline', callback),
+};
+
+function listen(
+  target: Partial<EventTarget> | undefined,
+  type: string,
+  callback: () => void,
+): () => void {
+  target?.addEventListener?.(type, callback);
+  return () => target?.removeEventListener?.(type, callback);
+}
+
+/** Whether the browser is known to reach an origin by HTTP/2 or later. */
+export function speaksHttp2(origin: string): boolean {
+  const entries = (performance.getEntries?.() ?? []) as Partial<PerformanceResourceTiming>[];
+  return entries.some(
+    ({ name, nextHopProtocol = '' }) =>
+      name?.startsWith(`${origin}/`) && /^h[23]/.test(nextHopProtocol),
+  );
+}

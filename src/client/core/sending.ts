@@ -22,6 +22,8 @@ export interface Message {
 /** `body` is there only if a `fetch` was given. */
 export interface Reply extends Pick<Response, 'ok' | 'status' | 'body' | 'text' | 'arrayBuffer'> {
   readonly headers: Pick<Headers, 'get'>;
+  /** It has come over a WebSocket, and so takes none of a browser's connections. */
+  readonly isOnSocket?: boolean | undefined;
 }
 
 export interface Sending {

@@ -20,8 +20,6 @@ export interface Writer extends Caller {
    * sessions of a burst expire.
    */
   readonly idleSessions: { readonly id: string; sequence: number }[];
-  /** Milliseconds since a cluster with an earlier release has refused a group. */
-  groupRefusalAgeMs?: () => number;
 }
 
 /** A class, so that V8 allocates it in the young generation, although it waits for an answer. */

@@ -4,12 +4,13 @@
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { CallOptions, KeyLease, KeyLeaseOptions } from '../api.ts';
-import { callRules, checkOptions, leaseRules } from '../core/arguments.ts';
+import { callRules, checkOptions } from '../core/arguments.ts';
 import type { Caller, Request } from '../core/attempts.ts';
 import { callServers, pauseMsOf } from '../core/calling.ts';
 import { alarm, pause, sleep, stopwatch } from '../core/runtime.ts';
 import { fieldsIn } from '../protocol/answers.ts';
 import { isLeaseId, leaseTtlMsDefault } from '../protocol/lifetimes.ts';
+import { leaseRules } from './options.ts';
 
 /** The share of its time after which a lease is renewed. The rest is for an election. */
 const renewalShare = 1 / 3;

@@ -13,14 +13,7 @@ import type {
   ServerStatus,
 } from '../api.ts';
 import { whenAdmitted } from '../core/admission.ts';
-import {
-  callRules,
-  checkKey,
-  checkOptions,
-  exportRules,
-  getRules,
-  listRules,
-} from '../core/arguments.ts';
+import { callRules, checkKey, checkOptions, getRules } from '../core/arguments.ts';
 import type { Caller, Request } from '../core/attempts.ts';
 import { callServers } from '../core/calling.ts';
 import type { Reply } from '../core/sending.ts';
@@ -29,6 +22,7 @@ import type { Operation, ValueFields } from '../protocol/batch.ts';
 import { exportLine } from '../protocol/key-lines.ts';
 import { expiryIn } from '../protocol/lifetimes.ts';
 import { keyPath, pageKeys, type Query, queryOf } from '../protocol/paths.ts';
+import { exportRules, listRules } from './options.ts';
 
 /** @throws at once if an argument is not valid; KEY_NOT_FOUND */
 export function getValue(caller: Caller, key: string, options: GetOptions): Promise<Found> {

@@ -11,13 +11,14 @@ import type {
   TransactionOptions,
 } from '../api.ts';
 import { whenAdmitted } from '../core/admission.ts';
-import { checkOptions, deleteRangeRules, transactionRules } from '../core/arguments.ts';
+import { checkOptions, transactionRules } from '../core/arguments.ts';
 import type { Request } from '../core/attempts.ts';
 import { callServers } from '../core/calling.ts';
 import type { Reply } from '../core/sending.ts';
 import { base64Of, inSession, onceHeaders, type Writer } from '../core/sessions.ts';
 import { bytesIn, type Fields, fieldsIn, withText } from '../protocol/answers.ts';
 import { type Query, queryOf, unboundedDelete } from '../protocol/paths.ts';
+import { deleteRangeRules } from './options.ts';
 
 export async function transact(
   writer: Writer,

@@ -4,15 +4,24 @@
 
 import { isKommanderError, KommanderError, withoutEffect } from '../../base/errors.ts';
 import type { WatchEvent, WatchOptions } from '../api.ts';
-import { checkOptions, watchRules } from '../core/arguments.ts';
+import { checkOptions } from '../core/arguments.ts';
 import type { Caller } from '../core/attempts.ts';
-import { callServers, pauseMsOf } from '../core/calling.ts';
-import { heldCharsMax, malformedWatch, type SentEvent, sentEvents } from '../core/event-stream.ts';
+import {
+  awaitsToken,
+  heldCharsMax,
+  malformedWatch,
+  type OpenStream,
+  openStream,
+  reopeningMsOf,
+  type SentEvent,
+  sentEvents,
+} from '../core/event-stream.ts';
+import { LongRequest } from '../core/long-requests.ts';
 import { pause, stopwatch } from '../core/runtime.ts';
-import type { Reply } from '../core/sending.ts';
-import { noteFailure, type Server } from '../core/servers.ts';
+import { noteFailure } from '../core/servers.ts';
 import { aborted, bytesIn, errorIn, fieldsIn, withText } from '../protocol/answers.ts';
 import { queryOf } from '../protocol/paths.ts';
+import { watchRules } from './options.ts';
 
 /**
  * Connections in a row that end before they bring a new revision or last `healthyMs`; then the
@@ -28,16 +37,14 @@ const urlRevisionCharsMax = 4_000;
 
 interface Watch {
   readonly options: WatchOptions;
+  readonly request: LongRequest;
   /** Includes every event that the consumer has got. Undefined means that the watch begins anew. */
   revision: string | undefined;
   /** Whether `ready` was passed on, and no `reset` since. */
   isReady: boolean;
+  /** Its connection has ended so that other tabs can use it. */
+  hasMadeRoom: boolean;
   futileCount: number;
-}
-
-interface Connection {
-  readonly server: Server;
-  readonly body: ReadableStream<Uint8Array>;
 }
 
 export async function* watchKeys(
@@ -45,32 +52,60 @@ export async function* watchKeys(
   options: WatchOptions,
 ): AsyncGenerator<WatchEvent, void> {
   checkOptions(options, watchRules);
-  const { signal } = options;
-  const watch: Watch = { options, revision: options.from, isReady: false, futileCount: 0 };
+  const watch: Watch = {
+    options,
+    request: new LongRequest(),
+    revision: options.from,
+    isReady: false,
+    hasMadeRoom: false,
+    futileCount: 0,
+  };
+  try {
+    yield* eventsOfAll(caller, watch);
+  } finally {
+    watch.request.end();
+  }
+}
+
+/** The events of one connection after the other. */
+async function* eventsOfAll(caller: Caller, watch: Watch): AsyncGenerator<WatchEvent, never> {
+  const { signal, list } = watch.options;
   let cause: unknown;
+  let wasOpen = false;
   while (watch.futileCount < futileConnectionsMax) {
-    let connection: Connection | undefined;
+    let connection: OpenStream | undefined;
+    watch.hasMadeRoom = false;
     try {
       connection = await connect(caller, watch);
+      wasOpen = true;
       for await (const event of eventsOf(watch, connection)) {
         if (signal?.aborted) break;
         yield event;
       }
     } catch (error) {
       if (!isKommanderError(error)) throw error;
-      if (error.code === 'REVISION_GONE' && options.list) watch.revision = undefined;
-      else if (connection === undefined || finalCodes.has(error.code)) throw error;
+      const mayPass = connection
+        ? !finalCodes.has(error.code)
+        : wasOpen && awaitsToken(caller, error);
+      if (error.code === 'REVISION_GONE' && list) watch.revision = undefined;
+      else if (!mayPass) throw error;
       cause = error;
     }
     if (signal?.aborted) throw aborted(signal, false);
+    if (watch.hasMadeRoom) {
+      watch.futileCount = 0;
+      await pause(watch.request.pauseMs, signal);
+      continue;
+    }
     if (connection) noteFailure(connection.server);
-    await pause(pauseMsOf(watch.futileCount++), signal);
+    await pause(reopeningMsOf(watch.futileCount++, cause), signal);
   }
+  if (awaitsToken(caller, cause)) throw cause;
   const message = `the watch has lost ${futileConnectionsMax} connections in a row: check the cluster, and that any proxy passes streams on`;
   throw new KommanderError(message, { code: 'TRANSPORT_FAILED', cause });
 }
 
-function connect(caller: Caller, { options, revision }: Watch): Promise<Connection> {
+function connect(caller: Caller, { options, revision }: Watch): Promise<OpenStream> {
   const isLong = revision !== undefined && revision.length > urlRevisionCharsMax;
   const query = queryOf({
     prefix: options.prefix,
@@ -79,25 +114,25 @@ function connect(caller: Caller, { options, revision }: Watch): Promise<Connecti
   });
   const method = isLong ? 'POST' : 'GET';
   const body = isLong ? new TextEncoder().encode(revision) : undefined;
-  // Only `fetch` gives a stream.
-  const streaming = { ...caller, fetch: caller.fetch ?? fetch };
-  return callServers(streaming, { method, path: () => `/v1/watch${query}`, body, take }, options);
-}
-
-async function take({ headers, body }: Reply, server: Server): Promise<Connection | undefined> {
-  if (body && headers.get('content-type')?.startsWith('text/event-stream')) return { server, body };
-  await body?.cancel();
-  return undefined;
+  return openStream(caller, { method, path: () => `/v1/watch${query}`, body }, options);
 }
 
 async function* eventsOf(
   watch: Watch,
-  { server, body }: Connection,
+  { server, body, isOnSocket }: OpenStream,
 ): AsyncGenerator<WatchEvent, void> {
   const held: WatchEvent[] = [];
   let heldChars = 0;
   const ageMs = stopwatch();
-  for await (const sent of sentEvents(server.url, body, watch.options.signal)) {
+  const { request, options } = watch;
+  request.noteAnswer(server.origin, isOnSocket);
+  let hasRevision = false;
+  const mayEnd = (): boolean => hasRevision && held.length === 0 && !request.mayStayOpen;
+  const onEnded = (): void => {
+    watch.hasMadeRoom = true;
+  };
+  const reading = request.isLimited ? { mayEnd, onEnded } : {};
+  for await (const sent of sentEvents(server.url, body, options.signal, reading)) {
     const { event: type, id: revision, data = '' } = sent;
     if (type === 'failure') throw withoutEffect(errorIn(server.url, 200, data));
     const event = eventOf(watch, sent);
@@ -109,6 +144,7 @@ async function* eventsOf(
     if (revision !== watch.revision || ageMs() >= healthyMs) watch.futileCount = 0;
     watch.revision = revision;
     watch.isReady = revision !== undefined;
+    hasRevision = watch.isReady;
     heldChars = 0;
     yield* held.splice(0);
   }

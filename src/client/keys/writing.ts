@@ -3,19 +3,13 @@
 import { invalidOption } from '../../base/errors.ts';
 import type { Imported, ImportOptions, ImportSource, PutOptions, Written } from '../api.ts';
 import { whenAdmitted } from '../core/admission.ts';
-import {
-  checkedValue,
-  checkKey,
-  checkOptions,
-  importRules,
-  putRules,
-  writeRules,
-} from '../core/arguments.ts';
+import { checkedValue, checkKey, checkOptions, writeRules } from '../core/arguments.ts';
 import { callServers } from '../core/calling.ts';
-import { writeInGroup } from '../core/grouping.ts';
 import { requestOf, Write, type Writer } from '../core/sessions.ts';
 import { type Importer, importKeys } from '../protocol/importing.ts';
 import { keyLines } from '../protocol/key-lines.ts';
+import { writeInGroup } from './grouping.ts';
+import { importRules, putRules } from './options.ts';
 
 /** @param body undefined for a delete @throws at once if an argument is not valid */
 export function writeOnce(

@@ -4,20 +4,27 @@ import { FreeKommanderError, isKommanderError, type KommanderError } from '../..
 import type { CallOptions } from '../api.ts';
 import type { Request } from '../core/attempts.ts';
 import { callServers } from '../core/calling.ts';
-import { Holding } from '../core/holding.ts';
+import type { Limits } from '../core/grouping.ts';
+import { Holding, type Suspicion } from '../core/holding.ts';
 import { stopwatch } from '../core/runtime.ts';
 import { inSession, type Writer } from '../core/sessions.ts';
 import { errorOf, type Fields, fieldsIn } from '../protocol/answers.ts';
 import { batchLimits } from '../protocol/batch.ts';
 import type { CommandGroup, ServiceOperation, ServiceOutcome } from '../protocol/services.ts';
 import { unpackValue } from '../protocol/values.ts';
-import type { ServiceRoutes } from './routes.ts';
+import type { ServiceRanges } from './ranges.ts';
 
 /** One service of one client. */
 export interface Remote {
   readonly writer: Writer;
   readonly service: string;
-  readonly routes: ServiceRoutes;
+  /** What answers have told of its commands and queries. It is a guess, which the node checks. */
+  readonly names: Map<string, Pick<ServiceOutcome, 'isQuery' | 'keyPath'>>;
+  /** Of the queries that have had no answer from a server. */
+  readonly suspicions: Map<string, Suspicion>;
+  /** These two are absent in a client that sends each call by itself, to any server. */
+  readonly ranges?: ServiceRanges;
+  readonly callInGroup?: (call: ServiceCall, limits: Limits) => Promise<Ending>;
 }
 
 export interface ServiceCall {
@@ -41,13 +48,13 @@ export async function callAlone(
   terms: Terms,
   limits: CallOptions,
 ): Promise<Ending> {
-  const { writer, routes } = remote;
+  const { writer, names } = remote;
   if (
     terms.idempotencyKey !== undefined ||
     (terms.consistency ?? terms.maxStalenessMs) !== undefined
   )
     return await send(remote, call, terms, limits);
-  const isQuery = routes.names.get(call.name)?.isQuery;
+  const isQuery = names.get(call.name)?.isQuery;
   let rest = limits;
   // Without an idempotency key no command runs, so a reader is never told that it may have written.
   if (isQuery ?? terms.waitForMessages === undefined) {
@@ -78,12 +85,12 @@ function send(
   terms: Terms,
   limits: CallOptions,
 ): Promise<Ending> {
-  const { writer, service, routes } = remote;
+  const { writer, service, names } = remote;
   const operation = { op: 'service', service, name, input, ...terms } as const;
   const request = new ServiceRequest(remote, operation, hash, (fields) => {
     const { result, isQuery, keyPath } = fields as Partial<ServiceOutcome>;
     if (typeof isQuery !== 'boolean') return undefined;
-    routes.names.set(name, { isQuery, keyPath: Array.isArray(keyPath) ? keyPath : undefined });
+    names.set(name, { isQuery, keyPath: Array.isArray(keyPath) ? keyPath : undefined });
     return endingOf(result);
   });
   return callServers(writer, request, limits);
@@ -113,7 +120,7 @@ export class ServiceRequest<Result> implements Request<Result> {
     this.#read = read;
     this.isWrite = given.idempotencyKey !== undefined;
     const isQuery = given.op === 'service' && !this.isWrite;
-    this.holding = isQuery ? new Holding(remote.routes.suspicions, given.name) : undefined;
+    this.holding = isQuery ? new Holding(remote.suspicions, given.name) : undefined;
     if (given.op === 'commands' || given.input.length <= batchLimits.valueBytesMax)
       this.operation = (ageMs) => (ageMs > 0 && this.isWrite ? { ...given, ageMs } : given);
   }
@@ -137,7 +144,7 @@ export class ServiceRequest<Result> implements Request<Result> {
   }
 
   leader(): string | undefined {
-    return this.#remote.routes.rangeAt(this.#hash)?.leader;
+    return this.#remote.ranges?.rangeAt(this.#hash)?.leader;
   }
 
   async take(reply: { text(): Promise<string> }): Promise<Result | KommanderError | undefined> {
@@ -147,7 +154,7 @@ export class ServiceRequest<Result> implements Request<Result> {
   }
 
   takeOutcome(fields: Fields): Result | undefined {
-    this.#remote.routes.noteHint(fields.hint);
+    this.#remote.ranges?.noteHint(fields.hint);
     return this.#read(fields);
   }
 }

@@ -5,15 +5,13 @@ import { passGuards } from '../../base/command-guards.ts';
 import { invalidArgument, invalidOption, isKommanderError } from '../../base/errors.ts';
 import { aFlag, type OptionTable } from '../../base/option-table.ts';
 import { messageOf } from '../../base/thrown.ts';
-import type { Client } from '../api.ts';
+import type { ServiceClient } from '../api.ts';
 import { whenAdmitted } from '../core/admission.ts';
 import { checkOptions, getRules, transactionRules } from '../core/arguments.ts';
 import type { Writer } from '../core/sessions.ts';
 import { packValue } from '../protocol/values.ts';
 import type { CommandOptions, QueryOptions } from './api.ts';
 import { callAlone, type Remote } from './calls.ts';
-import { callInGroup } from './grouping.ts';
-import { ServiceRoutes } from './routes.ts';
 import type { FollowOptions } from './stream-api.ts';
 import { StreamReaders } from './stream-readers.ts';
 
@@ -29,17 +27,19 @@ const optionRules: OptionTable<Options> = {
 /** The services of a client, and the methods of each, that are kept. Names may come from users. */
 export const keptNamesMax = 1_024;
 
+/** @param equip adds to each service what only some clients have */
 export function servicesOf(
   writer: Writer,
-): Pick<Client, 'service' | 'subscribe'> & { close(): void } {
+  equip = (remote: Remote): Remote => remote,
+): ServiceClient {
   const readers = new StreamReaders(writer, packInput);
   const proxyOf = remembering((service) =>
-    newProxy({ writer, service, routes: new ServiceRoutes() }, readers),
+    newProxy(equip({ writer, service, names: new Map(), suspicions: new Map() }), readers),
   );
   return {
     service: (name) => proxyOf(checkedName(name)) as never,
     subscribe: (name, options) => readers.subscribe(checkedName(name), options as never) as never,
-    close: () => readers.close(),
+    close: async () => readers.close(),
   };
 }
 
@@ -65,7 +65,8 @@ function methodOf(remote: Remote, name: string, readers: StreamReaders): object 
   const attempt: typeof method = (given, options) => attempted(method(given, options));
   const live = (given: unknown, options?: FollowOptions) =>
     readers.live({ service: remote.service, name }, given, options);
-  return Object.assign(method, { attempt, live });
+  const follow = (given: unknown) => readers.follow({ service: remote.service, name }, given);
+  return Object.assign(method, { attempt, live, follow });
 }
 
 async function call(
@@ -79,13 +80,19 @@ async function call(
   const waitForMessages = options?.waitForMessages || undefined;
   if (sequence !== undefined && idempotencyKey === undefined)
     throw invalidOption('sequence', 'needs idempotencyKey');
-  const isCommand = (): boolean => remote.routes.names.get(name)?.isQuery === false;
+  const isCommand = (): boolean => remote.names.get(name)?.isQuery === false;
   const isKnown = isCommand();
   if (isKnown) passGuards(name);
-  const packed = { name, input: packInput(given), hash: remote.routes.hashOf(name, given) };
+  const input = packInput(given);
+  const packed = {
+    name,
+    input,
+    hash: remote.ranges?.hashOf(given, remote.names.get(name)?.keyPath),
+  };
   const ending = await whenAdmitted(remote.writer, options ?? {}, (limits) =>
+    remote.callInGroup &&
     (idempotencyKey ?? consistency ?? maxStalenessMs ?? waitForMessages) === undefined
-      ? callInGroup(remote, packed, limits)
+      ? remote.callInGroup(packed, limits)
       : callAlone(
           remote,
           packed,

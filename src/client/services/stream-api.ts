@@ -1,5 +1,6 @@
 // The public types of live queries and subscriptions through the client.
 
+import type { KommanderError } from '../../base/errors.ts';
 import type { AnswerOf, Arguments, PublicNames, Schema } from '../../base/operation-types.ts';
 
 export interface FollowOptions {
@@ -17,7 +18,45 @@ export interface RemoteLive<Query> {
    * @throws QUEUE_FULL, TRANSPORT_FAILED, and as the query
    */
   live(...given: Arguments<Query, FollowOptions>): AsyncGenerator<AnswerOf<Query>, void>;
+  /**
+   * The same answers for a [web page](docs/build/web-pages.md), with whether they are current. It
+   * waits for a node without a limit. Nothing is sent before the store has a subscriber, and as
+   * long as it has one, an equal input gives the same store.
+   *
+   * @throws INVALID_ARGUMENT the input is not data
+   */
+  follow(...given: InputOf<Arguments<Query, never>>): LiveStore<AnswerOf<Query>>;
 }
+
+type InputOf<Given extends readonly unknown[]> = [] extends Given
+  ? [input?: Given[0]]
+  : [input: Given[0]];
+
+/** A store as React's `useSyncExternalStore` and Svelte take it. Its functions need no `this`. */
+export interface LiveStore<Answer> {
+  /** Calls `listener` at once, and after each change. @returns what ends that */
+  readonly subscribe: (listener: (state: LiveState<Answer>) => void) => () => void;
+  /** The same object until something changes. */
+  readonly getSnapshot: () => LiveState<Answer>;
+}
+
+export type LiveState<Answer> =
+  | {
+      /** A node serves the query, or did so a moment ago. */
+      readonly isCurrent: true;
+      readonly answer: Answer;
+      readonly error: undefined;
+      readonly hasEnded: false;
+    }
+  | {
+      readonly isCurrent: false;
+      /** The last one; undefined before the first. */
+      readonly answer: Answer | undefined;
+      /** Why the answer is not current, as soon as that is known. */
+      readonly error: KommanderError | undefined;
+      /** Waiting does not cure `error`, so the client no longer tries. A new subscriber does. */
+      readonly hasEnded: boolean;
+    };
 
 export interface RemoteSubscribeOptions<Query = string> extends FollowOptions {
   /** Gives only the events of this key. Without it, the token must be allowed to read all keys. */

@@ -12,14 +12,20 @@ import { alarm } from '../core/runtime.ts';
 import { aborted } from '../protocol/answers.ts';
 import { type Source, streamLimits } from '../protocol/streams.ts';
 import { unpackValue } from '../protocol/values.ts';
+import { LiveStores } from './live-stores.ts';
 import { ClientStream, malformedStream, type Reader } from './stream.ts';
-import type { FollowOptions, RemoteSubscribeOptions } from './stream-api.ts';
+import type { FollowOptions, LiveStore, RemoteSubscribeOptions } from './stream-api.ts';
 
 /** A subscription with so many characters untaken leaves the stream. An item counts 256 more. */
 export const untakenCharsMax = 1_048_576;
 const defaultTimeoutMs = 60_000;
 
 type Wanted = Omit<Source, 'id'>;
+
+interface QueryName {
+  readonly service: string;
+  readonly name: string;
+}
 
 const subscribeRules: OptionTable<RemoteSubscribeOptions> = {
   ...callRules,
@@ -37,7 +43,8 @@ const subscribeRules: OptionTable<RemoteSubscribeOptions> = {
 export class StreamReaders {
   readonly #stream: ClientStream;
   readonly #packInput: (given: unknown) => string;
-  readonly #open = new Set<Follower>();
+  readonly #stores: LiveStores;
+  readonly #open = new Set<Reader>();
   /** What the open ones take in the request for a stream. */
   #byteCount = 0;
   #closed: KommanderError | undefined;
@@ -45,21 +52,27 @@ export class StreamReaders {
   constructor(caller: Caller, packInput: (given: unknown) => string) {
     this.#stream = new ClientStream(caller);
     this.#packInput = packInput;
+    this.#stores = new LiveStores(this.#stream, (reader) => this.#admit(reader));
+  }
+
+  /** @throws INVALID_ARGUMENT */
+  follow({ service, name }: QueryName, given: unknown): LiveStore<unknown> {
+    return this.#stores.storeOf({ kind: 'live', service, name, input: this.#packInput(given) });
   }
 
   live(
-    { service, name }: { readonly service: string; readonly name: string },
+    { service, name }: QueryName,
     given: unknown,
     options: FollowOptions = {},
   ): AsyncGenerator<unknown, void> {
-    return this.#follow(options, () => {
+    return this.#iterate(options, () => {
       checkOptions(options, callRules);
       return { kind: 'live', service, name, input: this.#packInput(given) };
     });
   }
 
   subscribe(service: string, options: RemoteSubscribeOptions = {}): AsyncGenerator<unknown, void> {
-    return this.#follow(options, () => {
+    return this.#iterate(options, () => {
       checkOptions(options, subscribeRules);
       const { key, after, from } = options;
       const place = { kind: 'subscription', service, key, after: after ?? undefined } as const;
@@ -71,10 +84,10 @@ export class StreamReaders {
   close(): void {
     const details = { code: 'NODE_CLOSED', mayHaveCommitted: false } as const;
     this.#closed = new KommanderError('the client is closed', details);
-    for (const follower of this.#open) follower.onEnd(this.#closed);
+    for (const reader of this.#open) reader.onEnd(this.#closed);
   }
 
-  #follow(options: FollowOptions, wantedOf: () => Wanted): AsyncGenerator<unknown, void> {
+  #iterate(options: FollowOptions, wantedOf: () => Wanted): AsyncGenerator<unknown, void> {
     const leaving = new AbortController();
     const values = this.#values(options, wantedOf, leaving.signal);
     const finish = values.return.bind(values);
@@ -95,7 +108,7 @@ export class StreamReaders {
     const { signal, timeoutMs = defaultTimeoutMs } = options;
     const follower = new Follower(this.#stream, wanted, timeoutMs);
     const abort = (): void => follower.onEnd(aborted(signal ?? leaving, false));
-    const release = this.#admit(follower, wanted);
+    const release = this.#admit(follower);
     // A signal that is aborted already ends the follower below, when it can be released.
     const forget = signal?.aborted ? undefined : onAbort(signal, abort);
     leaving.addEventListener('abort', abort);
@@ -118,8 +131,9 @@ export class StreamReaders {
   }
 
   /** @returns what takes it back @throws QUEUE_FULL, NODE_CLOSED */
-  #admit(follower: Follower, wanted: Wanted): () => void {
+  #admit(reader: Reader): () => void {
     const { sourcesMax, bodyBytesMax } = streamLimits;
+    const wanted = reader.source();
     const byteCount = new TextEncoder().encode(JSON.stringify(wanted)).length;
     if (this.#closed !== undefined) throw this.#closed;
     // The rest of a request is for ids and cursors.
@@ -128,16 +142,18 @@ export class StreamReaders {
       const message = `a client has at most ${sourcesMax} live queries and subscriptions, with ${bytesMax} bytes of names and inputs; end some, or use another client`;
       throw new KommanderError(message, { code: 'QUEUE_FULL' });
     }
-    this.#open.add(follower);
+    this.#open.add(reader);
     this.#byteCount += byteCount;
     return () => {
-      if (this.#open.delete(follower)) this.#byteCount -= byteCount;
+      if (this.#open.delete(reader)) this.#byteCount -= byteCount;
     };
   }
 }
 
 /** One live query or subscription, with what it has got and its reader has not taken. */
 class Follower implements Reader {
+  /** From its first notice on. */
+  isPatient = false;
   onRelease = (): void => {};
   readonly #stream: ClientStream;
   readonly #wanted: Wanted;
@@ -165,6 +181,7 @@ class Follower implements Reader {
   }
 
   onNotice(value: string | undefined, cursor: string | undefined): void {
+    this.isPatient = true;
     this.#stopAlarm();
     this.#cursor = cursor ?? this.#cursor;
     if (value === undefined) return;
@@ -182,6 +199,8 @@ class Follower implements Reader {
   onGap(reason: KommanderError | undefined): void {
     this.#reason = reason ?? this.#reason;
     this.#cancelAlarm ??= alarm(this.#timeoutMs, undefined, () => {
+      // Nodes were there, and the caller needs to know what they have said.
+      if (this.#reason?.code === 'NOT_AUTHENTICATED') return this.onEnd(this.#reason);
       const what = this.#wanted.kind === 'live' ? 'live query' : 'subscription';
       const why = this.#reason?.message ?? 'check the URLs, and that any proxy passes streams on';
       const message = `no node has served the ${what} for ${this.#timeoutMs} ms: ${why}`;

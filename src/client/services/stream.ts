@@ -4,11 +4,18 @@
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { Caller } from '../core/attempts.ts';
-import { callServers, pauseMsOf } from '../core/calling.ts';
+import { credentialsOf } from '../core/calling.ts';
 import { tokenOf, withToken } from '../core/credentials.ts';
-import { type SentEvent, sentEvents } from '../core/event-stream.ts';
-import { afterTurn, alarm, pause, stopwatch } from '../core/runtime.ts';
-import { type Reply, send } from '../core/sending.ts';
+import {
+  awaitsToken,
+  openStream,
+  reopeningMsOf,
+  type SentEvent,
+  sentEvents,
+} from '../core/event-stream.ts';
+import { LongRequest } from '../core/long-requests.ts';
+import { afterTurn, alarm, jittered, pause, stopwatch, tab } from '../core/runtime.ts';
+import { send } from '../core/sending.ts';
 import { noteFailure, type Server } from '../core/servers.ts';
 import { errorIn, fieldsIn, timePassed } from '../protocol/answers.ts';
 import { mayPass, type Source, type StreamRequest, streamPath } from '../protocol/streams.ts';
@@ -16,6 +23,8 @@ import { endingOf } from './calls.ts';
 
 /** A live query or a subscription, as the stream sees it. */
 export interface Reader {
+  /** It waits for a token or for room on a node, which at a first attempt shows a mistake. */
+  readonly isPatient: boolean;
   /** Where it stands now. */
   source(): Omit<Source, 'id'>;
   onNotice(value: string | undefined, cursor: string | undefined): void;
@@ -28,6 +37,10 @@ export interface Reader {
 const healthyMs = 15_000;
 /** If a node cannot serve one reader, the others get so long before the next node is tried. */
 const moveMs = 1_000;
+/** The same if the reader needs room on a node, or a hook that works again. */
+const slowMoveMs = 4_000;
+/** Milliseconds of silence after which a node counts as lost. It speaks every five seconds. */
+const silenceMs = 12_000;
 /** Milliseconds for the answer to a change. */
 const changeMsMax = 2_000;
 /** A load balancer may need several tries to find the node. They pay if there are many readers. */
@@ -40,6 +53,10 @@ interface Connection {
   readonly readers: Map<number, Reader>;
   readonly ids: Map<Reader, number>;
   nextId: number;
+  /** The readers that have had no notice on this connection. */
+  readonly unserved: Set<Reader>;
+  /** It has ended so that other tabs can use the browser's connection. */
+  hasMadeRoom: boolean;
   /** What the node is yet to be told. */
   readonly added: Set<Reader>;
   removed: number[];
@@ -58,8 +75,10 @@ export class ClientStream {
   #connection: Connection | undefined;
   #further: ClientStream | undefined;
   #isRunning = false;
-  /** Fires when the last reader has gone. */
-  #idle = new AbortController();
+  readonly #request = new LongRequest();
+  /** Ends the pause between two connections. */
+  #pausing = new AbortController();
+  #isPolling = false;
 
   constructor(caller: Caller) {
     this.#caller = caller;
@@ -69,6 +88,8 @@ export class ClientStream {
     this.#readers.add(reader);
     reader.onGap(undefined);
     this.#connection?.added.add(reader);
+    this.#connection?.unserved.add(reader);
+    if (this.#isPolling) this.#pausing.abort();
     if (this.#isRunning) void this.#change();
     else void this.#run();
   }
@@ -78,6 +99,7 @@ export class ClientStream {
     if (!this.#readers.delete(reader)) return this.#further?.remove(reader);
     const id = connection?.ids.get(reader);
     connection?.added.delete(reader);
+    connection?.unserved.delete(reader);
     if (connection !== undefined && id !== undefined) {
       connection.ids.delete(reader);
       connection.readers.delete(id);
@@ -85,65 +107,97 @@ export class ClientStream {
     }
     if (this.#readers.size > 0) return void this.#change();
     connection?.ending.abort();
-    this.#idle.abort();
+    this.#pausing.abort();
   }
 
   /** Never rejects. It ends with the last reader, and so does not keep a process alive. */
   async #run(): Promise<void> {
     this.#isRunning = true;
+    // A browser may keep a connection of the network that it has lost.
+    const stopListening = tab.onOffline(() => this.#connection?.ending.abort());
     for (let failedCount = 0; this.#readers.size > 0; ) {
       await new Promise<void>(afterTurn);
       const ageMs = stopwatch();
       const connection = newConnection();
       this.#connection = connection;
-      this.#idle = new AbortController();
+      this.#pausing = new AbortController();
       const error = await this.#follow(connection).catch((thrown: unknown) => thrown);
       const isReplaced = connection.ending.signal.aborted;
       connection.ending.abort();
       connection.cancelMove?.();
       this.#connection = undefined;
-      const reason = !isReplaced && isKommanderError(error) ? error : undefined;
-      // A stream that has lost its token is opened again, because a function may give a new one.
-      const isFinal = reason === undefined || (!mayPass(reason) && connection.server === undefined);
-      const isLacking = reason?.code === 'ROUTE_NOT_FOUND';
-      for (const reader of [...this.#readers]) {
-        if (isLacking && namesOf(reader) !== connection.firstNames) continue;
-        if (isReplaced || !isFinal) reader.onGap(reason);
-        else reader.onEnd(error as KommanderError);
+      if (connection.hasMadeRoom) {
+        failedCount = 0;
+        await this.#pauseForOtherTabs();
       }
-      if (isReplaced || (isLacking && isFinal)) continue;
+      if (isReplaced || connection.hasMadeRoom) {
+        for (const reader of this.#readers) reader.onGap(undefined);
+        continue;
+      }
+      if (!this.#takeFailure(connection, error)) continue;
       if (connection.server !== undefined) noteFailure(connection.server);
       failedCount = ageMs() < healthyMs ? failedCount + 1 : 0;
-      await pause(pauseMsOf(failedCount), this.#idle.signal);
+      await pause(reopeningMsOf(failedCount, error), this.#pausing.signal);
     }
+    stopListening();
+    this.#request.end();
     this.#isRunning = false;
+  }
+
+  async #pauseForOtherTabs(): Promise<void> {
+    this.#isPolling = true;
+    await pause(this.#request.pauseMs, this.#pausing.signal);
+    this.#isPolling = false;
+  }
+
+  /** Tells the readers why a connection has ended. @returns whether the next one needs a pause */
+  #takeFailure({ server, firstNames }: Connection, error: unknown): boolean {
+    const readers = [...this.#readers];
+    const reason = isKommanderError(error) ? error : undefined;
+    // A stream that has lost its token is opened again, because a function may give a new one.
+    const isFinal = reason === undefined || (!mayPass(reason) && server === undefined);
+    // These errors are the fault of some readers, and the others go on at once.
+    let blamed: readonly Reader[] | undefined;
+    if (reason?.code === 'ROUTE_NOT_FOUND')
+      blamed = readers.filter((reader) => namesOf(reader) === firstNames);
+    else if (reason?.code === 'BODY_TOO_LARGE') blamed = largestOf(readers);
+    for (const reader of blamed ?? readers) {
+      const waits = reader.isPatient && awaitsToken(this.#caller, reason);
+      if (isFinal && !waits) reader.onEnd(error as KommanderError);
+      else reader.onGap(reason);
+    }
+    return blamed === undefined || !isFinal;
   }
 
   /** @throws why the connection has ended */
   async #follow(connection: Connection): Promise<never> {
     const caller = this.#caller;
-    const { signal } = connection.ending;
+    const { ending, unserved } = connection;
+    const { signal } = ending;
     const [first] = this.#readers;
-    if (first === undefined) connection.ending.abort();
+    if (first === undefined) ending.abort();
     else connection.firstNames = namesOf(first);
     const request = {
       method: 'POST',
       path: () => streamPath,
       headers: () => headers,
       body: JSON.stringify({ add: sourcesOf(connection, this.#readers) } satisfies StreamRequest),
-      take: streamIn,
       // As for a call of a service, a node that lacks a name is not the last one asked.
       leader: () => undefined,
     } as const;
     signal.throwIfAborted();
-    // Only `fetch` gives a stream.
     const limits = { signal, timeoutMs: caller.attemptMs };
-    const streaming = { ...caller, fetch: caller.fetch ?? fetch };
-    const { server, body } = await callServers(streaming, request, limits);
+    const { server, body, isOnSocket } = await openStream(caller, request, limits);
     connection.server = server;
     if (signal.aborted) await body.cancel();
     signal.throwIfAborted();
-    for await (const event of sentEvents(server.url, body, signal)) {
+    this.#request.noteAnswer(server.origin, isOnSocket);
+    const mayEnd = (): boolean => unserved.size === 0 && !this.#request.mayStayOpen;
+    const onEnded = (): void => {
+      connection.hasMadeRoom = true;
+    };
+    const reading = this.#request.isLimited ? { silenceMs, mayEnd, onEnded } : { silenceMs };
+    for await (const event of sentEvents(server.url, body, signal, reading)) {
       if (signal.aborted) break;
       if (event.event === 'failure') throw errorIn(server.url, 200, event.data ?? '');
       if (event.event === 'open') {
@@ -194,9 +248,8 @@ export class ClientStream {
           this.#tryTell(connection, change, own),
         );
       for (let count = 0; count <= tryCount; count++) {
-        const credentials = token && { authorization: `Bearer ${token}` };
         const message = { method: 'POST', path: streamPath, body };
-        const all = { ...headers, ...credentials };
+        const all = { ...headers, ...credentialsOf(token) };
         const sending = send(caller.fetch, server as Server, { ...message, headers: all });
         cancel();
         cancel = alarm(changeMsMax, ending.signal, () => sending.abort(timePassed(changeMsMax)));
@@ -214,8 +267,15 @@ export class ClientStream {
 
 function newConnection(): Connection {
   return {
-    ...{ ending: new AbortController(), readers: new Map(), ids: new Map(), nextId: 0 },
-    ...{ added: new Set(), removed: [], isChanging: false },
+    ending: new AbortController(),
+    readers: new Map(),
+    ids: new Map(),
+    nextId: 0,
+    unserved: new Set(),
+    hasMadeRoom: false,
+    added: new Set(),
+    removed: [],
+    isChanging: false,
   };
 }
 
@@ -224,19 +284,19 @@ function namesOf(reader: Reader): string {
   return JSON.stringify([kind, service, name]);
 }
 
+function largestOf(readers: readonly Reader[]): Reader[] {
+  const lengthOf = (reader: Reader): number => reader.source().input?.length ?? 0;
+  return readers.toSorted((one, other) => lengthOf(other) - lengthOf(one)).slice(0, 1);
+}
+
 function sourcesOf(connection: Connection, readers: Iterable<Reader>): Source[] {
   return Array.from(readers, (reader) => {
     const id = connection.nextId++;
     connection.readers.set(id, reader);
     connection.ids.set(reader, id);
+    connection.unserved.add(reader);
     return { id, ...reader.source() };
   });
-}
-
-async function streamIn({ headers, body }: Reply, server: Server) {
-  if (body && headers.get('content-type')?.startsWith('text/event-stream')) return { server, body };
-  await body?.cancel();
-  return undefined;
 }
 
 function takeNotice(
@@ -250,14 +310,17 @@ function takeNotice(
   const text = (given: unknown): string | undefined =>
     typeof given === 'string' ? given : undefined;
   if (reader === undefined) return;
+  connection.unserved.delete(reader);
   if (fields === undefined) return reader.onNotice(text(value), text(cursor));
   const error = endingOf(Object(fields))?.error ?? malformedStream();
   // Each stream keeps its first reader, so there are never more streams than readers.
   if (error.code === 'ROUTE_NOT_FOUND' && id !== 0) return passOn(reader);
-  if (!mayPass(error) || error.code === 'QUEUE_FULL') return reader.onEnd(error);
+  const needsPatience = error.code === 'QUEUE_FULL' || error.details.reason === 'authorize-failed';
+  if (needsPatience ? !reader.isPatient : !mayPass(error)) return reader.onEnd(error);
   reader.onGap(error);
   noteFailure(server as Server, false);
-  connection.cancelMove ??= alarm(moveMs, undefined, () => ending.abort());
+  const delayMs = needsPatience ? jittered(slowMoveMs) : moveMs;
+  connection.cancelMove ??= alarm(delayMs, undefined, () => ending.abort());
 }
 
 export function malformedStream(cause?: unknown): KommanderError {

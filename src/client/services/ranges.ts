@@ -1,33 +1,27 @@
-// What a client has learnt of one service from the answers to its calls: which names are queries,
-// where inputs have their keys, and who leads which range. All of it is a guess, which the node
-// checks.
+// Who leads which range of one service, as the answers to its calls have told. It is a guess, which
+// the node checks.
 
 import { type Hashes, hashEnd, hashOfKey, type KeyRouting } from '../../cluster/hash-ranges.ts';
-import type { Suspicion } from '../core/holding.ts';
-import { rangePattern } from '../core/servers.ts';
+import type { Gathering } from '../core/grouping.ts';
+import { rangePattern } from '../core/key-leaders.ts';
 import type { LeaderHint } from '../protocol/batch.ts';
 import { keyAt, type ServiceOutcome } from '../protocol/services.ts';
 
-export interface ServiceRange extends Hashes {
+export interface ServiceRange extends Hashes, Gathering {
   readonly text: string;
   readonly version: number;
   leader: string;
 }
 
-export class ServiceRoutes {
-  /** Of the commands and queries that have answered. */
-  readonly names: Map<string, Pick<ServiceOutcome, 'isQuery' | 'keyPath'>> = new Map();
-  /** Of the queries that have had no answer from a server. */
-  readonly suspicions: Map<string, Suspicion> = new Map();
+export class ServiceRanges {
   /** They do not overlap. */
   #ranges: ServiceRange[] = [];
   #keyRouting: KeyRouting = 'key';
 
   /** Undefined if the key cannot be guessed. */
-  hashOf(name: string, input: unknown): number | undefined {
+  hashOf(input: unknown, path: ServiceOutcome['keyPath']): number | undefined {
     const first = this.#ranges[0];
     if (first?.fromHash === 0 && first.endHash === hashEnd) return 0;
-    const path = this.names.get(name)?.keyPath;
     const key = path && keyAt(input, path);
     return key === undefined ? undefined : hashOfKey(key, this.#keyRouting);
   }

@@ -12,9 +12,9 @@ import {
 } from '../../../test/support/scripted-client.ts';
 import { hashEnd } from '../../cluster/hash-ranges.ts';
 import type { ClientOptions, WriteOptions } from '../api.ts';
+import { groupCharsMax } from '../core/grouping.ts';
+import { unbatchedMs } from '../core/servers.ts';
 import { batchLimits, type Group, type Operation } from '../protocol/batch.ts';
-import { unbatchedMs } from './batching.ts';
-import { groupCharsMax } from './grouping.ts';
 
 const operationsOf = ({ init }: Sent): (Operation | Group)[] =>
   init.method === 'POST'

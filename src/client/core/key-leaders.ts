@@ -1,0 +1,89 @@
+// Who leads which keys of the server, and the recipes, as far as earlier answers have told.
+
+import { type Hashes, hashEnd, hashOfKey, type KeyRouting } from '../../cluster/hash-ranges.ts';
+import type { LeaderHint } from '../protocol/batch.ts';
+
+/**
+ * Equal parts of all hashes, with one leader each. Where two partitions share a part, some requests
+ * are forwarded.
+ */
+const slotCount = 16_384;
+export const rangePattern: RegExp = /^(key|prefix) (\d{1,10}) (\d{1,10})$/;
+
+/** Stands for the partition of the recipes. No key is empty. */
+export const recipesKey = '';
+
+/** The hashes that a partition has owned in one version of its range. */
+export interface KnownRange extends Hashes {
+  readonly version: number;
+  /** @see Gathering */
+  openGroup?: object | undefined;
+}
+
+export class KeyLeaders {
+  /** The node that leads the partition of the recipes, as the last answer has told. */
+  recipesLeader: string | undefined;
+  /** Milliseconds since a cluster with an earlier release has refused a group. */
+  groupRefusalAgeMs: (() => number) | undefined;
+  /** Node ids by slot. */
+  readonly #leaders = Array<string | undefined>(slotCount);
+  /** Leaders by range: hints that `#leaders` agrees with. At most `slotCount`. */
+  readonly #hints = new Map<string, string>();
+  /** By slot, as the last answer to a batch has told. */
+  readonly #ranges = Array<KnownRange | undefined>(slotCount);
+  #keyRouting: KeyRouting = 'key';
+
+  /** @param key undefined: any node will do */
+  leaderOf(key: string | undefined): string | undefined {
+    if (key === recipesKey) return this.recipesLeader;
+    return key && this.#leaders[slotOf(hashOfKey(key, this.#keyRouting))];
+  }
+
+  /** Learns from the answer to a request for a key. */
+  noteHeaders(headers: Pick<Headers, 'get'>): void {
+    const leader = headers.get('kommander-leader');
+    if (leader !== null) this.noteLeader({ leader, range: headers.get('kommander-range') ?? '' });
+  }
+
+  noteLeader({ leader, range }: LeaderHint): void {
+    const hints = this.#hints;
+    if (hints.get(range) === leader) return;
+    const parts = rangePattern.exec(range);
+    if (parts === null) return;
+    this.#keyRouting = parts[1] as KeyRouting;
+    const [first, last] = [slotOf(Number(parts[2])), slotOf(Number(parts[3]) - 1)];
+    // The slots at the ends may be shared with neighbours.
+    const isChange = this.#leaders.slice(first + 1, last).some((known) => known !== leader);
+    if (isChange || hints.size >= slotCount) hints.clear();
+    this.#leaders.fill(leader, first, last + 1);
+    hints.set(range, leader);
+  }
+
+  noteRange({ range, rangeVersion: version }: LeaderHint): void {
+    const parts = typeof version === 'number' ? rangePattern.exec(range) : null;
+    if (version === undefined || parts === null) return;
+    const [fromHash, endHash] = [Number(parts[2]), Number(parts[3])];
+    const known = this.#ranges[slotOf((fromHash + endHash) / 2)];
+    if (known?.version === version && known.fromHash === fromHash && known.endHash === endHash)
+      return;
+    this.#ranges.fill({ fromHash, endHash, version }, slotOf(fromHash), slotOf(endHash - 1) + 1);
+  }
+
+  /** The range of a key, if an answer has told it. It may be outdated. */
+  rangeOf(key: string): KnownRange | undefined {
+    const hash = hashOfKey(key, this.#keyRouting);
+    const range = this.#ranges[slotOf(hash)];
+    return range && hash >= range.fromHash && hash < range.endHash ? range : undefined;
+  }
+
+  /** Until the next answer about the range, its writes go alone. */
+  forgetRange(range: KnownRange): void {
+    const lastSlot = slotOf(Math.min(range.endHash, hashEnd) - 1);
+    for (let slot = slotOf(range.fromHash); slot <= lastSlot; slot++)
+      if (this.#ranges[slot] === range) this.#ranges[slot] = undefined;
+  }
+}
+
+function slotOf(hash: number): number {
+  return Math.floor((hash / hashEnd) * slotCount);
+}

@@ -1,0 +1,80 @@
+// A browser opens six connections to a server that speaks HTTP/1.1, for all its tabs together, and
+// a request that stays open takes one. So the tabs tell each other of such requests. Only the first
+// few stay open, those of visible tabs first. The others end once they have what is new, and ask
+// again after a pause. Nothing here is needed for a correct answer, so a lost message does no harm.
+
+import { randomId, speaksHttp2, tab, wallMs } from './runtime.ts';
+
+/** Requests that stay open to one origin. The other connections are for calls, and for polling. */
+export const openRequestsMax = 3;
+/** Milliseconds between two requests that may not stay open. */
+export const pollingMs = { visible: 1_000, hidden: 3_000 } as const;
+
+const channelName = 'kommander long requests';
+
+interface Claim {
+  readonly id: string;
+  /** Of the server. Undefined: the request takes no connection, or has ended. */
+  readonly origin: string | undefined;
+  /** The highest stay open. */
+  readonly rank: number;
+}
+
+/** A stream or a wait, through all the requests that it makes. It does nothing outside browsers. */
+export class LongRequest {
+  #own: Claim = { id: randomId(), origin: undefined, rank: 0 };
+  readonly #others = new Map<string, Claim>();
+  #channel: BroadcastChannel | undefined;
+  #stopListening: (() => void) | undefined;
+
+  /** Whether its requests take a connection that tabs share. */
+  get isLimited(): boolean {
+    return this.#own.origin !== undefined;
+  }
+
+  get mayStayOpen(): boolean {
+    const own = this.#own;
+    const isAhead = ({ id, origin, rank }: Claim): boolean =>
+      origin === own.origin && (rank === own.rank ? id > own.id : rank > own.rank);
+    return [...this.#others.values()].filter(isAhead).length < openRequestsMax;
+  }
+
+  get pauseMs(): number {
+    return tab.isHidden() ? pollingMs.hidden : pollingMs.visible;
+  }
+
+  /** Notes where its latest request has gone. */
+  noteAnswer(origin: string, isOnSocket: boolean | undefined): void {
+    if (!tab.hasOthers() || isOnSocket || speaksHttp2(origin)) return this.end();
+    if (origin === this.#own.origin) return;
+    this.#own = { ...this.#own, origin };
+    if (this.#channel !== undefined) return this.#channel.postMessage(this.#own);
+    this.#channel = new BroadcastChannel(channelName);
+    this.#channel.onmessage = ({ data }) => this.#hear(data as Claim);
+    this.#stopListening = tab.onChange((isGone) => this.#claim(isGone));
+    this.#claim(false);
+  }
+
+  /** Idempotent. */
+  end(): void {
+    this.#own = { ...this.#own, origin: undefined };
+    this.#channel?.postMessage(this.#own);
+    this.#channel?.close();
+    this.#channel = undefined;
+    this.#stopListening?.();
+    this.#others.clear();
+  }
+
+  #claim(isGone: boolean): void {
+    // A tab that is no longer seen keeps its place before those that were hidden earlier.
+    const rank = wallMs() / (tab.isHidden() ? 2 : 1);
+    this.#own = { ...this.#own, rank };
+    this.#channel?.postMessage(isGone ? { ...this.#own, origin: undefined } : this.#own);
+  }
+
+  #hear(claim: Claim): void {
+    if (claim.origin === undefined) return void this.#others.delete(claim.id);
+    if (!this.#others.has(claim.id)) this.#channel?.postMessage(this.#own);
+    this.#others.set(claim.id, claim);
+  }
+}

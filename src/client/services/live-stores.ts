@@ -1,0 +1,175 @@
+// `follow`: a live query as a store that a page draws. Unlike an iterator, it can say that its
+// answer is out of date, and so it need never give up. Components ask for a store whenever they
+// render, so that must cost nothing, and all stores of one query and input share one reader.
+
+import { must } from '../../base/assert.ts';
+import { isKommanderError, type KommanderError } from '../../base/errors.ts';
+import { tokenThrew } from '../core/credentials.ts';
+import { alarm } from '../core/runtime.ts';
+import type { Source } from '../protocol/streams.ts';
+import { unpackValue } from '../protocol/values.ts';
+import { type ClientStream, malformedStream, type Reader } from './stream.ts';
+import type { LiveState, LiveStore } from './stream-api.ts';
+
+/**
+ * Milliseconds without a node for which an answer still counts as current, so that a page does not
+ * flicker whenever its stream changes its token or its node.
+ */
+export const graceMs = 2_000;
+
+type Wanted = Omit<Source, 'id'>;
+type State = LiveState<unknown>;
+type Listener = (state: State) => void;
+/** @returns what takes it back @throws QUEUE_FULL, NODE_CLOSED */
+type Admit = (reader: Reader) => () => void;
+
+const unanswered: State = {
+  isCurrent: false,
+  answer: undefined,
+  error: undefined,
+  hasEnded: false,
+};
+
+export class LiveStores {
+  readonly #stream: ClientStream;
+  readonly #admit: Admit;
+  /** Those that have subscribers, by the JSON of what they want. */
+  readonly #followed = new Map<string, { store: LiveStore<unknown>; reader: StoreReader }>();
+
+  constructor(stream: ClientStream, admit: Admit) {
+    this.#stream = stream;
+    this.#admit = admit;
+  }
+
+  storeOf(wanted: Wanted): LiveStore<unknown> {
+    const id = JSON.stringify(wanted);
+    const store: LiveStore<unknown> = this.#followed.get(id)?.store ?? {
+      getSnapshot: () => this.#followed.get(id)?.reader.state ?? unanswered,
+      subscribe: (listener) => {
+        if (!this.#followed.has(id))
+          this.#followed.set(id, { store, reader: new StoreReader(this.#stream, wanted) });
+        return this.#subscribe(id, listener);
+      },
+    };
+    return store;
+  }
+
+  #subscribe(id: string, listener: Listener): () => void {
+    const { reader } = must(this.#followed.get(id), 'a store is noted before its subscriber');
+    // One function may subscribe twice.
+    const own: Listener = (state) => listener(state);
+    reader.begin(this.#admit);
+    reader.listeners.add(own);
+    tell(own, reader.state);
+    return () => {
+      reader.listeners.delete(own);
+      // React ends a subscription and begins the next one in one step.
+      queueMicrotask(() => {
+        if (reader.listeners.size > 0 || this.#followed.get(id)?.reader !== reader) return;
+        this.#followed.delete(id);
+        reader.stop();
+      });
+    };
+  }
+}
+
+class StoreReader implements Reader {
+  readonly isPatient = true;
+  readonly listeners = new Set<Listener>();
+  state = unanswered;
+  readonly #stream: ClientStream;
+  readonly #wanted: Wanted;
+  /** The text and the cursor of the answer. */
+  #text: string | undefined;
+  #cursor: string | undefined;
+  /** Present while it is in the stream. */
+  #release: (() => void) | undefined;
+  #cancelGrace: (() => void) | undefined;
+  /** Why it has no node. */
+  #reason: KommanderError | undefined;
+
+  constructor(stream: ClientStream, wanted: Wanted) {
+    this.#stream = stream;
+    this.#wanted = wanted;
+  }
+
+  /** Joins the stream, unless it is there. */
+  begin(admit: Admit): void {
+    if (this.#release !== undefined) return;
+    try {
+      this.#release = admit(this);
+    } catch (error) {
+      return this.onEnd(error);
+    }
+    this.#stream.add(this);
+  }
+
+  stop(): void {
+    this.#endGap();
+    this.#stream.remove(this);
+    this.#release?.();
+    this.#release = undefined;
+  }
+
+  source(): Wanted {
+    return { ...this.#wanted, after: this.#cursor };
+  }
+
+  onNotice(text: string | undefined, cursor: string | undefined): void {
+    let { answer } = this.state;
+    const isNew = text !== undefined && text !== this.#text;
+    try {
+      if (isNew) answer = unpackValue(text);
+    } catch (cause) {
+      return this.onEnd(malformedStream(cause));
+    }
+    this.#endGap();
+    this.#text = text ?? this.#text;
+    this.#cursor = cursor;
+    if (isNew || !this.state.isCurrent)
+      this.#set({ isCurrent: true, answer, error: undefined, hasEnded: false });
+  }
+
+  onGap(reason: KommanderError | undefined): void {
+    // An outage that lasts must not draw the page anew at each attempt.
+    if (reason !== undefined && reason.message !== this.#reason?.message) this.#reason = reason;
+    if (this.state.isCurrent)
+      this.#cancelGrace ??= alarm(graceMs, undefined, () => this.#setOutdated(this.#reason, false));
+    else this.#setOutdated(this.#reason, false);
+  }
+
+  onEnd(error: unknown): void {
+    this.stop();
+    this.#setOutdated(isKommanderError(error) ? error : tokenThrew(error), true);
+  }
+
+  #endGap(): void {
+    this.#cancelGrace?.();
+    this.#cancelGrace = undefined;
+    this.#reason = undefined;
+  }
+
+  #setOutdated(error: KommanderError | undefined, hasEnded: boolean): void {
+    const { state } = this;
+    if (state.isCurrent || state.error !== error || state.hasEnded !== hasEnded)
+      this.#set({ isCurrent: false, answer: state.answer, error, hasEnded });
+  }
+
+  #set(state: State): void {
+    this.state = state;
+    // A listener may add or remove others, or change the state again.
+    for (const listener of [...this.listeners])
+      if (this.listeners.has(listener) && this.state === state) tell(listener, state);
+  }
+}
+
+/** The error of a listener is uncaught, as in any event, and does not end the client's stream. */
+function tell(listener: Listener, state: State): void {
+  try {
+    listener(state);
+  } catch (error) {
+    queueMicrotask(() => {
+      throw error;
+    });
+  }
+}
