@@ -148,12 +148,20 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'base/json-flaws',
     'base/on-abort',
     'base/shown-json',
+    'base/wait-unless',
     'base/wording',
     'http/option',
     'recipes/http/group',
   ],
-  // As a user's code, with two utilities that know nothing of a node.
-  workflows: ['index', 'client/with-recipes', 'base/assert', 'base/durations', 'base/wording'],
+  // As a user's code, with utilities that know nothing of a node.
+  workflows: [
+    'index',
+    'client/with-recipes',
+    'base/assert',
+    'base/durations',
+    'base/wait-unless',
+    'base/wording',
+  ],
   'recipes/http': ['index', 'base', 'net/index', 'http', 'client/protocol/', 'recipes'],
   dashboard: ['index', 'http', 'recipes', 'workflows/index', 'workflows/service/timeline'],
   // As the server, whose options it reads.

@@ -3,11 +3,12 @@
 // refuses new requests and answers pending ones before the node hands leadership over.
 
 import { must } from '../base/assert.ts';
+import { waitUnless } from '../base/wait-unless.ts';
 import type { KommanderNode, OwnNode } from '../node/shared/api/node.ts';
 import type { NodeOptions } from '../node/shared/api/options.ts';
 import type { Life } from '../node/shared/life.ts';
 import { nodeOptionTable } from '../node/shared/options.ts';
-import { lifeOf } from '../node/shared/own-node.ts';
+import { isCutOff, lifeOf } from '../node/shared/own-node.ts';
 import type { Observer } from '../ports/observer.ts';
 import { guardedObserver } from '../ports/observer.ts';
 import { systemClock } from '../time/system-clock.ts';
@@ -18,6 +19,8 @@ import type { Attached, ServerStart } from './group.ts';
 
 /** Milliseconds for pending requests to finish when the port closes. */
 const drainMsMax = 5_000;
+/** Milliseconds to send the errors that the closed node has given to the remaining requests. */
+const lastAnswersMsMax = 250;
 
 export interface NodeBehindPort<Given> {
   readonly api: HttpApi<Given>;
@@ -60,7 +63,15 @@ export async function openBehindPort<Given>(
     ...parts.givenFor(node),
   });
   const life = lifeOf(node);
-  life.attach({ beforeClose: () => api.drain(drainMsMax), afterClose: () => api.close() });
+  life.attach({
+    async beforeClose() {
+      await waitUnless(clock, api.drain(drainMsMax), () => isCutOff(node));
+    },
+    async afterClose() {
+      await api.drain(lastAnswersMsMax);
+      await api.close();
+    },
+  });
   return { node, life };
 }
 

@@ -65,6 +65,7 @@ import {
   isLeading,
   isServedHere,
   LocalOrigin,
+  lacksQuorum,
   leaderNode,
   markDirty,
   membershipProposal,
@@ -226,6 +227,7 @@ export function nodeOf(layers: Layers): KommanderNode {
     },
     _readLog: (range) => layers.replicas.wal.read(range),
     _life: layers.life,
+    _lacksQuorum: (partitionId) => lacksQuorum(layers.replicas, partitionId),
     // oxlint-disable-next-line typescript/no-deprecated -- This implements it.
     changeMembership: (partitionId, changes, options) =>
       waiting<MembershipResult>(

@@ -132,6 +132,7 @@ export interface ThreadHandlers {
   abort(signalId: number): void;
   ask(name: keyof SyncMethods, given: unknown[]): unknown;
   stats(adapter: AdapterName): unknown;
+  lacksQuorum(partitionId: PartitionId | undefined): boolean;
   picture(): Picture;
   /** The next change is announced by `mapChanged`. */
   map(): PartitionMap;

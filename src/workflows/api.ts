@@ -58,6 +58,7 @@ export interface Worker {
   /**
    * Begins no further step, waits for those that run, and hands its runs to other workers. After
    * `timeoutMs` (30,000) it aborts the steps instead, and their runs go on when the lease ends.
+   * Unless `timeoutMs` is given, it does so early on a node that has lost its quorum.
    */
   stop(options?: { readonly timeoutMs?: number }): Promise<void>;
 }

@@ -58,6 +58,8 @@ const lingerMs = 1_000;
 export class Link {
   readonly service: Calls;
   readonly clock: Clock;
+  /** Whether a clean stop would wait for the service in vain. A client cannot tell. */
+  readonly lacksQuorum: () => boolean;
   readonly #subscribe: (signal: AbortSignal) => Items;
   readonly #onClosed: () => void;
   readonly #listeners = new Set<(news: News) => void>();
@@ -70,6 +72,7 @@ export class Link {
       throw invalid('give openWorkflows a node or a client');
     const from = { query: 'backlogs' } as const;
     this.#onClosed = onClosed;
+    this.lacksQuorum = () => (source as { _lacksQuorum?(): boolean })._lacksQuorum?.() === true;
     if ('nodeId' in source) {
       this.service = callsOf(serviceOf(source), (input) => input);
       this.clock = source.clock ?? systemClock;

@@ -64,6 +64,7 @@ export { noLeader } from './leadership/errors.ts';
 export { handLeadershipOver, until } from './leadership/handing-over.ts';
 export { callLeader, expectLeader, ledPartition, searchLeader } from './leadership/leader-calls.ts';
 export { submitLeaderWait, submitTransfer } from './leadership/leadership.ts';
+export { lacksQuorum } from './leadership/quorum.ts';
 export { graceMs, tickLedgers } from './ledger/expiry.ts';
 export { fingerprintOf, hasFingerprint } from './ledger/fingerprint.ts';
 export {

@@ -274,6 +274,7 @@ export {
   type NodeSettings,
   usualCheckpoint,
 } from './options.ts';
+export { isCutOff } from './own-node.ts';
 export type { Instruments, Probe, Telemetry, WriteTrace } from './state/telemetry.ts';
 export {
   appendAll,

@@ -1,8 +1,13 @@
-// How the library's own parts get from a public node to its `Life`.
+// What the library's own parts need of a node for its end, and the public type leaves out.
 
 import { must } from '../../base/assert.ts';
 import type { KommanderNode, OwnNode } from './api/node.ts';
 import type { Life } from './life.ts';
+
+/** As `OwnNode._lacksQuorum`, for all partitions. */
+export function isCutOff(node: KommanderNode): boolean {
+  return (node as OwnNode)._lacksQuorum?.() === true;
+}
 
 export function lifeOf(node: KommanderNode): Life {
   return must((node as OwnNode)._life, 'every node of the library has a life');

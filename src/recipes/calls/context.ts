@@ -8,6 +8,7 @@ import {
   onAbort,
   type ReadOptions,
   type WaitOptions,
+  waitUnless,
 } from '../library.ts';
 import { anOption, type Operation, type OperationCall, optionsCheck } from '../operation.ts';
 
@@ -57,6 +58,8 @@ export interface Link {
   follow?(signal: AbortSignal, wake: () => void): Following;
   /** Whether a call that waits goes on after this error. */
   mayPass(error: KommanderError): boolean;
+  /** Whether a clean stop would wait for the partition in vain. A client cannot tell. */
+  readonly lacksQuorum?: () => boolean;
   /** Reports a failure that has no caller. */
   warn(message: string): void;
 }
@@ -163,6 +166,17 @@ export async function sleep(clock: Clock, ms: number, signal?: AbortSignal): Pro
   await promise;
   timer.cancel();
   stopListening();
+}
+
+/**
+ * Waits for work that ends something, unless its writes have no quorum. A lease that is not
+ * released expires.
+ *
+ * @returns whether the work has ended
+ */
+export function whileReachable(context: Context, work: Promise<unknown>): Promise<boolean> {
+  const { clock, lacksQuorum } = context;
+  return lacksQuorum === undefined ? work.then(() => true) : waitUnless(clock, work, lacksQuorum);
 }
 
 export function aborted(signal: AbortSignal | undefined): KommanderError {

@@ -1,7 +1,7 @@
 // The clean stop of work that runs the application's code: a worker of a queue, or a schedule.
 
 import { onAbort } from '../library.ts';
-import type { Context } from './context.ts';
+import { type Context, whileReachable } from './context.ts';
 import { checkPatience, type PatienceOptions } from './waiting.ts';
 
 export interface Stoppable {
@@ -12,18 +12,25 @@ export interface Stoppable {
   readonly ended: Promise<unknown>;
 }
 
-/** Resolves when the work has ended, or is given up. @throws INVALID_ARGUMENT */
+/**
+ * Resolves when the work has ended, or is given up. Unless the caller names a time, it is given up
+ * early if there is no quorum to store its outcome.
+ *
+ * @throws INVALID_ARGUMENT
+ */
 export async function stopPatiently(
-  { clock }: Context,
+  context: Context,
   { stopping, givingUp, ended }: Stoppable,
   patience: PatienceOptions = {},
 ): Promise<void> {
   checkPatience(patience);
   stopping.abort();
   const giveUp = (): void => givingUp.abort();
-  const timer = clock.setTimer(patience.timeoutMs ?? 30_000, giveUp);
+  const timer = context.clock.setTimer(patience.timeoutMs ?? 30_000, giveUp);
   const stopListening = onAbort(patience.signal, giveUp);
-  await Promise.race([ended, abortOf(givingUp.signal)]);
+  const over = Promise.race([ended, abortOf(givingUp.signal)]);
+  if (patience.timeoutMs !== undefined) await over;
+  else if (!(await whileReachable(context, over))) giveUp();
   timer.cancel();
   stopListening();
 }

@@ -8,7 +8,15 @@
 // therefore renewed at once, and is lost only if the renewal fails or the holder calls `isHeld`
 // meanwhile.
 
-import { aborted, type Context, ignoreFailure, pollMs, send, sleep } from '../calls/context.ts';
+import {
+  aborted,
+  type Context,
+  ignoreFailure,
+  pollMs,
+  send,
+  sleep,
+  whileReachable,
+} from '../calls/context.ts';
 import { checkPatience } from '../calls/waiting.ts';
 import { onAbort, type Timer, type WaitOptions } from '../library.ts';
 import { elapsedMs, type Moment, momentOf } from './moments.ts';
@@ -160,10 +168,13 @@ function hold(
 
   function giveBack(): Promise<void> {
     end('it was released');
-    releasing ??= send(context, release, { name, token }, { timeoutMs: leaseMs }).catch(
-      ignoreFailure,
-    );
+    releasing ??= sendRelease();
     return releasing;
+  }
+
+  async function sendRelease(): Promise<void> {
+    const sending = send(context, release, { name, token }, { timeoutMs: leaseMs });
+    await whileReachable(context, sending.catch(ignoreFailure));
   }
 
   const stopListening = onAbort(context.closed, () => end('the recipes were closed'));

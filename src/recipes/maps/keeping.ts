@@ -1,6 +1,6 @@
 // An entry of a map that lives as long as its process renews it, as in a registry of services.
 
-import { type Context, ignoreFailure, send, sleep } from '../calls/context.ts';
+import { type Context, ignoreFailure, send, sleep, whileReachable } from '../calls/context.ts';
 import { errorText, isKommanderError, onAbort, type WaitOptions } from '../library.ts';
 import { anOption, jsonTextOf, optionsCheck } from '../operation.ts';
 import { type Key, keep, remove } from './table.ts';
@@ -69,9 +69,9 @@ export async function keepAlive(
   }
 
   const renewing = keepRenewing();
-  const stop = (): Promise<void> => {
+  const stop = async (): Promise<void> => {
     stopping.abort();
-    return renewing;
+    await whileReachable(context, renewing);
   };
   context.stops.add(stop);
   return { stop, [Symbol.asyncDispose]: stop };

@@ -21,6 +21,11 @@ export interface NodeLink extends Link {
 
 export type NodeContext = Context & NodeLink;
 
+/** Every node has this private method. */
+interface QuorumAware {
+  _lacksQuorum?(partitionId: PartitionId | undefined): boolean;
+}
+
 /** @param versionMin every command waits for this version */
 export function linkOf(
   node: KommanderNode,
@@ -85,8 +90,20 @@ export function linkOf(
       const [status] = node.status({ fromPartition: partition.partitionId, limit: 1 }).partitions;
       return status?.stopped === undefined;
     },
+    lacksQuorum: () => lacksQuorum(node, partition),
     warn: (message) => process.emitWarning(message),
   };
+}
+
+function lacksQuorum(node: KommanderNode, partition: NodeLink['partition']): boolean {
+  let partitionId: PartitionId | undefined;
+  try {
+    partitionId = partition.partitionId;
+  } catch (error) {
+    // A partition that comes on demand may not exist yet.
+    if (!isKommanderError(error)) throw error;
+  }
+  return (node as QuorumAware)._lacksQuorum?.(partitionId) === true;
 }
 
 /** @throws INVALID_ARGUMENT, UNKNOWN_PARTITION */

@@ -7,9 +7,13 @@ import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import { errorCodeOf, stackOf } from '../../base/thrown.ts';
 import { usageError } from '../../base/usage-error.ts';
 import type { KommanderNode, MachineFactory, Observer } from '../../index.ts';
+import { systemClock } from '../../time/system-clock.ts';
 import type { Workflow } from '../../workflows/index.ts';
 import type { ServeOptions } from '../options/serve.ts';
 import { copyAdvice, isCopy } from './restored-copy.ts';
+
+/** Milliseconds for running steps at a stop. The node needs the rest for an orderly end. */
+const stepsMsMax = 8_000;
 
 /** What the server looks at of a result of `defineMachine`. */
 export interface DefinedMachine extends MachineFactory {
@@ -92,8 +96,12 @@ export async function workFor(
     onError: (error, run) =>
       observer({ level: 'warn', name: 'workflow-error', fields: { ...run, error } }),
   });
-  // The node needs the rest of the time for an orderly end.
-  return () => workflows.close({ timeoutMs: 8_000 });
+  return async () => {
+    // A time given to the first call would be waited for even without a quorum.
+    const timer = systemClock.setTimer(stepsMsMax, () => void workflows.close({ timeoutMs: 0 }));
+    await workflows.close();
+    timer.cancel();
+  };
 }
 
 /** Says in the words of the server why a directory cannot be opened with services alone. */

@@ -71,6 +71,7 @@ export function nodeProxy(parts: Parts): KommanderNode {
     nodeId,
     _readLog: (range) => thread.call('_readLog', [range]),
     _life: life,
+    _lacksQuorum: (id) => view.lacksQuorum(id),
     // oxlint-disable-next-line typescript/no-deprecated -- This implements it.
     changeMembership: proxied('changeMembership'),
     createPartition: proxied('createPartition'),

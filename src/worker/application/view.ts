@@ -1,6 +1,7 @@
 // Answers the synchronous getters of a node: the frequent ones from copies, and the others by
 // asking the node's thread. After that thread has ended, its last `Picture` answers.
 
+import { isKommanderError } from '../../base/errors.ts';
 import { unknownPartition } from '../../cluster/map-commands.ts';
 import type { PartitionMap } from '../../cluster/partition-map.ts';
 import type { NodeStatus, StatusOptions } from '../../node/shared/api/node.ts';
@@ -70,6 +71,16 @@ export class View {
     const leader = this.followed(partitionId);
     if (leader !== undefined || !this.#isLive) return leader;
     return this.#thread.ask('ask', 'leaderOf', [partitionId]) as NodeId | undefined;
+  }
+
+  /** It never throws, because timers call it. A thread that does not answer reaches nobody. */
+  lacksQuorum(partitionId: PartitionId | undefined): boolean {
+    try {
+      return this.#thread.ask('lacksQuorum', partitionId);
+    } catch (error) {
+      if (!isKommanderError(error)) throw error;
+      return true;
+    }
   }
 
   get<Name extends Exclude<keyof Picture, 'map'>>(name: Name, ...given: unknown[]): Picture[Name] {

@@ -9,6 +9,7 @@ import { noteIncident } from '../../node/api/diagnosis/incidents.ts';
 import type { Layers } from '../../node/layers.ts';
 import { nodeOf } from '../../node/node.ts';
 import { openLayers } from '../../node/opening.ts';
+import { lacksQuorum } from '../../node/replica/leadership/quorum.ts';
 import type { KommanderNode, LogHold } from '../../node/shared/api/node.ts';
 import type { Authenticate } from '../../ports/authenticate.ts';
 import type { BackupOptions } from '../../ports/backup-store.ts';
@@ -84,6 +85,7 @@ async function open(): Promise<Picture> {
     ...holdHandlers(node),
     ask: (name, given): unknown => Reflect.apply(node[name], node, given),
     stats: (name) => (adapters[name] as { stats(): unknown }).stats(),
+    lacksQuorum: (partitionId) => lacksQuorum(layers.replicas, partitionId),
     picture: () => pictureOf(layers, node),
     listen: (name, isWanted) => notices.listen(layers, name, isWanted),
     wantDurations: (isWanted) => notices.wantDurations(layers, isWanted),

@@ -2,6 +2,7 @@
 // renews its lease, and those in long steps are renewed together.
 
 import { must } from '../../base/assert.ts';
+import { waitUnless } from '../../base/wait-unless.ts';
 import { guardCommands } from '../../index.ts';
 import type { WorkerOptions } from '../api.ts';
 import type { Workflow } from '../definition.ts';
@@ -121,7 +122,10 @@ export class RunWorker implements Host {
     this.#stopped = stopped;
     for (const execution of this.#held.values()) execution.wake();
     if (timeoutMs === 0 || this.#usedCount === 0) abandon();
-    await stopped.promise;
+    if (patience.timeoutMs !== undefined) await stopped.promise;
+    // Without a quorum, no result can be stored and no run handed over.
+    else if (!(await waitUnless(this.link.clock, stopped.promise, this.link.lacksQuorum)))
+      abandon();
     timer.cancel();
     this.#onStopped();
   }

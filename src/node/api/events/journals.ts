@@ -4,13 +4,14 @@
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { SpanRange } from '../../../base/hash-spans.ts';
+import { waitUnless } from '../../../base/wait-unless.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { resultOf } from '../../../typed/commands/outcome.ts';
 import { type ConsumerStep, consumerCall } from '../../../typed/service/consumers.ts';
 import { type Call, callType, encodeCall } from '../../../typed/service/formats.ts';
 import type { WaitOptions } from '../../shared/index.ts';
-import { waited } from '../../shared/index.ts';
+import { isCutOff, waited } from '../../shared/index.ts';
 import { ask, versionAt } from '../routing/asking.ts';
 import type { MachineRange } from '../routing/machine-keys.ts';
 import type { ServiceAccess } from '../routing/service-access.ts';
@@ -108,9 +109,11 @@ export class Journals {
 
   /** As `report`, for a runner that ends. Without success, its items come again. */
   async reportOnce(range: SpanRange, step: ConsumerStep): Promise<void> {
-    const last = new Journals(this.access, { timeoutMs: this.access.owner.timing.attemptMs });
+    const { node, timing } = this.access.owner;
+    const last = new Journals(this.access, { timeoutMs: timing.attemptMs });
+    const writing = last.forEach(range, (part) => last.write(part, step));
     try {
-      await last.forEach(range, (part) => last.write(part, step));
+      await waitUnless(timing.clock, writing, () => isCutOff(node));
     } catch (error) {
       if (!isKommanderError(error)) throw error;
     }

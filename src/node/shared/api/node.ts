@@ -523,4 +523,9 @@ export interface OwnNode extends KommanderNode {
   readonly _readLog?: Wal['read'];
   /** For what must end with the node. */
   readonly _life?: Life;
+  /**
+   * For clean stops: whether a quorum of the partition, or else of every partition, has been out of
+   * reach for two election timeouts.
+   */
+  readonly _lacksQuorum?: (partitionId?: PartitionId) => boolean;
 }

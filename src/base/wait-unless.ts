@@ -1,0 +1,34 @@
+// Ends a wait that has become pointless. A clean stop waits for answers of the cluster in several
+// places, and without a quorum all their time limits would add up.
+
+/** Milliseconds between two looks at the condition. */
+const pollMs = 100;
+
+interface Timers {
+  setTimer(delayMs: number, callback: () => void): { cancel(): void };
+}
+
+/**
+ * Waits for `work`, but no longer once `isHopeless` is true. The work itself goes on then, and its
+ * outcome is ignored.
+ *
+ * @returns whether the work has ended
+ * @throws the error of `work`
+ */
+export async function waitUnless(
+  clock: Timers,
+  work: Promise<unknown>,
+  isHopeless: () => boolean,
+): Promise<boolean> {
+  const hopeless = Promise.withResolvers<boolean>();
+  const look = (): void => {
+    if (isHopeless()) hopeless.resolve(false);
+    else timer = clock.setTimer(pollMs, look);
+  };
+  let timer = clock.setTimer(pollMs, look);
+  try {
+    return await Promise.race([work.then(() => true), hopeless.promise]);
+  } finally {
+    timer.cancel();
+  }
+}
