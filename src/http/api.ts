@@ -6,6 +6,7 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo, Socket } from 'node:net';
 import { formatEndpoint } from '../base/endpoint.ts';
+import { type Carried, offerHeader } from '../client/protocol/socket.ts';
 import {
   listenAt,
   openTlsMaterial,
@@ -25,6 +26,8 @@ import { challengeOf, checkHttpListen, HttpGuard, type OptionNames } from './gua
 import { answerInvalidRequest } from './invalid-requests.ts';
 import { defaultHttpLimits, type HttpLimits } from './limits.ts';
 import { type MountedRoute, Mounts } from './mounts.ts';
+import { Sockets } from './sockets/sockets.ts';
+import { asksForSocket, claimUpgrades } from './sockets/upgrades.ts';
 import { certificateCheck, createTlsServer, type HttpTlsOptions } from './tls.ts';
 import type { TokenSource } from './tokens.ts';
 
@@ -46,6 +49,8 @@ export interface HttpApiOptions<Given = unknown> {
   readonly insecure?: boolean | undefined;
   /** Origins of the web pages that may use the API. Absent: none. */
   readonly origins?: readonly string[] | undefined;
+  /** What a WebSocket may carry. Absent: all requests, unless something in front may check them. */
+  readonly webSocket?: Carried | undefined;
   /** Read at every request until a node is attached. */
   readonly start?: ServerStart;
   /** Times the reports of refusals, and the reading of the token file. */
@@ -62,8 +67,15 @@ export interface HttpApi<Given = unknown> {
    * SERVER_STARTING.
    */
   attach(attached: Attached & Given): void;
-  /** Answers a request that another server has taken. Never rejects. */
-  readonly take: (request: IncomingMessage, response: ServerResponse) => Promise<void>;
+  /**
+   * Answers a request that another server has taken. Never rejects.
+   * @param isDirect no code of that server has seen the request
+   */
+  readonly take: (
+    request: IncomingMessage,
+    response: ServerResponse,
+    isDirect?: boolean,
+  ) => Promise<void>;
   /**
    * Reads other credentials of the same kinds, and returns the function that puts them to use.
    * @throws INVALID_OPTION
@@ -132,18 +144,33 @@ async function openApi<Given>(
     clock,
     observer,
     failureEvent: 'http-request-failed',
-    authorize: (request) => guard.check(request as IncomingMessage, parseTarget(request.url).path),
+    authorize: (request) => guard.check(request, parseTarget(request.url).path),
     answer: (route, context) => mounts.answer(route, context),
     errorHeaders: (error) =>
       error.code === 'NOT_AUTHENTICATED' ? { 'www-authenticate': challengeOf(error) } : {},
   });
-  const take: Take = (request, response, invite) => {
+  const connections = new HttpConnections(limits.connectionsMax);
+  const sockets = new Sockets({
+    limits,
+    connections,
+    pathHeads: mounts.sharedPathHeads,
+    hasTokens: options.tokens !== undefined,
+    carried: options.webSocket,
+    checkCaller: (upgrade) => guard.checkUpgrade(upgrade),
+    take: (request) => routes.takeCarried(request),
+  });
+  const take: Take = (request, response, { invite, isBehindMiddleware = false } = {}) => {
     if (mounts.isClosing) response.setHeader('connection', 'close');
+    if (asksForSocket(request))
+      return sockets
+        .accept(request, response, isBehindMiddleware)
+        .catch((error: unknown) => routes.refuse(request, response, error));
+    if (!mounts.isClosing)
+      response.setHeader(offerHeader, sockets.offerFor(request, isBehindMiddleware));
     if (origins.length > 0 && shareWithOrigins(sharing, request, response))
       return Promise.resolve();
     return routes.take(request, response, invite);
   };
-  const connections = new HttpConnections(limits.connectionsMax);
   const server = newServer({ limits, tls, routes, connections, take });
   let endpoint = '';
   if (listen !== undefined) {
@@ -155,6 +182,7 @@ async function openApi<Given>(
   async function drain(waitMs: number): Promise<void> {
     if (!mounts.isClosing) {
       server.close();
+      sockets.drain();
       for (const response of routes.openResponses)
         if (!response.headersSent) response.setHeader('connection', 'close');
     }
@@ -165,7 +193,10 @@ async function openApi<Given>(
     endpoint,
     url: listen && `${tls ? 'https' : 'http'}://${endpoint.replace(/^0\.0\.0\.0:/, '127.0.0.1:')}`,
     attach: (attached) => mounts.attach(attached),
-    take: (request, response) => take(request, response),
+    take(request, response, isDirect) {
+      claimUpgrades(request.socket);
+      return take(request, response, { isBehindMiddleware: isDirect !== true });
+    },
     async prepare(credentials) {
       const next = newGuard(credentials.tokens);
       const useCertificates = credentials.tls && (await tls?.prepare(credentials.tls.files));
@@ -178,6 +209,7 @@ async function openApi<Given>(
     drain,
     async close() {
       await drain(0);
+      sockets.close();
       connections.close();
       tls?.close();
       guard.close();
@@ -188,7 +220,7 @@ async function openApi<Given>(
 type Take = (
   request: IncomingMessage,
   response: ServerResponse,
-  invite?: () => void,
+  way?: { readonly invite?: () => void; readonly isBehindMiddleware?: boolean },
 ) => Promise<void>;
 
 function newServer(parts: {
@@ -218,10 +250,11 @@ function newServer(parts: {
     const { shouldKeepAlive } = response;
     response.shouldKeepAlive = false;
     connections.noteRequest(request, response);
-    void take(request, response, () => {
+    const invite = (): void => {
       response.shouldKeepAlive = shouldKeepAlive;
       response.writeContinue();
-    });
+    };
+    void take(request, response, { invite });
   });
   server.on('clientError', (error, socket) => answerInvalidRequest(parts, error, socket as Socket));
   return server;

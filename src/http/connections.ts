@@ -43,6 +43,13 @@ export class HttpConnections {
     });
   }
 
+  /** The connection of a WebSocket is idle while it carries no request. */
+  noteSocket(socket: Socket, isIdle: boolean): void {
+    // The connections of an application's server are not ours to close.
+    if (isIdle && this.#lastResponses.has(socket)) this.#idle.add(socket);
+    else this.#idle.delete(socket);
+  }
+
   close(): void {
     for (const socket of this.#open) socket.destroy();
   }

@@ -5,7 +5,7 @@
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { isIP } from 'node:net';
-import { hasBody } from '../net/index.ts';
+import { hasBody, type RequestHead } from '../net/index.ts';
 
 const preflightHeaders = {
   'access-control-allow-methods': 'GET, PUT, DELETE',
@@ -60,7 +60,7 @@ export interface PageRules extends Sharing {
  */
 export function pageProblem(
   rules: PageRules,
-  request: IncomingMessage,
+  request: RequestHead,
 ): 'foreign-page' | 'foreign-host' | undefined {
   if (!isFromBrowser(request) || sharingOrigin(rules, request) !== undefined) return undefined;
   const { origin, host = '', 'sec-fetch-site': site } = request.headers;
@@ -77,7 +77,7 @@ export function pageProblem(
 
 function sharingOrigin(
   { origins, pathHeads }: Sharing,
-  { headers, url = '' }: IncomingMessage,
+  { headers, url = '' }: RequestHead,
 ): string | undefined {
   return origins.find((each) => each === headers.origin && pathHeads.has(pathHeadOf(url)));
 }
@@ -87,7 +87,7 @@ function sharingOrigin(
  * script can change but not remove. The `fetch` of Node.js sends that header too, but with
  * `sec-fetch-mode` and without `sec-fetch-site`, which no browser does.
  */
-function isFromBrowser({ headers }: IncomingMessage): boolean {
+function isFromBrowser({ headers }: RequestHead): boolean {
   if (headers.origin !== undefined || headers['sec-fetch-site'] !== undefined) return true;
   return headers['accept-language'] !== undefined && headers['sec-fetch-mode'] === undefined;
 }

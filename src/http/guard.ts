@@ -2,11 +2,12 @@
 // is decided from the head of a request, before anything else is read. Health checks need no
 // credentials.
 
-import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
+import type { IncomingHttpHeaders } from 'node:http';
 import { isLoopbackHost, parseEndpoint } from '../base/endpoint.ts';
 import { KommanderError } from '../base/errors.ts';
 import { usageError } from '../base/usage-error.ts';
 import type { Claims } from '../client/protocol/signed-tokens.ts';
+import type { RequestHead } from '../net/index.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Observer } from '../ports/observer.ts';
 import type { Endpoint } from '../ports/transport.ts';
@@ -74,7 +75,7 @@ export interface HttpGuardOptions {
    * required.
    */
   readonly certificateProblem?:
-    | ((request: IncomingMessage) => CredentialProblem | undefined)
+    | ((request: RequestHead) => CredentialProblem | undefined)
     | undefined;
   /** Of the route of a request. @throws ROUTE_NOT_FOUND, METHOD_NOT_ALLOWED */
   readonly audienceOf: (method: string, path: string) => Audience | undefined;
@@ -112,7 +113,7 @@ export class HttpGuard {
    * @param path of the request, without its query
    * @throws NOT_AUTHENTICATED or PERMISSION_DENIED
    */
-  check(request: IncomingMessage, path: string): Caller {
+  check(request: RequestHead, path: string): Caller {
     if (openPaths.test(path)) return this.#limited(request, { read: [], write: [] });
     const problem = this.#certificateProblem?.(request);
     if (problem !== undefined) throw this.#refusal(request, 'NOT_AUTHENTICATED', problem);
@@ -135,36 +136,49 @@ export class HttpGuard {
     return namedCaller(this.#limited(request, access), id);
   }
 
+  /**
+   * Accepts the upgrade to a WebSocket, or throws. It has no token, since each request on the
+   * socket brings its own. But a browser applies no CORS to it, and adds its cookies and its
+   * certificate, so a foreign page is refused even where tokens are required.
+   *
+   * @throws NOT_AUTHENTICATED or PERMISSION_DENIED
+   */
+  checkUpgrade(request: RequestHead): void {
+    const problem = this.#certificateProblem?.(request);
+    if (problem !== undefined) throw this.#refusal(request, 'NOT_AUTHENTICATED', problem);
+    const trustsLoopback = this.#pages.trustsLoopback && this.#tokens === undefined;
+    const { url, headers, socket } = request;
+    const asWrite = { method: 'POST', url, headers, socket };
+    const denial = pageProblem({ ...this.#pages, trustsLoopback }, asWrite);
+    if (denial !== undefined) throw this.#refusal(request, 'PERMISSION_DENIED', denial);
+  }
+
   close(): void {
     this.#refusals.close();
   }
 
-  #limited(request: IncomingMessage, access: Exclude<Access, 'full'>): Caller {
+  #limited(request: RequestHead, access: Exclude<Access, 'full'>): Caller {
     return limitedCaller(access, this.#foreignKey(request));
   }
 
-  #signed(request: IncomingMessage, path: string, claims: Claims | SignedProblem): Caller {
+  #signed(request: RequestHead, path: string, claims: Claims | SignedProblem): Caller {
     if (typeof claims === 'string') throw this.#refusal(request, 'NOT_AUTHENTICATED', claims);
     if (this.#audienceOf(request.method ?? '', path) !== 'key-holders')
       throw this.#refusal(request, 'PERMISSION_DENIED', 'service-only');
     return signedCaller(claims, this.#foreignKey(request));
   }
 
-  #foreignKey(request: IncomingMessage): (problem: string) => KommanderError {
+  #foreignKey(request: RequestHead): (problem: string) => KommanderError {
     return (problem) =>
       this.#report(request, problem, { code: 'PERMISSION_DENIED', reason: 'foreign-key' });
   }
 
-  #refusal(
-    request: IncomingMessage,
-    code: RefusalCode,
-    reason: keyof ProblemTexts,
-  ): KommanderError {
+  #refusal(request: RequestHead, code: RefusalCode, reason: keyof ProblemTexts): KommanderError {
     return this.#report(request, this.#problemTexts[reason], { code, reason });
   }
 
   #report(
-    request: IncomingMessage,
+    request: RequestHead,
     problem: string,
     { code, reason }: { readonly code: RefusalCode; readonly reason: string },
   ): KommanderError {

@@ -4,6 +4,7 @@
 import { setMaxListeners } from 'node:events';
 import { assert } from '../base/assert.ts';
 import { isKommanderError, KommanderError } from '../base/errors.ts';
+import { socketPath } from '../client/protocol/socket.ts';
 import { type Answer, jsonAnswer, openRouter, type Router } from '../net/index.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Observer } from '../ports/observer.ts';
@@ -38,7 +39,7 @@ interface MountOptions<Given> {
 export class Mounts<Given> {
   readonly router: Router<MountedRoute>;
   /** @see pathHeadOf */
-  readonly sharedPathHeads: Set<string> = new Set();
+  readonly sharedPathHeads: Set<string> = new Set([socketPath]);
   readonly #options: MountOptions<Given>;
   readonly #mounts: readonly Mount<Given>[];
   readonly #closing = new AbortController();

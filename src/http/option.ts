@@ -14,6 +14,7 @@ import { guardedObserver } from '../ports/observer.ts';
 import { type HttpApi, openHttpApi } from './api.ts';
 import type { RouteGroup } from './group.ts';
 import { openBehindPort } from './port.ts';
+import { isSoleListener } from './sockets/upgrades.ts';
 
 /** A machine that brings routes of its own. They are loaded only for a node with a port. */
 export interface MachineWithRoutes {
@@ -46,6 +47,7 @@ const httpOptionTable: OptionTable<HttpOptions> = {
     expected: "a path without a slash at its end, such as '/kommander'",
     accepts: (path) => typeof path === 'string' && /^(?:\/[\w.~-]+)+$/.test(path),
   },
+  webSocket: { choices: ['calls', 'streams'] },
   insecure: { choices: [true, false] },
 };
 
@@ -55,7 +57,7 @@ export async function openWithPort(
   options: NodeOptions,
   open: (options: NodeOptions) => Promise<KommanderNode>,
 ): Promise<KommanderNode> {
-  const { listen, tokens, tls, origins, path = '', insecure } = checkedHttp(http);
+  const { listen, tokens, tls, origins, path = '', webSocket, insecure } = checkedHttp(http);
   const start = { nodeId: options.nodeId, waitReason: undefined, isRefused: false };
   const { mode = 'tls', ...files } = tls ?? {};
   const api = await openHttpApi({
@@ -64,6 +66,7 @@ export async function openWithPort(
       tokens && ('file' in tokens ? tokens : { token: tokens.join('\n'), origin: 'http.tokens' }),
     tls: tls && { mode, files: files as typeof tls },
     origins,
+    webSocket,
     insecure,
     optionNames,
     start,
@@ -73,7 +76,11 @@ export async function openWithPort(
   });
   const { node } = await openBehindPort({ api, start, options, open, givenFor: () => ({}) });
   const handler = (request: IncomingMessage, response: ServerResponse): Promise<void> =>
-    takeMounted({ api, path }, request, response);
+    takeMounted(
+      { api, path, isDirect: isSoleListener(request.socket, handler) },
+      request,
+      response,
+    );
   return Object.assign(node, { http: { url: api.url, handler } });
 }
 
@@ -101,7 +108,11 @@ function checkedHttp(http: HttpOptions): HttpOptions {
 }
 
 async function takeMounted(
-  { api, path }: { readonly api: HttpApi; readonly path: string },
+  {
+    api,
+    path,
+    isDirect,
+  }: { readonly api: HttpApi; readonly path: string; readonly isDirect: boolean },
   request: IncomingMessage & { readonly originalUrl?: string },
   response: ServerResponse,
 ): Promise<void> {
@@ -121,5 +132,5 @@ async function takeMounted(
   }
   // Express has taken the path away already.
   if (originalUrl === url && url.startsWith(`${path}/`)) request.url = url.slice(path.length);
-  await api.take(request, response);
+  await api.take(request, response, isDirect);
 }

@@ -2,12 +2,12 @@
 // certificate can connect, so that it can read why it is refused and health checks work;
 // authentication is decided for each request.
 
-import type { IncomingMessage, Server } from 'node:http';
+import type { Server } from 'node:http';
 import { createServer, type ServerOptions } from 'node:https';
 import type { Socket } from 'node:net';
 import { TLSSocket, type TlsOptions } from 'node:tls';
 import { assert } from '../base/assert.ts';
-import type { TlsFiles, TlsMaterial } from '../net/index.ts';
+import type { RequestHead, TlsFiles, TlsMaterial } from '../net/index.ts';
 import type { CredentialProblem } from './guard.ts';
 
 export interface HttpTlsOptions {
@@ -36,7 +36,7 @@ function optionsOf(tls: TlsMaterial): TlsOptions {
  */
 export function certificateCheck(
   tls: TlsMaterial,
-): (request: IncomingMessage) => CredentialProblem | undefined {
+): (request: RequestHead) => CredentialProblem | undefined {
   const problems = new WeakMap<Socket, { readonly problem: CredentialProblem | undefined }>();
   return ({ socket }) => {
     const known = problems.get(socket);

@@ -26,6 +26,7 @@ export {
   hangUpUnless,
   hasBody,
   jsonOf,
+  type RequestHead,
   wholeBody,
 } from './http/request-body.ts';
 export {
@@ -37,6 +38,7 @@ export {
 } from './http/request-target.ts';
 export {
   type BoundedRoute,
+  type CarriedRequest,
   type RequestLimits,
   type RouteContext,
   RouteServer,

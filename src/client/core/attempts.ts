@@ -40,6 +40,8 @@ export interface Request<Result> {
    * session left. Such a write is not safe to repeat.
    */
   readonly plainPath?: (() => string) | undefined;
+  /** It asks for server-sent events. */
+  readonly isStream?: boolean;
   /** Default: by the method. */
   readonly isWrite?: boolean;
   /** Milliseconds for which the server may hold the request, and is not taken for silent. */
@@ -194,7 +196,7 @@ async function exchange<Result>(
   const request = requestOf(call, attempt);
   const { url } = server;
   if (!attempt.isRunning) return noAnswer(url, 'the call has ended');
-  const { method, body, key, holding } = request;
+  const { method, body, isStream, key, holding } = request;
   let limitMs = limitMsOf(call);
   const headers = { ...ownHeaders, ...credentials };
   let isTimeOver = false;
@@ -210,7 +212,7 @@ async function exchange<Result>(
     limitMs = limitMsOf(call);
     cancel = alarm(limitMs, signal, giveUp);
   };
-  const message = { method, path, headers, body, onWorking: holding && onWorking };
+  const message = { method, path, headers, body, isStream, onWorking: holding && onWorking };
   const sending = send(caller.fetch, server, message);
   attempt.hangUp = hangUp;
   let cancel = alarm(limitMs, signal, giveUp);

@@ -40,9 +40,7 @@ export function openStream(
   request: Omit<Request<OpenStream>, 'take'>,
   limits: Limits,
 ): Promise<OpenStream> {
-  // Only `fetch` gives a stream.
-  const streaming = { ...caller, fetch: caller.fetch ?? fetch };
-  return callServers(streaming, { ...request, take: streamIn }, limits);
+  return callServers(caller, { ...request, isStream: true, take: streamIn }, limits);
 }
 
 async function streamIn(reply: Reply, server: Server): Promise<OpenStream | undefined> {

@@ -14,10 +14,6 @@ export function stopwatch(): () => number {
   return () => Math.ceil(Math.max(Date.now() - startMs, performance.now() - monotonicMs));
 }
 
-export function wallMs(): number {
-  return Date.now();
-}
-
 /** Calls `end` after `delayMs` or with `signal`, unless the returned function was called. */
 export function alarm(
   delayMs: number,
@@ -30,6 +26,13 @@ export function alarm(
     clearTimeout(timer);
     signal?.removeEventListener('abort', end);
   };
+}
+
+/** As `alarm`, for what nobody waits for: it keeps no process alive. */
+export function backgroundAlarm(delayMs: number, end: () => void): () => void {
+  const timer = setTimeout(end, delayMs);
+  (timer as { unref?(): void }).unref?.();
+  return () => clearTimeout(timer);
 }
 
 /** Half to all of `delayMs`, so that clients do not return in step. */
@@ -50,6 +53,11 @@ export function sleep(delayMs: number, signal: AbortSignal | undefined): Promise
       resolve();
     });
   });
+}
+
+/** Milliseconds on the clock that also sees a suspension of the computer. */
+export function wallMs(): number {
+  return Date.now();
 }
 
 let lastFetch: unknown;

@@ -1,35 +1,18 @@
-// Sends one HTTP request. `fetch` does that everywhere, but in Node.js its web streams cost more
-// than the server's whole work. There the request goes straight to the dispatcher beneath `fetch`,
-// so connections, proxies, certificates and tracing stay those that the program has set up for
-// `fetch`.
+// Sends one request: over the server's socket if it has one, and otherwise over HTTP. `fetch` does
+// that everywhere, but in Node.js its web streams cost more than the server's whole work. There the
+// request goes straight to the dispatcher beneath `fetch`, so connections, proxies, certificates
+// and tracing stay those that the program has set up for `fetch`.
 
-import { ByteWriter } from '../../base/bytes.ts';
 import type { ClientOptions } from '../api.ts';
+import { offerHeader } from '../protocol/socket.ts';
+import { type Message, type Reply, type Sending, WholeReply, workingStatus } from './replies.ts';
 import { hasFetchOfNode } from './runtime.ts';
 import type { Server } from './servers.ts';
+import type { ClientSocket } from './socket.ts';
+import { takeOffer } from './socket-offers.ts';
+import { canUseSockets } from './web-socket.ts';
 
-export interface Message {
-  readonly method: string;
-  readonly path: string;
-  readonly headers: Readonly<Record<string, string>>;
-  readonly body: string | Uint8Array<ArrayBuffer> | undefined;
-  /** Takes the body of a 2xx answer as it arrives. What it throws ends the request. */
-  readonly onPiece?: (piece: Uint8Array) => void;
-  /** Called for each piece of an answer with the status 202, by which a node says that it works. */
-  readonly onWorking?: (() => void) | undefined;
-}
-
-/** `body` is there only if a `fetch` was given. */
-export interface Reply extends Pick<Response, 'ok' | 'status' | 'body' | 'text' | 'arrayBuffer'> {
-  readonly headers: Pick<Headers, 'get'>;
-  /** It has come over a WebSocket, and so takes none of a browser's connections. */
-  readonly isOnSocket?: boolean | undefined;
-}
-
-export interface Sending {
-  readonly reply: Promise<Reply>;
-  readonly abort: (reason: Error) => void;
-}
+export type { Reply, Sending };
 
 /**
  * Version 1 of the interface that all copies of undici in a process share. Node.js sets it at the
@@ -41,17 +24,59 @@ interface Dispatcher {
   dispatch(request: object, handler: object): void;
 }
 
-const workingStatus = 202;
-
-const decoder = new TextDecoder();
-
 export function send(ownFetch: ClientOptions['fetch'], server: Server, message: Message): Sending {
+  if (ownFetch) return sendByFetch(ownFetch, server, message);
+  const byHttp = (): Sending => sendByHttp(server, message);
+  return (canUseSockets() && server.sockets.shared?.trySend(message, byHttp)) || byHttp();
+}
+
+function sendByHttp(server: Server, message: Message): Sending {
   const dispatcher = Reflect.get(globalThis, dispatcherKey) as Dispatcher | undefined;
-  if (!ownFetch && dispatcher && hasFetchOfNode()) return dispatch(dispatcher, server, message);
+  const sending =
+    dispatcher && !message.isStream && hasFetchOfNode()
+      ? dispatch(dispatcher, server, message)
+      : sendByFetch(fetch, server, message);
+  let moved: Sending | undefined;
+  let isAborted = false;
+  // Over HTTP, a stream would hold one of the six connections that a browser has for all its tabs.
+  const move = async (reply: Reply, socket: ClientSocket): Promise<Reply> => {
+    await socket.settled;
+    if (!isAborted) moved = socket.trySend(message, () => sending);
+    if (socket !== server.sockets.shared) socket.retire();
+    // Whatever fails on the socket, the stream over HTTP is still open.
+    const other = await moved?.reply.catch(() => undefined);
+    if (!other?.ok || other === reply) return reply;
+    sending.abort(new Error('the stream has moved to a socket'));
+    return other;
+  };
+  const reply = sending.reply.then(
+    (reply) => {
+      const stream = message.isStream && reply.ok ? message.path : undefined;
+      const socket = takeOffer(server, reply.headers.get(offerHeader), stream);
+      return stream && socket ? move(reply, socket) : reply;
+    },
+    (error: unknown) => {
+      if (!isAborted) takeOffer(server, null);
+      throw error;
+    },
+  );
+  const abort = (reason: Error): void => {
+    isAborted = true;
+    moved?.abort(reason);
+    sending.abort(reason);
+  };
+  return { reply, abort };
+}
+
+function sendByFetch(
+  fetch: NonNullable<ClientOptions['fetch']>,
+  server: Server,
+  message: Message,
+): Sending {
   const end = new AbortController();
   const { method, path, headers, body, onPiece, onWorking } = message;
   const fetchReply = async (): Promise<Reply> => {
-    const response = await (ownFetch ?? fetch)(server.url + path, {
+    const response = await fetch(server.url + path, {
       method,
       headers,
       body: typeof body === 'string' ? new TextEncoder().encode(body) : (body ?? null),
@@ -74,11 +99,11 @@ export function send(ownFetch: ClientOptions['fetch'], server: Server, message: 
 
 function dispatch(dispatcher: Dispatcher, server: Server, message: Message): Sending {
   const { url, origin } = server;
-  const { method, body, onPiece, onWorking } = message;
+  const { method, body } = message;
   // The same user agent as `fetch` sends: some firewalls require the header.
   const headers = { 'user-agent': 'node', ...message.headers };
   const { promise: reply, resolve, reject } = Promise.withResolvers<Reply>();
-  const answer = new WholeReply();
+  let answer: WholeReply;
   let abortReason: Error | undefined;
   let hangUp: Sending['abort'] | undefined;
   const handler = {
@@ -87,15 +112,12 @@ function dispatch(dispatcher: Dispatcher, server: Server, message: Message): Sen
       if (abortReason) abort(abortReason);
     },
     onHeaders(status: number, rawHeaders: readonly Uint8Array[]) {
-      answer.status = status;
-      answer.rawHeaders = rawHeaders;
+      answer = new WholeReply(status, (name) => headerIn(rawHeaders, name));
       return true;
     },
     onData(piece: Uint8Array) {
       server.heardCount += 1;
-      if (answer.status === workingStatus) onWorking?.();
-      if (onPiece && answer.ok) onPiece(piece);
-      else answer.pieces.push(piece);
+      answer.take(message, piece);
       return true;
     },
     onComplete: () => resolve(answer),
@@ -115,33 +137,11 @@ function dispatch(dispatcher: Dispatcher, server: Server, message: Message): Sen
   return { reply, abort };
 }
 
-class WholeReply implements Reply {
-  status = 0;
-  /** Names and values in turn, as buffers of Node.js. */
-  rawHeaders: readonly Uint8Array[] = [];
-  readonly pieces: Uint8Array[] = [];
-  readonly body = null;
-  readonly headers = this;
-
-  get ok(): boolean {
-    return this.status >= 200 && this.status < 300;
-  }
-
-  get(name: string): string | null {
-    const at = this.rawHeaders.findIndex(
-      (raw, position) =>
-        position % 2 === 0 && raw.length === name.length && raw.toString().toLowerCase() === name,
-    );
-    return at === -1 ? null : String(this.rawHeaders[at + 1]);
-  }
-
-  async text(): Promise<string> {
-    return decoder.decode(this.pieces.length === 1 ? this.pieces[0] : await this.arrayBuffer());
-  }
-
-  async arrayBuffer(): Promise<ArrayBuffer> {
-    const whole = new ByteWriter(this.pieces.reduce((sum, { length }) => sum + length, 0));
-    for (const piece of this.pieces) whole.raw(piece);
-    return whole.finish().buffer as ArrayBuffer;
-  }
+/** @param rawHeaders names and values in turn, as buffers of Node.js */
+function headerIn(rawHeaders: readonly Uint8Array[], name: string): string | null {
+  const at = rawHeaders.findIndex(
+    (raw, position) =>
+      position % 2 === 0 && raw.length === name.length && raw.toString().toLowerCase() === name,
+  );
+  return at === -1 ? null : String(rawHeaders[at + 1]);
 }

@@ -4,6 +4,7 @@
 
 import type { KeyLeaders } from './key-leaders.ts';
 import { stopwatch } from './runtime.ts';
+import type { ClientSocket } from './socket.ts';
 
 /** Milliseconds for which a server is avoided: doubled with each failure in a row. */
 const avoidedMsMin = 2_000;
@@ -16,6 +17,7 @@ export interface Server {
   readonly origin: string;
   /** Grows whenever a part of an answer comes from this server. */
   heardCount: number;
+  readonly sockets: ServerSockets;
   /** Milliseconds since the server refused a batch. */
   batchRefusalAgeMs?: () => number;
   /** The server has no keys, and so lacks the older path of batches. */
@@ -33,6 +35,18 @@ export interface Server {
   failure?: { readonly ageMs: () => number; readonly avoidedMs: number } | undefined;
 }
 
+/** What a client knows of the sockets of a server. @see takeOffer */
+interface ServerSockets {
+  /** The one that carries all requests. */
+  shared?: ClientSocket;
+  openedAgeMs?: () => number;
+  /** Answers over HTTP that have offered a socket. */
+  offerCount: number;
+  /** The node has seen a reason in the upgrade to give a socket only one stream. */
+  isForStreams?: true;
+  refusal?: { readonly ageMs: () => number; readonly forMs: number } | undefined;
+}
+
 export interface Servers {
   readonly all: readonly Server[];
   /** Absent in a client that has no keys. */
@@ -40,7 +54,13 @@ export interface Servers {
 }
 
 export function serverAt(url: string): Server {
-  return { url, origin: new URL(url).origin, heardCount: 0, joining: new Set() };
+  return {
+    url,
+    origin: new URL(url).origin,
+    heardCount: 0,
+    sockets: { offerCount: 0 },
+    joining: new Set(),
+  };
 }
 
 /** All servers, the most promising first. @param leader undefined: any node will do */
@@ -65,10 +85,17 @@ export function takesBatches({ batchRefusalAgeMs }: Server): boolean {
 
 export function noteFailure(server: Server, wasSilent = true): void {
   server.wasSilent = wasSilent;
+  // The socket may be dead, or tie the client to a sick node behind a load balancer.
+  server.sockets.shared?.retire();
   // Calls that fail together count once.
   if (isAvoided(server)) return;
   const avoidedMs = server.failure ? 2 * server.failure.avoidedMs : avoidedMsMin;
   server.failure = { ageMs: stopwatch(), avoidedMs: Math.min(avoidedMs, avoidedMsMax) };
+}
+
+/** Each closes after its last answer. */
+export function closeSockets({ all }: Servers): void {
+  for (const { sockets } of all) sockets.shared?.retire();
 }
 
 function isAvoided({ failure }: Server): boolean {

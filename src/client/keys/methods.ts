@@ -6,6 +6,7 @@ import type { SharedRecipes } from '../../recipes/shared.ts';
 import type { ListMethods } from '../../recipes/watching/lists.ts';
 import type { Client, ListOptions } from '../api.ts';
 import { checkedValue } from '../core/arguments.ts';
+import { closeSockets } from '../core/servers.ts';
 import type { Writer } from '../core/sessions.ts';
 import { closeLeases, grantLease, type Lessee } from './leasing.ts';
 import { exportKeys, getStatus, getValue, listKeys } from './reading.ts';
@@ -40,7 +41,10 @@ export function keysOf(writer: Writer): KeyClient {
     watch: (options = {}) => watchKeys(writer, options),
     lease: (options = {}) => grantLease(lessee, options),
     status: (options = {}) => getStatus(writer, options),
-    close: async () => closeLeases(lessee),
+    async close() {
+      closeLeases(lessee);
+      closeSockets(writer.servers);
+    },
   };
 }
 

@@ -8,6 +8,7 @@ import { messageOf } from '../../base/thrown.ts';
 import type { ServiceClient } from '../api.ts';
 import { whenAdmitted } from '../core/admission.ts';
 import { checkOptions, getRules, transactionRules } from '../core/arguments.ts';
+import { closeSockets } from '../core/servers.ts';
 import type { Writer } from '../core/sessions.ts';
 import { packValue } from '../protocol/values.ts';
 import type { CommandOptions, QueryOptions } from './api.ts';
@@ -39,7 +40,10 @@ export function servicesOf(
   return {
     service: (name) => proxyOf(checkedName(name)) as never,
     subscribe: (name, options) => readers.subscribe(checkedName(name), options as never) as never,
-    close: async () => readers.close(),
+    async close() {
+      readers.close();
+      closeSockets(writer.servers);
+    },
   };
 }
 

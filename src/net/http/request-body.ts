@@ -14,6 +14,9 @@ import type { Clock } from '../../ports/clock.ts';
 export type HttpRequest = IncomingMessage | Http2ServerRequest;
 export type HttpResponse = ServerResponse | Http2ServerResponse;
 
+/** All that guards and routes see of a request, however it has come. */
+export type RequestHead = Pick<HttpRequest, 'method' | 'url' | 'headers' | 'socket'>;
+
 /** Bytes of bodies that a server holds in memory. */
 export interface HeldBodies {
   readonly bytesMax: number;
@@ -80,6 +83,16 @@ export function wholeBody(
     request.on('error', abort);
     request.on('close', abort);
   });
+}
+
+/**
+ * The same as `wholeBody`, for a body that has arrived at once.
+ * @throws BODY_TOO_LARGE, QUEUE_FULL
+ */
+export function holdBody(body: Uint8Array, { bytesMax, held, subject }: BodyLimits): void {
+  if (body.byteLength > bytesMax) throw bodyTooLarge(bytesMax, subject);
+  if (held.bytes + body.byteLength > held.bytesMax) throw tooManyBodies(held.bytesMax);
+  held.bytes += body.byteLength;
 }
 
 /** The value that a body has as JSON; undefined when it is not JSON in UTF-8. */

@@ -16,6 +16,8 @@ import {
   type HttpRequest,
   type HttpResponse,
   hangUpUnless,
+  holdBody,
+  type RequestHead,
   statedBytes,
   wholeBody,
 } from './request-body.ts';
@@ -72,6 +74,15 @@ export interface RouteContext<Caller = unknown> {
   readonly parts: { begin(): void; end(): void };
 }
 
+/** A request that has come whole, among others on its connection. */
+export interface CarriedRequest extends RequestHead {
+  readonly body: Uint8Array;
+  /** Fires when the client is gone, or has given the request up. */
+  readonly signal: AbortSignal;
+  /** Called once. @throws what a stream throws before it has ended */
+  readonly send: (answer: Answer) => Promise<void> | undefined;
+}
+
 export interface RouteServerOptions<Route, Caller> {
   readonly router: Router<Route>;
   readonly limits: RequestLimits;
@@ -82,7 +93,7 @@ export interface RouteServerOptions<Route, Caller> {
    */
   readonly failureEvent: string;
   /** Throws what the caller is answered. Nothing else of the request was looked at before. */
-  readonly authorize: (request: HttpRequest, readBody: ReadBody) => Caller | Promise<Caller>;
+  readonly authorize: (request: RequestHead, readBody: ReadBody) => Caller | Promise<Caller>;
   /** Does what the route says. */
   readonly answer: (route: Route, context: RouteContext<Caller>) => Answer | Promise<Answer>;
   /** Headers that answers with this error have besides the usual ones. */
@@ -96,7 +107,7 @@ export interface BoundedRoute {
   /** It has entity tags, and evaluates `If-Match` and `If-None-Match` itself. */
   readonly hasTags?: boolean;
   /** The answer to an error before the first byte. Undefined: the usual one. */
-  readonly answerError?: (error: KommanderError, request: HttpRequest) => Answer | undefined;
+  readonly answerError?: (error: KommanderError, request: RequestHead) => Answer | undefined;
 }
 
 export class RouteServer<Route extends BoundedRoute, Caller = void> {
@@ -173,7 +184,7 @@ export class RouteServer<Route extends BoundedRoute, Caller = void> {
       if (body === undefined) invite?.();
       await this.#send(request, response, answer);
     } catch (error) {
-      if (!isEndedBy(clientGone.signal, error)) await this.#refuse(request, response, error);
+      if (!isEndedBy(clientGone.signal, error)) await this.refuse(request, response, error);
     } finally {
       this.#parts.end();
       body?.then(
@@ -185,22 +196,50 @@ export class RouteServer<Route extends BoundedRoute, Caller = void> {
     }
   }
 
-  async #refuse(request: HttpRequest, response: HttpResponse, thrown: unknown): Promise<void> {
-    const { errorHeaders, failureEvent, observer } = this.#options;
-    const error = clientError(thrown);
-    if (error !== thrown || response.headersSent) {
-      const { method, url } = request;
-      const fields = { method, path: url?.slice(0, 200), error: stackOf(thrown) };
-      observer({ level: 'error', name: failureEvent, fields });
+  /** As `take`, with the same checks, routes and limits. Never rejects. */
+  async takeCarried(request: CarriedRequest): Promise<void> {
+    const { body, signal } = request;
+    this.#requestCount += 1;
+    let isHeld = false;
+    const readBody: ReadBody = async (bytesMax, subject) => {
+      if (!isHeld) holdBody(body, { bytesMax, subject, held: this.#held });
+      isHeld = true;
+      return body;
+    };
+    let answer: Answer | undefined;
+    try {
+      answer = await this.#answerOf(request, { readBody, signal });
+      await request.send(answer);
+    } catch (error) {
+      if (answer !== undefined) this.#report(request, error);
+      else if (!isEndedBy(signal, error)) await request.send(this.#refusalOf(request, error));
+    } finally {
+      this.#parts.end();
+      if (isHeld) this.#held.bytes -= body.byteLength;
     }
-    if (response.headersSent) return;
+  }
+
+  /** Answers with an error, unless the answer has begun. */
+  async refuse(request: HttpRequest, response: HttpResponse, thrown: unknown): Promise<void> {
+    if (response.headersSent) this.#report(request, thrown);
+    else await this.#send(request, response, this.#refusalOf(request, thrown));
+  }
+
+  #refusalOf(request: RequestHead, thrown: unknown): Answer {
+    const error = clientError(thrown);
+    if (error !== thrown) this.#report(request, thrown);
     const answer = errorAnswer(error);
-    const headers = { ...answer.headers, ...errorHeaders?.(error) };
-    await this.#send(request, response, { ...answer, headers });
+    return { ...answer, headers: { ...answer.headers, ...this.#options.errorHeaders?.(error) } };
+  }
+
+  #report({ method, url }: RequestHead, thrown: unknown): void {
+    const { failureEvent, observer } = this.#options;
+    const fields = { method, path: url?.slice(0, 200), error: stackOf(thrown) };
+    observer({ level: 'error', name: failureEvent, fields });
   }
 
   async #answerOf(
-    request: HttpRequest,
+    request: RequestHead,
     { readBody, signal }: Pick<RouteContext, 'readBody' | 'signal'>,
   ): Promise<Answer> {
     const { router, authorize, answer, limits } = this.#options;

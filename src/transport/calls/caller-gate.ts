@@ -4,7 +4,7 @@
 
 import { KommanderError } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
-import type { HttpRequest } from '../../net/index.ts';
+import type { RequestHead } from '../../net/index.ts';
 import type { CallCredentials, ClientCall } from '../../ports/authenticate.ts';
 import type { NodeCalls } from '../../ports/calls.ts';
 import type { Endpoint, NodeId } from '../../ports/transport.ts';
@@ -28,7 +28,7 @@ export interface PermittedCalls extends Pick<NodeCalls, 'propose' | 'read' | 'ch
 
 /** Gets the whole body, which a signature covers. Throws the error that the caller gets. */
 export type Admit = (
-  request: HttpRequest,
+  request: RequestHead,
   body: Uint8Array,
 ) => PermittedCalls | Promise<PermittedCalls>;
 
@@ -147,7 +147,7 @@ function decider({ context: { clock, observer }, refusals }: GateNode) {
   };
 }
 
-function credentialsOf({ headers, socket }: HttpRequest, isSigned: boolean): CallCredentials {
+function credentialsOf({ headers, socket }: RequestHead, isSigned: boolean): CallCredentials {
   const named = Object.entries(headers).filter(([name]) => !name.startsWith(':'));
   return {
     headers: Object.fromEntries(named.map(([name, value]) => [name, String(value)])),

@@ -21,6 +21,13 @@ export interface HttpOptions {
   readonly origins?: readonly string[] | undefined;
   /** The path under which your own server gives requests to the handler, such as `'/kommander'`. */
   readonly path?: string | undefined;
+  /**
+   * What the [WebSocket](docs/reference/websocket.md) of a client carries. Middleware and proxies
+   * see only its upgrade. With `'streams'`, they see every call, and the start of every stream.
+   * Default: `'calls'`, which includes streams, but `'streams'` behind the middleware of your own
+   * server, and where a cookie may stand in for `tokens`.
+   */
+  readonly webSocket?: 'calls' | 'streams' | undefined;
   /** Lets other computers use the port without authentication. */
   readonly insecure?: boolean | undefined;
 }

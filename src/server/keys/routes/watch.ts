@@ -4,7 +4,7 @@ import type { KommanderError } from '../../../base/errors.ts';
 import { invalidArgument } from '../../../base/errors.ts';
 import { httpStatusOf, retryAfterSeconds } from '../../../base/http-errors.ts';
 import type { HttpContext } from '../../../http/group.ts';
-import { type Answer, type HttpRequest, parseChoice, parseQuery } from '../../../net/index.ts';
+import { type Answer, parseChoice, parseQuery, type RequestHead } from '../../../net/index.ts';
 import { failureEvent } from '../watch/events.ts';
 import type { ServedKeys } from './state.ts';
 
@@ -44,7 +44,7 @@ export async function watchKeys(store: ServedKeys, context: HttpContext): Promis
  * An `EventSource` gives up for good at any status but 200, so a transient error is sent to it as
  * an event.
  */
-export function answerEventSource(error: KommanderError, request: HttpRequest): Answer | undefined {
+export function answerEventSource(error: KommanderError, request: RequestHead): Answer | undefined {
   const { accept = '', 'last-event-id': lastId } = request.headers;
   const isTransient = error.retryable || httpStatusOf[error.code] >= 503;
   if (!isTransient || !/\btext\/event-stream\b/i.test(accept)) return undefined;

@@ -1,0 +1,227 @@
+// One WebSocket to a node, and the requests that are under way on it. It is never opened again:
+// when to have one is decided in socket-offers.ts.
+
+import {
+  type Carried,
+  type ClientLine,
+  type NodeLine,
+  socketLimits,
+  splitMessage,
+  unbegunCode,
+} from '../protocol/socket.ts';
+import { joined, type Message, type Reply, type Sending, WholeReply } from './replies.ts';
+import { backgroundAlarm, wallMs } from './runtime.ts';
+import { type Handle, openWebSocket } from './web-socket.ts';
+
+/** Milliseconds for which a stream waits for a new socket, before it stays with HTTP. */
+export const openingWaitMs = 1_500;
+/** Milliseconds until a socket that has not opened counts as refused. */
+export const openingMsMax = 10_000;
+/** A node says something every ten seconds. After a suspension, the socket may be dead. */
+export const socketSilenceMsMax = 15_000;
+
+export interface SocketOwner {
+  /** A part of an answer has come. */
+  onHeard(): void;
+  /** A node has greeted, and said what its sockets carry. */
+  onHello(carried: Carried): void;
+  /** The socket has broken before it was of any use. */
+  onRefused(): void;
+}
+
+interface Exchange extends Sending, Omit<PromiseWithResolvers<Reply>, 'promise'> {
+  readonly message: Message;
+  readonly sendByHttp: () => Sending;
+  answer?: WholeReply;
+  stream?: ReadableStreamDefaultController<Uint8Array>;
+  /** Bytes that have come, and for which the node has no new credit yet. */
+  owedBytes: number;
+}
+
+export class ClientSocket {
+  /** Resolves when the socket has opened or ended, or is no longer worth waiting for. */
+  readonly settled: Promise<void>;
+  /** It takes no further request, and closes after its last answer. */
+  isRetired = false;
+  readonly #owner: SocketOwner;
+  readonly #socket: WebSocket;
+  readonly #exchanges = new Map<number, Exchange>();
+  readonly #settle: () => void;
+  readonly #cancelOpening: () => void;
+  readonly #handle: Handle;
+  #lastId = 0;
+  /** By the wall clock; 0 until the node has greeted. */
+  #heardMs = 0;
+  #hasAnswered = false;
+
+  /** @throws if the runtime forbids the address */
+  constructor(url: string, owner: SocketOwner) {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.settled = promise;
+    this.#settle = resolve;
+    this.#owner = owner;
+    [this.#socket, this.#handle] = openWebSocket(url);
+    this.#socket.onmessage = ({ data }) => {
+      try {
+        this.#receive(typeof data === 'string' ? data : new Uint8Array(data));
+      } catch {
+        // No node sends this, so whatever else has answered gets no further request.
+        this.#hasAnswered = false;
+        this.#break();
+      }
+    };
+    // Node.js 22 reports a refused upgrade only as an error.
+    this.#socket.onerror = () => this.#break();
+    this.#socket.onclose = ({ code }) => this.#break(code === unbegunCode);
+    backgroundAlarm(openingWaitMs, resolve);
+    this.#cancelOpening = backgroundAlarm(openingMsMax, () => this.#break());
+  }
+
+  /**
+   * @param sendByHttp called if the node says that it has not begun the request
+   * @returns undefined if the socket cannot take the message
+   */
+  trySend(message: Message, sendByHttp: () => Sending): Sending | undefined {
+    if (this.#heardMs === 0) return undefined;
+    if (wallMs() - this.#heardMs > socketSilenceMsMax) this.retire();
+    const isFull = this.#exchanges.size >= socketLimits.requestsMax;
+    if (this.isRetired || isFull || this.#socket.readyState !== WebSocket.OPEN) return undefined;
+    const id = this.#lastId + 1;
+    const data = requestData(id, message);
+    if (data === undefined) return undefined;
+    this.#lastId = id;
+    const { promise: reply, resolve, reject } = Promise.withResolvers<Reply>();
+    const abort = (reason: unknown): void => this.#cancel(id, reason);
+    const exchange = { message, sendByHttp, reply, resolve, reject, abort, owedBytes: 0 };
+    this.#exchanges.set(id, exchange);
+    this.#handle.ref?.();
+    this.#socket.send(data);
+    return exchange;
+  }
+
+  retire(): void {
+    this.isRetired = true;
+    if (this.#exchanges.size > 0) return;
+    const socket = this.#socket;
+    socket.onmessage = socket.onerror = socket.onclose = null;
+    socket.close();
+    this.#handle.release?.();
+    this.#cancelOpening();
+    this.#settle();
+  }
+
+  #receive(data: string | Uint8Array): void {
+    const [given, body] = splitMessage(data);
+    const line = given as NodeLine;
+    if (line[0] === 'hello') {
+      this.#cancelOpening();
+      this.#settle();
+      this.#owner.onHello(line[1]);
+    } else if (this.#heardMs === 0) throw new Error('a node greets first');
+    this.#heardMs = wallMs();
+    const id = line[1] as number;
+    const exchange = this.#exchanges.get(id);
+    if (exchange === undefined) return;
+    this.#hasAnswered = true;
+    // An open stream does not show that the node gets on with calls.
+    if (exchange.stream === undefined) this.#owner.onHeard();
+    try {
+      this.#take(id, exchange, line, body);
+    } catch (error) {
+      this.#cancel(id, error);
+    }
+  }
+
+  /** @throws why the exchange has failed */
+  #take(id: number, exchange: Exchange, line: NodeLine, body: string | Uint8Array): void {
+    const [kind] = line;
+    if (kind === 'unbegun') {
+      this.#resend(id, exchange);
+      this.retire();
+      return;
+    }
+    if (kind === 'abort') throw new Error('the node has broken off its answer');
+    if (kind === 'answer' || kind === 'head') {
+      exchange.answer = new WholeReply(line[2], (name) => line[3][name]?.toString() ?? null);
+      exchange.answer.isOnSocket = true;
+    }
+    const { stream, message } = exchange;
+    const answer = exchange.answer as WholeReply;
+    if (kind === 'head' && message.isStream && answer.ok) {
+      answer.body = new ReadableStream({
+        start(controller) {
+          exchange.stream = controller;
+        },
+        pull: () => this.#giveCredit(id, exchange),
+        cancel: (reason) => this.#cancel(id, reason),
+      });
+      exchange.resolve(answer);
+    }
+    if (kind === 'piece' || kind === 'answer') {
+      exchange.owedBytes += body.length;
+      if (stream) return stream.enqueue(body as Uint8Array);
+      answer.take(message, body);
+      this.#giveCredit(id, exchange);
+    }
+    if (kind === 'end' || kind === 'answer') {
+      stream?.close();
+      exchange.resolve(answer);
+      this.#remove(id);
+    }
+  }
+
+  #giveCredit(id: number, exchange: Exchange): void {
+    if (exchange.owedBytes < socketLimits.windowBytes / 2) return;
+    this.#tell(['credit', id, exchange.owedBytes]);
+    exchange.owedBytes = 0;
+  }
+
+  #cancel(id: number, reason: unknown): void {
+    const exchange = this.#exchanges.get(id);
+    if (exchange === undefined) return;
+    this.#tell(['cancel', id]);
+    exchange.reject(reason);
+    exchange.stream?.error(reason);
+    this.#remove(id);
+  }
+
+  #resend(id: number, exchange: Exchange): void {
+    const other = exchange.sendByHttp();
+    exchange.abort = (reason) => other.abort(reason);
+    exchange.resolve(other.reply);
+    this.#remove(id);
+  }
+
+  #remove(id: number): void {
+    this.#exchanges.delete(id);
+    if (this.#exchanges.size > 0) return;
+    this.#handle.unref?.();
+    if (this.isRetired) this.retire();
+  }
+
+  #tell(line: ClientLine): void {
+    if (this.#socket.readyState === WebSocket.OPEN) this.#socket.send(JSON.stringify(line));
+  }
+
+  /** @param isUnbegun the node has said that it has not begun what it has not answered */
+  #break(isUnbegun = false): void {
+    const wasNeeded = this.#heardMs === 0 || this.#exchanges.size > 0;
+    if (wasNeeded && !this.#hasAnswered && !isUnbegun) this.#owner.onRefused();
+    this.retire();
+    for (const [id, exchange] of this.#exchanges)
+      if (isUnbegun && !exchange.answer) this.#resend(id, exchange);
+      else this.#cancel(id, new Error('its WebSocket was closed'));
+  }
+}
+
+/** Undefined if it is too large. */
+function requestData(id: number, { method, path, headers, body = '' }: Message) {
+  const { messageBytesMax } = socketLimits;
+  const line = `${JSON.stringify(['request', id, method, path, headers] satisfies ClientLine)}\n`;
+  const length = line.length + body.length;
+  if (length > messageBytesMax) return undefined;
+  // UTF-8 takes at most three bytes for a character.
+  if (typeof body === 'string' && 3 * length <= messageBytesMax) return line + body;
+  const bytes = joined([line, body]);
+  return bytes.length > messageBytesMax ? undefined : bytes;
+}

@@ -1,0 +1,283 @@
+// One open socket: gives its requests to the routes, and sends their answers. A browser reads a
+// socket as fast as it can, so each long answer has a credit that its reader renews. An answer
+// without credit waits, and the others go on.
+
+import type { IncomingHttpHeaders } from 'node:http';
+import type { Socket } from 'node:net';
+import type { WebSocket } from 'ws';
+import { isKommanderError } from '../../base/errors.ts';
+import {
+  type Carried,
+  type ClientLine,
+  type NodeLine,
+  socketLimits,
+  unbegunCode,
+} from '../../client/protocol/socket.ts';
+import type { Answer, CarriedRequest } from '../../net/index.ts';
+import { systemClock } from '../../time/system-clock.ts';
+import type { HttpLimits } from '../limits.ts';
+import { lineBytesMax, parseClientMessage } from './messages.ts';
+
+/** Bytes of a body in one message, which is as long as another answer has to wait. */
+const pieceBytesMax = 65_536;
+/** With more bytes that the client has not taken, nothing is read from it. */
+export const unsentBytesMax = 1_048_576;
+/** The code of RFC 6455 §7.4.1 for a message that breaks the rules. */
+const violationCode = 1_008;
+
+export interface SocketTerms {
+  readonly carried: Carried;
+  readonly limits: HttpLimits;
+  /** Headers of the upgrade, which hold for every request, whatever that says. */
+  readonly headers: IncomingHttpHeaders;
+  /** Whether the socket may carry a request. @param count of those that it has begun */
+  readonly mayCarry: (target: string, count: number) => boolean;
+  /** Never rejects. */
+  readonly take: (request: CarriedRequest) => Promise<void>;
+  readonly onIdle: (isIdle: boolean) => void;
+}
+
+/** A request whose answer has not ended. */
+class Exchange {
+  readonly id: number;
+  readonly clientGone = new AbortController();
+  /** Bytes that may be sent. */
+  credit: number = socketLimits.windowBytes;
+  /** Its answer lasts until somebody ends it. */
+  isEndless = false;
+  /** Present while the answer waits for its reader. */
+  stall: { readonly sinceMs: number; readonly wake: () => void } | undefined;
+
+  constructor(id: number) {
+    this.id = id;
+  }
+}
+
+export class SocketConnection {
+  readonly #webSocket: WebSocket;
+  readonly #socket: Socket;
+  readonly #terms: SocketTerms;
+  readonly #exchanges = new Map<number, Exchange>();
+  #lastId = 0;
+  #begunCount = 0;
+  #isClosing = false;
+  #heardMs = systemClock.monotonicMs();
+  #pingedMs = this.#heardMs;
+  /** When the last answer has ended. */
+  #usedMs = this.#heardMs;
+
+  /** @param socket beneath `webSocket`, which writes to it without a queue of its own */
+  constructor(webSocket: WebSocket, socket: Socket, terms: SocketTerms) {
+    this.#webSocket = webSocket;
+    this.#socket = socket;
+    this.#terms = terms;
+    webSocket.on('message', (data) => this.#receive(data as Buffer));
+    webSocket.on('ping', () => this.#checkUnsent());
+    webSocket.on('pong', () => {
+      this.#heardMs = systemClock.monotonicMs();
+    });
+    // The library closes the socket after a frame that is too large or not valid.
+    webSocket.on('error', () => this.#dropAll());
+    webSocket.on('close', () => this.#dropAll());
+    socket.on('drain', () => {
+      if (webSocket.isPaused) webSocket.resume();
+      for (const { stall } of this.#exchanges.values()) stall?.wake();
+    });
+    this.#send(['hello', terms.carried]);
+    terms.onIdle(true);
+  }
+
+  /** Begins no further request, and closes after the last answer. */
+  drain(): void {
+    this.#isClosing = true;
+    if (this.#exchanges.size === 0) this.#webSocket.close(unbegunCode);
+  }
+
+  /** Drains, and breaks off the streams, whose clients go on elsewhere. */
+  leave(): void {
+    for (const exchange of this.#exchanges.values()) if (exchange.isEndless) this.#abort(exchange);
+    this.drain();
+  }
+
+  destroy(): void {
+    this.#webSocket.terminate();
+  }
+
+  /** Ends what has waited too long, and shows the client and its proxies that the socket lives. */
+  sweep(nowMs: number): void {
+    const { keepAliveTimeoutMs, headersTimeoutMs, stalledAnswerMs } = this.#terms.limits;
+    if (nowMs - this.#heardMs > keepAliveTimeoutMs) {
+      this.destroy();
+      return;
+    }
+    for (const exchange of this.#exchanges.values())
+      if (exchange.stall && nowMs - exchange.stall.sinceMs > stalledAnswerMs) this.#abort(exchange);
+    const idleMsMax = this.#begunCount === 0 ? headersTimeoutMs : keepAliveTimeoutMs;
+    if (this.#exchanges.size === 0 && nowMs - this.#usedMs > idleMsMax) this.drain();
+    if (nowMs - this.#pingedMs < keepAliveTimeoutMs / 6 || !this.#isOpen) return;
+    this.#pingedMs = nowMs;
+    this.#webSocket.ping();
+    // A script cannot see a ping.
+    this.#send(['alive']);
+  }
+
+  get #isOpen(): boolean {
+    return this.#webSocket.readyState === this.#webSocket.OPEN;
+  }
+
+  #receive(data: Buffer): void {
+    if (!this.#isOpen) return;
+    this.#heardMs = systemClock.monotonicMs();
+    let line: ClientLine;
+    let body: Uint8Array;
+    try {
+      [line, body] = parseClientMessage(new Uint8Array(data.buffer, data.byteOffset, data.length));
+    } catch (error) {
+      if (!isKommanderError(error)) throw error;
+      this.#closeFor(error.message);
+      return;
+    }
+    if (line[0] === 'request') {
+      this.#begin(line, body, data.length - body.length);
+      return;
+    }
+    // The answer may have ended meanwhile.
+    const exchange = this.#exchanges.get(line[1]);
+    if (exchange === undefined) return;
+    if (line[0] === 'cancel') this.#drop(exchange);
+    else {
+      exchange.credit = Math.min(exchange.credit + line[2], socketLimits.windowBytes);
+      exchange.stall?.wake();
+    }
+  }
+
+  #begin(line: ClientLine & { 0: 'request' }, body: Uint8Array, lineBytes: number): void {
+    const [, id, method, url, own] = line;
+    const terms = this.#terms;
+    if (id <= this.#lastId) {
+      this.#closeFor('the ids of requests must grow');
+      return;
+    }
+    this.#lastId = id;
+    const hasRoom = this.#exchanges.size < socketLimits.requestsMax && lineBytes <= lineBytesMax;
+    // Only over HTTP can whoever has added a token to the upgrade decide which of the two counts.
+    const hasTwoTokens = 'authorization' in own && 'authorization' in terms.headers;
+    if (this.#isClosing || !hasRoom || hasTwoTokens || !terms.mayCarry(url, this.#begunCount)) {
+      this.#send(['unbegun', id]);
+      return;
+    }
+    const exchange = new Exchange(id);
+    this.#begunCount += 1;
+    this.#exchanges.set(id, exchange);
+    if (this.#exchanges.size === 1) terms.onIdle(false);
+    void terms.take({
+      method,
+      url,
+      headers: Object.assign(own, terms.headers),
+      socket: this.#socket,
+      body,
+      signal: exchange.clientGone.signal,
+      send: (answer) => this.#answer(exchange, method === 'HEAD' ? headOf(answer) : answer),
+    });
+  }
+
+  #answer(exchange: Exchange, answer: Answer): Promise<void> | undefined {
+    if ('stream' in answer) return this.#answerInPieces(exchange, answer, answer.stream);
+    const { status, headers = {}, body } = answer;
+    if (body.length > pieceBytesMax)
+      return this.#answerInPieces(exchange, answer, [
+        typeof body === 'string' ? Buffer.from(body) : body,
+      ]);
+    if (!this.#exchanges.has(exchange.id)) return undefined;
+    this.#send(['answer', exchange.id, status, headers], body);
+    this.#remove(exchange);
+    return undefined;
+  }
+
+  /** @throws what the stream throws; the client is told that the answer is not whole */
+  async #answerInPieces(
+    exchange: Exchange,
+    { status, headers = {} }: Answer,
+    pieces: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+  ): Promise<void> {
+    const { id } = exchange;
+    const { signal } = exchange.clientGone;
+    exchange.isEndless = headers['content-type'] === 'text/event-stream';
+    if (!signal.aborted) this.#send(['head', id, status, headers]);
+    try {
+      for await (const piece of pieces) {
+        for (let at = 0; at < piece.length && !signal.aborted; ) {
+          if (exchange.credit === 0 || this.#socket.writableNeedDrain) {
+            await stalled(exchange);
+            continue;
+          }
+          const part = piece.subarray(at, at + Math.min(exchange.credit, pieceBytesMax));
+          this.#send(['piece', id], part);
+          exchange.credit -= part.length;
+          exchange.stall = undefined;
+          at += part.length;
+        }
+        if (signal.aborted) return;
+      }
+    } catch (error) {
+      if (signal.aborted) return;
+      this.#abort(exchange);
+      throw error;
+    }
+    if (signal.aborted) return;
+    this.#send(['end', id]);
+    this.#remove(exchange);
+  }
+
+  #send(line: NodeLine, body: string | Uint8Array = ''): void {
+    if (!this.#isOpen) return;
+    const text = `${JSON.stringify(line)}\n`;
+    this.#webSocket.send(
+      typeof body === 'string' ? text + body : Buffer.concat([Buffer.from(text), body]),
+    );
+    this.#checkUnsent();
+  }
+
+  #checkUnsent(): void {
+    if (this.#socket.writableLength > unsentBytesMax) this.#webSocket.pause();
+  }
+
+  #abort(exchange: Exchange): void {
+    this.#send(['abort', exchange.id]);
+    this.#drop(exchange);
+  }
+
+  #closeFor(violation: string): void {
+    this.#webSocket.close(violationCode, violation);
+    this.#dropAll();
+  }
+
+  #dropAll(): void {
+    for (const exchange of this.#exchanges.values()) this.#drop(exchange);
+  }
+
+  #drop(exchange: Exchange): void {
+    this.#remove(exchange);
+    exchange.clientGone.abort();
+    exchange.stall?.wake();
+  }
+
+  #remove({ id }: Exchange): void {
+    this.#exchanges.delete(id);
+    // Once the socket has failed, `unbegunCode` would deny requests that may have had an effect.
+    if (this.#exchanges.size > 0 || !this.#isOpen) return;
+    this.#usedMs = systemClock.monotonicMs();
+    this.#terms.onIdle(true);
+    if (this.#isClosing) this.drain();
+  }
+}
+
+function stalled(exchange: Exchange): Promise<void> {
+  return new Promise((wake) => {
+    exchange.stall = { sinceMs: exchange.stall?.sinceMs ?? systemClock.monotonicMs(), wake };
+  });
+}
+
+function headOf(answer: Answer): Answer {
+  return 'body' in answer ? { ...answer, body: '' } : answer;
+}

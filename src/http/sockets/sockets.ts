@@ -1,0 +1,155 @@
+// The sockets of one port: who gets one, what it may carry, and when all of them end. The guard
+// checks each request on a socket as it does over HTTP. But whatever stands in front of the node
+// sees only the upgrade, so where that may be what keeps callers out, a socket carries one stream.
+
+import type { IncomingHttpHeaders, IncomingMessage, Server, ServerResponse } from 'node:http';
+import type { WebSocketServer } from 'ws';
+import { invalidArgument, KommanderError } from '../../base/errors.ts';
+import { type Carried, socketPath } from '../../client/protocol/socket.ts';
+import { streamPath } from '../../client/protocol/streams.ts';
+import type { Timer } from '../../ports/clock.ts';
+import { systemClock } from '../../time/system-clock.ts';
+import type { HttpConnections } from '../connections.ts';
+import { pathHeadOf } from '../cors.ts';
+import type { HttpLimits } from '../limits.ts';
+import { SocketConnection, type SocketTerms } from './connection.ts';
+import { checkUpgrade, openUpgrader, serverOf, upgrade } from './upgrades.ts';
+
+/** Milliseconds between two looks at all sockets. A server's `close` has no event to listen to. */
+const sweepMs = 250;
+
+const streamPaths: readonly string[] = [streamPath, '/v1/watch'];
+
+/** Those by which the guard knows a page, and a token that a proxy or middleware has added. */
+const lastingHeaders = [
+  'host',
+  'origin',
+  'sec-fetch-site',
+  'sec-fetch-mode',
+  'accept-language',
+  'authorization',
+] as const;
+
+export interface SocketsOptions {
+  readonly limits: HttpLimits;
+  readonly connections: HttpConnections;
+  /** The routes of clients. A proxy may keep the others, those of operators, from its callers. */
+  readonly pathHeads: ReadonlySet<string>;
+  readonly hasTokens: boolean;
+  /** The user's choice. Absent: `streams` wherever something else may check the callers. */
+  readonly carried: Carried | undefined;
+  /** @throws NOT_AUTHENTICATED, PERMISSION_DENIED */
+  readonly checkCaller: (upgrade: IncomingMessage) => void;
+  readonly take: SocketTerms['take'];
+}
+
+export class Sockets {
+  readonly #options: SocketsOptions;
+  /** With the server that each came through, if that listened then. */
+  readonly #open = new Map<SocketConnection, Server | undefined>();
+  #upgrader: Promise<WebSocketServer> | undefined;
+  #timer: Timer | undefined;
+  #isClosing = false;
+
+  constructor(options: SocketsOptions) {
+    this.#options = options;
+  }
+
+  /** What a socket would carry for the sender of this request. */
+  offerFor({ headers }: IncomingMessage, isBehindMiddleware: boolean): Carried {
+    const { carried, hasTokens } = this.#options;
+    // A page of another origin sends its cookies with an upgrade, but not with its calls.
+    const isForeign = headers.origin && URL.parse(headers.origin)?.host !== headers.host;
+    const mayUseCookie = !hasTokens && headers.cookie !== undefined && !isForeign;
+    return carried ?? (isBehindMiddleware || mayUseCookie ? 'streams' : 'calls');
+  }
+
+  /**
+   * @throws INVALID_ARGUMENT, NOT_AUTHENTICATED, PERMISSION_DENIED, SERVER_CLOSING, QUEUE_FULL
+   *   before anything is sent
+   */
+  async accept(
+    request: IncomingMessage,
+    response: ServerResponse,
+    isBehindMiddleware: boolean,
+  ): Promise<void> {
+    const { limits, connections, checkCaller, take } = this.#options;
+    checkUpgrade(request, response);
+    checkCaller(request);
+    const scope = this.#scopeOf(request, isBehindMiddleware);
+    this.#upgrader ??= openUpgrader();
+    const upgrader = await this.#upgrader;
+    this.#checkRoom();
+    const { socket } = request;
+    const webSocket = upgrade(upgrader, request, response);
+    if (webSocket === undefined) return;
+    const connection = new SocketConnection(webSocket, socket, {
+      ...scope,
+      limits,
+      take,
+      headers: lastingHeadersOf(request),
+      onIdle: (isIdle) => connections.noteSocket(socket, isIdle),
+    });
+    const server = serverOf(socket);
+    this.#open.set(connection, server?.listening ? server : undefined);
+    webSocket.once('close', () => this.#open.delete(connection));
+    this.#timer ??= systemClock.setTimer(sweepMs, () => this.#sweep());
+  }
+
+  /** Each socket closes after its last answer, and no further one is opened. */
+  drain(): void {
+    this.#isClosing = true;
+    for (const connection of this.#open.keys()) connection.drain();
+  }
+
+  close(): void {
+    this.#timer?.cancel();
+    for (const connection of this.#open.keys()) connection.destroy();
+  }
+
+  /** @throws INVALID_ARGUMENT */
+  #scopeOf(
+    request: IncomingMessage,
+    isBehindMiddleware: boolean,
+  ): Pick<SocketTerms, 'carried' | 'mayCarry'> {
+    const { url = '', headers } = request;
+    const { pathHeads, carried: chosen } = this.#options;
+    if (streamPaths.includes(url.replace(/\?.*/s, '')))
+      return { carried: 'streams', mayCarry: (target, count) => target === url && count === 0 };
+    if (url !== socketPath)
+      throw invalidArgument('path', `a WebSocket is opened at ${socketPath}, without a query`);
+    // A client sends no token with its upgrade, so something in front of the node has added it.
+    const isVouchedFor = chosen === undefined && headers.authorization !== undefined;
+    if (isVouchedFor || this.offerFor(request, isBehindMiddleware) === 'streams')
+      return { carried: 'streams', mayCarry: () => false };
+    return { carried: 'calls', mayCarry: (target) => pathHeads.has(pathHeadOf(target)) };
+  }
+
+  /** @throws SERVER_CLOSING, QUEUE_FULL */
+  #checkRoom(): void {
+    const { connectionsMax } = this.#options.limits;
+    if (this.#isClosing)
+      throw new KommanderError('the server is shutting down', { code: 'SERVER_CLOSING' });
+    // The server of an application has no limit of ours.
+    if (this.#open.size < connectionsMax) return;
+    const message = `this node has ${connectionsMax} WebSockets, the maximum; use HTTP`;
+    throw new KommanderError(message, { code: 'QUEUE_FULL' });
+  }
+
+  #sweep(): void {
+    const nowMs = systemClock.monotonicMs();
+    for (const [connection, server] of this.#open) {
+      // The `close` of an application's server waits for its connections.
+      if (server?.listening === false && !this.#isClosing) connection.leave();
+      connection.sweep(nowMs);
+    }
+    this.#timer =
+      this.#open.size === 0 ? undefined : systemClock.setTimer(sweepMs, () => this.#sweep());
+  }
+}
+
+function lastingHeadersOf({ headers }: IncomingMessage): IncomingHttpHeaders {
+  return Object.fromEntries(
+    lastingHeaders.flatMap((name) => (headers[name] === undefined ? [] : [[name, headers[name]]])),
+  );
+}
