@@ -75,6 +75,17 @@ test('a node runs the machine and the log store of another copy, and a refusal s
     await assert.rejects(totals.replicate(-1, { retry: true }), { code: 'INVALID_ARGUMENT' });
   }));
 
+test("a guard of one copy holds for the commands of another's node", async () => {
+  const counter = own.defineMachine({ initial: () => ({}), commands: { touch() {} } });
+  await using node = await own.openNode({ ...alone(), machines: { counter } });
+  const remove = bundled.guardCommands((command) => assert.fail(`${command} is guarded`));
+  try {
+    await assert.rejects(node.service(counter).touch(), /touch is guarded/);
+  } finally {
+    remove();
+  }
+});
+
 test('in a bundle, what needs a thread is refused with advice before anything is written', () =>
   inDirectory(async (path) => {
     const refusal = { code: 'MISSING_DEPENDENCY', message: /keep kommander out of the bundle/ };

@@ -1,7 +1,10 @@
 // Lets a program forbid the commands of services where they would be a mistake, such as in work
 // that may be repeated. Nodes and clients both ask here.
 
-const guards = new Set<(command: string) => void>();
+import { sharedValue } from './copies.ts';
+
+/** A worker of one copy of the package also guards the nodes and clients of another. */
+const guards = sharedValue('commandGuards', new Set<(command: string) => void>());
 
 /**
  * Has `guard` called in the caller's context whenever this thread calls a command of a service. The

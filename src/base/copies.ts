@@ -22,9 +22,9 @@ export function recogniseCopies(type: { readonly prototype: object }, name: stri
   });
 }
 
-/** One table for all copies in this thread. */
-export function sharedTable<Value>(name: string): WeakMap<object, Value> {
+/** One value for all copies in this thread: that of the first which asks. */
+export function sharedValue<Value>(name: string, value: Value): Value {
   const key = Symbol.for(`kommander.${name}`);
-  if (!(key in globalThis)) Object.defineProperty(globalThis, key, { value: new WeakMap() });
-  return Reflect.get(globalThis, key) as WeakMap<object, Value>;
+  if (!(key in globalThis)) Object.defineProperty(globalThis, key, { value });
+  return Reflect.get(globalThis, key) as Value;
 }

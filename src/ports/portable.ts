@@ -1,6 +1,6 @@
 // Lets another thread make an adapter again: objects with methods cannot be sent to a thread.
 
-import { sharedTable } from '../base/copies.ts';
+import { sharedValue } from '../base/copies.ts';
 
 /** The call that makes an adapter: `(await import(module))[factory](options)`. */
 export interface Blueprint {
@@ -16,7 +16,7 @@ export interface Blueprint {
  * The blueprint is not a property of the adapter: a wrapper `{ ...adapter, write }` would inherit a
  * property, and the thread would run without the wrapper.
  */
-const blueprints = sharedTable<Blueprint>('blueprints');
+const blueprints = sharedValue('blueprints', new WeakMap<object, Blueprint>());
 
 /** Makes a log store or transport usable with the option `worker`. @returns `adapter` */
 export function portable<Adapter extends object>(adapter: Adapter, blueprint: Blueprint): Adapter {

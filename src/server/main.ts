@@ -1,9 +1,11 @@
 #!/usr/bin/env node
 // The entry point of the command `kommander`. It checks the version of Node.js first, so that users
 // of an old version see what to do instead of a syntax error. A server handles signals from the
-// start.
+// start. For a module of a project, the project's own copy of the package runs the command.
 
-import { takeSignals } from './serve/signals.ts';
+import { pathToFileURL } from 'node:url';
+import { releaseVersion } from '../base/release.ts';
+import { takeSignals, yieldSignals } from './serve/signals.ts';
 
 const nodeVersionMin = [22, 18] as const;
 
@@ -13,16 +15,32 @@ function isSupported(version: string): boolean {
   return major > majorMin || (major === majorMin && minor >= minorMin);
 }
 
+/** The other copy runs in this process, which keeps its id, signals and limits for a supervisor. */
+async function tryHandOver(): Promise<boolean> {
+  const { copyToRun } = await import('./project-copy.ts');
+  const copy = copyToRun(process.argv.slice(2), process.env);
+  if (copy === undefined) return false;
+  if (copy.command === 'serve' && copy.release !== releaseVersion) {
+    const log = (await import('./serve/log.ts')).openLog({ level: 'info', fields: {} });
+    const fields = { release: copy.release, folder: copy.folder, installed: releaseVersion };
+    log.observer({ level: 'info', name: 'project-release-runs', fields });
+    log.flushNow();
+  }
+  yieldSignals();
+  await import(pathToFileURL(copy.entryFile).href);
+  return true;
+}
+
 if (process.argv[2] === 'serve') takeSignals();
 
-if (isSupported(process.versions.node)) {
-  const { runCommandLine } = await import('../cli/command-line.ts');
-  await runCommandLine(process.argv, import.meta.filename);
-  // Freezing has loaded the application's modules, whose timers would keep the process alive.
-  if (process.argv[2] === 'freeze') process.stdout.write('', () => process.exit());
-} else {
+if (!isSupported(process.versions.node)) {
   process.stderr.write(
     `kommander needs Node.js ${nodeVersionMin.join('.')} or newer; this is ${process.versions.node} (${process.execPath})\n`,
   );
   process.exitCode = 1;
+} else if (!(await tryHandOver())) {
+  const { runCommandLine } = await import('../cli/command-line.ts');
+  await runCommandLine(process.argv, import.meta.filename);
+  // Freezing has loaded the application's modules, whose timers would keep the process alive.
+  if (process.argv[2] === 'freeze') process.stdout.write('', () => process.exit());
 }

@@ -25,7 +25,8 @@ import { PeerAddresses } from './outbound/peer-addresses.ts';
 import { type OpenConnection, PeerLane } from './outbound/peer-lane.ts';
 import { cannotListen } from './protocol/errors.ts';
 import { snapshotLaneVersion } from './protocol/handshake.ts';
-import { checkListen, openSecurity, type Security } from './security/security.ts';
+import { checkListen, openSecurity, prepareSecurity, type Security } from './security/security.ts';
+import { checkedSecurity, type SecurityOptions } from './security/security-options.ts';
 import { ConnectQueue } from './shared/connect-queue.ts';
 import {
   type NetworkNode,
@@ -60,8 +61,8 @@ export function networkTransport(
 
 /** What network.ts needs of a transport beyond its public interface. */
 export interface TransportInside {
-  /** Undefined until it is open. */
-  readonly security: Security | undefined;
+  /** As the function of this name in network.ts. */
+  prepareCredentials(security: SecurityOptions | undefined): Promise<(() => void) | undefined>;
   /** Whether every peer that this node is connected to has connected to it as well. */
   isFound(): boolean;
 }
@@ -96,8 +97,9 @@ class OpenableTransport implements NetworkTransport {
     this.frameBytesMax = settings.frameBytesMax;
   }
 
-  get security(): Security | undefined {
-    return this.#node?.security;
+  async prepareCredentials(next: SecurityOptions | undefined): Promise<(() => void) | undefined> {
+    const present = this.#node?.security;
+    return present && (await prepareSecurity(present, next && checkedSecurity(next)));
   }
 
   isFound(): boolean {

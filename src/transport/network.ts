@@ -6,7 +6,7 @@ import type { Clock } from '../ports/clock.ts';
 import { silentObserver } from '../ports/observer.ts';
 import type { NodeId } from '../ports/transport.ts';
 import { insideOf, type NetworkTransport } from './network-transport.ts';
-import { openSecurity, prepareSecurity } from './security/security.ts';
+import { openSecurity } from './security/security.ts';
 import { checkedSecurity, type SecurityOptions } from './security/security-options.ts';
 
 export type { NetworkTransport, SecurityOptions };
@@ -35,8 +35,7 @@ export async function prepareCredentials(
   transport: NetworkTransport,
   security: SecurityOptions | undefined,
 ): Promise<(() => void) | undefined> {
-  const present = insideOf(transport).security;
-  return present && (await prepareSecurity(present, security && checkedSecurity(security)));
+  return await insideOf(transport).prepareCredentials(security);
 }
 
 /** Whether every peer that the node is connected to has connected to the node as well. */

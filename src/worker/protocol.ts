@@ -133,6 +133,10 @@ export interface ThreadHandlers {
   ask(name: keyof SyncMethods, given: unknown[]): unknown;
   stats(adapter: AdapterName): unknown;
   lacksQuorum(partitionId: PartitionId | undefined): boolean;
+  /** False if the transport is not open yet. */
+  prepareCredentials(security: object | undefined): Promise<boolean>;
+  /** Those that were prepared last. */
+  useCredentials(): void;
   picture(): Picture;
   /** The next change is announced by `mapChanged`. */
   map(): PartitionMap;
@@ -148,6 +152,11 @@ export interface ThreadHandlers {
   incident(incident: Incident): void;
   storeTrouble(id: PartitionId, trouble: StoreTrouble | undefined): void;
   discovered(nodes: readonly DiscoveredNode[]): void;
+}
+
+/** What the gRPC and the REST transport do for a server, beyond the interface of all transports. */
+export interface TwinnedTransport {
+  prepareCredentials(security: object | undefined): Promise<(() => void) | undefined>;
 }
 
 export interface ApplicationHandlers extends MachineHandlers {

@@ -173,7 +173,7 @@ function serviceOf(node: KommanderNode): ServiceHandle<Machine> {
   } catch (error) {
     if (!isKommanderError(error, 'INVALID_ARGUMENT')) throw error;
     throw invalid(
-      'this node keeps no workflows; add workflows: workflowMachine to the option machines of every node',
+      'this node keeps no workflows; add workflows: workflowMachine to the option machines of every node. If it is there, it comes from another copy of kommander than openWorkflows: `npm ls kommander` shows the copies',
     );
   }
 }

@@ -9,6 +9,7 @@ import path from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { connect } from 'node:tls';
 import { must } from '../../src/base/assert.ts';
+import { createClient } from '../../src/client/with-recipes.ts';
 import { fingerprintOf } from '../../src/net/tls/certificate-owner.ts';
 import type { ObservedEvent } from '../../src/ports/observer.ts';
 import { readServeOptions } from '../../src/server/options/serve.ts';
@@ -139,6 +140,24 @@ test('a node with the wrong secret and pins finds its cluster after a reload (sl
   const b = await open('b', { ...tls('b'), ...shared, ...wrong });
   await b.reload(right);
   await eventually('the cluster is formed', () => isReady(b.url));
+});
+
+test("a reload reaches the transport in the node's thread (slow)", async (t) => {
+  const { open, file, members } = await openFixture(t);
+  const [right, wrong] = [file('one', one), file('two', two)];
+  const shared = { members, security: 'shared-secret' };
+  await open('a', { ...shared, secretFile: right });
+  const inThread = { workerThread: true, wal: 'segment', data: `${wrong}.data` };
+  const b = await open('b', { ...shared, ...inThread, secretFile: wrong });
+  assert.deepEqual(await b.reload({ secretFile: right }), {
+    changed: ['secretFile'],
+    needsRestart: [],
+  });
+  await eventually('the cluster is formed', () => isReady(b.url));
+  const client = createClient({ urls: [b.url] });
+  await client.put('greeting', 'hello');
+  assert.equal((await client.get('greeting'))?.text(), 'hello');
+  await b.server.close();
 });
 
 test('any number of signals during a reload lead to one more', async (t) => {

@@ -9,10 +9,12 @@ import { type TestContext, test } from 'node:test';
 import { createClient } from '../../src/client/with-recipes.ts';
 import { readServeOptions } from '../../src/server/options/serve.ts';
 import { openServer } from '../../src/server/serve/serve.ts';
-import { importMachines } from '../../src/server/serve/services.ts';
+import { importMachines, warningsOf } from '../../src/server/serve/services.ts';
+import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
 import { newDirectory } from '../support/stored-directory.ts';
 import { until } from '../support/until.ts';
+import { allReady, NodeProcess } from './node-process.ts';
 
 /** Built, because the sources take long to load at each restart. */
 const entryFile = join(import.meta.dirname, '../../dist/server/main.js');
@@ -111,4 +113,50 @@ test('under --watch an edit keeps the state, unless it changes its shape (slow)'
   assert.ok(existsSync(`${data}.1`));
   child.kill();
   assert.deepEqual(await once(child, 'close'), [0, null]);
+});
+
+test('the setting worker is not taken for the thread in silence', () => {
+  const namesOf = (flags: Record<string, string | boolean>): string[] =>
+    warningsOf(optionsOf({ machines: 'shop.ts', ...flags })).map(({ name }) => name);
+  assert.deepEqual(namesOf({ worker: 'true' }), ['worker-is-no-thread']);
+  for (const flags of [{}, { worker: 'false' }, { worker: 'true', workerThread: true }])
+    assert.deepEqual(namesOf(flags), []);
+  assert.throws(() => namesOf({ workerThread: true, wal: 'memory' }), /needs a log on disk/);
+});
+
+test('with a thread, a node counts for the quorum while its service blocks (slow)', async (t) => {
+  const signals = await newDirectory(t);
+  const begun = join(signals, 'begun');
+  const file = await fileWith(
+    t,
+    `import { writeFileSync } from 'node:fs';
+    import { query } from ${library};
+    const block = query({ public: true }, () => {
+      writeFileSync(${JSON.stringify(begun)}, '');
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 300_000);
+    });
+    export const shop = defineMachine({ initial, commands, queries: { block } });`,
+  );
+  const [listenA, listenB, httpA, httpB] = (await freePorts(4)).map((port) => `127.0.0.1:${port}`);
+  const start = (nodeId: string, http = '', ...more: string[]): NodeProcess => {
+    const cluster = ['--members', `a=${listenA},b=${listenB}`, '--data', join(signals, nodeId)];
+    return new NodeProcess(nodeId, http, [file, ...cluster, ...more], entryFile);
+  };
+  const [a, b] = [start('a', httpA, '--worker-thread'), start('b', httpB)];
+  try {
+    await allReady([a, b]);
+    const atB = (...words: string[]) => runCommand([...words, '--url', b.url]);
+    assert.equal((await atB('call', 'shop', 'add')).stdout, '1\n');
+    const { partitions } = (await (await fetch(`${b.url}/v1/status`)).json()) as {
+      partitions: { partitionId: number; machine?: string }[];
+    };
+    const id = String(partitions.find(({ machine }) => machine === 'shop')?.partitionId);
+    await until(async () => (await atB('transfer', id, 'b')).code === 0, 100);
+    void fetch(`${a.url}/v1/services/shop/block`, { method: 'POST' }).catch(() => {});
+    await until(() => existsSync(begun), 20);
+    const { stdout, stderr } = await atB('call', 'shop', 'add');
+    assert.equal(stdout, '2\n', stderr);
+  } finally {
+    for (const node of [a, b]) if (!node.hasEnded) await node.end('SIGKILL');
+  }
 });

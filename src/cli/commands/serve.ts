@@ -69,7 +69,8 @@ export function addServeCommand(program: Command, entryFile: string): void {
       const { checkSecurity } = await import('../../server/serve/security.ts');
       for (const warning of await checkSecurity(options)) note(command, `warning: ${warning}`);
       for (const further of nodes.slice(1)) await checkSecurity(further.options);
-      const { importMachines } = await import('../../server/serve/services.ts');
+      const { importMachines, warningsOf } = await import('../../server/serve/services.ts');
+      for (const { advice } of warningsOf(options)) note(command, `warning: ${advice}`);
       if (options.machines !== undefined) await importMachines(options.machines);
       const backup = backupOf(options);
       // As a start does, this makes no call of the store, which may be away.

@@ -86,6 +86,11 @@ export const serveOptionTable = {
     note: 'give false when you practise a restore, or steps and undos take effect again',
     otherwise: 'true, but false for a single node from kommander restore',
   },
+  workerThread: {
+    value: switched,
+    help: 'run the log, the network and the elections in a thread of their own',
+    note: 'the option worker of openNode: a long command or query then costs no leadership',
+  },
   nodes: {
     value: nodeCount,
     help: 'nodes to run on this computer, each in a process of its own',
@@ -486,6 +491,10 @@ function checkTogether(options: ServeOptions, given: ReadonlyMap<string, GivenOp
     if ((given.get(name)?.origin ?? variableOf(name)) === variableOf(name)) continue;
     const problem = `${flagOf(name)} has no effect without --backup-to`;
     throw badOptions([{ name, problem }], help);
+  }
+  if (wal === 'memory' && options.workerThread) {
+    const problem = '--worker-thread needs a log on disk, and does not work with --wal memory';
+    throw badOptions([{ name: 'workerThread', problem }], help);
   }
   if (wal !== 'memory' && data === undefined) {
     const withWal = wal === undefined ? '' : ` with --wal ${wal}`;

@@ -29,7 +29,7 @@ import { type Log, openLog } from './log.ts';
 import { connectionShares, openFilesMax } from './open-files.ts';
 import { reloader } from './reload.ts';
 import { httpSecurityOf, openTransport, prepareCredentials, type ServerPorts } from './security.ts';
-import { importMachines, ofKeyStore, workFor } from './services.ts';
+import { importMachines, ofKeyStore, warningsOf, workFor } from './services.ts';
 import { onOtherSignals, waitForStop } from './signals.ts';
 import { asEdited, fitDirectory } from './watching.ts';
 
@@ -81,6 +81,8 @@ export async function openServer(
   observer: Observer,
   start: Start = newStart(options),
 ): Promise<Server> {
+  for (const { name, advice } of warningsOf(options))
+    observer({ level: 'warn', name, fields: { advice } });
   const services = options.machines === undefined ? undefined : await servicesOf(options, observer);
   const shares = connectionShares(openFilesMax());
   const transport = openTransport(options, { inboundSessionsMax: shares.node });
@@ -162,6 +164,7 @@ function nodeOptionsOf(options: ServeOptions): Omit<NodeOptions, 'wal' | 'transp
     sessionsMax: options.sessionsMax,
     holdGeneration: options.holdGeneration ?? ownGeneration,
     snapshotsFrom: options.snapshotsFrom,
+    worker: options.workerThread ?? false,
     ...(options.wal === 'memory' ? {} : { data: directoryOf(options) }),
   };
 }

@@ -4,16 +4,24 @@ import { statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
+import { releaseVersion } from '../../base/release.ts';
 import { errorCodeOf, stackOf } from '../../base/thrown.ts';
 import { usageError } from '../../base/usage-error.ts';
 import type { KommanderNode, MachineFactory, Observer } from '../../index.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import type { Workflow } from '../../workflows/index.ts';
 import type { ServeOptions } from '../options/serve.ts';
+import { projectCopyOf } from '../project-copy.ts';
 import { copyAdvice, isCopy } from './restored-copy.ts';
 
 /** Milliseconds for running steps at a stop. The node needs the rest for an orderly end. */
 const stepsMsMax = 8_000;
+
+interface Warning {
+  /** Of the event in the log. */
+  readonly name: string;
+  readonly advice: string;
+}
 
 /** What the server looks at of a result of `defineMachine`. */
 export interface DefinedMachine extends MachineFactory {
@@ -68,9 +76,32 @@ async function withWorkflows(
 ): Promise<Record<string, MachineFactory>> {
   if (workflowsIn(exported).length === 0) return machines;
   const { workflowMachine } = await import('../../workflows/index.ts');
-  return Object.values(machines).includes(workflowMachine)
-    ? machines
-    : { workflows: workflowMachine, ...machines };
+  const [name] = Object.entries(machines).find(([, each]) => keepsWorkflows(each)) ?? [];
+  // A bundle has a service of its own copy of the package, and the worker needs that of this one.
+  return name === undefined
+    ? { workflows: workflowMachine, ...machines }
+    : { ...machines, [name]: workflowMachine };
+}
+
+function keepsWorkflows(machine: unknown): boolean {
+  return isDefined(machine) && Symbol.for('kommander.workflows') in machine.definition;
+}
+
+/** What a start logs about the options for a module and its workers, and `--check` prints. */
+export function warningsOf({ machines, worker, workerThread, data }: ServeOptions): Warning[] {
+  const warnings: Warning[] = [];
+  // In `openNode`, the same word means the thread.
+  if (worker === true && workerThread === undefined && !isCopy(data)) {
+    const advice =
+      'For serve, "worker" only says whether the node works on workflows, which it does anyway. To run the node in a thread of its own, give --worker-thread, or "workerThread": true';
+    warnings.push({ name: 'worker-is-no-thread', advice });
+  }
+  const copy = machines === undefined ? undefined : projectCopyOf(machines);
+  if (copy !== undefined) {
+    const advice = `The module imports Kommander ${copy.release} from ${copy.folder}, but this command, of ${releaseVersion}, could not hand over to that copy, and runs the node itself. Install this release whole in the project, and start its command: npx kommander serve`;
+    warnings.push({ name: 'two-copies', advice });
+  }
+  return warnings;
 }
 
 /**

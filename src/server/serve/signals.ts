@@ -22,6 +22,16 @@ export function takeSignals(): void {
   for (const signal of endSignals) process.on(signal, endEarly);
 }
 
+/** Ends `takeSignals` as soon as another copy of the package handles a signal, and no sooner. */
+export function yieldSignals(): void {
+  // The event comes before the new handler is added, and Node.js stops watching a signal whose last
+  // handler goes.
+  process.on('newListener', (name: string) => {
+    if (process.listeners(name as NodeJS.Signals).includes(endEarly))
+      queueMicrotask(() => process.off(name, endEarly));
+  });
+}
+
 function endEarly(): void {
   process.exit(0);
 }

@@ -8,7 +8,8 @@ import type { NodeOptions } from '../../node/shared/api/options.ts';
 import { eventHub } from '../../node/shared/events.ts';
 import { Life } from '../../node/shared/life.ts';
 import { checkOptions } from '../../node/shared/options.ts';
-import type { AdapterName, ApplicationHandlers } from '../protocol.ts';
+import type { ApplicationHandlers } from '../protocol.ts';
+import { redirectAdapters } from './adapters.ts';
 import { Machines } from './machines.ts';
 import { nodeProxy, type Parts } from './node.ts';
 import { openTelemetry } from './telemetry.ts';
@@ -50,7 +51,10 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
       }),
     closeDiscovery: async () => discovery?.close(),
   });
+  // A node that waits for its cluster may need other credentials to be admitted.
+  const restoreAdapters = redirectAdapters(thread, options);
   const picture = await channel.call('open').catch(async (error: unknown) => {
+    restoreAdapters();
     await Promise.allSettled([thread.end(), (async () => discovery?.close())()]);
     await closeStores(settings.storeHome);
     throw error;
@@ -65,10 +69,6 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
     },
     duration: (name, durationMs) => telemetry.instruments?.record(name, durationMs),
   });
-  const restorations = [
-    redirectStats(thread, options, 'wal'),
-    redirectStats(thread, options, 'transport'),
-  ];
   void thread.failure.then((error) => {
     observation.close();
     life.fail();
@@ -82,7 +82,7 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
       await closeThread({ thread, view }, options);
     } finally {
       observation.close();
-      for (const restore of restorations) restore();
+      restoreAdapters();
       await closeStores(settings.storeHome);
     }
   }
@@ -115,19 +115,4 @@ async function closeThread(
   // A thread whose disk hangs may never end.
   if (closed.status === 'rejected') throw closed.reason;
   await ending;
-}
-
-/**
- * Makes the application's adapter report the statistics of its twin in the node's thread. The
- * adapter itself is never opened, and would report zeros.
- * @returns a function that undoes the change
- */
-function redirectStats(thread: Thread, options: NodeOptions, name: AdapterName): () => void {
-  const adapter = options[name] as { stats?: () => unknown };
-  const { stats } = adapter;
-  if (stats === undefined) return () => {};
-  adapter.stats = () => thread.ask('stats', name);
-  return () => {
-    adapter.stats = stats;
-  };
 }

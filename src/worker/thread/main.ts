@@ -31,7 +31,18 @@ import { callHandlers } from './calls.ts';
 import { StandIns } from './machines.ts';
 import { newsHandlers } from './news.ts';
 import { Notices } from './notices.ts';
+import { type TransportHandlers, transportHandlers } from './transport.ts';
 import { watchApplication } from './watchdog.ts';
+
+/** The handlers that are served before the node is open. */
+type Early =
+  | keyof TransportHandlers
+  | 'open'
+  | 'discovered'
+  | 'stats'
+  | 'applyBug'
+  | 'incident'
+  | 'storeTrouble';
 
 const { end, leaderNews, options } = workerData as ThreadStart;
 // Parcels leave after the promises of this turn, but before the log store may block the thread in a
@@ -43,12 +54,18 @@ const channel: ChannelToApplication = new Channel(
 const notices = new Notices(channel);
 const standIns = new StandIns(channel);
 let discovered: ((nodes: readonly DiscoveredNode[]) => void) | undefined;
+let adapters: { readonly wal: Wal; readonly transport: Transport } | undefined;
 
 process.once('exit', () => channel.close(new Error('the thread has ended')));
-channel.serve<'open' | 'discovered'>({ open, discovered: (nodes) => discovered?.(nodes) });
+channel.serve<'open' | 'discovered' | 'stats' | keyof TransportHandlers>({
+  open,
+  discovered: (nodes) => discovered?.(nodes),
+  stats: (name) => (adapters?.[name] as { stats(): unknown } | undefined)?.stats(),
+  ...transportHandlers(() => adapters?.transport),
+});
 
 async function open(): Promise<Picture> {
-  const adapters = {
+  adapters = {
     wal: await adapterOf<Wal>('wal'),
     transport: await adapterOf<Transport>('transport'),
   };
@@ -77,14 +94,11 @@ async function open(): Promise<Picture> {
     },
   );
   const node = nodeOf(layers);
-  channel.serve<
-    Exclude<keyof ThreadHandlers, 'open' | 'discovered' | 'applyBug' | 'incident' | 'storeTrouble'>
-  >({
+  channel.serve<Exclude<keyof ThreadHandlers, Early>>({
     ...callHandlers({ channel, layers, node, standIns }),
     ...newsHandlers(channel, layers, leaderNews),
     ...holdHandlers(node),
     ask: (name, given): unknown => Reflect.apply(node[name], node, given),
-    stats: (name) => (adapters[name] as { stats(): unknown }).stats(),
     lacksQuorum: (partitionId) => lacksQuorum(layers.replicas, partitionId),
     picture: () => pictureOf(layers, node),
     listen: (name, isWanted) => notices.listen(layers, name, isWanted),

@@ -1,0 +1,32 @@
+// The application's log store and transport are never opened: the node's thread makes twins of
+// them. What the application asks of an adapter is therefore passed on to its twin.
+
+import type { NodeOptions } from '../../node/shared/api/options.ts';
+import type { TwinnedTransport } from '../protocol.ts';
+import type { Thread } from './thread.ts';
+
+/** @returns a function that undoes the change */
+export function redirectAdapters(thread: Thread, { wal, transport }: NodeOptions): () => void {
+  const ofTransport: TwinnedTransport & { stats(): unknown } = {
+    stats: () => thread.ask('stats', 'transport'),
+    async prepareCredentials(security) {
+      const isOpen = await thread.channel.call('prepareCredentials', security);
+      return isOpen ? () => thread.ask('useCredentials') : undefined;
+    },
+  };
+  const restorations = [
+    redirect(wal, { stats: () => thread.ask('stats', 'wal') }),
+    redirect(transport, ofTransport),
+  ];
+  return () => {
+    for (const restore of restorations) restore();
+  };
+}
+
+/** Replaces those of the methods that the adapter has. */
+function redirect(adapter: object, methods: object): () => void {
+  const replaced = Object.entries(methods).filter(([name]) => name in adapter);
+  const before = replaced.map(([name]) => [name, Reflect.get(adapter, name)]);
+  Object.assign(adapter, Object.fromEntries(replaced));
+  return () => void Object.assign(adapter, Object.fromEntries(before));
+}
