@@ -1,24 +1,30 @@
-// `npm run test:deploy [-- RECIPE…]`: builds the image from the packed package, and runs the
-// recipes of deploy/, each in network, mount and process namespaces of its own.
+// `npm run test:deploy [-- RECIPE…]`: builds the images from the packed package, and runs the
+// recipes of deploy/, each in network, mount and process namespaces of its own: with the key-value
+// server, and as RECIPE-blog with examples/blog.
 // docs/internals/testing.md#deployment-tests says what is real there and what is not.
 //
 // It needs Linux, root, and Debian's runc, iproute2, dnsmasq-base, openssl, curl, systemd and
-// etcd-server, with docker-compose, kubernetes-client and kubernetes-server from conda-forge. A
-// recipe whose programs are missing is skipped.
+// etcd-server, with docker-compose, kubernetes-client, kubernetes-server and minio-server from
+// conda-forge. A recipe whose programs are missing is skipped.
 
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { removeContainers } from '../test/deploy/container.ts';
-import { buildImage } from '../test/deploy/image.ts';
+import { baseDockerfile, buildImage, type Image } from '../test/deploy/image.ts';
 import { folder, passed, projectRoot, run, shell } from '../test/deploy/programs.ts';
+import { buildProject } from '../test/deploy/project.ts';
 
 const programsOfAll = ['runc', 'unshare', 'ip', 'dnsmasq', 'openssl'];
+const controlPlane = ['kubectl', 'kube-apiserver', 'kube-controller-manager', 'etcd'];
 const programsOf: Readonly<Record<string, readonly string[]>> = {
   compose: ['docker-compose'],
-  kubernetes: ['kubectl', 'kube-apiserver', 'kube-controller-manager', 'etcd'],
+  'compose-blog': ['docker-compose'],
+  kubernetes: controlPlane,
+  'kubernetes-blog': [...controlPlane, 'minio'],
   systemd: ['systemd-analyze', 'curl'],
+  'systemd-blog': ['systemd-analyze', 'curl'],
 };
 
 process.env.PATH += ':/usr/sbin';
@@ -60,8 +66,15 @@ async function build(): Promise<void> {
   enter('image');
   await run('npm', 'pack', '--loglevel=error', projectRoot);
   await shell('tar -xf kommander-*.tgz');
-  const image = await buildImage('package');
-  writeFileSync('../image.json', JSON.stringify(image));
+  const image = await buildImage('package', baseDockerfile);
+  await keep('image', image);
+  if (!recipes.some((name) => name.endsWith('-blog'))) return;
+  enter('project');
+  await keep('project', await buildProject(path.join(directory, 'image'), image));
+}
+
+async function keep(name: string, image: Image): Promise<void> {
+  writeFileSync(`../${name}.json`, JSON.stringify(image));
   const megabytes = async (filter: string): Promise<number> =>
     Math.round(Number(await shell(`tar -cC '${image.root}' . | ${filter} | wc -c`)) / 1e6);
   passed(`built: ${await megabytes('cat')} MB, ${await megabytes('gzip')} MB compressed`);

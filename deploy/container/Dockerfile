@@ -30,6 +30,8 @@ RUN find . -type f \( -name '*.d.ts' -o -name '*.map' -o -name '*.tsbuildinfo' \
 FROM scratch
 COPY --from=build /image /
 COPY --from=build --chown=10001:10001 /empty /data
+COPY --from=build --chown=10001:10001 /empty /backups
+# A new volume at /data or /backups takes the owner of that folder.
 # The log is one level down, so that a repaired or restored copy fits beside it.
 # By itself Node.js would give its heap half of the container's memory or less, and never more than 4 GiB.
 ENV PATH=/usr/local/bin \

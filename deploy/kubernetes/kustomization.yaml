@@ -1,4 +1,5 @@
 # Three nodes with mutual TLS. They need the secret "kommander": see docs/operate/deploy.md#kubernetes.
+# They run the key-value server. For your project, add "components: [backup, module]" or "[backup, program]".
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: kommander

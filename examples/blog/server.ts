@@ -1,30 +1,37 @@
 // One process of the blog: a node of the cluster, and a web server that calls it.
 //
-//   node server.ts a
+//   node server.ts a    one of three on this computer
+//   node server.ts      deployed, with the settings that settings.ts reads
 
 import type { Server } from 'node:http';
 import process from 'node:process';
 import { serve } from '@hono/node-server';
 import { type Context, Hono } from 'hono';
-import { isKommanderError, openNode } from 'kommander';
+import { isKommanderError, openNode, type StartOptions } from 'kommander';
 import { blog } from './blog.ts';
+import { deployedOptions } from './settings.ts';
 
 /** Where the nodes talk, where operators call, and where the visitors do. */
 const members = { a: '127.0.0.1:8101', b: '127.0.0.1:8102', c: '127.0.0.1:8103' };
 const operators = { a: '127.0.0.1:7101', b: '127.0.0.1:7102', c: '127.0.0.1:7103' };
 const visitors = { a: '127.0.0.1:7111', b: '127.0.0.1:7112', c: '127.0.0.1:7113' };
 
-const nodeId = process.argv[2];
-if (nodeId !== 'a' && nodeId !== 'b' && nodeId !== 'c') throw new Error('name the node: a, b or c');
+function placeOf(nodeId: string | undefined): { options: StartOptions; address: string } {
+  if (nodeId === undefined)
+    return { options: deployedOptions(), address: `0.0.0.0:${process.env.PORT ?? 3000}` };
+  if (nodeId !== 'a' && nodeId !== 'b' && nodeId !== 'c')
+    throw new Error('name the node: a, b or c');
+  const http = { listen: operators[nodeId] };
+  const options = { nodeId, members, data: `./data/${nodeId}`, http, backup: { to: './backups' } };
+  return { options, address: visitors[nodeId] };
+}
 
-const node = await openNode({
-  nodeId,
-  members,
-  data: `./data/${nodeId}`,
-  http: { listen: operators[nodeId] },
-  backup: { to: './backups' },
-  machines: { blog },
-});
+// Process 1 of a container gets only the signals that it handles, and a start may wait for long.
+let stop: () => void = () => process.exit();
+for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => stop());
+
+const { options, address } = placeOf(process.argv[2]);
+const node = await openNode({ ...options, machines: { blog } });
 const service = node.service(blog);
 
 /** A visitor who repeats a request with its key gets the first answer, from any of the nodes. */
@@ -63,12 +70,11 @@ app.onError((error, c) => {
   return c.json({ error: 'INTERNAL' }, 500);
 });
 
-const [hostname, port] = visitors[nodeId].split(':') as [string, string];
+const [hostname, port] = address.split(':') as [string, string];
 const server = serve({ fetch: app.fetch, hostname, port: Number(port) }) as Server;
-for (const signal of ['SIGINT', 'SIGTERM'])
-  process.once(signal, () => {
-    server.close();
-    // A visitor who keeps using a connection would otherwise keep the process alive.
-    void node.close().finally(() => server.closeAllConnections());
-  });
-console.log(`${nodeId} serves the blog at http://${visitors[nodeId]}/articles`);
+stop = () => {
+  server.close();
+  // A visitor who keeps using a connection would otherwise keep the process alive.
+  void node.close().finally(() => server.closeAllConnections());
+};
+console.log(`${node.nodeId} serves the blog at http://${address}/articles`);

@@ -6,15 +6,19 @@ import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { must } from '../../src/base/assert.ts';
 import { createClient } from '../../src/client/with-recipes.ts';
+import { checkBlog, type Kind } from './blog.ts';
 import { bind, type Container, type Environment, fileSystem, startContainer } from './container.ts';
 import { checkHeap, heapLimitCode } from './heap.ts';
 import type { Image } from './image.ts';
-import { underLoad } from './load.ts';
+import { keyStore, underLoad } from './load.ts';
 import { forward, type Network, openNetwork, type Plug } from './network.ts';
 import { copyRecipe, guideCommands, passed, run, shell, soon } from './programs.ts';
 
 interface Service {
-  readonly environment: Environment;
+  readonly image: string;
+  readonly entrypoint: readonly string[] | null;
+  /** Null: passed on from .env, which lacks it. */
+  readonly environment: Readonly<Record<string, string | null>>;
   /** In bytes. */
   readonly mem_limit: string;
   readonly read_only: boolean;
@@ -28,16 +32,15 @@ interface Service {
 interface Project {
   readonly image: Image;
   readonly network: Network;
-  readonly services: Readonly<Record<string, Service>>;
+  services: Readonly<Record<string, Service>>;
   readonly running: Map<string, Container & Plug>;
 }
 
 export async function check(image: Image): Promise<void> {
   copyRecipe('compose');
-  const configuration = (): Promise<string> => shell('docker-compose config --format json');
-  await assert.rejects(configuration(), /set it in \.env/);
+  await assert.rejects(readServices(), /set it in \.env/);
   await shell(guideCommands('Docker Compose'));
-  const { services } = JSON.parse(await configuration()) as Pick<Project, 'services'>;
+  const services = await readServices();
   passed('docker compose config accepts the file, but not without credentials');
 
   const environment = {
@@ -59,6 +62,60 @@ export async function check(image: Image): Promise<void> {
   const project: Project = { image, services, network: await openNetwork(), running: new Map() };
   await checkStart(project);
   await checkReplacement(project);
+}
+
+export async function checkWithBlog(image: Image): Promise<void> {
+  copyRecipe('compose');
+  await shell(guideCommands('Docker Compose'));
+  async function servicesFor(kind: Kind): Promise<Project['services']> {
+    await shell(`KIND=${kind}\n${guideCommands('Choose what the containers run')}`);
+    const services = await readServices();
+    for (const service of Object.values(services)) assert.equal(service.image, 'app');
+    return services;
+  }
+  const network = await openNetwork();
+  // The ports of the program include those of the module.
+  const project: Project = {
+    image,
+    network,
+    services: await servicesFor('program'),
+    running: new Map(),
+  };
+  const [urls, webUrls] = [publishPorts(project, 7101), publishPorts(project, 3000)];
+  project.services = await servicesFor('module');
+  for (const name of Object.keys(project.services)) await up(project, name);
+  await healthy(project);
+  await must(project.running.get('a'), 'a runs').exec('kommander', 'status');
+  await checkBlog({
+    kind: 'module',
+    urls,
+    webUrls,
+    token: tokenOf(project),
+    flags: '',
+    backup: 'backups/kommander',
+    restart: () => replaceEach(project),
+    async change(kind) {
+      project.services = await servicesFor(kind);
+      await replaceEach(project);
+    },
+  });
+}
+
+async function readServices(): Promise<Project['services']> {
+  const text = await shell('docker-compose config --format json');
+  return (JSON.parse(text) as Pick<Project, 'services'>).services;
+}
+
+function tokenOf({ services }: Project): string {
+  return must(services.a?.environment.KOMMANDER_HTTP_TOKEN ?? undefined, 'it is required');
+}
+
+async function replaceEach(project: Project): Promise<void> {
+  for (const name of Object.keys(project.services)) {
+    await down(project, name);
+    await up(project, name);
+    await healthy(project);
+  }
 }
 
 async function checkStart(project: Project): Promise<void> {
@@ -87,9 +144,9 @@ async function checkStart(project: Project): Promise<void> {
 
 async function checkReplacement(project: Project): Promise<void> {
   const names = Object.keys(project.services);
-  const urls = publishPorts(project);
+  const urls = publishPorts(project, 7101);
   assert.equal((await fetch(`${urls[0]}/v1/status`)).status, 401);
-  const token = must(project.services.a?.environment.KOMMANDER_HTTP_TOKEN, 'it is required');
+  const token = tokenOf(project);
   for (const page of ['/', '/metrics']) {
     const answer = await fetch(`${urls[0]}${page}`, {
       headers: { authorization: `Bearer ${token}` },
@@ -99,13 +156,7 @@ async function checkReplacement(project: Project): Promise<void> {
   passed('the published ports need the token, and have the dashboard and the metrics');
 
   const client = createClient({ urls, token });
-  const figures = await underLoad(client, async () => {
-    for (const name of names) {
-      await down(project, name);
-      await up(project, name);
-      await healthy(project);
-    }
-  });
+  const figures = await underLoad(keyStore(client), () => replaceEach(project));
   passed(`replaced one at a time: ${figures}`);
 
   await checkStaleName(project);
@@ -137,17 +188,19 @@ async function checkStaleName(project: Project): Promise<void> {
   passed('a node that has caught up is unhealthy while a follower still has its old address');
 }
 
-/** @returns their URLs */
-function publishPorts({ services, running }: Project): string[] {
-  return Object.entries(services).flatMap(([name, { ports }]) =>
-    ports.map(({ host_ip: host, published, target }) => {
-      forward({ host, port: Number(published) }, () => {
-        const container = running.get(name);
-        return container === undefined ? [] : [{ host: container.address, port: target }];
-      });
-      return `http://${host}:${published}`;
-    }),
-  );
+/** Publishes one port of every container. @returns the URLs */
+function publishPorts({ services, running }: Project, port: number): string[] {
+  return Object.entries(services).map(([name, { ports }]) => {
+    const { host_ip: host, published } = must(
+      ports.find(({ target }) => target === port),
+      'the file publishes the port',
+    );
+    forward({ host, port: Number(published) }, () => {
+      const container = running.get(name);
+      return container === undefined ? [] : [{ host: container.address, port }];
+    });
+    return `http://${host}:${published}`;
+  });
 }
 
 async function up(project: Project, name: string): Promise<Container> {
@@ -157,11 +210,13 @@ async function up(project: Project, name: string): Promise<Container> {
   for (const { source, target } of service.volumes)
     if (!existsSync(source)) await run('cp', '-a', image.root + target, source);
   const plug = await network.plug(name);
+  const variables = Object.entries(service.environment).filter(([, value]) => value !== null);
   const container = startContainer({
     ...image,
     name,
+    command: service.entrypoint ?? image.command,
     network: plug.network,
-    environment: { ...image.environment, ...service.environment },
+    environment: { ...image.environment, ...(Object.fromEntries(variables) as Environment) },
     isReadOnly: service.read_only,
     openFilesMax: service.ulimits.nofile,
     memoryBytesMax: Number(service.mem_limit),

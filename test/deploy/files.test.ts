@@ -7,6 +7,7 @@ import { totalmem } from 'node:os';
 import path from 'node:path';
 import { test } from 'node:test';
 import { parse } from 'yaml';
+import { deployedOptions } from '../../examples/blog/settings.ts';
 import { readServeOptions } from '../../src/server/options/serve.ts';
 import { httpSecurityOf, nodeSecurityOf } from '../../src/server/serve/security.ts';
 import { fakeService, openFakeApi } from '../server/fake-node.ts';
@@ -54,6 +55,31 @@ test('the services of Compose are valid, and their cleartext stays on the machin
     );
     for (const port of ports) assert.match(port, /^127\.0\.0\.1:/);
   }
+});
+
+test('the blog takes the settings of every recipe as serve does, and refuses others', () => {
+  const { spec } = yamlOf('kubernetes/stateful-set.yaml') as { spec: { template: Pod } };
+  const { services } = yamlOf('compose/compose.yaml') as {
+    services: { a: { environment: Environment } };
+  };
+  const compose = { ...imageEnvironment(), ...services.a.environment };
+  for (const given of [
+    { KOMMANDER_CONFIG: fileOf('systemd/kommander.json') },
+    { ...imageEnvironment(), ...podEnvironment(spec.template.spec, 'kommander-1') },
+    compose,
+  ]) {
+    const environment = { ...given, KOMMANDER_BACKUP_TO: 's3://backups/blog' };
+    const served = readServeOptions({ flags: {}, environment });
+    const own = deployedOptions(environment);
+    for (const name of ['nodeId', 'data', 'listen', 'members', 'join', 'balance'] as const)
+      assert.deepEqual(own[name], served[name], name);
+    assert.equal(own.security?.mode ?? (own.secret && 'shared-secret'), served.security);
+    assert.equal(own.http?.tls && 'tls', served.httpSecurity);
+    assert.ok(own.http?.tokens);
+    assert.equal(own.backup?.to, served.backupTo);
+  }
+  assert.throws(() => deployedOptions({ ...compose, KOMMANDER_BACKUP_KEEP: '1d' }), /backupKeep$/);
+  assert.throws(() => deployedOptions({ ...compose, KOMMANDER_TLS_CA: 'ca.pem' }), /security$/);
 });
 
 test('every recipe has a memory limit, and leaves the heap to the same option of Node.js', () => {

@@ -1,10 +1,11 @@
-// Builds the image by following deploy/container/Dockerfile; an instruction that is not known here
-// is an error. This machine's /usr and this Node.js stand in for the base of the first stage. The
-// last stage has no base, so it is complete.
+// Builds an image by following a Dockerfile of deploy/container; an instruction that is not known
+// here is an error. This machine's /usr and this Node.js stand in for the base of the first stage.
+// The last stage has no base, or an image that was built here, so it is complete.
 
 import assert from 'node:assert/strict';
 import {
   copyFileSync,
+  cpSync,
   existsSync,
   globSync,
   readFileSync,
@@ -33,31 +34,47 @@ export interface Image {
   healthCheck: readonly string[];
 }
 
-/** The instructions of the Dockerfile, each with the rest of its line. */
-function instructions(): (readonly [string, string])[] {
-  const text = readFileSync(path.join(projectRoot, 'deploy/container/Dockerfile'), 'utf8');
+export const baseDockerfile = 'deploy/container/Dockerfile';
+
+/** The instructions of a Dockerfile, each with the rest of its line. */
+function instructions(file: string): (readonly [string, string])[] {
+  const text = readFileSync(file, 'utf8');
   const lines = text.replaceAll('\\\n', '').matchAll(/^([^#\s]+) (.*)$/gm);
   return [...lines].map(([, name = '', rest = '']) => [name, rest]);
 }
 
 export function imageEnvironment(): Environment {
-  const pairs = instructions().flatMap(([name, rest]) => (name === 'ENV' ? rest.split(/ +/) : []));
-  return Object.fromEntries(pairs.map((pair) => pair.split(/=(.*)/, 2) as [string, string]));
+  const all = instructions(path.join(projectRoot, baseDockerfile));
+  return variablesIn(all.flatMap(([name, rest]) => (name === 'ENV' ? rest : [])).join(' '));
 }
 
-/** @param context the folder that `docker build` would get */
-export async function buildImage(context: string): Promise<Image> {
+function variablesIn(text: string): Environment {
+  const pairs = text.split(/ +/).map((pair) => pair.split(/=(.*)/, 2) as [string, string]);
+  return Object.fromEntries(pairs);
+}
+
+/**
+ * @param given  the folder that `docker build` would get
+ * @param file   the Dockerfile, in that folder
+ * @param images those that `FROM` may name
+ */
+export async function buildImage(
+  given: string,
+  file: string,
+  images: Readonly<Record<string, Image>> = {},
+): Promise<Image> {
   const mounts = await baseMounts();
+  const context = withoutIgnored(given);
   let stage: Image | undefined;
-  for (const [name, rest] of instructions()) {
-    if (name === 'FROM') stage = newStage(rest);
+  for (const [name, rest] of instructions(path.join(given, file))) {
+    if (name === 'FROM') stage = await newStage(rest, images);
     assert.ok(stage, 'a Dockerfile begins with FROM');
     const list = (): string[] => JSON.parse(rest.slice(rest.indexOf('['))) as string[];
     if (name === 'RUN') await runStep(stage, rest, mounts);
     else if (name === 'COPY') await copyStep(stage, rest.split(/ +/), context);
     else if (name === 'WORKDIR') stage.directory = rest;
     else if (name === 'USER') stage.user = rest;
-    else if (name === 'ENV') stage.environment = imageEnvironment();
+    else if (name === 'ENV') stage.environment = { ...stage.environment, ...variablesIn(rest) };
     else if (name === 'HEALTHCHECK') stage.healthCheck = list();
     else if (name === 'ENTRYPOINT' || name === 'CMD') stage.command = [...stage.command, ...list()];
     else assert.match(name, /^(?:FROM|VOLUME|EXPOSE)$/);
@@ -65,8 +82,23 @@ export async function buildImage(context: string): Promise<Image> {
   return must(stage, 'a Dockerfile has a stage');
 }
 
-function newStage(from: string): Image {
+/** Follows the plain patterns of a .dockerignore. */
+function withoutIgnored(context: string): string {
+  if (!existsSync(`${context}/.dockerignore`)) return context;
+  const patterns = readFileSync(`${context}/.dockerignore`, 'utf8').match(/^[^#\n].*$/gm) ?? [];
+  const filter = (source: string): boolean =>
+    !patterns.some((pattern) => path.matchesGlob(path.relative(context, source), pattern));
+  cpSync(context, 'context', { recursive: true, filter });
+  return 'context';
+}
+
+async function newStage(from: string, images: Readonly<Record<string, Image>>): Promise<Image> {
   const [base = '', , name = 'final'] = from.split(' ');
+  const built = images[base];
+  if (built !== undefined) {
+    await run('cp', '-al', built.root, name);
+    return { ...built, root: path.resolve(name) };
+  }
   assert.match(base, new RegExp(`^scratch$|^node:${Number.parseInt(process.versions.node, 10)}-`));
   const root = base === 'scratch' ? folder(name) : systemRoot(name);
   return { root, environment: {}, directory: '/', user: '0:0', command: [], healthCheck: [] };

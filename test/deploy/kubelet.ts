@@ -28,7 +28,7 @@ export interface Kubelet {
 
 interface EndpointSlice {
   readonly metadata: { labels: Record<string, string> };
-  readonly ports: readonly [{ port: number }];
+  readonly ports: readonly [{ port: number }] | null;
   readonly endpoints:
     | readonly { addresses: [string]; hostname?: string; conditions: { ready: boolean } }[]
     | null;
@@ -68,7 +68,7 @@ async function runPod(kubelet: Kubelet, pod: Pod, deletion: AbortSignal): Promis
   await updateVolumes(pod);
   const plug = await kubelet.network.plug(`${name}.${pod.spec.subdomain}.${domain} ${name}`);
   const { address } = plug;
-  const container = startContainer(containerOf(pod, kubelet.image, plug));
+  const container = startContainer(await containerOf(pod, kubelet.image, plug));
   kubelet.running.set(name, { ...container, address });
   async function report(isReady: boolean): Promise<void> {
     kubelet.ready[isReady ? 'add' : 'delete'](name);
@@ -122,7 +122,9 @@ async function* verdicts(
 
 async function followEndpoints(network: Network): Promise<never> {
   let targets: readonly Target[] = [];
-  forward({ host: bridgeAddress, port: 7101 }, () => targets);
+  // All services have one address here, and each has the port of its containers.
+  for (const port of [7101, 3000])
+    forward({ host: bridgeAddress, port }, () => targets.filter((each) => each.port === port));
   for (; ; await sleep(pollMs)) {
     const { items } = await ask<{ items: EndpointSlice[] }>(
       'GET /apis/discovery.k8s.io/v1/namespaces/kommander/endpointslices',
@@ -136,7 +138,7 @@ async function followEndpoints(network: Network): Promise<never> {
       for (const { addresses, hostname, conditions } of endpoints ?? []) {
         if (!conditions.ready) continue;
         if (isHeadless) records.set(`${hostname}.${service}`, addresses[0]);
-        else next.push({ host: addresses[0], port: ports[0].port });
+        else for (const { port } of ports ?? []) next.push({ host: addresses[0], port });
       }
     }
     setTimeout(() => network.publish(records), dnsLagMs);

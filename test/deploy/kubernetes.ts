@@ -2,29 +2,25 @@
 // stops, and when.
 
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { setDefaultCACertificates } from 'node:tls';
 import { must } from '../../src/base/assert.ts';
 import { createClient } from '../../src/client/with-recipes.ts';
+import { s3Bucket, s3Keys, s3Region, startS3 } from '../support/s3-servers.ts';
+import { checkBlog } from './blog.ts';
 import { ask, startControlPlane } from './control-plane.ts';
 import type { Image } from './image.ts';
 import { domain, type Kubelet, startKubelet } from './kubelet.ts';
-import { underLoad } from './load.ts';
-import { openNetwork } from './network.ts';
+import { keyStore, underLoad } from './load.ts';
+import { bridgeAddress, forward, openNetwork } from './network.ts';
 import { namespacePath } from './pod.ts';
 import { copyRecipe, guideCommands, passed, shell, soon } from './programs.ts';
 
 const url = 'https://kommander.kommander.svc:7101';
 
 export async function check(image: Image): Promise<void> {
-  copyRecipe('kubernetes');
-  const network = await openNetwork(
-    `search ${domain} svc.cluster.local cluster.local\noptions ndots:5`,
-  );
-  await startControlPlane();
-  const kubelet = await startKubelet(image, network);
-  assert.doesNotMatch(await follow('Install the manifests'), /Warning/);
-  setDefaultCACertificates(['control/ca.pem', 'certs/ca.pem'].map((file) => readFileSync(file)));
+  const kubelet = await startCluster(image);
+  await install();
   await inPod(kubelet, ...image.healthCheck);
   await soon(() => inPod(kubelet, 'kommander', 'explain'));
   await inPod(kubelet, 'kommander', 'put', 'greeting', 'hello');
@@ -32,15 +28,12 @@ export async function check(image: Image): Promise<void> {
   passed('the manifests are admitted as restricted; three pods form a cluster that needs a token');
 
   const client = newClient();
-  passed(`rolling update to new addresses: ${await underLoad(client, () => update(kubelet))}`);
-  passed(
-    `the budget allows one eviction, not two: ${await underLoad(client, () => drain(kubelet))}`,
-  );
-  passed(`a fourth node joins and leaves: ${await underLoad(client, () => scale(kubelet))}`);
-
-  passed(
-    `a pod without its volume is readmitted: ${await underLoad(client, () => loseVolume(kubelet))}`,
-  );
+  const loaded = (work: (given: Kubelet) => Promise<void>): Promise<string> =>
+    underLoad(keyStore(client), () => work(kubelet));
+  passed(`rolling update to new addresses: ${await loaded(update)}`);
+  passed(`the budget allows one eviction, not two: ${await loaded(drain)}`);
+  passed(`a fourth node joins and leaves: ${await loaded(scale)}`);
+  passed(`a pod without its volume is readmitted: ${await loaded(loseVolume)}`);
 
   await follow('Change credentials');
   await soon(() => newClient().status());
@@ -51,6 +44,57 @@ export async function check(image: Image): Promise<void> {
   await readyCount(kubelet, 3);
   assert.equal((await client.get('greeting'))?.text(), 'hello');
   passed('the cluster returns after all pods were deleted at once');
+}
+
+export async function checkWithBlog(image: Image): Promise<void> {
+  const kubelet = await startCluster(image);
+  const backup = `s3://${s3Bucket}/blog`;
+  const access = await startBucket();
+  Object.assign(process.env, access);
+  const lines = Object.entries({ KOMMANDER_BACKUP_TO: backup, ...access });
+  writeFileSync('backup/.env', lines.map((pair) => `${pair.join('=')}\n`).join(''));
+  process.env.KIND = 'program';
+  await follow('Choose what the pods run');
+  await install();
+  await soon(() => inPod(kubelet, 'kommander', 'status'));
+  await checkBlog({
+    kind: 'program',
+    urls: [url],
+    webUrls: ['http://web.kommander.svc:3000'],
+    token: newestToken(),
+    flags: '--ca certs/ca.pem',
+    backup,
+    restart: () => update(kubelet),
+    change: (kind) =>
+      shell(`sed -i '/^components/s/program/${kind}/' kustomization.yaml; kubectl apply -k .
+        kubectl -n kommander rollout status statefulset kommander`),
+  });
+}
+
+async function startCluster(image: Image): Promise<Kubelet> {
+  copyRecipe('kubernetes');
+  const network = await openNetwork(
+    `search ${domain} svc.cluster.local cluster.local\noptions ndots:5`,
+  );
+  await startControlPlane();
+  return await startKubelet(image, network);
+}
+
+async function install(): Promise<void> {
+  assert.doesNotMatch(await follow('Install the manifests'), /Warning/);
+  setDefaultCACertificates(['control/ca.pem', 'certs/ca.pem'].map((file) => readFileSync(file)));
+}
+
+/** @returns the variables with which pods reach it */
+async function startBucket(): Promise<Record<string, string>> {
+  const { hostname, port } = new URL((await startS3('minio')).endpoint);
+  forward({ host: bridgeAddress, port: 9000 }, () => [{ host: hostname, port: Number(port) }]);
+  return {
+    AWS_ENDPOINT_URL: `http://${bridgeAddress}:9000`,
+    AWS_REGION: s3Region,
+    AWS_ACCESS_KEY_ID: s3Keys.accessKeyId,
+    AWS_SECRET_ACCESS_KEY: s3Keys.secretAccessKey,
+  };
 }
 
 async function update(kubelet: Kubelet): Promise<void> {
@@ -100,10 +144,13 @@ function follow(heading: string): Promise<string> {
   return shell(`exec 2>&1\n${guideCommands(heading)}`);
 }
 
-/** With the newest token. */
-function newClient(): ReturnType<typeof createClient> {
+function newestToken(): string {
   const token = readFileSync('credentials/tokens', 'utf8').trim().split('\n').at(-1);
-  return createClient({ urls: [url], token: must(token, 'the guide makes one') });
+  return must(token, 'the guide makes one');
+}
+
+function newClient(): ReturnType<typeof createClient> {
+  return createClient({ urls: [url], token: newestToken() });
 }
 
 function inPod({ running }: Kubelet, ...command: readonly string[]): Promise<string> {

@@ -2,14 +2,20 @@
 // for it.
 
 import { readFileSync } from 'node:fs';
-import { check as compose } from './compose.ts';
+import * as compose from './compose.ts';
 import type { Image } from './image.ts';
-import { check as kubernetes } from './kubernetes.ts';
-import { check as systemd } from './systemd.ts';
+import * as kubernetes from './kubernetes.ts';
+import * as systemd from './systemd.ts';
 
-const checks = { compose, kubernetes, systemd };
-const image = JSON.parse(readFileSync('../image.json', 'utf8')) as Image;
+const imageIn = (name: string): Image =>
+  JSON.parse(readFileSync(`../${name}.json`, 'utf8')) as Image;
+
+const [name, subject] = (process.argv[2] ?? '').split('-');
+const recipe = { compose, kubernetes, systemd }[name as 'compose' | 'kubernetes' | 'systemd'];
+const image = imageIn('image');
 process.env.PATH = `${image.root}/usr/local/bin:${process.env.PATH}`;
-await checks[process.argv[2] as keyof typeof checks](image);
+if (subject === undefined) await recipe.check(image);
+// Under systemd, the image only stands in for the global installation.
+else await recipe.checkWithBlog(recipe === systemd ? image : imageIn('project'));
 // Servers and containers end with the process namespace.
 process.exit(0);

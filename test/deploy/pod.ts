@@ -26,6 +26,9 @@ export interface Pod {
 }
 
 interface PodContainer extends Record<`${'startup' | 'liveness' | 'readiness'}Probe`, Probe> {
+  readonly command?: readonly string[];
+  readonly args?: readonly string[];
+  readonly envFrom?: readonly { secretRef: { name: string } }[];
   readonly env: readonly {
     name: string;
     value?: string;
@@ -64,15 +67,31 @@ export function podEnvironment({ containers }: Pod['spec'], podName: string): En
   return variables;
 }
 
-export function containerOf(pod: Pod, image: Image, plug: Plug): ContainerOptions {
+async function secretVariables({ spec }: Pod): Promise<Environment> {
+  const variables: Record<string, string> = {};
+  for (const { secretRef } of spec.containers[0].envFrom ?? []) {
+    const path = `${namespacePath}/secrets/${secretRef.name}`;
+    const { data } = await ask<{ data: Environment }>(`GET ${path}`);
+    for (const [name, value] of Object.entries(data)) variables[name] = atob(value);
+  }
+  return variables;
+}
+
+export async function containerOf(pod: Pod, image: Image, plug: Plug): Promise<ContainerOptions> {
   const { metadata, spec } = pod;
-  const [{ resources, securityContext, volumeMounts }] = spec.containers;
+  const [{ command, args, resources, securityContext, volumeMounts }] = spec.containers;
+  const [entrypoint = '', ...usualArgs] = image.command;
   assert.match(resources.limits.memory, /^\d+Gi$/);
   return {
     ...image,
     name: metadata.name,
     network: plug.network,
-    environment: { ...image.environment, ...podEnvironment(spec, metadata.name) },
+    command: command ? [...command, ...(args ?? [])] : [entrypoint, ...(args ?? usualArgs)],
+    environment: {
+      ...image.environment,
+      ...(await secretVariables(pod)),
+      ...podEnvironment(spec, metadata.name),
+    },
     user: `${spec.securityContext.runAsUser}:${spec.securityContext.runAsGroup}`,
     isReadOnly: securityContext.readOnlyRootFilesystem,
     memoryBytesMax: Number.parseInt(resources.limits.memory, 10) * 2 ** 30,

@@ -16,7 +16,10 @@ const waitMsMax = 600_000;
  * @throws an error with `code`, `stdout` and `stderr` unless it exits with 0
  */
 export async function run(program: string, ...parameters: readonly string[]): Promise<string> {
-  const running = promisify(execFile)(program, parameters, { timeout: waitMsMax });
+  const running = promisify(execFile)(program, parameters, {
+    timeout: waitMsMax,
+    maxBuffer: 2 ** 26,
+  });
   running.child.stdin?.end();
   return (await running).stdout.trim();
 }

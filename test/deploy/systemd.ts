@@ -5,11 +5,12 @@ import assert from 'node:assert/strict';
 import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { setDefaultCACertificates } from 'node:tls';
 import { createClient } from '../../src/client/with-recipes.ts';
-import { bind, fileSystem, startContainer, systemRoot } from './container.ts';
+import { callers, checkBlog, type Deployment, flagsOf, type Kind, projectFolder } from './blog.ts';
+import { bind, fileSystem, type Mount, startContainer, systemRoot } from './container.ts';
 import type { Image } from './image.ts';
-import { underLoad } from './load.ts';
+import { keyStore, underLoad } from './load.ts';
 import { type Network, openNetwork } from './network.ts';
-import { copyRecipe, folder, guideCommands, passed, shell, soon } from './programs.ts';
+import { copyRecipe, folder, guideCommands, passed, projectRoot, shell, soon } from './programs.ts';
 
 interface Machine {
   readonly host: string;
@@ -21,30 +22,105 @@ interface Machine {
 const settingsFile = '/etc/kommander/kommander.json';
 
 export async function check(image: Image): Promise<void> {
-  copyRecipe('systemd');
-  await shell(guideCommands('Create credentials'));
-  setDefaultCACertificates([readFileSync('certs/ca.pem')]);
-  const network = await openNetwork();
-  const start = (name: string): Promise<Machine> => boot(image, network, name);
-  const machines = await Promise.all([start('a'), start('b'), start('c')]);
+  const machines = await bootAll(image, []);
   const [a, b, c] = machines;
-  network.publish(machines.map(({ host, address }) => [host, address]));
-  for (const machine of machines) await machine.shell(guideCommands('Install the unit'));
-  for (const machine of machines) await ready(machine);
+  await installAll(machines);
   passed('three machines form a cluster');
   await checkHardening(a);
 
   const token = readFileSync('tokens', 'utf8').trim();
   const client = createClient({ urls: machines.map(({ url }) => url), token });
-  const figures = await underLoad(client, async () => {
+  const figures = await underLoad(keyStore(client), async () => {
     await checkReload(a);
-    for (const machine of machines) await machine.shell(guideCommands('Restart the nodes'));
+    await restartEach(machines);
     await b.shell('systemctl kill --signal KILL kommander');
     await reaches(b, { NRestarts: '1', SubState: 'running' });
     await ready(b);
   });
   passed(`reloads, a restart of each node, and one by systemd after SIGKILL: ${figures}`);
   await checkExitCodes(c, `--url ${a.url} --ca certs/ca.pem --token-file tokens`);
+}
+
+export async function checkWithBlog(image: Image): Promise<void> {
+  // One folder in all three machines stands in for a shared file system.
+  const shared = bind(folder('backups'), '/mnt/backups', 'rw');
+  await shell(`cp -a ${projectFolder} app`);
+  const machines = await bootAll(image, [shared, bind('app', '/opt/app')]);
+  async function choose(kind: Kind): Promise<void> {
+    for (const machine of machines)
+      await machine.shell(`KIND=${kind}\n${guideCommands('Add your project')}`);
+  }
+  await choose('program');
+  await installAll(machines);
+  const [a] = machines;
+  await assert.rejects(a.shell('systemctl reload kommander'), /not applicable/);
+  const deployment: Deployment = {
+    kind: 'program',
+    urls: machines.map(({ url }) => url),
+    webUrls: machines.map(({ host }) => `http://${host}:3000`),
+    token: readFileSync('tokens', 'utf8').trim(),
+    flags: '--ca certs/ca.pem',
+    backup: 'backups/kommander',
+    restart: () => restartEach(machines),
+    async change(kind) {
+      await choose(kind);
+      await restartEach(machines);
+    },
+  };
+  await checkBlog(deployment);
+  await checkHardening(a);
+  await checkNextVersion(deployment, machines);
+}
+
+/** The installed command freezes an edit, and the nodes migrate within their sandbox. */
+async function checkNextVersion(
+  deployment: Deployment,
+  machines: readonly Machine[],
+): Promise<void> {
+  const tag = '0001_index';
+  const journalFile = 'app/drizzle/meta/_journal.json';
+  const journal = JSON.parse(readFileSync(journalFile, 'utf8')) as { entries: object[] };
+  journal.entries.push({ ...journal.entries[0], idx: 1, tag });
+  writeFileSync(journalFile, JSON.stringify(journal));
+  await shell(`cp ${projectRoot}/test/fixtures/blog-migrations/${tag}.sql app/drizzle
+    kommander freeze app/blog.ts`);
+  for (const machine of machines)
+    await machine.shell(`sed -i 's/"balance"/"workerThread": true, &/' ${settingsFile}`);
+  const figures = await underLoad(callers(deployment), async () => {
+    await deployment.restart();
+    const schema = (): Promise<string> => shell(`kommander sql blog ${flagsOf(deployment)}`);
+    await soon(async () => assert.match(await schema(), /articles_by_author/), 3_000);
+  });
+  passed(`the next version migrates, on nodes with a thread of their own: ${figures}`);
+  for (const machine of machines) {
+    await machine.shell(guideCommands('Reload the unit'));
+    await logs(machine, /"changed":\["logLevel"\],"needsRestart":\[\]/);
+    assert.doesNotMatch(await machine.shell('journalctl -u kommander -o cat'), /two-copies/);
+  }
+  passed("the project's copy of Kommander has the signals of the unit");
+}
+
+async function bootAll(
+  image: Image,
+  mounts: readonly Mount[],
+): Promise<[Machine, Machine, Machine]> {
+  copyRecipe('systemd');
+  await shell(guideCommands('Create credentials'));
+  setDefaultCACertificates([readFileSync('certs/ca.pem')]);
+  const network = await openNetwork();
+  const start = (name: string): Promise<Machine> => boot({ image, network, mounts }, name);
+  const machines = await Promise.all([start('a'), start('b'), start('c')]);
+  network.publish(machines.map(({ host, address }) => [host, address]));
+  return machines;
+}
+
+async function installAll(machines: readonly Machine[]): Promise<void> {
+  for (const machine of machines) await machine.shell(guideCommands('Install the unit'));
+  for (const machine of machines) await ready(machine);
+}
+
+async function restartEach(machines: readonly Machine[]): Promise<void> {
+  for (const machine of machines) await machine.shell(guideCommands('Restart the nodes'));
 }
 
 async function checkHardening(machine: Machine): Promise<void> {
@@ -125,7 +201,14 @@ function ready({ url }: Machine): Promise<void> {
   );
 }
 
-async function boot(image: Image, network: Network, name: string): Promise<Machine> {
+interface Site {
+  readonly image: Image;
+  readonly network: Network;
+  /** Besides those that every machine needs. */
+  readonly mounts: readonly Mount[];
+}
+
+async function boot({ image, network, mounts }: Site, name: string): Promise<Machine> {
   const host = `${name}.example.com`;
   const plug = await network.plug(host);
   const container = startContainer({
@@ -148,6 +231,7 @@ async function boot(image: Image, network: Network, name: string): Promise<Machi
       ),
     mounts: [
       ...plug.mounts,
+      ...mounts,
       bind('/usr', '/usr'),
       bind(`${image.root}/usr/local`, '/usr/local'),
       bind('.', '/recipe'),

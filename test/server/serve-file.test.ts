@@ -147,11 +147,17 @@ test('with a thread, a node counts for the quorum while its service blocks (slow
     await allReady([a, b]);
     const atB = (...words: string[]) => runCommand([...words, '--url', b.url]);
     assert.equal((await atB('call', 'shop', 'add')).stdout, '1\n');
-    const { partitions } = (await (await fetch(`${b.url}/v1/status`)).json()) as {
-      partitions: { partitionId: number; machine?: string }[];
-    };
-    const id = String(partitions.find(({ machine }) => machine === 'shop')?.partitionId);
-    await until(async () => (await atB('transfer', id, 'b')).code === 0, 100);
+    // A blocked leader would hold the command back.
+    await until(async () => {
+      const { partitions } = (await (await fetch(`${b.url}/v1/status`)).json()) as {
+        partitions: { partition: number; machine?: string; leader: string | null }[];
+      };
+      const shop = partitions.find(({ machine }) => machine === 'shop');
+      if (shop?.leader === 'b') return true;
+      const transfer = { method: 'POST', body: JSON.stringify({ to: 'b' }) };
+      await (await fetch(`${a.url}/v1/partitions/${shop?.partition}/transfer`, transfer)).text();
+      return false;
+    }, 200);
     void fetch(`${a.url}/v1/services/shop/block`, { method: 'POST' }).catch(() => {});
     await until(() => existsSync(begun), 20);
     const { stdout, stderr } = await atB('call', 'shop', 'add');

@@ -5726,7 +5726,8 @@ function articleAt(db, slug) {
 var blog = defineMachine({
   ...bundledVersions,
   commands: {
-    publish: command({ input: Article }, (db, { author, tags: names, ...article }, context) => {
+    publish: command({ input: Article, public: true }, (db, given, context) => {
+      const { author, tags: names, ...article } = given;
       if (articleAt(db, article.slug)) return context.refuse("SLUG_TAKEN");
       const { id: authorId } = orm(db).select().from(authors).where(eq(authors.name, author)).get() ?? orm(db).insert(authors).values({ name: author }).returning().get();
       const row = { ...article, authorId, publishedAt: new Date(context.timeMs) };
@@ -5734,25 +5735,25 @@ var blog = defineMachine({
       for (const name of new Set(names)) orm(db).insert(tags).values({ articleId: id, name }).run();
       return { id };
     }),
-    remove: command({ input: Name2 }, (db, slug, context) => {
+    remove: command({ input: Name2, public: true }, (db, slug, context) => {
       if (!articleAt(db, slug)) return context.refuse("NOT_FOUND");
       return void orm(db).delete(articles).where(eq(articles.slug, slug)).run();
     })
   },
   queries: {
-    article: query({ input: Name2 }, (db, slug, context) => {
+    article: query({ input: Name2, public: true }, (db, slug, context) => {
       const article = articleAt(db, slug);
       if (!article) return context.refuse("NOT_FOUND");
       const own = orm(db).select().from(tags).where(eq(tags.articleId, article.id)).all();
       return { ...article, tags: own.map(({ name }) => name) };
     }),
     latest: query(
-      { input: Page },
+      { input: Page, public: true },
       (db, { before = Number.MAX_SAFE_INTEGER }) => orm(db).select({ id: articles.id, slug: articles.slug, title: articles.title, by: authors.name }).from(articles).innerJoin(authors, eq(authors.id, articles.authorId)).where(lt(articles.id, before)).orderBy(desc(articles.id)).limit(20).all()
     ),
     // `author_id` has no index, so this reads all articles for each author. The README adds one.
     authors: query(
-      {},
+      { public: true },
       (db) => orm(db).select({
         name: authors.name,
         articleCount: orm(db).$count(articles, eq(articles.authorId, authors.id))
