@@ -199,7 +199,23 @@ export const typedDecoders: readonly Decoder[] = [
     samples: [
       encodeMessageStep({ kind: 'forget', messages: [[2, 'ada', 'receive', 'bob', 7, 5]] }),
       encodeMessageStep({
+        kind: 'forget',
+        service: 'wallet',
+        messages: [[2, 'ada', 'receive', 'bob', 7, 5, { input: '1', fromHash: 3 }]],
+      }),
+      encodeMessageStep({
+        kind: 'recovery',
+        hasLostWrites: true,
+        messages: [
+          {
+            ...{ service: 'wallet', space: 1, command: 'receive', key: 'bob', input: '1' },
+            ...{ position: 2, from: 'ada', fromHash: 3, hash: 7 },
+          },
+        ],
+      }),
+      encodeMessageStep({
         kind: 'batch',
+        history: { partitionId: 1, terms: [[1, 2]] },
         ...{ service: 'wallet', space: 1, unsentBytes: 99, lastVersion: 2 },
         positions: [{ endHash: 2 ** 32, value: 2 }],
         range: { fromHash: 0, endHash: 8 },

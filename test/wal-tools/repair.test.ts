@@ -405,7 +405,7 @@ test('a log whose end is unknown is only replaced with one of a later term, in w
   await damageRun(path, 1, lastIndex + 1, 24);
   await cluster.write('two', 50);
   const message = await refusal(path, urls, 'REPAIR_REFUSED');
-  assert.match(message, /kommander transfer 1 NODE begins a new term/);
+  assert.match(message, /`kommander transfer 1 NODE` begins a new term/);
 
   await cluster.makeLeader('b', 1);
   await cluster.write('three', 1);

@@ -86,7 +86,10 @@ export function addRunCommands(program: Command): void {
     .addOption(
       choosing(new Option('--status <STATUS>', 'only the runs with this status'), statuses),
     )
-    .option('--unsettled', 'only the runs that have ended without undoing all that has an undo')
+    .option(
+      '--unsettled',
+      'only the runs that have left effects, or that a recovery has left in doubt',
+    )
     .option('--limit <N>', 'how many, up to 1000', '20')
     .option('--before <CURSOR>', 'go on after the run that has this cursor in the JSON')
     .action(async (workflow: string | undefined, flags: ListFlags, command: Command) => {

@@ -6,6 +6,7 @@ import { open, rm, stat } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
+import { shellWord } from '../../base/shell-word.ts';
 import type { Clock } from '../../index.ts';
 import { type DirectoryFacts, describeDirectory } from '../../offline/index.ts';
 import type { ServeOptions } from '../../server/options/serve.ts';
@@ -81,7 +82,7 @@ async function doubtsAbout(path: string, state: DirectoryState): Promise<Check[]
     doubts.push(unchecked('directory', found, 'Run this as the user of the node.'));
   }
   if (state === 'closed') {
-    const step = `Run \`kommander wal inspect ${path}\`.`;
+    const step = `Run \`kommander wal inspect ${shellWord(path)}\`.`;
     doubts.push(unchecked('directory', 'whose records it holds, and whether they are whole', step));
   }
   return doubts;

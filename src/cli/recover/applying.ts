@@ -5,6 +5,7 @@
 import { join, resolve, sep } from 'node:path';
 import type { Command } from 'commander';
 import type { KommanderError } from '../../base/errors.ts';
+import { shellWord } from '../../base/shell-word.ts';
 import { usageError } from '../../base/usage-error.ts';
 import {
   badPlan,
@@ -16,10 +17,11 @@ import {
   type Plan,
   withSurvivors,
 } from '../../offline/index.ts';
-import { memberItems } from '../../server/options/discovery.ts';
 import { answerTo, canAsk } from '../terminal/confirmation.ts';
 import { show } from '../terminal/output.ts';
 import { withProgress } from '../terminal/progress.ts';
+import { linesText } from '../terminal/table.ts';
+import { isKeyValue, type NewNode, optionsText, serveCommand } from '../text/start.ts';
 import { planText } from './plan-text.ts';
 import { checkDirectory, storeProblems } from './verifying.ts';
 
@@ -54,21 +56,58 @@ export async function runApply(command: Command, file: string, flags: ApplyFlags
         await buildMember({ ...planned, engine }, place, (survey) => storeProblems(plan, survey));
     }),
   );
-  const partitions = plan.partitions.filter(({ machine }) => machine === undefined).length - 1;
+  const partitions = partitionsOption(plan);
+  const machines = [...new Set(plan.partitions.flatMap(({ machine }) => machine ?? []))];
+  const nodes = directories.map(({ nodeId, path: data }) => {
+    return { nodeId, data, partitions, members, machines };
+  });
   const lines = [
     `Made and checked the directories of cluster ${newClusterId}.`,
-    'Move each to its computer, and start all of them, with your other options:',
-    ...directories.map(
-      ({ nodeId, path }) =>
-        `  kommander serve --node-id ${nodeId} --data ${path} --partitions ${partitions} --members ${memberItems(members).join()}`,
-    ),
-    `Then: kommander recover verify ${file} --url URLS`,
+    ...startLines(nodes, machines),
+    `Then: kommander recover verify ${shellWord(file)} --url URLS`,
+    ...settlingLines(plan, machines),
   ];
-  show(
-    command,
-    { id, newClusterId, members, partitions, directories },
-    () => `${lines.join('\n')}\n`,
+  const named = machines.length > 0 && { machines };
+  show(command, { id, newClusterId, members, partitions, ...named, directories }, () =>
+    linesText(lines),
   );
+}
+
+/** The partitions of named machines count only if there are no others, as after a restore. */
+function partitionsOption({ partitions }: Plan): number {
+  const all = partitions.filter(({ partitionId }) => partitionId !== 0);
+  return all.filter(({ machine }) => machine === undefined).length || all.length;
+}
+
+function startLines(nodes: readonly NewNode[], machines: readonly string[]): string[] {
+  const head = 'Move each to its computer, and start all of them, with your other options';
+  const commands = nodes.map((node) => `  ${serveCommand(node)}`);
+  const options = nodes.map((node) => `  ${optionsText(node)}`);
+  if (isKeyValue(machines))
+    return [
+      `${head}:`,
+      ...commands,
+      'For a program with a state machine, give openNode:',
+      ...options,
+    ];
+  return [
+    `${head}.`,
+    `Your program has ${machines.join(', ')} in the option machines. Give openNode:`,
+    ...options,
+    'Or run the file that exports these services:',
+    ...commands,
+  ];
+}
+
+function settlingLines({ unsettledMessages = [] }: Plan, machines: readonly string[]): string[] {
+  const receivers = unsettledMessages.flatMap(({ lost, machine }) =>
+    lost === 'receipt' ? (machine ?? []) : [],
+  );
+  const commands = [
+    ...Array.from(new Set(receivers), (name) => `  kommander messages list ${shellWord(name)}`),
+    ...(machines.includes('workflows') ? ['  kommander runs list --unsettled'] : []),
+  ];
+  return commands.length === 0 ? [] : ['These show what is left to settle:', ...commands];
 }
 
 /** @throws INVALID_OPTION the place is neither free nor has the result of an earlier run */

@@ -3,6 +3,7 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import type { Command } from 'commander';
 import { must } from '../../base/assert.ts';
+import { shellWord } from '../../base/shell-word.ts';
 import { usageError } from '../../base/usage-error.ts';
 import { type Plan, withSurvivors } from '../../offline/index.ts';
 import { serveOptionTable } from '../../server/options/serve.ts';
@@ -38,7 +39,7 @@ export async function runPlan(
     command,
     plan,
     () =>
-      `${planText(plan)}\nNothing was changed. To go on: kommander recover apply ${flags.out} --out DIR\n`,
+      `${planText(plan)}\nNothing was changed. To go on: kommander recover apply ${shellWord(flags.out)} --out DIR\n`,
   );
 }
 

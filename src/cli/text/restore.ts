@@ -1,8 +1,10 @@
 // What to do after `kommander restore`: it depends on the program whose backup was restored.
 
+import { shellWord } from '../../base/shell-word.ts';
 import type { RestoreResult } from '../../index.ts';
-import { memberItems, withoutPassword } from '../../server/options/discovery.ts';
+import { withoutPassword } from '../../server/options/discovery.ts';
 import type { ServeOptions } from '../../server/options/serve.ts';
+import { isKeyValue, optionsText, serveCommand } from './start.ts';
 
 /** Says whether the new cluster stands still, and offers the other kind if it does not. */
 export function kindText(isReadOnly: boolean): string {
@@ -15,18 +17,18 @@ export function kindText(isReadOnly: boolean): string {
 /** @param wal the engine of the new store */
 export function restoredText(
   { clusterId, partitions, machines = [] }: RestoreResult,
-  { nodeId, data, members = [], discovery }: ServeOptions,
+  { nodeId, data = '', members = [], discovery }: ServeOptions,
   wal: string,
 ): string {
-  const found = discovery === 'static' ? '' : ` --discovery '${withoutPassword(discovery)}'`;
-  const flags = `--node-id ${nodeId} --data ${data} --wal ${wal} --partitions ${partitions} --members ${memberItems(members).join()}${found}`;
+  const node = { nodeId, data, partitions, members, machines };
+  const found =
+    discovery === 'static' ? '' : ` --discovery ${shellWord(withoutPassword(discovery))}`;
+  const command = serveCommand(node, ['--wal', wal]) + found;
   const restored = `restored node ${nodeId} of cluster ${clusterId}, which needs a new place for its own backup;\nwhen every member is restored, start it`;
-  if (machines.every((name) => name === 'recipes'))
-    return `${restored} with its --security and\n  kommander serve ${flags}\n`;
+  if (isKeyValue(machines)) return `${restored} with its --security and\n  ${command}\n`;
   return (
     `${restored} with your program,\nwhich has ${machines.join(', ')} in the option machines. Give openNode its secret, and\n` +
-    `  nodeId: ${JSON.stringify(nodeId)}, data: ${JSON.stringify(data)}, partitions: ${partitions}, members: ${JSON.stringify(members)}\n` +
-    `Or run the file that exports these services:\n  kommander serve FILE ${flags}\n`
+    `  ${optionsText(node)}\nOr run the file that exports these services:\n  ${command}\n`
   );
 }
 
@@ -38,13 +40,13 @@ export function singleText(
 ): string {
   const { clusterId, partitions, machines = [] } = restored;
   const caution = isReadOnly ? '' : '; start no worker, which would repeat real work';
-  const { nodeId, data, members = [] } = options;
+  const { nodeId, data = '', members = [] } = options;
   const head = `restored a single node, as cluster ${clusterId}; do not give it the old backup's place\n`;
-  if (machines.every((name) => name === 'recipes'))
-    return `${head}start it with\n  kommander serve --node-id ${nodeId} --data ${data} --partitions ${partitions} --members ${memberItems(members).join()}\n`;
+  if (isKeyValue(machines))
+    return `${head}start it with\n  ${serveCommand({ nodeId, data, partitions, members, machines })}\n`;
   return (
     `${head}to look into it, serve a file that exports ${machines.join(', ')}, at a free port:\n` +
-    `  kommander serve FILE --data ${data} --http 127.0.0.1:7104\n` +
+    `  kommander serve FILE --data ${shellWord(data)} --http 127.0.0.1:7104\n` +
     `or give openNode these machines, and data: ${JSON.stringify(data)}${caution}\n`
   );
 }

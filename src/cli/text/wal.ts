@@ -3,6 +3,7 @@
 
 import type { Entry } from '../../adapters.ts';
 import { KommanderError } from '../../base/errors.ts';
+import { shellWord } from '../../base/shell-word.ts';
 import { formatTimestamp, type LogIndex, type PartitionId } from '../../index.ts';
 import type {
   ClosedStore,
@@ -28,7 +29,7 @@ export function inspectText(store: ClosedStore, report: WalReport): string {
     ...rangeLines(report),
     ...(survey.damageCount === 0
       ? []
-      : [`${damagesText(survey)}: kommander wal verify ${store.path} lists them`]),
+      : [`${damagesText(survey)}: \`kommander wal verify ${shellWord(store.path)}\` lists them`]),
   ]);
 }
 

@@ -42,6 +42,7 @@ import {
   payloadBytesOf,
   proposedEntry,
 } from '../../raft/types.ts';
+import { messagesType } from '../../typed/service/messages/formats.ts';
 import type { NewLog } from './layout.ts';
 import type { Position } from './replicas.ts';
 import type { Prefix } from './stages.ts';
@@ -212,9 +213,11 @@ function runOf(contents: Contents, log: NewLog, old: readonly Entry[]): StoreIte
 /** The log's step at this place, or an empty entry. */
 function ownEntry(
   { clock: timestamp }: Contents,
-  { steps }: NewLog,
+  { steps, messageSteps }: NewLog,
   { index, term }: Position,
 ): Entry {
+  const data = messageSteps?.get(index);
+  if (data !== undefined) return entryOf({ index, term }, { type: messagesType, timestamp, data });
   const step = steps.get(index);
   if (step === undefined) return { ...proposedEntry(EntryKind.normal), index, term };
   return entryOf(

@@ -27,6 +27,8 @@ export interface NewLog {
   readonly lastIndex: LogIndex;
   /** All steps of the log. */
   readonly steps: ReadonlyMap<LogIndex, RangeStep>;
+  /** The data of the entries of messages that the recovery adds. */
+  readonly messageSteps?: ReadonlyMap<LogIndex, Uint8Array>;
   /**
    * Set for the source of a merge, which is not in the map, and goes when its target has stored the
    * result.

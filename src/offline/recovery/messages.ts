@@ -1,19 +1,25 @@
-// Finds the messages that a recovery cannot settle, because it keeps one side of them and may have
-// lost the other. No state machine is at hand, so it knows only those that the kept logs name.
+// Finds the messages of which a recovery keeps one side and has lost the other. No state machine is
+// at hand, so it knows only those that the kept logs name
+// (docs/internals/messages.md#backups-and-recovery).
 
 import { hashEnd, partitionOfHash, spaceOfHash } from '../../cluster/hash-ranges.ts';
 import { hasPayload } from '../../node/shared/formats/ledger-entries.ts';
-import { decodePayload, payloadType } from '../../node/shared/formats/payload.ts';
+import { payloadTimestamp } from '../../node/shared/formats/payload.ts';
 import type { Timestamp } from '../../ports/clock.ts';
 import type { PartitionId } from '../../ports/wal.ts';
-import type { Entry } from '../../raft/types.ts';
+import { propertyOf } from '../../typed/commands/thrown.ts';
 import {
-  decodeMessageStep,
-  type MessageStep,
-  messagesType,
+  type Batch,
+  type Delivered,
+  hasTakenEffect,
+  type LostMessage,
+  type Relayed,
 } from '../../typed/service/messages/formats.ts';
-import { type Contents, logItems } from './contents.ts';
-import type { Prospect, Warning } from './prospects.ts';
+import type { Contents } from './contents.ts';
+import type { NewLog } from './layout.ts';
+import { keptEntries, messageStepIn, valueIn } from './message-steps.ts';
+import { runIn, workflowsName } from './runs.ts';
+import { isLost, type Timeline } from './timelines.ts';
 
 export interface UnsettledMessage {
   /** `sending`: it may have run, but the command that sent it is lost. `receipt`: the reverse. */
@@ -21,81 +27,185 @@ export interface UnsettledMessage {
   /** The partition that has lost it, and the name of its machine in the option `machines`. */
   readonly partitionId: PartitionId;
   readonly machine: string | undefined;
+  /** The services, by their names in `machines`, and the keys. */
+  readonly sender: string | undefined;
+  readonly receiver: string | undefined;
   readonly from: string;
   readonly to: string;
   readonly command: string;
-  /** The encoded input, if the log has it. */
-  readonly input?: string;
+  /** The encoded input. A lost receipt in a log of release 0.4.0 has none. */
+  readonly input?: string | undefined;
+  /** Of an answer, encoded: the code and the details of the refusal, or '' and the result. */
+  readonly answer?: string | undefined;
+  /** The run of a workflow to which it belongs, as `WORKFLOW/ID`. */
+  readonly run?: string | undefined;
   /** The time of what is lost. */
   readonly timestamp: Timestamp;
 }
 
-const listedCountMax = 100_000;
-const shownCountMax = 10;
+export interface Losses {
+  /** Oldest first. */
+  readonly unsettled: readonly UnsettledMessage[];
+  /** By the partition that may lack them, oldest first. It knows by its marks whether it does. */
+  readonly unreceived: ReadonlyMap<PartitionId, readonly LostMessage[]>;
+  /** Whether the kept logs have any message. */
+  readonly hasMessages: boolean;
+  /** False if a snapshot may hide further ones, or if they are beyond `lossLimits`. */
+  readonly isComplete: boolean;
+}
 
-export async function unsettledMessages(
+/** The plan is one text, and is held in memory. */
+export const lossLimits = { countMax: 100_000, lengthMax: 67_108_864 } as const;
+
+/** A message as a kept entry names it. Its hashes are within their spaces. */
+interface Named extends Pick<UnsettledMessage, 'lost' | 'timestamp'> {
+  readonly message: Omit<LostMessage, 'input'> & { readonly input?: string };
+  readonly receiverSpace: number;
+}
+
+interface Found extends Named {
+  readonly partitionId: PartitionId;
+}
+
+export async function lossesOf(
   contents: Contents,
-  prospects: readonly Prospect[],
-): Promise<{ readonly messages: UnsettledMessage[]; readonly warnings: Warning[] }> {
-  const { ranges, machines } = contents.system.map;
-  const doubted = new Map(
-    prospects.flatMap((each) =>
-      each.range && each.outcome !== 'complete' ? [[each.partitionId, each.writtenAt ?? 0]] : [],
-    ),
-  );
-  const spaces = new Set(ranges.map(({ fromHash }) => spaceOfHash(fromHash)));
-  const found = new Map<string, UnsettledMessage>();
-  let hasMessages = false;
-  for await (const item of doubted.size === 0 ? [] : logItems(contents)) {
-    for (const step of item.kind === 'run' ? item.entries.flatMap(stepIn) : []) {
-      hasMessages = true;
-      for (const { hash, position, ...message } of namedIn(step)) {
-        if (!spaces.has(spaceOfHash(hash)) || found.size >= listedCountMax) continue;
-        const partitionId = partitionOfHash(ranges, hash);
-        if (message.timestamp <= (doubted.get(partitionId) ?? Infinity)) continue;
-        const id = JSON.stringify([message.lost, hash, position, message.from]);
-        found.set(id, { ...message, partitionId, machine: machines[spaceOfHash(hash)] });
+  timelines: ReadonlyMap<PartitionId, Timeline>,
+): Promise<Losses> {
+  const found = new Map<string, Found>();
+  const firstTimes = new Map<NewLog, Timestamp>();
+  let [hasMessages, isCut, length] = [false, false, 0];
+  for await (const { log, entries } of timelines.size === 0 ? [] : keptEntries(contents))
+    for (const entry of entries.filter(hasPayload)) {
+      if (!firstTimes.has(log)) firstTimes.set(log, payloadTimestamp(entry));
+      const step = messageStepIn(entry);
+      hasMessages ||= step !== undefined;
+      const space = spaceOfLog(contents, log);
+      const all =
+        step?.kind === 'forget'
+          ? step.messages.map((each) => forgotten(each, { service: step.service ?? '', space }))
+          : step?.kind === 'batch'
+            ? step.messages.flatMap((each) => received(each, step, { contents, space }))
+            : [];
+      for (const named of all) {
+        const partitionId = loserOf(contents, named);
+        if (partitionId === undefined || !isLost(timelines.get(partitionId), named.timestamp))
+          continue;
+        const id = idOf(named.lost, named.message);
+        isCut ||= found.size >= lossLimits.countMax || length >= lossLimits.lengthMax;
+        if (isCut || found.has(id)) continue;
+        found.set(id, { ...named, partitionId });
+        length += (named.message.input?.length ?? 0) + (named.message.refusal?.length ?? 0);
       }
     }
-  }
-  const messages = [...found.values()];
-  const text = `${messages.length} messages cannot be settled, and the plan's file lists them as unsettledMessages; others may be hidden in snapshots`;
-  const all = { partitionIds: [...doubted.keys()], text };
-  const warnings = hasMessages ? [all, ...messages.slice(0, shownCountMax).map(warningOf)] : [];
-  return { messages, warnings };
+  const all = [...found.values()].sort((one, other) => one.timestamp - other.timestamp);
+  const repeated = await keptReceipts(contents, all);
+  return {
+    unsettled: all.flatMap((each) => (repeated.has(each) ? [] : listed(contents, each))),
+    unreceived: unreceivedOf(all),
+    hasMessages,
+    isComplete: !isCut && !contents.logs.some((log) => mayHide(log, firstTimes, timelines)),
+  };
 }
 
-function stepIn(entry: Entry): MessageStep[] {
-  try {
-    const isStep = hasPayload(entry) && payloadType(entry) === messagesType;
-    return isStep ? [decodeMessageStep(decodePayload(entry).data)] : [];
-  } catch {
-    // Any program may have written the entry, and the machine passes over it too.
+function forgotten(delivered: Delivered, sender: Pick<Batch, 'service' | 'space'>): Named {
+  const [position, from, command, key, place, timestamp, said] = delivered;
+  const hashes = { hash: place % hashEnd, fromHash: 0 };
+  const message = { ...sender, position, from, command, key, ...hashes, ...said };
+  return { lost: 'receipt', timestamp, message, receiverSpace: spaceOfHash(place) };
+}
+
+/** An answer stands for the receipt of the message that it answers. */
+function received(
+  relayed: Relayed,
+  { service, space }: Batch,
+  own: { readonly contents: Contents; readonly space: number },
+): Named[] {
+  const { timestamp, asked, answers, from, key, fromHash, hash, input, refusal } = relayed;
+  if (asked !== undefined && answers !== undefined) {
+    const sender = { service: own.contents.system.map.machines[own.space] ?? '', space: own.space };
+    const ends = { from: key, key: from, fromHash: hash, hash: fromHash };
+    const message = { ...sender, ...asked, ...ends, position: answers, tag: input };
+    return [{ lost: 'receipt', timestamp, message, receiverSpace: space }];
+  }
+  // A message that was refused has had no effect that could be lost.
+  if (answers !== undefined && !hasTakenEffect(String(propertyOf(valueIn(refusal), '0'))))
     return [];
+  const { command, position, tag } = relayed;
+  const said = { command, input, tag, refusal };
+  const message = { service, space, position, from, key, fromHash, hash, ...said };
+  return [{ lost: 'sending', timestamp, message, receiverSpace: own.space }];
+}
+
+/** The partition that has the side on which the entry relies; undefined if it was removed. */
+function loserOf({ system }: Contents, named: Named): PartitionId | undefined {
+  const { lost, message, receiverSpace } = named;
+  const [space, hash] =
+    lost === 'sending' ? [message.space, message.fromHash] : [receiverSpace, message.hash];
+  const { ranges } = system.map;
+  if (!ranges.some(({ fromHash }) => spaceOfHash(fromHash) === space)) return undefined;
+  return partitionOfHash(ranges, space * hashEnd + hash);
+}
+
+function spaceOfLog({ system }: Contents, { partitionId, sealedFor }: NewLog): number {
+  return spaceOfHash(system.map.entries.get(sealedFor ?? partitionId)?.range?.fromHash ?? 0);
+}
+
+function idOf(
+  lost: Named['lost'],
+  { space, position, from }: Pick<LostMessage, 'space' | 'position' | 'from'>,
+): string {
+  return JSON.stringify([lost, space, position, from]);
+}
+
+/** A sender notes the time of its last batch, which may have been a repetition of a kept one. */
+async function keptReceipts(contents: Contents, all: readonly Found[]): Promise<Set<Found>> {
+  const receipts = all.filter(({ lost }) => lost === 'receipt');
+  const byId = new Map(receipts.map((each) => [idOf('receipt', each.message), each]));
+  const ids = new Set(receipts.map(({ partitionId }) => partitionId));
+  const logs = contents.logs.filter((log) => ids.has(log.sealedFor ?? log.partitionId));
+  const kept = new Set<Found>();
+  for await (const { entries } of keptEntries(contents, logs))
+    for (const step of entries.map(messageStepIn))
+      if (step?.kind === 'batch')
+        for (const message of step.messages) {
+          const same = byId.get(idOf('receipt', { ...message, space: step.space }));
+          if (same !== undefined) kept.add(same);
+        }
+  return kept;
+}
+
+function listed({ system }: Contents, found: Found): UnsettledMessage {
+  const { lost, partitionId, timestamp, message, receiverSpace } = found;
+  const { from, key: to, command, input, tag, refusal: answer } = message;
+  const [sender, receiver] = [message.space, receiverSpace].map((at) => system.map.machines[at]);
+  const naming = receiver === workflowsName ? input : sender === workflowsName ? tag : undefined;
+  const run = runIn(valueIn(naming));
+  const machine = lost === 'sending' ? sender : receiver;
+  const said = { command, input, answer, run };
+  return { lost, partitionId, machine, sender, receiver, from, to, ...said, timestamp };
+}
+
+function unreceivedOf(all: readonly Found[]): Losses['unreceived'] {
+  const unreceived = new Map<PartitionId, LostMessage[]>();
+  for (const { lost, partitionId, message } of all) {
+    const { input } = message;
+    if (lost === 'sending' || input === undefined) continue;
+    if (!unreceived.has(partitionId)) unreceived.set(partitionId, []);
+    unreceived.get(partitionId)?.push({ ...message, input });
   }
+  return unreceived;
 }
 
-/** `hash` and `timestamp` are those of the other side, which this entry relies on. */
-type Named = Omit<UnsettledMessage, 'partitionId' | 'machine'> &
-  Readonly<Record<'hash' | 'position', number>>;
-
-function namedIn(step: MessageStep): Named[] {
-  if (step.kind === 'forget')
-    return step.messages.map(([position, from, command, to, hash, timestamp]) => {
-      return { lost: 'receipt', from, to, command, timestamp, hash, position };
-    });
-  return step.messages.map(({ position, from, command, key: to, input, fromHash, timestamp }) => {
-    const hash = step.space * hashEnd + fromHash;
-    return { lost: 'sending', from, to, command, input, timestamp, hash, position };
-  });
-}
-
-function warningOf({ lost, partitionId, from, to, command }: UnsettledMessage): Warning {
-  const [name, sender, receiver] = [command, from, to].map((text) => JSON.stringify(text));
-  const fate =
-    lost === 'sending'
-      ? 'was received, but the command that sent it is lost'
-      : 'was sent, but its effect is lost, and it will not be sent again';
-  const text = `the message ${name} from ${sender} to ${receiver} ${fate}`;
-  return { partitionIds: [partitionId], text };
+/** Whether entries that only the log's snapshot has are later than what another log has lost. */
+function mayHide(
+  log: NewLog,
+  firstTimes: ReadonlyMap<NewLog, Timestamp>,
+  timelines: ReadonlyMap<PartitionId, Timeline>,
+): boolean {
+  const { descriptor, start } = log.parts[0]?.replica ?? {};
+  if (log.partitionId === 0 || descriptor === undefined || start?.index === 0) return false;
+  const hiddenAt = Math.min(descriptor.clock, firstTimes.get(log) ?? Infinity);
+  return [...timelines].some(
+    ([id, { committedAt }]) => id !== log.partitionId && hiddenAt > committedAt,
+  );
 }

@@ -3,7 +3,7 @@
 
 import { must } from '../../base/assert.ts';
 import { utf8Bytes } from '../../base/bytes.ts';
-import { genesisState } from '../../cluster/system-state.ts';
+import { genesisState, type SystemState } from '../../cluster/system-state.ts';
 import type { NodeOptions } from '../../node/shared/api/options.ts';
 import { checkAttempt, gapEndAfter } from '../../node/shared/formats/gaps.ts';
 import {
@@ -20,12 +20,15 @@ import type { SnapshotStore } from '../../ports/snapshot-store.ts';
 import type { StoreItem } from '../../ports/store-items.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { drawNonce } from '../../time/seed.ts';
-import { choose } from './choice.ts';
-import { gapTableOf, logItems, writeSnapshots } from './contents.ts';
-import { layOut } from './layout.ts';
-import { type UnsettledMessage, unsettledMessages } from './messages.ts';
+import { type Choice, choose } from './choice.ts';
+import { type Contents, gapTableOf, logItems, writeSnapshots } from './contents.ts';
+import { type Layout, layOut } from './layout.ts';
+import { lossesOf, type UnsettledMessage } from './messages.ts';
 import { type Prospect, prospectOf, type Warning, warningsOf } from './prospects.ts';
+import { lossWarnings, withRecoverySteps } from './settling.ts';
+import { withoutSuperseded } from './superseded.ts';
 import { type OldStore, type Survivor, survivorsIn } from './survivors.ts';
+import { timelinesOf } from './timelines.ts';
 
 export interface Recovery {
   readonly oldClusterId: string;
@@ -40,6 +43,8 @@ export interface Recovery {
   readonly partitions: readonly Prospect[];
   readonly warnings: readonly Warning[];
   readonly unsettledMessages: readonly UnsettledMessage[];
+  /** If not, a warning says so. */
+  readonly hasAllUnsettled: boolean;
   /** The logs that every new member gets. */
   logs(): AsyncIterable<StoreItem>;
   writeSnapshots(target: SnapshotStore): Promise<void>;
@@ -71,20 +76,14 @@ export async function prepareRecovery(
   checkAttempt(attempt);
   const roster = genesisState(checkMembers(members), 1);
   const survivors = await survivorsIn(stores);
-  const choice = choose(survivors);
-  const { map, logs, spaces } = layOut(choice);
-  const clock = clockOf(survivors);
-  const seed = JSON.stringify([
-    survivors.map(({ nonce }) => nonce),
-    clock,
-    roster.members,
-    attempt,
-  ]);
-  const lastIndexes = survivors.flatMap(({ replicas }) =>
-    [...replicas.values()].map(({ last }) => last.index),
-  );
-  const gapEnd = gapEndAfter([...lastIndexes, ...logs.map(({ lastIndex }) => lastIndex)], seed);
-  const contents = { logs, system: { ...roster, map }, clock, gapEnd };
+  const newCluster = { survivors, roster, attempt };
+  const best = choose(survivors);
+  const choice = await withoutSuperseded(best, contentsOf(newCluster, best));
+  const { spaces, ...kept } = contentsOf(newCluster, choice);
+  const { map } = kept.system;
+  const partitions = choice.partitions.map((each) => prospectOf(survivors, choice.history, each));
+  const losses = await lossesOf(kept, await timelinesOf(kept, partitions));
+  const contents = { ...kept, logs: withRecoverySteps(kept.logs, partitions, losses) };
   const gaps = gapTableOf(contents);
   const informed = survivors.reduce((a, b) => (b.roster.version > a.roster.version ? b : a));
   const oldClusterId = clusterIdOf(informed.genesis);
@@ -93,8 +92,6 @@ export async function prepareRecovery(
     return restoredGenesis({ record: contents.system, nodeId, nonce: drawNonce(), origin, gaps });
   };
   const first = must(roster.members[0], 'a cluster has a member');
-  const partitions = choice.partitions.map((each) => prospectOf(survivors, choice.history, each));
-  const unsettled = await unsettledMessages(contents, partitions);
   return {
     oldClusterId,
     survivors: survivors.map(({ nodeId, store: { path }, incarnation }) => ({
@@ -106,8 +103,9 @@ export async function prepareRecovery(
       .map(({ nodeId }) => nodeId)
       .filter((nodeId) => !survivors.some((each) => each.nodeId === nodeId)),
     partitions,
-    warnings: [...warningsOf(survivors, choice), ...unsettled.warnings],
-    unsettledMessages: unsettled.messages,
+    warnings: [...warningsOf(survivors, choice), ...lossWarnings(partitions, losses)],
+    unsettledMessages: losses.unsettled,
+    hasAllUnsettled: losses.isComplete,
     logs: () => logItems(contents),
     writeSnapshots: (target) => writeSnapshots(contents, target),
     clusterId: (contentHash) => clusterIdOf(genesisOf({ nodeId: first.nodeId, contentHash })),
@@ -120,6 +118,26 @@ export async function prepareRecovery(
       yield { kind: 'metadata', name: metaKeys.clockFloor, value: encodeNumber(contents.clock) };
     },
   };
+}
+
+function contentsOf(
+  given: {
+    readonly survivors: readonly Survivor[];
+    readonly roster: SystemState;
+    readonly attempt: number;
+  },
+  choice: Choice,
+): Contents & Pick<Layout, 'spaces'> {
+  const { survivors, roster, attempt } = given;
+  const { map, logs, spaces } = layOut(choice);
+  const clock = clockOf(survivors);
+  const nonces = survivors.map(({ nonce }) => nonce);
+  const seed = JSON.stringify([nonces, clock, roster.members, attempt]);
+  const lastIndexes = survivors.flatMap(({ replicas }) =>
+    [...replicas.values()].map(({ last }) => last.index),
+  );
+  const gapEnd = gapEndAfter([...lastIndexes, ...logs.map(({ lastIndex }) => lastIndex)], seed);
+  return { logs, system: { ...roster, map }, clock, gapEnd, spaces };
 }
 
 function clockOf(survivors: readonly Survivor[]): number {

@@ -157,7 +157,7 @@ export function checkUpToDate(need: PartitionNeed, committed: LogEnd): void {
   throw new KommanderError(
     `partition ${partitionId} cannot be repaired yet: its log may have ended with entry ${was}, which this node may have ` +
       `acknowledged, and the cluster has committed up to ${committed.index} of term ${committed.term}; nothing was written. ` +
-      `Wait until more is committed (kommander transfer ${partitionId} NODE begins a new term), or readmit the node`,
+      `Wait until more is committed (\`kommander transfer ${partitionId} NODE\` begins a new term), or readmit the node`,
     { code: 'REPAIR_REFUSED', details: { partitionId } },
   );
 }

@@ -40,7 +40,7 @@ export async function convertStore(
     });
     if (survey.damageCount > 0) {
       throw new KommanderError(
-        `${from} is damaged in ${survey.damageCount} places: kommander wal verify lists them; repair it first`,
+        `${from} is damaged in ${survey.damageCount} places: \`kommander wal verify\` lists them; repair it first`,
         { code: 'WAL_CORRUPT', details: { path: from, damageCount: survey.damageCount } },
       );
     }

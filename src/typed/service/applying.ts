@@ -34,6 +34,7 @@ import { isUpgraded, upgradeMarks } from './marks.ts';
 import { decodeMessageStep, type MessageStep, messagesType } from './messages/formats.ts';
 import type { Origin } from './messages/origins.ts';
 import { allHeld, applyMessageStep } from './messages/receiving.ts';
+import { applyRecovery } from './messages/recovering.ts';
 import type { SchemaRunner } from './messages/schema-runner.ts';
 import { addMessage, lacksRoom, noteSender, tooManyUnsent } from './messages/sending.ts';
 import type { OutcomeHasher } from './outcome-hashes.ts';
@@ -173,7 +174,9 @@ function applyMessages(replica: Replica, version: Version, entry: CommittedEntry
   }
   advance(store, entry);
   const run = runCommand.bind(undefined, replica);
-  return applyMessageStep({ store, version, entry, instance, run }, step);
+  const arrival = { store, version, entry, instance, run };
+  if (step.kind === 'recovery') return applyRecovery(arrival, replica.versions, step);
+  return applyMessageStep(arrival, step);
 }
 
 function applyStep(replica: Replica, entry: CommittedEntry): undefined {

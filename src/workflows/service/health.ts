@@ -38,7 +38,7 @@ export function healthOf(state: Shards, { timeMs }: QueryContext): Health | unde
   const delays = delaysOf(state, timeMs);
   const delayOf = ({ workflow }: RunCounts): number => delays.get(workflow) ?? 0;
   const slow = withSlowSteps(state, timeMs);
-  const has = (workflow: string, index: (line: Line) => Set<string> | undefined): boolean =>
+  const has = (workflow: string, index: (line: Line) => { size: number } | undefined): boolean =>
     [...state.values()].some(({ lines }) => {
       const line = lines.get(workflow);
       return line !== undefined && (index(line)?.size ?? 0) > 0;
@@ -73,6 +73,14 @@ export function healthOf(state: Shards, { timeMs }: QueryContext): Health | unde
       advice:
         'They go on when the service has switched; `kommander upgrade status` shows what blocks that.',
       concerns: ({ workflow }) => has(workflow, ({ early }) => early),
+    },
+    {
+      cause: 'runs-stranded',
+      problem: 'that wait for something that a recovery may have lost',
+      flags: '--unsettled',
+      advice:
+        'Send a lost signal again. Cancel with --force a run whose call or child no longer answers, and settle what remains. Retry a run that is right to wait, which only takes it off this list.',
+      concerns: ({ workflow }) => has(workflow, ({ doubted }) => doubted),
     },
     {
       cause: 'runs-failed',

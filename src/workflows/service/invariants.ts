@@ -35,6 +35,8 @@ function checkRun(shard: Shard, run: Run): void {
   assert(isKept === (isEnd(status) && !run.isPinned), 'an ended run is kept or pinned');
   assert((run.isStopping === true) === entries.some(isStop), 'a run stops by an entry');
   assert(waits?.length !== 0, 'a run without waits has no list of them');
+  for (const name of shard.lines.get(nameOf(key).workflow)?.doubted?.get(key) ?? [])
+    assert(waits?.some((wait) => wait.name === name) === true, 'only an open wait is in doubt');
   const last = new Map(entries.map((entry) => [entry.name, entry]));
   for (const { name, kind } of waits ?? []) {
     assert(last.get(name)?.state === 'waiting', 'an open wait has no outcome');

@@ -10,6 +10,7 @@ import type { Entering, Leaving } from './messages.ts';
 import { cancel, free, retry, start } from './operating.ts';
 import { enter, leave } from './places.ts';
 import { ofRun, queries } from './queries.ts';
+import { confirmPlace, type Recovered, recovered } from './recovery.ts';
 import { runAt, sweep, withOpenRuns } from './shard-runs.ts';
 import { signal, signalOnce } from './signals.ts';
 import {
@@ -64,9 +65,12 @@ const byShard = { key: ({ shard }: { readonly shard: string }): string => shard 
 
 /** The versions of this service come with releases, so `holdGeneration` must hold them too. */
 const releaseMark: object = { [Symbol.for('kommander.workflows')]: true };
+/** After a recovery, the lost messages run again, and then this command runs in every shard. */
+const recoveryMark: object = { [Symbol.for('kommander.afterRecovery')]: 'recovered' };
 
 const machine = defineMachine({
   ...releaseMark,
+  ...recoveryMark,
   name: serviceName,
   version: serviceVersion,
   previous: firstVersion,
@@ -103,6 +107,8 @@ const machine = defineMachine({
     reply: command(byRun, inShard(reply)),
     enter: command({ key: ({ place }: Entering) => shardOf(place) }, inShard(enter)),
     leave: command({ key: ({ place }: Leaving) => shardOf(place) }, inShard(leave)),
+    recovered: command({ key: ({ key }: Recovered) => key }, inShard(recovered)),
+    confirmPlace: command(byRun, inShard(confirmPlace)),
   },
   queries: {
     ...queries,

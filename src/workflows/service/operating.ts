@@ -12,6 +12,7 @@ import {
   type Ending,
   isEnd,
   keyOf,
+  lineOf,
   noteOf,
   type Run,
   type RunName,
@@ -116,7 +117,8 @@ export function retry(
     setStatus(turn, run, 'ready');
     return true;
   }
-  if (run.status !== 'failed') return false;
+  // After a recovery, this is how an operator says that a run is right to wait.
+  if (run.status !== 'failed') return lineOf(turn.shard, run).doubted?.delete(run.key) === true;
   const obstacle = force ? undefined : (obstacleAsChild(run) ?? obstacleToRetry(run));
   if (obstacle !== undefined) return turn.context.refuse('RETRY_UNSAFE', obstacle);
   resume(turn, run, force);

@@ -170,6 +170,9 @@ export function endWait(
   run.waits?.splice(at, 1);
   if (run.waits?.length === 0) run.waits = undefined;
   if (dueMs !== undefined) turn.context.cancelTimer(run.uid + name);
+  const { doubted } = lineOf(turn.shard, run);
+  const names = doubted?.get(run.key);
+  if (names?.delete(name) && names.size === 0) doubted?.delete(run.key);
   arrive(turn, run, { name, kind, ...outcome, ...(hasUndo && { hasUndo }) });
 }
 
@@ -203,6 +206,7 @@ export function notBegun({ name }: Entry): Omit<Change, 'name' | 'kind'> {
  */
 export function closeWaits(turn: Turn, run: Run): void {
   if (run.waits === undefined) return;
+  lineOf(turn.shard, run).doubted?.delete(run.key);
   dropEarlyCalls(turn, run, () => true);
   stopChildren(turn, run);
   for (const name of [...(run.earlyCalls?.keys() ?? [])]) forgetEarlyCall(turn, run, name);

@@ -289,6 +289,8 @@ export interface Line {
   unsettled?: Set<string>;
   /** The runs with `earlyCalls` that have waited for long. */
   early?: Set<string>;
+  /** The runs with open waits whose answers a recovery may have lost, and the names of those. */
+  doubted?: Map<string, Set<string>>;
 }
 
 /** Ended runs, oldest first, and their bytes. */

@@ -15,6 +15,7 @@ import {
   isNote,
   isStop,
   type Kind,
+  type Line,
   type Losses,
   limits,
   lineOf,
@@ -41,7 +42,10 @@ export interface RunSummary {
   readonly error?: string | undefined;
   /** It has failed or was cancelled, and has yet to finish its undos. */
   readonly isStopping?: true;
-  /** It has ended, and something that has an undo remains or may remain. `inspect` names it. */
+  /**
+   * It has ended, and something that has an undo remains or may remain, which `inspect` names. Or
+   * it waits for something that a recovery may have lost.
+   */
   readonly isUnsettled?: true;
   /** For the option `before`. */
   readonly cursor: string;
@@ -187,9 +191,13 @@ function summaryOf(run: Run, shard: AnyShard): RunSummary {
     waitsFor: isEnd(status) ? undefined : awaitedIn(run, shard),
     error,
     ...(run.isStopping && !isEnd(status) && { isStopping: true }),
-    ...(lineOf(shard, run).unsettled?.has(key) && { isUnsettled: true }),
+    ...(isUnsettledIn(lineOf(shard, run), key) && { isUnsettled: true }),
     cursor: uid,
   };
+}
+
+function isUnsettledIn(line: Line | undefined, key: string): boolean {
+  return line?.unsettled?.has(key) === true || line?.doubted?.has(key) === true;
 }
 
 function awaitedIn({ key, waits, listening }: Run, { leases }: AnyShard): string | undefined {
@@ -262,7 +270,7 @@ export function listOf(state: Shards, listing: Listing): RunSummary[] {
         (status === undefined || statusOf(run) === status) &&
         key.startsWith(prefix) &&
         (before === undefined || uidOf(run) < before) &&
-        (!unsettled || shard.lines.get(nameOf(key).workflow)?.unsettled?.has(key) === true);
+        (!unsettled || isUnsettledIn(shard.lines.get(nameOf(key).workflow), key));
       if (fits) fitting.push(key);
     }
     // They are in the order of their starts, but the cursors of one millisecond are not.

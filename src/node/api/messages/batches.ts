@@ -13,6 +13,7 @@ import {
   type Batch,
   type BatchReport,
   encodeMessageStep,
+  type LogHistory,
   messageLimits,
   messagesType,
   type Relayed,
@@ -44,6 +45,7 @@ const batchBytesMax = 262_144;
 const pauseElectionsMax = 8;
 /** The attempts after which the reason is logged, once. */
 const loggedFailureCount = 5;
+const toldTermsMax = 4;
 
 const outcomes = outcomeCodec(dataCodec);
 
@@ -165,7 +167,16 @@ function nextBatch(api: Api, relay: Relay, recipient: Recipient): Batch | undefi
   for (const [hash, first] of [...held, ...pending])
     update(positions, hashRange(hash), (old) => Math.min(old, first - 1));
   const { service, space, unsentBytes } = relay;
-  return { kind: 'batch', service, space, positions, unsentBytes, range, lastVersion, messages };
+  const sender = { service, space, positions, unsentBytes, history: historyOf(relay) };
+  return { kind: 'batch', ...sender, range, lastVersion, messages };
+}
+
+function historyOf({ partition: { id, raft, applying } }: Relay): LogHistory {
+  const terms = raft.log.termRuns
+    .filter(({ firstIndex }) => firstIndex <= applying.lastApplied)
+    .slice(-toldTermsMax)
+    .map(({ firstIndex, term }) => [firstIndex, term] as const);
+  return { partitionId: id, terms };
 }
 
 interface Sending {
@@ -206,7 +217,9 @@ function settle(api: Api, relay: Relay, sent: Sending & { readonly commit: Commi
     if (answered.includes(at)) relay.answered.add(message);
     else {
       const place = recipient.space * hashEnd + hash;
-      relay.delivered.push([position, from, command, key, place, commit.timestamp]);
+      const { input, caller, tag, refusal } = message;
+      const said = { input, fromHash, caller, tag, refusal };
+      relay.delivered.push([position, from, command, key, place, commit.timestamp, said]);
       noteSettled(relay, message);
     }
   }

@@ -285,7 +285,7 @@ async function forget(api: Api, relay: Relay): Promise<void> {
         return roomBytes < 0 && at > 0;
       });
       const messages = delivered.slice(0, end === -1 ? undefined : end);
-      const data = encodeMessageStep({ kind: 'forget', messages });
+      const data = encodeMessageStep({ kind: 'forget', messages, service: relay.service });
       const write = checkedWrite(replicas, messagesType, data, { forward: false });
       await writeHere(replicas, partition, write, routedVersion(replicas, partition.id));
       delivered.splice(0, messages.length);

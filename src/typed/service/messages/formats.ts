@@ -38,6 +38,9 @@ export const tooEarly = '_TOO_EARLY';
 /** The refusal of a message whose schema would convert what its sender has got converted. */
 export const convertedTwice = 'CONVERTED_TWICE';
 
+/** The code under which a recovery keeps a message whose receipt it has lost. */
+export const lostInRecovery = 'LOST_IN_RECOVERY';
+
 /** The data of a record of the kind `message`, whose name is that of the receiving service. */
 export interface Message {
   readonly command: string;
@@ -62,6 +65,11 @@ export interface Message {
    * not wait for a deployment, with others behind it, but is answered with `tooEarly`.
    */
   readonly version?: number | undefined;
+  /**
+   * Only in the answer to such a message, if it has taken effect: what it has said. The answer
+   * deletes it at its sender, so a recovery finds it nowhere else.
+   */
+  readonly asked?: Pick<Message, 'command' | 'input' | 'caller'> | undefined;
 }
 
 /** Why a version does not take a message. */
@@ -102,9 +110,23 @@ export interface Batch {
   readonly messages: readonly Relayed[];
   /** The places in that list which an operator has skipped. No leader appends them. */
   readonly skipped?: readonly number[];
+  /** For a recovery. Release 0.4.0 leaves it out. */
+  readonly history?: LogHistory;
 }
 
-/** The last four fields serve only a recovery. The hash is within the receiver's space. */
+/** Where the latest terms begin in the committed log of the sender's partition. */
+export interface LogHistory {
+  readonly partitionId: number;
+  readonly terms: readonly (readonly [firstIndex: number, term: number])[];
+}
+
+/** What a message has said. */
+export type Said = Pick<Relayed, 'input' | 'fromHash' | 'caller' | 'tag' | 'refusal'>;
+
+/**
+ * All but the first two fields serve only a recovery. The hash is within the receiver's space.
+ * Release 0.4.0 leaves out the last.
+ */
 export type Delivered = readonly [
   position: number,
   from: string,
@@ -112,11 +134,32 @@ export type Delivered = readonly [
   key: string,
   hash: number,
   receivedAt: Timestamp,
+  said?: Said,
 ];
+
+/** A message that its sender no longer has, and whose receipt may be lost. */
+export interface LostMessage
+  extends Said,
+    Pick<Relayed, 'command' | 'key' | 'position' | 'from' | 'hash'>,
+    Pick<Batch, 'service' | 'space'> {}
+
+/** What `kommander recover` appends to a log. No leader does. */
+export interface RecoveryStep {
+  readonly kind: 'recovery';
+  readonly messages: readonly LostMessage[];
+  /** Only in a partition's last such step: whether its service may have lost writes. */
+  readonly hasLostWrites?: boolean | undefined;
+}
 
 export type MessageStep =
   | Batch
-  | { readonly kind: 'forget'; readonly messages: readonly Delivered[] };
+  | RecoveryStep
+  | {
+      readonly kind: 'forget';
+      readonly messages: readonly Delivered[];
+      /** The sender's name, for a recovery. Release 0.4.0 leaves it out. */
+      readonly service?: string;
+    };
 
 /** What a batch tells its sender unless all has gone well: places in its list of messages. */
 export interface BatchReport {
@@ -127,6 +170,11 @@ export interface BatchReport {
   readonly answered: readonly number[];
 }
 
+/** Whether the message that is answered with this code has run. */
+export function hasTakenEffect(code: string): boolean {
+  return code === '' || code === 'RESULT_UNAVAILABLE';
+}
+
 export function encodeMessageStep(step: MessageStep): Uint8Array {
   return utf8Bytes(JSON.stringify(step));
 }
@@ -134,14 +182,49 @@ export function encodeMessageStep(step: MessageStep): Uint8Array {
 /** @throws MalformedBytesError */
 export function decodeMessageStep(bytes: Uint8Array): MessageStep {
   const step = Object(jsonIn(bytes)) as MessageStep;
-  if (step.kind === 'forget' ? isListOf(step.messages, isDelivered) : isBatch(step)) return step;
+  if (isStep(step)) return step;
   throw new MalformedBytesError('the bytes are not a step of messages');
+}
+
+function isStep(step: MessageStep): boolean {
+  if (step.kind === 'recovery') return isListOf(step.messages, isLost);
+  if (step.kind !== 'forget') return isBatch(step);
+  return isKey(step.service ?? '') && isListOf(step.messages, isDelivered);
 }
 
 function isDelivered(given: Delivered): boolean {
   if (!Array.isArray(given)) return false;
-  const [position, from, command, key, hash, receivedAt] = given;
-  return [position, hash, receivedAt].every(isWhole) && [from, command, key].every(isKey);
+  const [position, from, command, key, hash, receivedAt, said] = given;
+  return (
+    [position, hash, receivedAt].every(isWhole) &&
+    [from, command, key].every(isKey) &&
+    (said === undefined || isSaid(said))
+  );
+}
+
+function isSaid(said: Said): boolean {
+  const { input, refusal = '', tag = '', caller, fromHash } = Object(said) as Said;
+  return (
+    [input, refusal, tag].every((text) => typeof text === 'string') &&
+    (caller === undefined || isCallerId(caller)) &&
+    isWhole(fromHash) &&
+    fromHash < allHashes.endHash
+  );
+}
+
+function isLost(message: LostMessage): boolean {
+  const { command, key, from, service, position, hash, space } = Object(message) as LostMessage;
+  return (
+    isSaid(message) &&
+    [command, key, from, service].every(isKey) &&
+    [position, hash, space].every(isWhole)
+  );
+}
+
+function isHistory(history: LogHistory): boolean {
+  const { partitionId, terms } = Object(history) as LogHistory;
+  const isTerm = (pair: readonly number[]): boolean => isListOf(pair, isWhole) && pair.length === 2;
+  return isWhole(partitionId) && isListOf(terms, isTerm);
 }
 
 function isBatch(batch: Batch): boolean {
@@ -153,26 +236,23 @@ function isBatch(batch: Batch): boolean {
     isSpans(batch.positions) &&
     isRange(range) &&
     isListOf(batch.skipped ?? [], isWhole) &&
+    (batch.history === undefined || isHistory(batch.history)) &&
     isListOf(batch.messages, (message) => isRelayed(Object(message) as Relayed, batch))
   );
 }
 
 function isRelayed(message: Relayed, { range, lastVersion }: Batch): boolean {
   const { position, timestamp, firstVersion, fromHash, hash, answers = 0, inputs } = message;
-  const { command, key, from, onRefusal = '', input, refusal = '', tag = '', caller } = message;
-  const { hops = 0 } = message;
+  const { command, key, from, onRefusal = '', hops = 0, asked } = message;
   const isInput = (given: string | Rejection): boolean =>
     typeof given === 'string' || (isKey(given?.code) && isKey(given.reason));
   return (
-    [position, timestamp, firstVersion, fromHash, hash, answers, hops].every(isWhole) &&
-    fromHash < allHashes.endHash &&
+    [position, timestamp, firstVersion, hash, answers, hops].every(isWhole) &&
     range.fromHash <= hash &&
     hash < range.endHash &&
     [command, key, from, onRefusal].every(isKey) &&
-    typeof input === 'string' &&
-    typeof refusal === 'string' &&
-    typeof tag === 'string' &&
-    (caller === undefined || isCallerId(caller)) &&
+    isSaid(message) &&
+    (asked === undefined || (isSaid({ ...asked, fromHash }) && isKey(asked.command))) &&
     (inputs === undefined ||
       (isListOf(inputs, isInput) && inputs.length === lastVersion - firstVersion + 1))
   );

@@ -5,7 +5,7 @@ import { durationText } from '../../../base/wording.ts';
 import type { AnyDefinition } from '../../definition.ts';
 import type { Health, MachineFinding } from '../../health.ts';
 import type { Version } from '../versions.ts';
-import { failedName, type Message } from './formats.ts';
+import { failedName, lostInRecovery, type Message } from './formats.ts';
 import { type Source, serviceNamed } from './outbox.ts';
 import { isFull } from './sending.ts';
 
@@ -52,7 +52,7 @@ export function withMessages(
       severity: 'warning',
       summary: `${name} has messages that have failed without an answer`,
       evidence: [`${failedCount} kept`],
-      nextStep: `\`kommander messages list ${name}\` lists them, and the log event message-failed has the error of a command that threw. Correct the cause and retry them, or remove them.`,
+      nextStep: `\`kommander messages list ${name}\` lists them, and the log event message-failed has the error of a command that threw. Correct the cause and retry them, or remove them. Those with the code ${lostInRecovery} need only the retry.`,
     });
   if (isLooping)
     findings.push({

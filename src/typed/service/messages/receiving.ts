@@ -20,9 +20,11 @@ import {
   type Batch,
   type BatchReport,
   failedName,
+  hasTakenEffect,
   type Message,
   type MessageStep,
   messageLimits,
+  type RecoveryStep,
   type Rejection,
   type Relayed,
   tooEarly,
@@ -38,14 +40,17 @@ export interface Arrival extends Scene {
 }
 
 /** The code and the kept details of a failure, and its text, which may differ between replicas. */
-interface Fault {
+export interface Fault {
   readonly code: string;
   readonly details: unknown;
   readonly text: string | undefined;
 }
 
 /** Results pass the application's codec, so a report travels as a failure. */
-export function applyMessageStep(arrival: Arrival, step: MessageStep): Failure | undefined {
+export function applyMessageStep(
+  arrival: Arrival,
+  step: Exclude<MessageStep, RecoveryStep>,
+): Failure | undefined {
   if (step.kind === 'batch') return receive(arrival, step);
   arrival.store.journal.deleteMessages(step.messages.map(([position, key]) => ({ position, key })));
   return undefined;
@@ -133,7 +138,7 @@ function obstacleTo(
 const skipped: Fault = { code: 'COMMAND_SKIPPED', details: undefined, text: undefined };
 
 /** Runs a message, unless the version does not take it. */
-function faultOf(arrival: Arrival, message: Relayed, ordinal: number): Fault | undefined {
+export function faultOf(arrival: Arrival, message: Relayed, ordinal: number): Fault | undefined {
   const { store, version, entry, instance } = arrival;
   const { command, caller, refusal, hops = 0 } = message;
   if (hops >= thresholds.messageHops)
@@ -177,7 +182,9 @@ function answer(
   relayed: Relayed & { readonly onRefusal: string },
   { code, details }: Fault,
 ): void {
-  const { key, from, position, input, tag, caller, onRefusal, hops = 0 } = relayed;
+  const { command, key, from, position, input, tag, caller, onRefusal, hops = 0 } = relayed;
+  // Messages have a version only once all replicas run a release that knows the field `asked`.
+  const isAskedKept = relayed.version !== undefined && hasTakenEffect(code);
   const refusal = encodeValue(details === undefined ? [code] : [code, details]);
   const message = {
     command: onRefusal,
@@ -187,6 +194,7 @@ function answer(
     refusal,
     answers: position,
     hops: hops + 1,
+    asked: isAskedKept ? { command, input, caller } : undefined,
   };
   addMessage(arrival, key, { service, message });
 }
@@ -197,7 +205,13 @@ export interface FailedMessageData extends Failed {
   readonly details?: unknown;
 }
 
-function keep(arrival: Arrival, batch: Batch, relayed: Relayed, { code, details }: Fault): void {
+/** Keeps a message as failed, for an operator. */
+export function keep(
+  arrival: Arrival,
+  batch: Pick<Batch, 'service' | 'space'>,
+  relayed: Relayed,
+  { code, details }: Fault,
+): void {
   const { store, version, entry } = arrival;
   const { command, key, input, caller, refusal, position, from, fromHash } = relayed;
   const message: Message = { command, key, input, caller, refusal, timestamp: entry.timestamp };

@@ -1,0 +1,45 @@
+// Reads the steps of messages from the logs that a recovery keeps.
+
+import { hasPayload } from '../../node/shared/formats/ledger-entries.ts';
+import { decodePayload, payloadType } from '../../node/shared/formats/payload.ts';
+import type { Entry } from '../../raft/types.ts';
+import { decodeValue } from '../../typed/service/formats.ts';
+import {
+  decodeMessageStep,
+  type MessageStep,
+  messagesType,
+} from '../../typed/service/messages/formats.ts';
+import { type Contents, logItems } from './contents.ts';
+import type { NewLog } from './layout.ts';
+
+/** The entries of each log ascend. Their indexes are those of the new cluster. */
+export async function* keptEntries(
+  contents: Contents,
+  logs: readonly NewLog[] = contents.logs,
+): AsyncGenerator<{ readonly log: NewLog; readonly entries: readonly Entry[] }> {
+  const byId = new Map(logs.map((log) => [log.partitionId, log]));
+  for await (const item of logItems({ ...contents, logs })) {
+    const log = item.kind === 'run' ? byId.get(item.partitionId) : undefined;
+    if (item.kind === 'run' && log !== undefined) yield { log, entries: item.entries };
+  }
+}
+
+/** A value in a message; undefined if it is damaged. */
+export function valueIn(encoded = ''): unknown {
+  try {
+    return decodeValue(encoded);
+  } catch {
+    // Any program may have written the entry.
+    return undefined;
+  }
+}
+
+export function messageStepIn(entry: Entry): MessageStep | undefined {
+  try {
+    const isStep = hasPayload(entry) && payloadType(entry) === messagesType;
+    return isStep ? decodeMessageStep(decodePayload(entry).data) : undefined;
+  } catch {
+    // Any program may have written the entry, and the machine passes over it too.
+    return undefined;
+  }
+}

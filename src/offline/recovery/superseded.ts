@@ -1,0 +1,44 @@
+// Leaves out the unconfirmed entries that a later leader has replaced. They were never
+// acknowledged, and their messages would get the positions of those that the later leader has sent,
+// so that receivers would drop them as repetitions. The batches of that leader are the proof.
+
+import type { PartitionId } from '../../ports/wal.ts';
+import type { LogIndex, Term } from '../../raft/types.ts';
+import type { Choice, Chosen } from './choice.ts';
+import type { Contents } from './contents.ts';
+import { keptEntries, messageStepIn } from './message-steps.ts';
+import type { Stage } from './stages.ts';
+
+/** For each term of a partition's committed log, an index that has it. */
+type Terms = Map<Term, LogIndex>;
+
+/** @param contents made of `choice` */
+export async function withoutSuperseded(choice: Choice, contents: Contents): Promise<Choice> {
+  const known = new Map<PartitionId, Terms>();
+  for (const { stage } of choice.partitions)
+    if (stage !== undefined && stage.throughIndex > stage.commitIndex)
+      known.set(stage.replica.partitionId, new Map());
+  for await (const { entries } of known.size === 0 ? [] : keptEntries(contents))
+    for (const step of entries.map(messageStepIn)) {
+      const history = step?.kind === 'batch' ? step.history : undefined;
+      const terms = history && known.get(history.partitionId);
+      for (const [index, term] of history?.terms ?? [])
+        terms?.set(term, Math.min(index, terms.get(term) ?? index));
+    }
+  const cut = ({ stage, ...chosen }: Chosen): Chosen => {
+    const terms = stage && known.get(stage.replica.partitionId);
+    return { ...chosen, stage: terms ? { ...stage, throughIndex: endOf(stage, terms) } : stage };
+  };
+  return { ...choice, partitions: choice.partitions.map(cut) };
+}
+
+/** Where the committed log has a later term than this one, the two differ from there on. */
+function endOf({ replica, commitIndex, throughIndex }: Stage, terms: Terms): LogIndex {
+  let end = throughIndex;
+  for (const [term, index] of terms) {
+    const own = replica.termRuns.findLast(({ firstIndex }) => firstIndex <= index)?.term;
+    // A lower index may be from before an earlier recovery, after which terms began lower.
+    if (index > commitIndex && own !== undefined && own < term) end = Math.min(end, index - 1);
+  }
+  return end;
+}

@@ -1,0 +1,61 @@
+// Tells by the timestamp of an entry whether a recovery keeps it. A message has the timestamps of
+// the entries that have sent and received it.
+
+import { must } from '../../base/assert.ts';
+import { isWrite, ledgerEntryIn, visitCommands } from '../../node/shared/formats/ledger-entries.ts';
+import { payloadTimestamp } from '../../node/shared/formats/payload.ts';
+import type { Timestamp } from '../../ports/clock.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import type { Contents } from './contents.ts';
+import { keptEntries } from './message-steps.ts';
+import type { Prospect } from './prospects.ts';
+
+/** What is kept of a partition that may have lost writes. */
+export interface Timeline {
+  /** All writes up to this time. */
+  committedAt: Timestamp;
+  /** The unconfirmed writes. A deposed leader may have made them later than those that are lost. */
+  readonly unconfirmed: Set<Timestamp>;
+}
+
+/** It has only the partitions with keys that are not complete. */
+export async function timelinesOf(
+  contents: Contents,
+  prospects: readonly Prospect[],
+): Promise<Map<PartitionId, Timeline>> {
+  const doubted = new Map(
+    prospects.flatMap((each) =>
+      each.range && each.outcome !== 'complete' ? [[each.partitionId, each]] : [],
+    ),
+  );
+  const logs = contents.logs.filter((log) => doubted.has(log.sealedFor ?? log.partitionId));
+  const timelines = new Map<PartitionId, Timeline>();
+  for (const { partitionId, parts } of logs) {
+    const committedAt = parts[0]?.replica.descriptor?.clock ?? 0;
+    timelines.set(partitionId, { committedAt, unconfirmed: new Set() });
+  }
+  const timelineOf = (id: PartitionId): Timeline => must(timelines.get(id), 'its log is read');
+  for await (const { log, entries } of keptEntries(contents, logs)) {
+    const timeline = timelineOf(log.partitionId);
+    const commitIndex = contents.gapEnd - (doubted.get(log.partitionId)?.unconfirmedCount ?? 0);
+    for (const entry of entries.filter(isWrite)) {
+      if (entry.index <= commitIndex) timeline.committedAt = payloadTimestamp(entry);
+      else {
+        timeline.unconfirmed.add(payloadTimestamp(entry));
+        visitCommands(entry, ledgerEntryIn(entry), (_index, at) => timeline.unconfirmed.add(at));
+      }
+    }
+  }
+  // The target of a merge has all writes of its source, which may be later than its own.
+  for (const { partitionId, sealedFor } of logs) {
+    if (sealedFor === undefined) continue;
+    const target = timelineOf(sealedFor);
+    target.committedAt = Math.max(target.committedAt, timelineOf(partitionId).committedAt);
+  }
+  return new Map([...timelines].filter(([partitionId]) => doubted.has(partitionId)));
+}
+
+export function isLost(timeline: Timeline | undefined, timestamp: Timestamp): boolean {
+  if (timeline === undefined) return false;
+  return timestamp > timeline.committedAt && !timeline.unconfirmed.has(timestamp);
+}

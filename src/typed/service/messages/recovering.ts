@@ -1,0 +1,63 @@
+// Applies what `kommander recover` has appended to a log: the messages that their senders have
+// forgotten, and that this partition may have lost. The marks tell which of them it has lost. Those
+// are kept as failed, because only an operator knows what was done about them meanwhile.
+
+import type { AnyDefinition } from '../../definition.ts';
+import { encodeValue } from '../formats.ts';
+import { boundsOf } from '../journal.ts';
+import { upgradeMarks } from '../marks.ts';
+import type { Versions } from '../versions.ts';
+import { type LostMessage, lostInRecovery, type RecoveryStep } from './formats.ts';
+import { isReceived, noMessageMarks } from './receipts.ts';
+import { type Arrival, type Fault, faultOf, keep } from './receiving.ts';
+
+/**
+ * A keyed service in memory that is made for recoveries has the name of a command under this key of
+ * its definition. Its lost messages run at once, and then that command runs for each of its keys,
+ * with `{ key, hasLostWrites }`. Only the service of the workflows has it.
+ */
+const afterRecoveryKey = Symbol.for('kommander.afterRecovery');
+
+const lost: Fault = { code: lostInRecovery, details: undefined, text: undefined };
+
+export function applyRecovery(arrival: Arrival, versions: Versions, step: RecoveryStep): undefined {
+  const { store, version, entry } = arrival;
+  const command = afterRecoveryOf(versions.newest.definition);
+  if (step.messages.length > 0) upgradeMarks(store.header.marks);
+  for (const [at, given] of step.messages.entries()) {
+    store.header.messages ??= noMessageMarks();
+    if (isReceived(store.header.messages, given.space, given)) continue;
+    const message = { ...given, timestamp: entry.timestamp, firstVersion: version.number };
+    const runs = command !== undefined && canRunUnparsed(arrival, given);
+    const fault = runs ? faultOf(arrival, { ...message, tag: undefined }, at) : lost;
+    // Without room for failed messages, others would wait. The plan lists those that are left out.
+    const hasRoom = store.journal.tally.bytes.failed < boundsOf(version).bytesMax / 2;
+    if (fault !== undefined && hasRoom) keep(arrival, given, message, fault);
+  }
+  if (command !== undefined && step.hasLostWrites !== undefined) tellKeys(arrival, command, step);
+}
+
+function afterRecoveryOf(definition: AnyDefinition): string | undefined {
+  return Reflect.get(definition, afterRecoveryKey) as string | undefined;
+}
+
+/** A schema runs on the way of a message, and so only for a retry. */
+function canRunUnparsed({ version }: Arrival, { command, refusal }: LostMessage): boolean {
+  const operation = version.commands.get(command);
+  return operation !== undefined && (refusal !== undefined || !operation.options?.input);
+}
+
+function tellKeys(arrival: Arrival, command: string, step: RecoveryStep): void {
+  const { store, version, entry } = arrival;
+  if (!version.commands.has(command)) return;
+  const { timeMs } = store.header;
+  // The order of a map's keys depends on its splits and merges.
+  const keys = [...(store.state as ReadonlyMap<string, unknown>).keys()].sort();
+  for (const [at, key] of keys.entries()) {
+    const input = encodeValue({ key, hasLostWrites: step.hasLostWrites });
+    arrival.run(
+      { version, entry, ordinal: step.messages.length + at, key, timeMs },
+      { key, id: command, dueMs: timeMs, command, input },
+    );
+  }
+}

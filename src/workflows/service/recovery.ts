@@ -1,0 +1,66 @@
+// What a shard does after `kommander recover`. The messages that the plan lists have run again by
+// then, but a snapshot may hide others, and nobody knows of a lost signal. So every wait that may
+// lack its answer is a finding until it ends, or an operator has looked at it.
+
+import { unpacked } from './packed-runs.ts';
+import { runAt } from './shard-runs.ts';
+import { type Entry, isEnd, limits, lineOf, serviceName, shardOf, type Turn } from './state.ts';
+
+/** A run that has a place under a limit of concurrency, or awaits one. */
+export interface Holder {
+  readonly place: string;
+  readonly run: string;
+}
+
+/** What a recovery tells a shard. */
+export interface Recovered {
+  readonly key: string;
+  /** Whether any partition of this service may have lost writes. */
+  readonly hasLostWrites: boolean;
+}
+
+/** Notes the waits that are in doubt. One with a timer ends by itself. */
+export function recovered(turn: Turn, { hasLostWrites }: Recovered): void {
+  const { shard } = turn;
+  const isInDoubt = ({ kind, dueMs }: Entry): boolean =>
+    kind === 'call' || (hasLostWrites && dueMs === undefined);
+  for (const [key, kept] of shard.runs) {
+    // There may be millions, so they stay packed.
+    const run = typeof kept === 'string' ? unpacked(key, kept) : kept;
+    const names = isEnd(run.status) ? [] : (run.waits ?? []).filter(isInDoubt).map(nameIn);
+    if (names.length === 0) continue;
+    const line = lineOf(shard, run);
+    line.doubted ??= new Map();
+    line.doubted.set(key, new Set(names));
+  }
+  if (hasLostWrites) askHolders(turn);
+}
+
+function nameIn({ name }: Entry): string {
+  return name;
+}
+
+/** A run that is lost would keep its place for good. What one command may send is bounded. */
+function askHolders(turn: Turn): void {
+  const places = [...turn.shard.places];
+  const all = [
+    ...places.flatMap(([place, { holders }]) => Array.from(holders, (run) => ({ place, run }))),
+    ...places.flatMap(([place, { queue }]) => Array.from(queue.keys(), (run) => ({ place, run }))),
+  ];
+  for (const holder of all.slice(0, limits.batchCountMax / 2))
+    send(turn, { command: 'confirmPlace', subject: holder.run }, holder);
+}
+
+/** Frees a place of which its run knows nothing. */
+export function confirmPlace(turn: Turn, holder: Holder): void {
+  if (runAt(turn.shard, holder.run)?.place !== holder.place)
+    send(turn, { command: 'leave', subject: holder.place }, holder);
+}
+
+function send(
+  { context }: Turn,
+  { command, subject }: { readonly command: string; readonly subject: string },
+  holder: Holder,
+): void {
+  context.send({ service: serviceName, command, key: shardOf(subject) }, holder);
+}
