@@ -291,6 +291,20 @@ test('within a node, a layer is imported only through its index.ts', () => {
   expectNone(offenders.map(({ at, target }) => `${at} imports ${target}`));
 });
 
+test('the parts of a replica import only those that ARCHITECTURE.md lists below them', () => {
+  const page = readFileSync(path.join(root, 'ARCHITECTURE.md'), 'utf8');
+  const [, table = ''] = /^\| part \| what it does \|\n(.*?)\n\n/ms.exec(page) ?? [];
+  const order = table.split('\n').flatMap((row) => row.split('|')[1]?.match(/[a-z][\w.-]+/g) ?? []);
+  const parts = code.flatMap((file) => partIn('src/node/replica', file.path) ?? []);
+  assert.deepEqual(order.toSorted(), [...new Set(parts)].sort());
+  expectNone(upwardImports('src/node/replica', order));
+});
+
+test('messages are built on routing, and a service on its instance', () => {
+  expectNone(upwardImports('src/node/api', ['events', 'messages', 'routing', 'sessions', 'state']));
+  expectNone(upwardImports('src/typed', ['service', 'instance.ts', 'call.ts']));
+});
+
 test('comments are as wide as the code', () => {
   // Indented lines are diagrams or commands, and one word, such as a link, cannot be broken.
   const isWide = (line: string): boolean =>
@@ -425,6 +439,22 @@ function mayImport(file: SourceFile, target: string): boolean {
   const allowed = borders[from] ?? [];
   const names = [to, target.slice(4, -3), `${path.posix.dirname(target).slice(4)}/`];
   return from === to || names.some((name) => allowed.includes(name));
+}
+
+/** The file or folder directly in `folder` that a path belongs to. */
+function partIn(folder: string, file: string): string | undefined {
+  return file.startsWith(`${folder}/`) ? file.slice(folder.length + 1).split('/')[0] : undefined;
+}
+
+/** The imports by which a part of `folder` reaches one that stands before it in `order`. */
+function upwardImports(folder: string, order: readonly string[]): string[] {
+  const placeOf = (file: string): number => order.indexOf(partIn(folder, file) ?? '');
+  return code.flatMap((file) =>
+    importsOf(file).flatMap(({ at, target }) => {
+      const place = placeOf(resolveImport(file, target));
+      return place >= 0 && place < placeOf(file.path) ? `${at} imports ${target}` : [];
+    }),
+  );
 }
 
 function resolveImport(file: SourceFile, target: string): string {

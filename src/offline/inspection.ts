@@ -32,7 +32,8 @@ import type { Endpoint, NodeId } from '../ports/transport.ts';
 import type { LogBase, PartitionId } from '../ports/wal.ts';
 import { ConfChangeKind, decodeConfChange } from '../raft/conf-change.ts';
 import { type Entry, EntryKind, payloadOf, type ReplicaId } from '../raft/types.ts';
-import { type Call, callType, decodeCall } from '../typed/service/formats.ts';
+import type { Call } from '../typed/call.ts';
+import { callType, decodeCall } from '../typed/service/formats.ts';
 
 /** The metadata of a node's store. */
 export interface NodeFacts {

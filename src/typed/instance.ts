@@ -5,11 +5,11 @@ import type { Observer } from '../ports/observer.ts';
 import type { CommittedEntry } from '../ports/state-machine.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import type { LogIndex } from '../raft/types.ts';
+import type { Call } from './call.ts';
 import type { Outcomes } from './commands/recent-outcomes.ts';
 import type { CommandEntry } from './definition.ts';
 import type { MachineFinding } from './health.ts';
 import type { Incident, SlowStatement } from './incidents.ts';
-import type { Call } from './service/formats.ts';
 
 /** A mistake in `apply`: an error such as a TypeError, or a result that is not data. */
 export interface ApplyBug {

@@ -3,7 +3,7 @@
 
 import type { Hashes, KeyRouting } from '../cluster/hash-ranges.ts';
 import type { PartitionMap } from '../cluster/partition-map.ts';
-import type { SendingCommand } from '../node/api/messages/waiting.ts';
+import type { SendingCommand } from '../node/api/state/messages.ts';
 import type { WriteArguments } from '../node/replica/calls/arguments.ts';
 import type { EarlyCall } from '../node/replica/service-steps/awaiting.ts';
 import type {

@@ -7,12 +7,12 @@ import { readingIn } from '../../src/sqlite/operators/statements.ts';
 import { decodeResults, decodeSummary } from '../../src/sqlite/own-tables.ts';
 import { checkedSchema } from '../../src/sqlite/schema.ts';
 import { snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
+import type { Call } from '../../src/typed/call.ts';
 import { failureOf, outcomeCodec } from '../../src/typed/commands/outcome.ts';
 import { jsonCodec } from '../../src/typed/data/json-codec.ts';
 import { finished } from '../../src/typed/data/steps.ts';
 import { encodeSections, readSections } from '../../src/typed/memory/sections.ts';
 import {
-  type Call,
   decodeCall,
   decodeRequest,
   decodeValue,

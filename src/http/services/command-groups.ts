@@ -23,7 +23,8 @@ import {
 import type { HandleOptions } from '../../node/shared/api/calls.ts';
 import type { Route, RoutedCommit } from '../../node/shared/api/routing.ts';
 import type { ProposalInput } from '../../ports/state-machine.ts';
-import { type Call, callType } from '../../typed/service/formats.ts';
+import type { Call } from '../../typed/call.ts';
+import { callType } from '../../typed/service/formats.ts';
 import type { Caller } from '../caller.ts';
 import { checkFields, type Fields, onceRules } from '../fields.ts';
 import { onceOptions } from '../idempotency.ts';

@@ -107,10 +107,17 @@ export { measureMemory, tickMemory } from './memory/measuring.ts';
 export { stateBytesOf, stateSizes } from './memory/state-sizes.ts';
 export { addPause, cancelPause } from './pauses.ts';
 export { answerWritesMax } from './proposals/answering.ts';
-export { dropped, neverTaken, partitionMoved, timedOut, unledWrite } from './proposals/errors.ts';
+export { dropped, neverTaken, timedOut, unledWrite } from './proposals/errors.ts';
 export { failUnsent } from './proposals/forwarded.ts';
 export { amendQueued, isQueued, sendProposal, submitProposal } from './proposals/proposals.ts';
 export type { Write } from './proposals/write.ts';
+export {
+  isAtVersion,
+  isNeededBySplit,
+  partitionMoved,
+  routedVersion,
+  stepIn,
+} from './range-versions.ts';
 export { addPartition, nobody } from './ranges/adding.ts';
 export {
   continuousBackupOwner,
@@ -120,17 +127,9 @@ export {
   isAtRest,
   noteRetired,
 } from './ranges/dropping.ts';
-export {
-  awaitsSource,
-  isAtVersion,
-  isFenced,
-  routedVersion,
-  securedVersion,
-  stepIn,
-} from './ranges/fence.ts';
+export { awaitsSource, isFenced, securedVersion } from './ranges/fence.ts';
 export { campaignEagerly, repeatCampaigns } from './ranges/first-leader.ts';
-export { isNeededBySplit, stopStrandedSources } from './ranges/in-memory.ts';
-export { missingForRanges, missingMethods } from './ranges/range-machine.ts';
+export { stopStrandedSources } from './ranges/in-memory.ts';
 export { reviewSpaces } from './ranges/spaces.ts';
 export { storeRanges } from './ranges/storing.ts';
 export { submitQuery } from './reads/passes.ts';
@@ -138,13 +137,11 @@ export { submitRead } from './reads/reads.ts';
 export { hearsLeader, isLeading, leaderNode, partitionOf, spaceHere } from './replicas.ts';
 export { awaitSwitch, type EarlyCall, versionRefusal } from './service-steps/awaiting.ts';
 export { checkMergeVersions, codeRefusal } from './service-steps/guards.ts';
-export { machineNameOf } from './service-steps/own-version.ts';
 export { isLed } from './service-steps/steps.ts';
 export { survey } from './service-steps/survey.ts';
-export { planSwitch, type Survey } from './service-steps/switch-plan.ts';
 export { busyText, runningMigrations } from './service-steps/under-way.ts';
+export { decidedEntries } from './skip-gate.ts';
 export { addSkips, askForAgreement, givenUpChanges, takeWantedSkip } from './skips/decisions.ts';
-export { decidedEntries } from './skips/gate.ts';
 export { MachineWatch } from './skips/naming.ts';
 export { loadStops } from './skips/stops.ts';
 export {
@@ -157,6 +154,7 @@ export {
 export { wantCheckpoint } from './snapshots/checkpoints.ts';
 export { type CopiedState, storeCopy } from './snapshots/copies.ts';
 export { askForSizes } from './snapshots/quota.ts';
+export { missingForRanges, missingMethods } from './snapshots/range-machine.ts';
 export { endTransfers } from './snapshots/receiving.ts';
 export { holdLog, holdsOf, logKeeper, lowestHold } from './snapshots/retention.ts';
 export { submitSnapshotWait } from './snapshots/snapshots.ts';
@@ -200,3 +198,5 @@ export { endAllBatching } from './ticks/batching.ts';
 export { handlePulse } from './ticks/pulses.ts';
 export { replicaTopics } from './topics.ts';
 export { guard, markDirty, scheduleTurn } from './turns.ts';
+export { machineNameOf } from './versions/own-version.ts';
+export { planSwitch, type Survey } from './versions/switch-plan.ts';

@@ -3,7 +3,7 @@
 // of writes.
 
 import type { RangeStep } from '../../cluster/map-format.ts';
-import { stepIn } from '../../node/replica/ranges/fence.ts';
+import { stepIn } from '../../node/replica/range-versions.ts';
 import { baseDescriptor } from '../../node/replica/snapshots/stored.ts';
 import { hasPayload, isWrite } from '../../node/shared/formats/ledger-entries.ts';
 import { decodePayload, payloadTimestamp } from '../../node/shared/formats/payload.ts';

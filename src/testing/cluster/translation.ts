@@ -2,15 +2,10 @@
 
 import { messageOf } from '../../base/thrown.ts';
 import type { CommittedEntry } from '../../ports/state-machine.ts';
+import type { Call } from '../../typed/call.ts';
 import { parsed } from '../../typed/commands/schema.ts';
 import { isConsumerStep, keyOf, sameSince } from '../../typed/service/calls.ts';
-import {
-  type Call,
-  callType,
-  decodeCall,
-  encodeCall,
-  inputAt,
-} from '../../typed/service/formats.ts';
+import { callType, decodeCall, encodeCall, inputAt } from '../../typed/service/formats.ts';
 import {
   decodeMessageStep,
   encodeMessageStep,

@@ -3,6 +3,7 @@
 import { types } from 'node:util';
 import { stampMsFor } from '../../base/log-time.ts';
 import { watch } from '../../base/thenables.ts';
+import type { Call } from '../call.ts';
 import { outcomesFrom } from '../commands/recent-outcomes.ts';
 import { parsed } from '../commands/schema.ts';
 import { copyOf } from '../data/copy.ts';
@@ -16,7 +17,7 @@ import { changesOf } from './changes.ts';
 import { consumersOf } from './consumers.ts';
 import { failedRecords } from './deliveries.ts';
 import type { FailedTimer } from './failed-timers.ts';
-import { type Call, decodeRequest, inputAt } from './formats.ts';
+import { decodeRequest, inputAt } from './formats.ts';
 import { importCall } from './imports.ts';
 import { withMessages } from './messages/health.ts';
 import { outboxCall, outboxOf } from './messages/outbox.ts';

@@ -7,6 +7,7 @@ import { advanceTime } from '../../base/log-time.ts';
 import { serviceStepCodec, serviceStepType } from '../../ports/service-steps.ts';
 import type { CommittedEntry, ProposalInput } from '../../ports/state-machine.ts';
 import { timestampWallMs } from '../../time/timestamp.ts';
+import type { Call } from '../call.ts';
 import { causeIn, keptCause } from '../commands/kept-cause.ts';
 import { type Bug, Failure } from '../commands/outcome.ts';
 import { reasonOf } from '../commands/thrown.ts';
@@ -19,15 +20,7 @@ import { applyConsumerStep, consumerCall, isEarlyStep, journalFull } from './con
 import { Context, type Occasion, Refused } from './context.ts';
 import { applyRowChanges, isRowChange } from './corrections.ts';
 import { type FailedTimers, noteFailedTimer } from './failed-timers.ts';
-import {
-  type Call,
-  callType,
-  commandType,
-  decodeCall,
-  decodeValue,
-  encodeValue,
-  inputAt,
-} from './formats.ts';
+import { callType, commandType, decodeCall, decodeValue, encodeValue, inputAt } from './formats.ts';
 import { addRecord, blockerOf } from './journal.ts';
 import { countOtherKeys } from './keys.ts';
 import { isUpgraded, upgradeMarks } from './marks.ts';

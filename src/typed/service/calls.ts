@@ -5,21 +5,14 @@ import { invalidArgument, type KommanderError } from '../../base/errors.ts';
 import { isObject } from '../../base/plain-object.ts';
 import { watch } from '../../base/thenables.ts';
 import type { ProposalInput } from '../../ports/state-machine.ts';
+import type { Call } from '../call.ts';
 import type { Operation } from '../commands/operations.ts';
 import { parsed } from '../commands/schema.ts';
 import { reasonOf } from '../commands/thrown.ts';
 import { jsonCodec } from '../data/json-codec.ts';
 import { passes } from './commands.ts';
 import { consumerCall } from './consumers.ts';
-import {
-  type Call,
-  callType,
-  commandType,
-  decodeCall,
-  encodeCall,
-  isKey,
-  keyLengthMax,
-} from './formats.ts';
+import { callType, commandType, decodeCall, encodeCall, isKey, keyLengthMax } from './formats.ts';
 import { importCall } from './imports.ts';
 import { sqlCall } from './tables.ts';
 import type { Version, Versions } from './versions.ts';

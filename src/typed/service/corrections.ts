@@ -2,12 +2,12 @@
 // results pass the application's codec. Their failure is no bug of the service, and stops no
 // replica.
 
+import type { Call } from '../call.ts';
 import { codeOf, Failure } from '../commands/outcome.ts';
 import { reasonOf } from '../commands/thrown.ts';
 import type { Instance } from '../instance.ts';
 import { noteChangeOfAnyKey } from './changes.ts';
 import { Context, type Occasion, Refused } from './context.ts';
-import type { Call } from './formats.ts';
 import { importCall, marksAfter, parseImportStep } from './imports.ts';
 import type { ServiceStore, Sources } from './store.ts';
 import { parseRowChanges, sqlCall } from './tables.ts';

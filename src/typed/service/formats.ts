@@ -5,6 +5,7 @@
 import { MalformedBytesError, utf8Bytes, utf8Text } from '../../base/bytes.ts';
 import { isCallerId } from '../../base/caller-id.ts';
 import { isJson } from '../../base/json-flaws.ts';
+import type { Call } from '../call.ts';
 import { binaryTag, decodeBinary, encodeBinary } from '../data/binary-json.ts';
 import { jsonBytes, jsonIn } from '../data/json-codec.ts';
 import { dataCodec } from '../table/data-codec.ts';
@@ -13,20 +14,6 @@ import { dataCodec } from '../table/data-codec.ts';
 export const callType = 'call';
 /** The entry of a command for `apply`. */
 export const commandType = 'command';
-
-/** A command or query, with its input as each version has parsed it. */
-export interface Call {
-  /** Empty for a command of `apply`. */
-  readonly name: string;
-  readonly key: string;
-  /** The versions in which the call may run, both inclusive. */
-  readonly firstVersion: number;
-  readonly lastVersion: number;
-  /** One input for all these versions, or one for each. */
-  readonly inputs: readonly unknown[];
-  /** Of a command. Earlier releases take such an entry for damaged: see the feature `callers`. */
-  readonly caller?: string | undefined;
-}
 
 /** @throws NotDataError */
 export function encodeCall(call: Call): Uint8Array {

@@ -10,11 +10,12 @@ import {
   timerMsMax,
 } from '../../../base/option-table.ts';
 import { isObject } from '../../../base/plain-object.ts';
+import type { Call } from '../../../typed/call.ts';
 import { parsed } from '../../../typed/commands/schema.ts';
 import { keyOf, refusedArgument, sameSince } from '../../../typed/service/calls.ts';
 import { leaseMsMax } from '../../../typed/service/consumers.ts';
 import { deliveryLimits, hashRange } from '../../../typed/service/deliveries.ts';
-import { type Call, isKey, keyLengthMax } from '../../../typed/service/formats.ts';
+import { isKey, keyLengthMax } from '../../../typed/service/formats.ts';
 import { type Beginning, beginnings } from '../../../typed/service/pages.ts';
 import type { Versions } from '../../../typed/service/versions.ts';
 import type { ConsumeOptions, SubscribeOptions } from '../../shared/index.ts';

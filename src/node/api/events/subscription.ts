@@ -16,10 +16,10 @@ import {
   update,
 } from '../../../base/hash-spans.ts';
 import type { LogIndex } from '../../../raft/types.ts';
+import type { Call } from '../../../typed/call.ts';
 import type { Answer } from '../../../typed/instance.ts';
 import { versionFailure } from '../../../typed/service/applying.ts';
 import { cursorGone } from '../../../typed/service/consumers.ts';
-import type { Call } from '../../../typed/service/formats.ts';
 import { passGaps } from '../../../typed/service/marks.ts';
 import type { Loss, Page, PageRequest } from '../../../typed/service/pages.ts';
 import { aborted } from '../../shared/index.ts';

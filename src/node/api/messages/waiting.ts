@@ -4,8 +4,6 @@
 import { nothing, record, text, whole } from '../../../base/codec.ts';
 import { FreeKommanderError, isKommanderError } from '../../../base/errors.ts';
 import { hashEnd, hashOfKey, partitionOfHash } from '../../../cluster/hash-ranges.ts';
-import type { PartitionId } from '../../../ports/wal.ts';
-import type { LogIndex } from '../../../raft/types.ts';
 import { retry, type Topic } from '../../peers/index.ts';
 import {
   type Addressed,
@@ -22,16 +20,8 @@ import {
 import type { WaitOptions } from '../../shared/index.ts';
 import { limitsOf, nowMs, spaceOfName, waited } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
+import type { SendingCommand } from '../state/messages.ts';
 import { read, relayOf } from './relay.ts';
-
-/** A command that has taken effect. */
-export interface SendingCommand {
-  /** The key of its service in the option `machines`, if it has one. */
-  readonly machine: string | undefined;
-  readonly key: string;
-  readonly partitionId: PartitionId;
-  readonly index: LogIndex;
-}
 
 /** @throws WAIT_TIMEOUT, ABORTED, NODE_CLOSED; each says that the command has taken effect */
 export async function awaitMessages(

@@ -1,9 +1,10 @@
 // Sends a query of a service as bytes, which reach a replica in any thread or on any node.
 
 import type { PartitionId } from '../../../ports/wal.ts';
+import type { Call } from '../../../typed/call.ts';
 import type { Answer } from '../../../typed/instance.ts';
 import { instanceOf } from '../../../typed/machine.ts';
-import { type Call, encodeRequest } from '../../../typed/service/formats.ts';
+import { encodeRequest } from '../../../typed/service/formats.ts';
 import { throwUnpacked } from '../../../typed/service/query-errors.ts';
 import type { CallOptions, ReadOptions, Route } from '../../shared/index.ts';
 import { type ServiceAccess, valid } from './service-access.ts';

@@ -7,10 +7,11 @@ import { invalidArgument, isKommanderError } from '../../../base/errors.ts';
 import { sleep } from '../../../base/sleep.ts';
 import { isThenable, watch } from '../../../base/thenables.ts';
 import { asError } from '../../../base/thrown.ts';
+import type { Call } from '../../../typed/call.ts';
 import { Failure } from '../../../typed/commands/outcome.ts';
 import type { Parsed } from '../../../typed/commands/schema.ts';
 import { keyOf } from '../../../typed/service/calls.ts';
-import { type Call, callType, encodeCall } from '../../../typed/service/formats.ts';
+import { callType, encodeCall } from '../../../typed/service/formats.ts';
 import type {
   CallOptions,
   HandleOptions,

@@ -3,10 +3,10 @@
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { sleep } from '../../../base/sleep.ts';
+import type { Call } from '../../../typed/call.ts';
 import { parsed } from '../../../typed/commands/schema.ts';
 import { versionFailure } from '../../../typed/service/applying.ts';
 import { keyOf } from '../../../typed/service/calls.ts';
-import type { Call } from '../../../typed/service/formats.ts';
 import type { CallOptions, Route, WaitOptions } from '../../shared/index.ts';
 import { versionAt } from './asking.ts';
 import { CallTime } from './call-time.ts';

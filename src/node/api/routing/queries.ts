@@ -5,15 +5,11 @@ import { KommanderError } from '../../../base/errors.ts';
 import { isThenable, watch } from '../../../base/thenables.ts';
 import { asError } from '../../../base/thrown.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
+import type { Call } from '../../../typed/call.ts';
 import type { Parsed } from '../../../typed/commands/schema.ts';
 import { versionFailure } from '../../../typed/service/applying.ts';
 import { keyOf } from '../../../typed/service/calls.ts';
-import {
-  type Call,
-  decodeCall,
-  encodeBinaryCall,
-  encodeCall,
-} from '../../../typed/service/formats.ts';
+import { decodeCall, encodeBinaryCall, encodeCall } from '../../../typed/service/formats.ts';
 import type { ReadOptions, Route } from '../../shared/index.ts';
 import { checkedOptions } from '../../shared/index.ts';
 import { ask } from './asking.ts';

@@ -4,13 +4,14 @@
 import { invalidArgument } from '../../../base/errors.ts';
 import { isThenable } from '../../../base/thenables.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
+import type { Call } from '../../../typed/call.ts';
 import type { Operation } from '../../../typed/commands/operations.ts';
 import { resultOf } from '../../../typed/commands/outcome.ts';
 import { type Parsed, parsed } from '../../../typed/commands/schema.ts';
 import type { AnyDefinition } from '../../../typed/definition.ts';
 import { instanceOf } from '../../../typed/machine.ts';
 import { refusedArgument, sameSince } from '../../../typed/service/calls.ts';
-import { type Call, encodeBinaryCall, encodeCall } from '../../../typed/service/formats.ts';
+import { encodeBinaryCall, encodeCall } from '../../../typed/service/formats.ts';
 import { type Versions, versionsOf } from '../../../typed/service/versions.ts';
 import type { CallOptions, CommitResult, Route, WaitOptions } from '../../shared/index.ts';
 import { CallCounter } from '../../shared/index.ts';

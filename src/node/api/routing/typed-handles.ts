@@ -31,7 +31,7 @@ import type {
   WriteOptions,
 } from '../../shared/index.ts';
 import { badArgument } from '../../shared/index.ts';
-import type { SendingCommand } from '../messages/waiting.ts';
+import type { SendingCommand } from '../state/messages.ts';
 import type { Timing } from './call-time.ts';
 import type { Direct } from './direct.ts';
 import type { MachineKeys } from './machine-keys.ts';

@@ -65,3 +65,12 @@ export interface Recipient {
   /** The attempts since the last one that left nothing behind. */
   failureCount: number;
 }
+
+/** A command that has taken effect. */
+export interface SendingCommand {
+  /** The key of its service in the option `machines`, if it has one. */
+  readonly machine: string | undefined;
+  readonly key: string;
+  readonly partitionId: PartitionId;
+  readonly index: LogIndex;
+}

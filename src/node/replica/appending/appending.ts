@@ -33,12 +33,12 @@ import {
 } from '../proposals/proposals.ts';
 import { layOutStaged } from '../proposals/staging.ts';
 import { isFenced, proposeStep } from '../ranges/fence.ts';
-import { awaitsVersion, holdsWrites } from '../service-steps/own-version.ts';
 import type { Replicas } from '../state/context.ts';
 import { isInDoubt, type Partition } from '../state/partition.ts';
 import type { Proposal } from '../state/proposals.ts';
 import { isDiskFull } from '../storage/queue.ts';
 import { noteAppended } from '../ticks/pacing.ts';
+import { awaitsVersion, holdsWrites } from '../versions/own-version.ts';
 import { awaitsPause } from './pausing.ts';
 import { checkAppendable } from './refusals.ts';
 

@@ -27,12 +27,10 @@ import { noteVotersChanged } from '../membership/two-voters.ts';
 import { replayCountMax } from '../memory/fitting.ts';
 import { countBeforePause, runDuePause } from '../pauses.ts';
 import { settleApplied, settleSkipped } from '../proposals/proposals.ts';
-import { emptyMachine } from '../ranges/range-machine.ts';
 import { tryApplyStep } from '../ranges/steps.ts';
 import { settleReads } from '../reads/reads.ts';
 import { announcingSwitch } from '../service-steps/blocking.ts';
 import { noteServiceChanged } from '../service-steps/firing.ts';
-import { noteSwitch, reviewVersion } from '../service-steps/own-version.ts';
 import { forgetPassedStop } from '../skips/stops.ts';
 import { takeCheckpoint } from '../snapshots/bases.ts';
 import {
@@ -41,6 +39,7 @@ import {
   noteCheckpoint,
   wantCheckpoint,
 } from '../snapshots/checkpoints.ts';
+import { emptyMachine } from '../snapshots/range-machine.ts';
 import { restoreState } from '../snapshots/restoring.ts';
 import { takeDueSnapshot } from '../snapshots/snapshots.ts';
 import { endSnapshotHold } from '../snapshots/stored.ts';
@@ -53,6 +52,7 @@ import { endStoreTrouble } from '../store-troubles.ts';
 import { markIfWorking, stepPartition } from '../turns.ts';
 import { dropUnits, putBack, takeUnit, withBacklog } from '../units/queue.ts';
 import { enterStage, resumeAfter } from '../units/stages.ts';
+import { noteSwitch, reviewVersion } from '../versions/own-version.ts';
 import { deliverPlain, deliverWithLedger } from './delivery.ts';
 import { skipUnit, usesStore } from './skipping.ts';
 import { trimCache } from './tail-cache.ts';

@@ -14,11 +14,11 @@ import type { CommitResult, Probe, ReadResult, Wait } from '../../shared/index.t
 import { checkOpen, readProbe, waited } from '../../shared/index.ts';
 import { notLeader } from '../leadership/errors.ts';
 import { refused } from '../machine-failed.ts';
-import { noReplica, partitionMoved } from '../proposals/errors.ts';
+import { noReplica } from '../proposals/errors.ts';
 import { submitProposal } from '../proposals/proposals.ts';
 import { tryShare } from '../proposals/sharing.ts';
 import type { Write } from '../proposals/write.ts';
-import { isAtVersion } from '../ranges/fence.ts';
+import { isAtVersion, partitionMoved } from '../range-versions.ts';
 import { awaitedParent } from '../ranges/splitting.ts';
 import { knownIndex, queryLimitsOf, type Read, submitWaiting } from '../reads/consistency.ts';
 import { isReadable, positionOf } from '../reads/reads.ts';

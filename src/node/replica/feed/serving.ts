@@ -17,8 +17,8 @@ import { type Entry, EntryKind, LogEntry, type LogIndex, payloadOf } from '../..
 import type { Topic } from '../../peers/index.ts';
 import { checkOpen, nowMs, waited, withPayload } from '../../shared/index.ts';
 import { isFollowing } from '../lag/lagging.ts';
-import { stepIn } from '../ranges/fence.ts';
-import { decidedEntries } from '../skips/gate.ts';
+import { stepIn } from '../range-versions.ts';
+import { decidedEntries } from '../skip-gate.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Feeding } from '../state/feed.ts';
 import { within } from '../state/log-pages.ts';

@@ -13,11 +13,11 @@ import { limitsIn } from '../../shared/index.ts';
 import { logGivenAway } from '../leadership/giving-up.ts';
 import { transferTo } from '../leadership/handing-over.ts';
 import { observeMassEvent } from '../mass-events.ts';
-import { isSwitching } from '../service-steps/under-way.ts';
 import type { Replicas } from '../state/context.ts';
 import { wakeFeeds } from '../state/feed.ts';
 import { isLagging } from '../state/lag.ts';
 import { isRunning, type Partition } from '../state/partition.ts';
+import { isSwitching } from '../state/service-steps.ts';
 import type { PulseExchange } from '../state/ticks/quiet.ts';
 import { cannotStore, committedIndex, notePeerPositions } from './lagging.ts';
 

@@ -1,23 +1,11 @@
 // Keeps a replica's ledger in step with its state machine: through applied entries, snapshots,
 // splits and merges.
 
-import { MalformedBytesError } from '../../../base/bytes.ts';
-import { KommanderError } from '../../../base/errors.ts';
-import { nextTurn } from '../../../base/sleep.ts';
 import type { Hashes } from '../../../cluster/hash-ranges.ts';
-import type { SnapshotData } from '../../../ports/state-machine.ts';
 import type { Entry, LogIndex } from '../../../raft/types.ts';
 import { noteLedgerUsed } from '../../peers/index.ts';
-import type { LedgerEntry, SnapshotDescriptor } from '../../shared/index.ts';
-import {
-  keptResult,
-  ledgerPart,
-  partOf,
-  payloadTimestamp,
-  skipped,
-  storedData,
-} from '../../shared/index.ts';
-import { damagedBase, openStored } from '../snapshots/stored.ts';
+import type { LedgerEntry } from '../../shared/index.ts';
+import { keptResult, payloadTimestamp, skipped } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import {
   type EntryPlace,
@@ -30,7 +18,7 @@ import type { Partition } from '../state/partition.ts';
 import { absorb, enter, enterPlaceholders, halfOf } from './bookkeeping.ts';
 import { sightingOf } from './deadlines.ts';
 import { endClaim, ledgerOf } from './judging.ts';
-import { decodeLedger, encodeLedger } from './ledger-format.ts';
+import { encodeLedger } from './ledger-format.ts';
 
 interface AppliedEntry {
   readonly entry: Entry;
@@ -84,17 +72,17 @@ export function ledgerBytes(ledger: Ledger | undefined): Iterable<Uint8Array> | 
   return isInUse(ledger) ? encodeLedger(ledger) : undefined;
 }
 
-/** Replaces the ledger by that of a snapshot. @throws WAL_CORRUPT */
+/** Replaces the ledger by that of a snapshot. @throws what `load` throws */
 export async function restoreLedger(
   replicas: Replicas,
   partition: Partition,
-  descriptor: SnapshotDescriptor | undefined,
+  load: () => Promise<Ledger | undefined>,
 ): Promise<void> {
   // The old receipts go first, so that memory need not hold both sets. Nothing is judged or stored
   // by them before the restore has ended.
   partition.ledger?.writes.clear();
   partition.ledger?.decided.clear();
-  partition.ledger = await storedLedger(replicas, partition, descriptor);
+  partition.ledger = await load();
   if (partition.ledger === undefined) return;
   noteLedgerUsed(replicas.peers);
   replicas.ledgerWork.expiring.add(partition.id);
@@ -133,46 +121,4 @@ export function mergeLedger(
 ): void {
   absorb(ledgerOf(target), ledger, index);
   replicas.ledgerWork.expiring.add(target.id);
-}
-
-/** @throws WAL_CORRUPT */
-export async function storedLedger(
-  replicas: Replicas,
-  partition: Partition,
-  descriptor: SnapshotDescriptor | undefined,
-): Promise<Ledger | undefined> {
-  const part = partOf(descriptor, ledgerPart);
-  if (descriptor?.stored === undefined || part === undefined) return undefined;
-  const partitionId = partition.id;
-  const index = partition.storage.baseIndex;
-  try {
-    const reader = await openStored(replicas, partition, descriptor.stored);
-    try {
-      return await ledgerIn(replicas, storedData(reader, part));
-    } finally {
-      await reader.close();
-    }
-  } catch (cause) {
-    if (!(cause instanceof MalformedBytesError)) throw damagedBase(partitionId, index, cause);
-    throw new KommanderError(
-      `the sessions and tickets in the snapshot of partition ${partitionId} cannot be read: ${cause.message}; use the version that wrote it, or replace the node`,
-      { code: 'WAL_CORRUPT', details: { partitionId, index }, cause },
-    );
-  }
-}
-
-/** @throws MalformedBytesError, errors of the store */
-async function ledgerIn(replicas: Replicas, data: SnapshotData): Promise<Ledger | undefined> {
-  const pieces = data[Symbol.asyncIterator]() as AsyncIterator<Uint8Array, undefined>;
-  const { value: first = new Uint8Array() } = await pieces.next();
-  // The piece is copied, because the state machine will get views of it while the store may still
-  // own it.
-  const decoding = decodeLedger(new Uint8Array(first), data.byteLength);
-  let ledger: Ledger | undefined;
-  for (let step = decoding.next(); step.done !== true; ) {
-    if (ledger !== undefined) await nextTurn(replicas.settings.clock);
-    ledger = step.value;
-    step = decoding.next((await pieces.next()).value);
-  }
-  return ledger;
 }

@@ -8,7 +8,7 @@ import { showsLostLog } from '../membership/denials.ts';
 import { handlePropose, handleProposeResponse, refuseStray } from '../proposals/forwarded.ts';
 import { screenAppend } from '../ranges/screening.ts';
 import { breaksPromise } from '../reads/promises.ts';
-import { passesGate } from '../skips/gate.ts';
+import { passesGate } from '../skip-gate.ts';
 import {
   beginSnapshotReceive,
   endSnapshotReceive,

@@ -14,7 +14,6 @@ import { keepStopped } from '../failure.ts';
 import { machineFailed } from '../machine-failed.ts';
 import { openOwnStore } from '../ranges/adding.ts';
 import { isCrowded, registerPartition } from '../replicas.ts';
-import { reviewVersion } from '../service-steps/own-version.ts';
 import { seeksLongerLog } from '../snapshots/longer-logs.ts';
 import { wantSnapshot } from '../snapshots/snapshots.ts';
 import { baseDescriptor, forgetLatest } from '../snapshots/stored.ts';
@@ -22,6 +21,7 @@ import type { Replicas } from '../state/context.ts';
 import { LogPages, type PageSource } from '../state/log-pages.ts';
 import { openPartition, type Partition, snapshotOf } from '../state/partition.ts';
 import { guard, markDirty } from '../turns.ts';
+import { reviewVersion } from '../versions/own-version.ts';
 import { checkUnused, unservedError } from './unserved.ts';
 
 /**

@@ -3,7 +3,6 @@
 
 import { invalidArgument, KommanderError } from '../../../base/errors.ts';
 import { messageOf } from '../../../base/thrown.ts';
-import type { PartitionId } from '../../../ports/wal.ts';
 import { membersOf } from '../../../raft/membership.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { nodesOf } from '../../peers/index.ts';
@@ -104,13 +103,6 @@ export function outcomeUnknown(partition: Partition, why: string): KommanderErro
   return new KommanderError(
     `the outcome of a write in partition ${partition.id} is unknown: ${why}; it may have committed`,
     { code: 'OUTCOME_UNKNOWN', details: { partitionId: partition.id } },
-  );
-}
-
-export function partitionMoved(partitionId: PartitionId): KommanderError {
-  return new KommanderError(
-    `partition ${partitionId} does not own these keys now, because of a split or merge; the call had no effect, ask partitionOf again or use route`,
-    { code: 'PARTITION_MOVED', details: { partitionId } },
   );
 }
 

@@ -21,12 +21,13 @@ import {
 } from '../../shared/index.ts';
 import { notLeader } from '../leadership/errors.ts';
 import { answerAsLeader, decodeMembersRequest } from '../membership/members-answer.ts';
+import { partitionMoved } from '../range-versions.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { type PeerOrigin, Proposal } from '../state/proposals.ts';
 import { isDiskFull } from '../storage/queue.ts';
 import { scheduleTurn } from '../turns.ts';
-import { diskFull, dropped, outcomeUnknown, partitionMoved } from './errors.ts';
+import { diskFull, dropped, outcomeUnknown } from './errors.ts';
 import { answerForwarded, answerRefusal } from './forwarding.ts';
 import { awaitApplied, refuse, submitProposal, uncount } from './proposals.ts';
 

@@ -12,6 +12,7 @@ import type { CommitResult, LedgerRequest, OutgoingPayload } from '../../shared/
 import { nowMs, payloadTimestamp, systemTypes } from '../../shared/index.ts';
 import { defersToLeader } from '../lag/lagging.ts';
 import { notLeader } from '../leadership/errors.ts';
+import { partitionMoved } from '../range-versions.ts';
 import { leaderNode } from '../replicas.ts';
 import { Callers } from '../state/callers.ts';
 import type { Replicas } from '../state/context.ts';
@@ -26,7 +27,6 @@ import {
   lost,
   neverTaken,
   outcomeUnknown,
-  partitionMoved,
   queueFull,
   refusedByCopy,
   timedOut,

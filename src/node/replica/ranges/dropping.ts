@@ -13,8 +13,10 @@ import type { RangeState } from '../../shared/index.ts';
 import { encodeDescriptor, nowMs } from '../../shared/index.ts';
 import { failCallersOfRemoved, retirePartition } from '../failure.ts';
 import { lackedVersion } from '../machine-failed.ts';
-import { noReplica, partitionMoved } from '../proposals/errors.ts';
+import { noReplica } from '../proposals/errors.ts';
+import { isNeededBySplit, partitionMoved } from '../range-versions.ts';
 import { noteCheckpoint } from '../snapshots/checkpoints.ts';
+import { emptyMachine } from '../snapshots/range-machine.ts';
 import { endSnapshotReceive } from '../snapshots/receiving.ts';
 import { dropHolds } from '../snapshots/retention.ts';
 import { wantSnapshotFrom } from '../snapshots/snapshots.ts';
@@ -24,9 +26,7 @@ import type { Replicas } from '../state/context.ts';
 import { isLogDropped, type Partition } from '../state/partition.ts';
 import { firstRangeState } from '../state/ranges.ts';
 import { enqueueBase } from '../storage/queue.ts';
-import { isNeededBySplit } from './in-memory.ts';
 import { dependentTarget } from './merging.ts';
-import { emptyMachine } from './range-machine.ts';
 
 const emptiedRange: RangeState = { ...firstRangeState, isEmptied: true };
 

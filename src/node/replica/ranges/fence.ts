@@ -13,34 +13,13 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import { isJoint } from '../../../raft/membership.ts';
 import { propose } from '../../../raft/raft.ts';
 import type { ProposeOutcome } from '../../../raft/replication.ts';
-import { type Entry, EntryKind } from '../../../raft/types.ts';
 import { isAvailable } from '../../peers/index.ts';
-import {
-  decodePayload,
-  isBorrowed,
-  isSystemType,
-  OutgoingPayload,
-  payloadType,
-  systemTypes,
-} from '../../shared/index.ts';
-import { skipOfChange } from '../skips/gate.ts';
+import { isBorrowed, OutgoingPayload } from '../../shared/index.ts';
+import { stepIn } from '../range-versions.ts';
+import { skipOfChange } from '../skip-gate.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { durableSeal } from './in-memory.ts';
-
-/** The version of the partition's range in this node's map. */
-export function routedVersion(replicas: Replicas, partitionId: PartitionId): number {
-  return replicas.cluster.map.entries.get(partitionId)?.rangeVersion ?? 0;
-}
-
-/** Whether the replica's state is that of this version of its range. */
-export function isAtVersion(
-  { ranging: { applied, isChanging } }: Partition,
-  version: number,
-): boolean {
-  if (isChanging || applied.isEmptied) return false;
-  return applied.version === version && applied.sealedFor === undefined;
-}
 
 /**
  * Whether this is the target of a split that can still be given up: its source on this node has yet
@@ -73,14 +52,6 @@ function mayHoldStep({ id, machine, raft: { log }, applying }: Partition): boole
   if (id === 0 || machine?.snapshot === undefined) return false;
   const firstAt = applying.lastApplied + 1 - log.tailFirstIndex;
   return firstAt < 0 || log.tail.slice(firstAt).some((entry) => stepIn(entry) !== undefined);
-}
-
-/** The step of a split or merge, if the entry is one. @throws MalformedBytesError */
-export function stepIn(entry: Entry): RangeStep | undefined {
-  if (!isSystemType(entry) || entry.kind !== EntryKind.normal || entry.start === entry.end)
-    return undefined;
-  if (payloadType(entry) !== systemTypes.range) return undefined;
-  return decode(rangeStepCodec, decodePayload(entry).data);
 }
 
 /**

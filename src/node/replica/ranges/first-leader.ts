@@ -6,11 +6,11 @@
 import { campaign, inheritLeadership } from '../../../raft/raft.ts';
 import type { Term } from '../../../raft/types.ts';
 import { isLeading } from '../replicas.ts';
+import type { Sides } from '../snapshots/range-machine.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { isDiskFull } from '../storage/queue.ts';
 import { guard, markDirty } from '../turns.ts';
-import type { Sides } from './range-machine.ts';
 
 /** Called once the target's base is durable. @param term of the split's entry */
 export function leadAfterSplit(replicas: Replicas, { source, target }: Sides, term: Term): void {

@@ -19,17 +19,6 @@ export function canCopy(...partitions: readonly (Partition | undefined)[]): bool
 }
 
 /**
- * Whether the target of a split depends on this replica's log. The base of the log must then stay
- * below the split.
- */
-export function isNeededBySplit(
-  { ranges: { splitSources } }: Replicas,
-  partition: Partition,
-): boolean {
-  return splitSources.size > 0 && [...splitSources.values()].includes(partition);
-}
-
-/**
  * Stops the sources of stopped targets. Such a target never stores its state, so its source could
  * neither compact its log nor catch up by a snapshot.
  */

@@ -6,8 +6,10 @@ import { assert, must } from '../../../base/assert.ts';
 import type { RangeStep } from '../../../cluster/map-format.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { machinePart, partOf, storedData } from '../../shared/index.ts';
-import { mergeLedger, storedLedger } from '../ledger/replica.ts';
+import { mergeLedger } from '../ledger/replica.ts';
+import { copyRange, replaceRange, type Sides } from '../snapshots/range-machine.ts';
 import { damagedBase, endSnapshotHold, holdSnapshot, openStored } from '../snapshots/stored.ts';
+import { storedLedger } from '../snapshots/stored-ledger.ts';
 import { isRestoring } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
 import { isInUse } from '../state/ledger.ts';
@@ -15,7 +17,6 @@ import type { Partition } from '../state/partition.ts';
 import { takingTurns } from '../turns.ts';
 import { storedVersion } from './fence.ts';
 import { canCopy, durableSeal } from './in-memory.ts';
-import { copyRange, replaceRange, type Sides } from './range-machine.ts';
 
 interface Merge {
   readonly step: Extract<RangeStep, { readonly kind: 'merge' }>;

@@ -13,13 +13,14 @@ import type { Topic } from '../../peers/index.ts';
 import { callPeer, endPauses } from '../../peers/index.ts';
 import { limitsOf } from '../../shared/index.ts';
 import { ledPartition } from '../leadership/leader-calls.ts';
-import { lacksFirstVersion } from '../service-steps/own-version.ts';
-import { skipOfChange } from '../skips/gate.ts';
+import { stepIn } from '../range-versions.ts';
+import { skipOfChange } from '../skip-gate.ts';
 import { wantSnapshotFrom } from '../snapshots/snapshots.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { guard, markDirty, stepPartition } from '../turns.ts';
-import { sealedSource, stepIn } from './fence.ts';
+import { lacksFirstVersion } from '../versions/own-version.ts';
+import { sealedSource } from './fence.ts';
 import { durableSeal } from './in-memory.ts';
 import { awaitedParent } from './splitting.ts';
 

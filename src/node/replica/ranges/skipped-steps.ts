@@ -4,14 +4,10 @@
 import { must } from '../../../base/assert.ts';
 import type { Entry } from '../../../raft/types.ts';
 import { originalEntry } from '../../shared/index.ts';
+import { stepIn } from '../range-versions.ts';
 import type { Partition } from '../state/partition.ts';
-import { firstRangeState, noteRange } from '../state/ranges.ts';
-import { sealedFor, stepIn } from './fence.ts';
-
-/** The target of a split that was given up has no state after a restart, and must not be read. */
-export function closeForReads({ ranging }: Partition): void {
-  noteRange(ranging, firstRangeState, ranging.sinceIndex);
-}
+import { noteRange } from '../state/ranges.ts';
+import { sealedFor } from './fence.ts';
 
 /** The step may have been begun. */
 export function skipStep({ gaps, ranging }: Partition, stored: Entry): void {

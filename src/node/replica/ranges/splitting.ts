@@ -24,6 +24,8 @@ import {
 } from '../../shared/index.ts';
 import { ledgerAfterSplit, ledgerBytes, splitLedger } from '../ledger/replica.ts';
 import { machineFailed } from '../machine-failed.ts';
+import type { Sides } from '../snapshots/range-machine.ts';
+import { copyRange } from '../snapshots/range-machine.ts';
 import { replaceBorrowedBase, takePostponedSnapshot } from '../snapshots/snapshots.ts';
 import { adoptSnapshot, isStoreFailure, sweepSnapshots } from '../snapshots/stored.ts';
 import { type WrittenSnapshot, writeState } from '../snapshots/writing.ts';
@@ -36,8 +38,6 @@ import { pauseApplying } from '../units/stages.ts';
 import { addPartition } from './adding.ts';
 import { leadAfterSplit } from './first-leader.ts';
 import { canCopy } from './in-memory.ts';
-import type { Sides } from './range-machine.ts';
-import { copyRange } from './range-machine.ts';
 import { inheritSpace } from './spaces.ts';
 
 interface SplitEntry {

@@ -7,10 +7,10 @@ import type { VersionObstacle, WaitLimits, WaitOptions } from '../../shared/inde
 import { limitsIn, limitsOf, nowMs, waited } from '../../shared/index.ts';
 import { refusedByCopy } from '../proposals/errors.ts';
 import type { Replicas } from '../state/context.ts';
+import { planSwitch, type SwitchPlan } from '../versions/switch-plan.ts';
 import { demandVersion, gateRefusal, isGated } from './demands.ts';
 import { planFirstSwitch } from './first-switch.ts';
 import { sharedMachineSurvey, sharedSurvey, survey } from './survey.ts';
-import { planSwitch, type SwitchPlan } from './switch-plan.ts';
 import { isTrialLong } from './under-way.ts';
 
 /** A call that the version of its partition does not take. */

@@ -11,7 +11,7 @@ import { handLeadershipOver, until } from '../leadership/handing-over.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { Migration } from '../state/service-steps.ts';
-import { machineNameOf } from './own-version.ts';
+import { machineNameOf } from '../versions/own-version.ts';
 import {
   beginMigration,
   endMigration,

@@ -10,7 +10,7 @@ import { features, peerHas, type Topic, tryInquire } from '../../peers/index.ts'
 import type { VersionObstacle } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import { ungatedVersionMax } from './switch-plan.ts';
+import { ungatedVersionMax } from '../versions/switch-plan.ts';
 
 interface Demand {
   readonly partitionId: PartitionId;

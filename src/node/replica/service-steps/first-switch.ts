@@ -1,11 +1,11 @@
 // The first partition that switches ends the way back for its whole machine. So it waits until the
 // migration has passed its trial on all partitions of that machine. These rules are pure, like
-// those of `switch-plan.ts`.
+// those of `versions/switch-plan.ts`.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { VersionObstacle } from '../../shared/index.ts';
-import { failedTrial, planSwitch, type Survey } from './switch-plan.ts';
+import { failedTrial, planSwitch, type Survey } from '../versions/switch-plan.ts';
 
 /** A survey of all partitions of one machine. */
 export interface MachineSurvey extends Survey {

@@ -8,8 +8,8 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import { callPeer, poll } from '../../peers/index.ts';
 import type { WaitLimits } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
+import { planSwitch, type Survey } from '../versions/switch-plan.ts';
 import { survey } from './survey.ts';
-import { planSwitch, type Survey } from './switch-plan.ts';
 import { trialTopic } from './trials.ts';
 
 /** Why one of these nodes must get no replica or vote in a partition, if it has said so. */

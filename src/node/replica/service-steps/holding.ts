@@ -5,7 +5,7 @@
 import { termAt } from '../../../raft/log.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
-import { heldVersionOf } from './own-version.ts';
+import { heldVersionOf } from '../versions/own-version.ts';
 import { isLongAgo, tryMigration } from './trials.ts';
 
 /** Called at every tick. */

@@ -11,7 +11,7 @@ import { overtake, submitProposal } from '../proposals/proposals.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { LocalOrigin, Proposal } from '../state/proposals.ts';
-import { holdsWrites } from './own-version.ts';
+import { holdsWrites } from '../versions/own-version.ts';
 
 /** Resolves when this node has applied the step. @throws as `replicate` */
 export function submitStep(

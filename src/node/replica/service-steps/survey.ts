@@ -14,9 +14,9 @@ import type { WaitLimits } from '../../shared/index.ts';
 import { nowMs } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
+import { heldVersionOf, machineNameOf, neededVersionOf } from '../versions/own-version.ts';
+import type { CodeFacts, Facts, Member, ReplicaFacts, Survey } from '../versions/switch-plan.ts';
 import type { MachineSurvey } from './first-switch.ts';
-import { heldVersionOf, machineNameOf, neededVersionOf } from './own-version.ts';
-import type { CodeFacts, Facts, Member, ReplicaFacts, Survey } from './switch-plan.ts';
 import { validTrial } from './trials.ts';
 import { busyText } from './under-way.ts';
 

@@ -1,5 +1,5 @@
 // The leader gives its partition a first version, and switches it to a later one when the members
-// can run it (`switch-plan.ts`) and the migration has passed its trials (`trials.ts`), for the
+// can run it (`../versions`) and the migration has passed its trials (`trials.ts`), for the
 // first switch of a machine on all its partitions (`first-switch.ts`).
 
 import { must } from '../../../base/assert.ts';
@@ -13,16 +13,16 @@ import { checkTrusted } from '../comparison/trusting.ts';
 import { leaderNode } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
+import { isSwitching } from '../state/service-steps.ts';
+import { heldVersionOf, holdsWrites, machineNameOf } from '../versions/own-version.ts';
+import { planSwitch } from '../versions/switch-plan.ts';
 import { mayFallSilent, notingTrial } from './blocking.ts';
 import { wantedVersionOf } from './demands.ts';
 import { planFirstSwitch, versionToBegin } from './first-switch.ts';
 import { needsLastTrial, passesLastTrial, releaseWrites } from './last-trial.ts';
-import { heldVersionOf, holdsWrites, machineNameOf } from './own-version.ts';
 import { isLed, noteStepFailed, submitStep } from './steps.ts';
 import { survey, surveyMachine } from './survey.ts';
-import { planSwitch } from './switch-plan.ts';
 import { type TrialRequest, trialTopic, tryMigration } from './trials.ts';
-import { isSwitching } from './under-way.ts';
 
 /** Called when the machine of a led partition has told its version. */
 export function reviewSwitch(replicas: Replicas, partition: Partition): void {

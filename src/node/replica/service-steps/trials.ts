@@ -14,8 +14,8 @@ import type { Pause } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
 import { isUnusable, type Partition } from '../state/partition.ts';
 import type { Trial, Versioning } from '../state/service-steps.ts';
+import { holdsWrites, reviewVersion } from '../versions/own-version.ts';
 import { inTurn, migrationKindOf } from './blocking.ts';
-import { holdsWrites, reviewVersion } from './own-version.ts';
 
 export interface TrialRequest {
   readonly partitionId: PartitionId;

@@ -10,7 +10,6 @@ import { callPeer, hasContact, isRefusing, peerHas, takesCalls } from '../../pee
 import type { RunningMigration } from '../../shared/index.ts';
 import { limitsIn, nowMs } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
-import type { Partition } from '../state/partition.ts';
 import type { Migration } from '../state/service-steps.ts';
 
 export const underWayLimits = {
@@ -183,13 +182,6 @@ export function isTrialLong({ serviceSteps }: Replicas): boolean {
   return [...migrations, ...[...ofPeers.values()].flatMap((each) => each.migrations)].some(
     ({ stage, stayCount }) => stage === 'trial' && stayCount >= reviewsPerElection / 2,
   );
-}
-
-/** Whether this node is applying a switch to its replica. */
-export function isSwitching({ serviceSteps }: Replicas, { id }: Partition): boolean {
-  for (const { partitionId, stage } of serviceSteps.migrations)
-    if (partitionId === id && stage === 'switch') return true;
-  return false;
 }
 
 /** Keeps the longest duration of the trials of one machine's migration to one version. */

@@ -20,11 +20,11 @@ import {
   skipsMax,
 } from '../../shared/index.ts';
 import { isLeading, partitionOf } from '../replicas.ts';
+import { skipOfChange } from '../skip-gate.ts';
 import type { Replicas } from '../state/context.ts';
 import { isUnusable, type Partition } from '../state/partition.ts';
 import type { PartitionSkips } from '../state/skips.ts';
 import { enqueueCommit, storeMeta } from '../storage/queue.ts';
-import { skipOfChange } from './gate.ts';
 import { forgetStop } from './stops.ts';
 
 const answers = ['agreed', 'applied', 'later'] as const;

@@ -7,7 +7,7 @@ import { changeOf } from '../../../cluster/partition-map.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { descriptorOf, isBorrowed, originalIndex } from '../../shared/index.ts';
 import { addPause } from '../pauses.ts';
-import { isNeededBySplit } from '../ranges/in-memory.ts';
+import { isNeededBySplit } from '../range-versions.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
 import { wantCheckpoint } from './checkpoints.ts';

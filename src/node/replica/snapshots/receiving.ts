@@ -24,7 +24,7 @@ import {
   retryAtMs,
 } from '../../shared/index.ts';
 import { stopPartition } from '../failure.ts';
-import { isNeededBySplit } from '../ranges/in-memory.ts';
+import { isNeededBySplit } from '../range-versions.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { SnapshotReceive } from '../state/snapshots.ts';

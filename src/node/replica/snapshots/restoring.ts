@@ -18,16 +18,17 @@ import {
 import { restoreLedger } from '../ledger/replica.ts';
 import { adviceFor, lackedVersion, machineFailed } from '../machine-failed.ts';
 import { restorePacing } from '../memory/fitting.ts';
-import { emptyMachine } from '../ranges/range-machine.ts';
-import { closeForReads } from '../ranges/skipped-steps.ts';
-import { reviewVersion } from '../service-steps/own-version.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasOtherVoter, isUnusable, type Partition } from '../state/partition.ts';
+import { closeForReads } from '../state/ranges.ts';
 import { noteStoreTrouble } from '../store-troubles.ts';
 import { enqueueUnit, noteMachineAt } from '../units/queue.ts';
+import { reviewVersion } from '../versions/own-version.ts';
 import { durableIndexOf } from './bases.ts';
+import { emptyMachine } from './range-machine.ts';
 import { settleSnapshotWait } from './snapshots.ts';
 import { damagedBase, holdSnapshot, openStored } from './stored.ts';
+import { storedLedger } from './stored-ledger.ts';
 
 /**
  * Queues a snapshot from the leader, which has replaced the log, behind everything that already
@@ -54,7 +55,7 @@ export async function restoreState(
   const descriptor = descriptorOf(snapshot.data);
   // The split has already copied the ledger and the machine's state.
   if (isBorrowed(descriptor)) return noteRestored(replicas, partition, descriptor);
-  await restoreLedger(replicas, partition, descriptor);
+  await restoreLedger(replicas, partition, () => storedLedger(replicas, partition, descriptor));
   await restoreMachine(replicas, partition, snapshot);
 }
 
@@ -141,7 +142,8 @@ export async function restoreBase(
   if (replicas.ranges.splitSources.has(partition) || isGivenUp)
     return noteRestored(replicas, partition, descriptor);
   if (isBorrowed(descriptor)) throw splitMissing(partition);
-  if (descriptor !== undefined) await restoreLedger(replicas, partition, descriptor);
+  if (descriptor !== undefined)
+    await restoreLedger(replicas, partition, () => storedLedger(replicas, partition, descriptor));
   const isBlank = partition.raft.log.lastIndex === 0;
   const neededIndex = descriptor?.machineIndex ?? 0;
   let durableIndex: LogIndex | undefined;

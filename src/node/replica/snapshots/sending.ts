@@ -14,7 +14,7 @@ import { noteSnapshotProgress, reportSnapshot } from '../../../raft/raft.ts';
 import type { InstallSnapshot } from '../../../raft/types.ts';
 import { isConnected } from '../../peers/index.ts';
 import { pieceBytesMax } from '../../shared/index.ts';
-import { passesGate } from '../skips/gate.ts';
+import { passesGate } from '../skip-gate.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { SnapshotSend } from '../state/transfers.ts';

@@ -32,7 +32,7 @@ import { stopPartition } from '../failure.ts';
 import { ledgerBytes } from '../ledger/replica.ts';
 import { machineFailed } from '../machine-failed.ts';
 import { captureState } from '../memory/capturing.ts';
-import { isNeededBySplit } from '../ranges/in-memory.ts';
+import { isNeededBySplit } from '../range-versions.ts';
 import type { Replicas } from '../state/context.ts';
 import { isDamaged, type Partition } from '../state/partition.ts';
 import type { SnapshotWait } from '../state/snapshots.ts';

@@ -79,7 +79,7 @@ export interface Partition {
   ledger: Ledger | undefined;
   /**
    * Undefined unless the machine is typed and has told its version.
-   * @owner replica/service-steps
+   * @owner replica/versions
    */
   versioning: Versioning | undefined;
   /** Why this replica stopped; undefined while it runs. @owner replica/failure */

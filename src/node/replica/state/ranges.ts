@@ -84,3 +84,8 @@ export function newNodeRanges<Partition>(spaces: Map<PartitionId, number>): Node
     restoreNow: undefined,
   };
 }
+
+/** The target of a split that was given up has no state after a restart, and must not be read. */
+export function closeForReads({ ranging }: { readonly ranging: Ranging }): void {
+  noteRange(ranging, firstRangeState, ranging.sinceIndex);
+}

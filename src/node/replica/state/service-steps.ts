@@ -85,9 +85,9 @@ export function newServiceSteps<Partition>(): ServiceSteps<Partition> {
 
 /** What a replica knows of the versions of its machine, without asking the machine. */
 export interface Versioning {
-  /** As of the last entry or snapshot that could change the version. */
+  /** As of the last entry or snapshot that could change the version. @owner replica/versions */
   facts: Omit<Agenda, 'dueMs' | 'correctedBeforeMs'>;
-  /** The last switch that was applied since the start, or 0. */
+  /** The last switch that was applied since the start, or 0. @owner replica/versions */
   switchIndex: LogIndex;
   /** The last trial of a migration that has ended. */
   trial: Trial | undefined;
@@ -111,4 +111,14 @@ export interface Trial {
   readonly index: LogIndex;
   readonly endedMs: number;
   readonly durationMs: number;
+}
+
+/** Whether this node is applying a switch to its replica. */
+export function isSwitching(
+  { serviceSteps }: { readonly serviceSteps: Pick<ServiceSteps<unknown>, 'migrations'> },
+  { id }: { readonly id: PartitionId },
+): boolean {
+  for (const { partitionId, stage } of serviceSteps.migrations)
+    if (partitionId === id && stage === 'switch') return true;
+  return false;
 }

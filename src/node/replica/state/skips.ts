@@ -37,3 +37,15 @@ export function newSkips(startMs: number): Skips {
     startMs,
   };
 }
+
+/** @returns whether it is news that the peer runs a release without skips */
+export function noteOutdated({ outdated }: PartitionSkips, peer: NodeId): boolean {
+  const isNews = !outdated.has(peer);
+  outdated.add(peer);
+  return isNews;
+}
+
+/** The peer will be asked whether it has stored these skips. */
+export function noteUnasked({ unasked }: PartitionSkips, peer: NodeId): void {
+  if (!unasked.has(peer)) unasked.set(peer, false);
+}

@@ -6,7 +6,7 @@ import type { StorageApply } from '../../../raft/ready.ts';
 import type { Entry, LogIndex } from '../../../raft/types.ts';
 import { EntryKind } from '../../../raft/types.ts';
 import { isSystemType, payloadType, systemTypes } from '../../shared/index.ts';
-import { decidedEntries } from '../skips/gate.ts';
+import { decidedEntries } from '../skip-gate.ts';
 import type { ApplyUnit } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';

@@ -10,7 +10,7 @@ import {
   type PartitionMap,
 } from '../../../cluster/partition-map.ts';
 import { storedVersion } from '../../../node/replica/ranges/fence.ts';
-import { skipOfChange } from '../../../node/replica/skips/gate.ts';
+import { skipOfChange } from '../../../node/replica/skip-gate.ts';
 import type { Partition } from '../../../node/replica/state/partition.ts';
 import { descriptorOf, isBorrowed } from '../../../node/shared/formats/snapshot-descriptor.ts';
 import type { CommittedEntry } from '../../../ports/state-machine.ts';

@@ -9,7 +9,7 @@ import { memberCountMax } from '../../../base/node-limits.ts';
 import { staticDiscovery } from '../../../discovery/static.ts';
 import { crashReportOf } from '../../../node/replica/crash-reports/crash-report.ts';
 import type { CrashReport } from '../../../node/replica/crash-reports/crash-report-file.ts';
-import { missingMethods } from '../../../node/replica/ranges/range-machine.ts';
+import { missingMethods } from '../../../node/replica/snapshots/range-machine.ts';
 import { checkOptions } from '../../../node/shared/options.ts';
 import type { StateMachine } from '../../../ports/state-machine.ts';
 import type { NodeId } from '../../../ports/transport.ts';

@@ -6,7 +6,7 @@ import type { Objects } from '../../../../src/backup/objects.ts';
 import { must } from '../../../../src/base/assert.ts';
 import { utf8Bytes, utf8Text } from '../../../../src/base/bytes.ts';
 import { positionsTopic } from '../../../../src/node/api/backup/positions.ts';
-import { stepIn } from '../../../../src/node/replica/ranges/fence.ts';
+import { stepIn } from '../../../../src/node/replica/range-versions.ts';
 import {
   ledgerEntryIn,
   visitCommands,

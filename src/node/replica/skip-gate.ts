@@ -2,13 +2,14 @@
 // So a new replica has them before it gets the entry, and replicas that disagree never form a
 // quorum together. To Raft, this is a partition of the network.
 
-import type { NodeId } from '../../../ports/transport.ts';
-import type { PartitionId } from '../../../ports/wal.ts';
-import type { Entry } from '../../../raft/types.ts';
-import { peerLacks } from '../../peers/index.ts';
-import { type NamedEntry, withoutSkipped } from '../../shared/index.ts';
-import type { Replicas } from '../state/context.ts';
-import type { Partition } from '../state/partition.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import type { Entry } from '../../raft/types.ts';
+import { peerLacks } from '../peers/index.ts';
+import { type NamedEntry, withoutSkipped } from '../shared/index.ts';
+import type { Replicas } from './state/context.ts';
+import type { Partition } from './state/partition.ts';
+import { noteOutdated, noteUnasked } from './state/skips.ts';
 
 const cutOffReason =
   'the peer runs an earlier release, which cannot skip an entry, so it is cut off from the partition; upgrade it';
@@ -23,13 +24,12 @@ export function passesGate(replicas: Replicas, { id }: Partition, peer: NodeId):
   if (own === undefined) return true;
   if (peerLacks(peers, peer, 'skips')) {
     const fields = { partitionId: id, peer, reason: cutOffReason };
-    if (!own.outdated.has(peer))
+    if (noteOutdated(own, peer))
       replicas.observe({ level: 'error', name: 'upgrade-needed', fields });
-    own.outdated.add(peer);
     return false;
   }
   if (own.agreed.has(peers.replicaIds.get(peer) ?? 0)) return true;
-  if (!own.unasked.has(peer)) own.unasked.set(peer, false);
+  noteUnasked(own, peer);
   return false;
 }
 
