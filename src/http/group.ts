@@ -10,7 +10,6 @@ import type { Observer } from '../ports/observer.ts';
 import type { MachineFactory } from '../ports/state-machine.ts';
 import type { PartitionId, Wal } from '../ports/wal.ts';
 import type { Caller } from './caller.ts';
-import type { CatchUp } from './catch-up.ts';
 import type { Fields } from './fields.ts';
 import type { Audience } from './guard.ts';
 
@@ -25,7 +24,8 @@ export interface Attached {
   readonly log: Pick<Wal, 'read'>;
   /** The option `backup` of the node. */
   readonly backup?: NodeOptions['backup'];
-  readonly catchUp?: CatchUp;
+  /** Why the node is not ready; empty if it is. */
+  readonly unreadyReasons: () => Promise<readonly string[]>;
   /** Of the partitions of `stateMachine`. Absent: that machine does not count its keys. */
   readonly keyCounts?: KeyCounts;
 }

@@ -35,8 +35,6 @@ export const waitingRequestsMax = 2_048;
 export const waitMsMax = 300_000;
 /** Partitions of one page, unless the request says otherwise. */
 export const pagePartitions = 1_000;
-/** Partitions that are named as reasons why a node is not ready. */
-export const readinessReasonsMax = 100;
 /** Payload bytes of one answer with entries of a log; one entry is always served whole. */
 export const logBytesMax = 1_048_576;
 /** Bytes of a JSON body. */

@@ -3,6 +3,7 @@
 // refuses new requests and answers pending ones before the node hands leadership over.
 
 import { must } from '../base/assert.ts';
+import { isKommanderError } from '../base/errors.ts';
 import { waitUnless } from '../base/wait-unless.ts';
 import type { KommanderNode, OwnNode } from '../node/shared/api/node.ts';
 import type { NodeOptions } from '../node/shared/api/options.ts';
@@ -10,11 +11,8 @@ import type { Life } from '../node/shared/life.ts';
 import { nodeOptionTable } from '../node/shared/options.ts';
 import { isCutOff, lifeOf } from '../node/shared/own-node.ts';
 import type { Observer } from '../ports/observer.ts';
-import { guardedObserver } from '../ports/observer.ts';
 import { systemClock } from '../time/system-clock.ts';
-import { hasBeenFound } from '../transport/network-transport.ts';
 import type { HttpApi } from './api.ts';
-import { followCatchUp, newCatchUp } from './catch-up.ts';
 import type { Attached, ServerStart } from './group.ts';
 
 /** Milliseconds for pending requests to finish when the port closes. */
@@ -40,23 +38,20 @@ export async function openBehindPort<Given>(
   parts: NodeBehindPort<Given>,
 ): Promise<{ readonly node: KommanderNode; readonly life: Life }> {
   const { api, start, options } = parts;
-  const { clock = systemClock, logger = () => {}, transport, worker } = options;
+  const { clock = systemClock, logger = () => {} } = options;
   const opening = parts.open({ ...options, logger: notingWaits(logger, start) });
   const node = await opening.catch(async (error: unknown) => {
     await api.close();
     throw error;
   });
   Object.assign(node, { http: { url: api.url, handler: api.take } });
-  const catchUp = newCatchUp(node);
-  // The transport of a node in a worker thread is never opened in this thread.
-  const isFound = (): boolean => worker === true || hasBeenFound(transport);
-  followCatchUp({ node, transport: { isFound }, clock }, catchUp).catch((error: unknown) =>
-    guardedObserver(logger)({ level: 'error', name: 'catch-up-failed', fields: { error } }),
-  );
+  const unreadyReasons = readinessOf(node);
+  // The first question makes the node find out, so the first probe need not wait for that.
+  void unreadyReasons();
   api.attach({
     node,
-    catchUp,
     backup: options.backup,
+    unreadyReasons,
     namedMachines: options.machines ?? {},
     log: { read: must((node as OwnNode)._readLog, 'every node of the library reads its log') },
     sessionMs: options.sessionMs ?? must(nodeOptionTable.sessionMs.byDefault, 'it has a default'),
@@ -73,6 +68,16 @@ export async function openBehindPort<Given>(
     },
   });
   return { node, life };
+}
+
+function readinessOf(node: OwnNode): Attached['unreadyReasons'] {
+  const ask = must(node._unreadyReasons, 'every node of the library tells its readiness');
+  return () =>
+    ask().catch((error: unknown) => {
+      if (!isKommanderError(error)) throw error;
+      // The node's thread has ended.
+      return [`the node is ${node.status({ limit: 0 }).state}`];
+    });
 }
 
 /** Until `openNode` resolves, only the node's events tell what the node waits for. */

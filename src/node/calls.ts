@@ -6,13 +6,12 @@ import { KommanderError } from '../base/errors.ts';
 import { isThenable, watch } from '../base/thenables.ts';
 import type { NodeCalls, ProposeCall } from '../ports/calls.ts';
 import { isForOperators } from '../typed/service/answering.ts';
+import { isServing } from './api/index.ts';
 import type { Layers } from './layers.ts';
-import { isGettingReplicas } from './peers/index.ts';
 import type { Partition } from './replica/index.ts';
 import {
   checkedRead,
   defersToLeader,
-  lacksMachine,
   leaderNode,
   noLeader,
   notOffered,
@@ -30,7 +29,7 @@ export function nodeCalls(layers: Layers, node: KommanderNode): NodeCalls {
   return {
     entryBytesMax: layers.settings.entryBytesMax,
     statusJson: () => JSON.stringify(node.status()),
-    isReady: () => isReady(layers),
+    isReady: () => isServing(layers.api),
     async propose(call) {
       const { partitionId, type, data, signal } = call;
       checkAccepted(partitionOf(layers.replicas, partitionId), call);
@@ -62,19 +61,6 @@ export function nodeCalls(layers: Layers, node: KommanderNode): NodeCalls {
       // oxlint-disable-next-line typescript/no-deprecated -- This call promises exactly one step.
       node.changeMembership(partitionId, changes, signal === undefined ? {} : { signal }),
   };
-}
-
-/** A machine is given up by a deployment without it, which must not halt for want of health. */
-function isReady(layers: Layers): boolean {
-  if (
-    layers.node.state !== 'running' ||
-    isGettingReplicas(layers.peers) ||
-    layers.replicas.lag.isOutdone
-  )
-    return false;
-  return [...layers.replicas.partitions.values()].every(
-    ({ id, stopped }) => stopped === undefined || lacksMachine(layers.replicas, id),
-  );
 }
 
 /** The calls of a node that listens before it has a cluster; `joined` is undefined until then. */

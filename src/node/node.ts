@@ -32,6 +32,7 @@ import {
   serviceHandle,
   ticketMethods,
   timeMethods,
+  unreadyReasons,
   upgradeStatus,
   verify,
   withAdviceOnPort,
@@ -226,6 +227,7 @@ export function nodeOf(layers: Layers): KommanderNode {
       await waited<NodeId>(limits, (wait) => submitTransfer(layers.replicas, partition, to, wait));
     },
     _readLog: (range) => layers.replicas.wal.read(range),
+    _unreadyReasons: async () => unreadyReasons(layers.api),
     _life: layers.life,
     _lacksQuorum: (partitionId) => lacksQuorum(layers.replicas, partitionId),
     // oxlint-disable-next-line typescript/no-deprecated -- This implements it.

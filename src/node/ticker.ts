@@ -7,6 +7,7 @@ import {
   tickBackup,
   tickHealing,
   tickHistory,
+  tickReadiness,
   tickRelays,
 } from './api/index.ts';
 import { tickBalance, tickGossip, tickMap, tickOwnEntry, tickTime } from './control/index.ts';
@@ -98,6 +99,7 @@ function tickAll(layers: Layers, latenessMs: number): void {
   expireGrouped(layers.api);
   sweepPartitions(layers.replicas);
   tickHistory(layers.api, latenessMs);
+  tickReadiness(layers.api, latenessMs);
 }
 
 /**

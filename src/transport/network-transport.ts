@@ -73,11 +73,6 @@ export function insideOf(transport: Transport): TransportInside {
   return transport;
 }
 
-/** As `isReachedByPeers`, and true for a transport of another kind. */
-export function hasBeenFound(transport: Transport): boolean {
-  return !(transport instanceof OpenableTransport) || transport.isFound();
-}
-
 class OpenableTransport implements NetworkTransport {
   readonly frameBytesMax: number;
   readonly #settings: NetworkSettings;

@@ -106,6 +106,7 @@ export interface Methods extends ProxiedMethods, WritingMethods, Pick<KommanderN
     options: Omit<FeedOptions, 'onMove'> & { readonly wantsMoves: boolean },
   ): Promise<void>;
   _readLog: Wal['read'];
+  _unreadyReasons(): Promise<readonly string[]>;
   awaitPlaced(name: string, options?: WaitOptions): Promise<void>;
   awaitSwitch(call: EarlyCall, options: WaitOptions): Promise<void>;
   awaitMessages(command: SendingCommand, options: WaitOptions): Promise<void>;

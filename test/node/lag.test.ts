@@ -6,7 +6,6 @@ import { test } from 'node:test';
 import { must } from '../../src/base/assert.ts';
 import { utf8Text } from '../../src/base/bytes.ts';
 import { FreeKommanderError } from '../../src/base/errors.ts';
-import { nodeCalls } from '../../src/node/calls.ts';
 import { lagLimits } from '../../src/node/replica/lag/surveys.ts';
 import type { ReadOptions } from '../../src/node/shared/api/calls.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
@@ -17,7 +16,6 @@ import { linkOf } from '../../src/recipes/node/partition.ts';
 import { queueOf } from '../../src/recipes/queues/queue.ts';
 import { virtualClock } from '../../src/testing/virtual-clock.ts';
 import { journal } from '../support/journal.ts';
-import { layersOf } from '../support/layers.ts';
 import {
   codeOf,
   electionMs,
@@ -189,19 +187,6 @@ test('a leader whose apply hangs does not keep a node without a replica waiting'
   const writing = cluster.node('c').route('k').replicate('t', text('one'));
   assert.equal((await cluster.driveFailure(writing, 4 * electionMs)).code, 'PROPOSAL_TIMEOUT');
   assert.equal(await lastOf(cluster, 'c'), 'one');
-});
-
-test('the health of gRPC needs a node that keeps up and has no stopped replica', async () => {
-  const { host } = await layersOf({ nodeId: 'a', members: ['a'] });
-  const isReady = (isOutdone: boolean, stopped?: Error): boolean => {
-    Object.assign(host.replicas.lag, { isOutdone });
-    host.replicas.partitions.set(1, { stopped } as never);
-    return nodeCalls(host, undefined as never).isReady();
-  };
-  assert.deepEqual(
-    [isReady(false), isReady(true), isReady(false, new Error('x'))],
-    [true, false, false],
-  );
 });
 
 test('a replica whose restore takes long lags, and its queries go to the leader (slow)', async () => {

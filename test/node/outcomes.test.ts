@@ -9,6 +9,7 @@ import { type CommandContext, command, defineMachine, query } from '../../src/in
 import { healingLimits } from '../../src/node/api/comparison/healing.ts';
 import { exchangeLimits } from '../../src/node/replica/comparison/exchanging.ts';
 import { outcomeBytes, trailLimits } from '../../src/node/replica/comparison/trail.ts';
+import type { OwnNode } from '../../src/node/shared/api/node.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
 import { type Database, sqlite } from '../../src/sqlite/index.ts';
 import { bytesOfSnapshot } from '../../src/testing/snapshot-bytes.ts';
@@ -198,6 +199,9 @@ test('a wrong majority overwrites nothing, stays in doubt after a restart, and i
   const doubted = findings.filter(({ cause }) => cause === 'replica-in-doubt');
   assert.deepEqual(doubted.map(({ nodeId }) => String(nodeId)).sort(), ['a', 'b']);
   assert.match(doubted[0]?.evidence[0] ?? '', /entry \d+ failed here, but succeeded on c/);
+  const reasons = (nodeId: string) => (cluster.node(nodeId) as OwnNode)._unreadyReasons?.();
+  const doubt = ['partition 1 has a damaged or doubted state on this node'];
+  assert.deepEqual(await Promise.all(['a', 'b', 'c'].map(reasons)), [doubt, doubt, []]);
   const differing = findings.find(({ cause }) => cause === 'replicas-differ');
   assert.match(differing?.nextStep ?? '', /--node NODE --from TRUSTED/, 'c is no suspect');
   await cluster.drive(cluster.node('c').checkpoint(1));

@@ -305,6 +305,10 @@ export function fakeService(partitionCount = 2): FakeService {
     machines,
     watches: new Watches(node, systemClock, 1),
     namedMachines: {},
+    async unreadyReasons() {
+      if (service.state !== 'running') return [`the node is ${service.state}`];
+      return service.lagging ? ['the node does not keep up with its peers'] : [];
+    },
     keyCounts: {
       of: (partitionId) => machines.get(partitionId)?.keyCount,
       survey: (partitionIds, signal) => surveySizes(node, partitionIds, signal),

@@ -50,16 +50,6 @@ test('the members are listed, and a readmission is 200, or says why it is not', 
   }
 });
 
-test('a node that still joins is live, but not ready although it knows all leaders', async (t) => {
-  const { url, service } = await openFake(t);
-  const status = service.node.status();
-  const roster = status.roster.map((member) => ({ ...member, phase: 'joining' as const }));
-  service.node.status = () => ({ ...status, roster });
-  assert.equal((await fetch(`${url}/healthz`)).status, 200);
-  const reasons = ['the node is joining: it still gets its replicas'];
-  assert.deepEqual(await (await fetch(`${url}/readyz`)).json(), { ready: false, reasons });
-});
-
 test('a change of the members of a partition is 200 when it is done, and goes to the node as it was asked for', async (t) => {
   const { url, service } = await openFake(t);
   const change = (body: string, query = ''): Promise<Response> =>

@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { pagePartitions, readinessReasonsMax } from '../../src/http/limits.ts';
+import { pagePartitions } from '../../src/http/limits.ts';
 import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
 import { type FakeService, fakeError, fakeService, openFakeApi } from './fake-node.ts';
@@ -112,25 +112,18 @@ test('bad arguments and bodies are refused with what is expected', async (t) => 
   }
 });
 
-test('the table of partitions and the readiness cover all pages (slow)', async (t) => {
+test('the table of partitions covers all pages (slow)', async (t) => {
   const count = pagePartitions + 1;
-  const [url, service] = await openFake(t, count);
+  const [url] = await openFake(t, count);
   assert.equal((await printed(url, 'partitions list')).match(/^\d/gm)?.length, count);
-  service.leader = undefined;
-  const reasons = async (): Promise<string[]> =>
-    ((await (await fetch(`${url}/readyz`)).json()) as { reasons: string[] }).reasons;
-  assert.equal((await reasons()).length, readinessReasonsMax);
-  holdOnly(service, count);
-  assert.deepEqual(await reasons(), [`partition ${count} has no known leader`]);
 });
 
-test('tables say which partitions did not answer, and a node with no replica can be ready', async (t) => {
+test('tables say which partitions did not answer', async (t) => {
   const [url, service] = await openFake(t, 2);
   holdOnly(service, undefined);
   service.fail(fakeError('NO_LEADER'));
   assert.match(await printed(url, 'members'), /out of date in partitions 1-2/);
   assert.match(await printed(url, 'partitions'), /^1 +0-2147483647( +\?){5} /m);
-  assert.ok(await isReady(url));
 });
 
 function holdOnly({ node }: FakeService, partitionId: number | undefined): void {

@@ -52,7 +52,7 @@ for (const worker of [false, true]) {
     assert.match(await printed('partitions', 'split', `${id}`), /hashes 0-2147483647, on local/);
     assert.match(await printed('partitions'), /2147483648-4294967295 +shows +\d+ +local/);
     const explained = await printed('explain', '--service', 'shows', '--for-key', 'hamlet');
-    assert.match(explained, new RegExp(`^Partition ${node.partitionOf('hamlet', shows)}\\b`));
+    assert.match(explained, new RegExp(`^Partition ${node.partitionOf('hamlet', shows)}\\b`, 'm'));
     assert.match(await printed('status'), /^node local is running/);
     assert.match(await printed('members'), /local/);
     await printed('verify');

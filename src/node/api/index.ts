@@ -24,6 +24,8 @@ export { relayMessages, tickRelays } from './messages/relay.ts';
 export { awaitMessages } from './messages/waiting.ts';
 export { metricsOf } from './metrics/collecting.ts';
 export { followProviders, leaveProviders } from './metrics/open-telemetry.ts';
+export { isServing, unreadyReasons } from './readiness/verdict.ts';
+export { tickReadiness } from './readiness/watching.ts';
 export { directOf } from './routing/direct.ts';
 export { keysByMachine } from './routing/machine-keys.ts';
 export { machineMethods } from './routing/machine-methods.ts';

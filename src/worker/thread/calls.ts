@@ -4,6 +4,7 @@
 import { diagnosisMethods } from '../../node/api/diagnosis/methods.ts';
 import { awaitEntry } from '../../node/api/feed/feed.ts';
 import { awaitMessages } from '../../node/api/messages/waiting.ts';
+import { unreadyReasons } from '../../node/api/readiness/verdict.ts';
 import { routeAt } from '../../node/api/routing/route.ts';
 import { awaitPlaced } from '../../node/control/partitions/naming.ts';
 import type { Layers } from '../../node/layers.ts';
@@ -101,6 +102,7 @@ function methodsOf(parts: Parts): Methods {
       );
     },
     _readLog: (range) => layers.replicas.wal.read(range),
+    _unreadyReasons: async () => unreadyReasons(layers.api),
     awaitPlaced: (name, options) => awaitPlaced(layers.control, name, options),
     awaitSwitch: (call, options) => awaitSwitch(layers.replicas, call, options),
     awaitMessages: (command, options) => awaitMessages(layers.api, command, options),

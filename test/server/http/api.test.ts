@@ -257,23 +257,17 @@ test('a transfer is 200 when the other node leads, and says why when it does not
   await assertError(await transfer(1, '{"to":"c"}'), 504, 'TRANSFER_TIMEOUT');
 });
 
-test('healthz is live while the node has not failed; readyz needs leaders, and a node that keeps up', async (t) => {
+test('healthz is live while the node has not failed; readyz tells why the node is not ready', async (t) => {
   const { url, service } = await openFixture(t);
   const statusesOf = async (): Promise<number[]> => [
     (await fetch(`${url}/healthz`)).status,
     (await fetch(`${url}/readyz`)).status,
   ];
   assert.deepEqual(await statusesOf(), [200, 200]);
-  service.leader = undefined;
-  assert.deepEqual(await statusesOf(), [200, 503]);
-  const body = (await (await fetch(`${url}/readyz`)).json()) as { reasons: string[] };
-  assert.deepEqual(body.reasons, [
-    'partition 1 has no known leader',
-    'partition 2 has no known leader',
-  ]);
-  service.leader = 'a';
   service.lagging = true;
   assert.deepEqual(await statusesOf(), [200, 503]);
+  const reasons = ['the node does not keep up with its peers'];
+  assert.deepEqual(await (await fetch(`${url}/readyz`)).json(), { ready: false, reasons });
   service.lagging = false;
   service.state = 'forming';
   assert.deepEqual(await statusesOf(), [200, 503]);

@@ -9,6 +9,7 @@ import { nowMs } from '../../shared/index.ts';
 import { type Backups, newBackups } from './backup.ts';
 import { type History, newHistory } from './diagnosis.ts';
 import type { Relay } from './messages.ts';
+import { newReadiness, type Readiness } from './readiness.ts';
 import { newOwnSessions, type OwnSessions } from './sessions.ts';
 
 /**
@@ -31,6 +32,7 @@ export interface Api extends Shared {
   readonly replicas: Replicas;
   readonly control: Control;
   readonly history: History;
+  readonly readiness: Readiness;
   readonly backups: Backups;
   readonly sessions: OwnSessions;
   /** The partitions whose replica on this node is being rebuilt. @owner api/comparison */
@@ -49,6 +51,7 @@ export function newApi(shared: Shared, control: Control): Api {
     replicas,
     control,
     history: newHistory(nowMs(shared)),
+    readiness: newReadiness(),
     backups: newBackups(),
     sessions: newOwnSessions(),
     rebuilding: new Set(),

@@ -521,6 +521,8 @@ export interface KommanderNode
 export interface OwnNode extends KommanderNode {
   /** For the port, which serves stored entries to the repair of another node. */
   readonly _readLog?: Wal['read'];
+  /** For the port: why the node is not ready; empty if it is. */
+  readonly _unreadyReasons?: () => Promise<readonly string[]>;
   /** For what must end with the node. */
   readonly _life?: Life;
   /**

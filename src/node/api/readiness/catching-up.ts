@@ -1,0 +1,108 @@
+// Decides when a replica has caught up. Knowing a leader is not enough: if another node stops while
+// this one lacks entries, writes wait for it. Heartbeats do not tell how far the leader is, but
+// appends do. If none comes, as while a snapshot is being prepared, a linearizable read finds out.
+
+import { isKommanderError } from '../../../base/errors.ts';
+import { termAt } from '../../../raft/log.ts';
+import { isJoint } from '../../../raft/membership.ts';
+import { Role } from '../../../raft/types.ts';
+import type { Partition } from '../../replica/index.ts';
+import { formerReplicas, submitRead } from '../../replica/index.ts';
+import type { ReadResult } from '../../shared/index.ts';
+import { limitsOf, waited } from '../../shared/index.ts';
+import type { Api } from '../state/context.ts';
+import type { CatchUp } from '../state/readiness.ts';
+
+/** Reads that run at a time. */
+const catchUpReadsMax = 256;
+
+/** @param staleIndex see `CatchUp` */
+export function beginCatchUp(
+  { readiness }: Api,
+  { id }: Partition,
+  { cause, staleIndex }: Pick<CatchUp, 'cause' | 'staleIndex'>,
+): void {
+  const isRestarted = readiness.catchUps.get(id)?.cause === 'restarted';
+  readiness.catchUps.set(id, {
+    cause: isRestarted ? 'restarted' : cause,
+    staleIndex,
+    silentSinceTick: undefined,
+    read: 'none',
+    round: undefined,
+    applyIndex: undefined,
+  });
+}
+
+/** @returns whether the replica has caught up, and has the vote that it is meant to have */
+export function advanceCatchUp(api: Api, partition: Partition, catchUp: CatchUp): boolean {
+  const { raft, applying } = partition;
+  if (catchUp.applyIndex === undefined && hasLeadersLog(api, partition, catchUp))
+    catchUp.applyIndex = raft.log.commitIndex;
+  return applying.lastApplied >= (catchUp.applyIndex ?? Infinity) && !awaitsVote(partition);
+}
+
+/**
+ * Whether the node's replica from before a readmission is still a member, or the former voters
+ * alone must still agree to everything.
+ */
+export function awaitsVote({ raft: { id, confState } }: Partition): boolean {
+  if (formerReplicas(confState, id).length > 0) return true;
+  const { voters, votersOutgoing } = confState;
+  return isJoint(confState) && voters.includes(id) && !votersOutgoing.includes(id);
+}
+
+/**
+ * The log has caught up when it gets, within an election timeout, what was committed before
+ * (dissertation 4.2.1). After a long transfer, the leader is far beyond its first position.
+ */
+function hasLeadersLog(api: Api, partition: Partition, catchUp: CatchUp): boolean {
+  const { raft, lag, quiet } = partition;
+  const { commitIndex } = raft.log;
+  if (raft.leader === undefined) return false;
+  // A replica falls asleep only with the whole log of its leader.
+  if (quiet.sleep !== undefined) return true;
+  // Until a leader has committed in its own term, it does not know what earlier ones have.
+  if (termAt(raft.log, commitIndex) !== raft.currentTerm) return false;
+  if (raft.role === Role.leader) return true;
+  if (!isInformed(partition, catchUp)) return false;
+  if (commitIndex >= lag.heardIndex) return true;
+  const { round } = catchUp;
+  const { tickCount } = api.node;
+  if (round !== undefined && commitIndex < round.index) return false;
+  if (round !== undefined && tickCount - round.sinceTick <= api.settings.electionTicks) return true;
+  catchUp.round = { index: lag.heardIndex, sinceTick: tickCount };
+  return false;
+}
+
+function isInformed({ lag }: Partition, { staleIndex, read }: CatchUp): boolean {
+  return lag.heardIndex > staleIndex || read === 'answered';
+}
+
+/** Begins a read if the leader has not told its position for half an election timeout. */
+export function askSilentLeader(api: Api, partition: Partition, catchUp: CatchUp): void {
+  const { readiness, node, settings } = api;
+  // A read without a leader would take the place of a client's read in the queue of elections.
+  if (partition.raft.leader === undefined || isInformed(partition, catchUp)) return;
+  catchUp.silentSinceTick ??= node.tickCount;
+  if (node.tickCount - catchUp.silentSinceTick < settings.electionTicks / 2) return;
+  const isFree = catchUp.read === 'none' && readiness.readCount < catchUpReadsMax;
+  if (readiness.isAsked && isFree && catchUp.applyIndex === undefined)
+    void read(api, partition, catchUp);
+}
+
+/** Rejects only on a bug. */
+async function read(api: Api, partition: Partition, catchUp: CatchUp): Promise<void> {
+  catchUp.read = 'running';
+  api.readiness.readCount += 1;
+  try {
+    await waited<ReadResult>(limitsOf(api, {}), (wait) =>
+      submitRead(api.replicas, partition, wait),
+    );
+    catchUp.read = 'answered';
+  } catch (error) {
+    if (!isKommanderError(error)) throw error;
+    catchUp.read = 'none';
+  } finally {
+    api.readiness.readCount -= 1;
+  }
+}

@@ -1,0 +1,78 @@
+// Finds the partitions that count on this node although it has no vote in its own log: after a
+// readmission it has no log at all, and a node can be made a voter before it has one. Only the
+// other replicas know. They are asked for their reports, which wakes no partition.
+
+import { memberNamed } from '../../../cluster/roster.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { otherMembers, tryInquire } from '../../peers/index.ts';
+import { hasReplica, hearsLeader } from '../../replica/index.ts';
+import type { ReplicaReport } from '../../shared/index.ts';
+import { bestReplica, votersOf } from '../diagnosis/facts.ts';
+import { pagePartitionsMax, replicasTopic } from '../diagnosis/topics.ts';
+import type { Api } from '../state/context.ts';
+
+/** Election timeouts after the start for which members that do not answer are waited for. */
+const silentElectionsMax = 3;
+
+export function isYoung({ readiness, node, settings }: Api): boolean {
+  const runTicks = node.tickCount - (readiness.sinceTick ?? node.tickCount);
+  return runTicks < silentElectionsMax * settings.electionTicks;
+}
+
+/** Whether a leader is giving this node a replica, or a snapshot for it. */
+export function isFilling({ replicas }: Api, id: PartitionId): boolean {
+  const partition = replicas.partitions.get(id);
+  if (partition === undefined) return false;
+  const isNew = !hasReplica(partition) && hearsLeader(replicas, partition);
+  return isNew || partition.snapshots.receive !== undefined;
+}
+
+/** The roster tells the present replica id only once partition 0 has caught up. */
+export function wasReadmitted({ cluster, peers, settings }: Api): boolean {
+  const own = memberNamed(cluster.roster, settings.nodeId);
+  return own !== undefined && peers.replicaIds.get(own.nodeId) !== own.firstReplicaId;
+}
+
+/** Asks about all claims, unless that has just been done. Rejects only on a bug. */
+export async function examineClaims(api: Api): Promise<void> {
+  const { readiness, node, settings } = api;
+  if (readiness.claims.size === 0 || node.tickCount < readiness.inquiryTick) return;
+  readiness.inquiryTick = Number.POSITIVE_INFINITY;
+  const ids = [...readiness.claims.keys()];
+  for (let at = 0; at < ids.length; at += pagePartitionsMax)
+    await examinePage(api, ids.slice(at, at + pagePartitionsMax));
+  const isOpen = [...readiness.claims.values()].some(({ isOwed }) => isOwed === undefined);
+  readiness.inquiryTick = node.tickCount + (isOpen ? 0 : settings.electionTicks);
+}
+
+async function examinePage(api: Api, partitionIds: readonly PartitionId[]): Promise<void> {
+  const { readiness } = api;
+  const call = { topic: replicasTopic, request: { partitionIds, leaders: [] } };
+  const answers = await Promise.all(
+    otherMembers(api.peers).map((peer) => tryInquire(api.peers, peer, call)),
+  );
+  const isPatient = answers.includes(undefined) && isYoung(api);
+  const reports = Map.groupBy(
+    answers.flatMap((answer) => answer ?? []),
+    ({ partitionId }) => partitionId,
+  );
+  for (const id of partitionIds) {
+    const claim = readiness.claims.get(id);
+    const best = bestReplica(reports.get(id) ?? []);
+    const isFromLeader = best !== undefined && best.leader === best.nodeId;
+    if (claim === undefined || (isPatient && !isFromLeader)) continue;
+    // A learner that has caught up meanwhile hears of its promotion a moment after its leader.
+    const isOpen = claim.isFromStart || claim.isOwed === true || isFilling(api, id);
+    // A partition whose replicas are all away must not take this node out of service.
+    claim.isOwed = isOpen && best !== undefined && countsOnNode(api, best, claim.isFromStart);
+    // Only a readmitted node has reason to go on asking until a leader has answered.
+    if (!claim.isOwed && (isFromLeader || !wasReadmitted(api))) readiness.claims.delete(id);
+  }
+}
+
+/** A readmitted voter is a learner until it has caught up. */
+function countsOnNode(api: Api, report: ReplicaReport, isFromStart: boolean): boolean {
+  const { nodeId } = api.settings;
+  if (votersOf(report).includes(nodeId)) return true;
+  return isFromStart && wasReadmitted(api) && report.learners.includes(nodeId);
+}

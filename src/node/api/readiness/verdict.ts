@@ -1,0 +1,115 @@
+// Whether a node is ready. The rule is that when all nodes are ready, one may stop. So a node is
+// not ready while a quorum would wait for it, and it stays ready while only its peers are in
+// trouble. Anybody may read the reasons, so they name no address and no error.
+
+import { partitionIdsOf } from '../../../cluster/partition-map.ts';
+import { memberNamed } from '../../../cluster/roster.ts';
+import { Role } from '../../../raft/types.ts';
+import { connectedIds, isGettingReplicas } from '../../peers/index.ts';
+import type { Partition } from '../../replica/index.ts';
+import {
+  hasOtherVoter,
+  hasReplica,
+  isDiskFull,
+  isInDoubt,
+  lacksMachine,
+} from '../../replica/index.ts';
+import type { Api } from '../state/context.ts';
+import { awaitsVote } from './catching-up.ts';
+import { isCutOff, isFirstStart, owedPartitionIds, reviewReadiness } from './watching.ts';
+
+export const readinessReasonsMax = 100;
+
+/** Why the node is not ready, for `/readyz`; empty if it is. */
+export function unreadyReasons(api: Api): string[] {
+  const { node, readiness, replicas } = api;
+  readiness.isAsked = true;
+  if (node.state !== 'running') return [`the node is ${node.state}`];
+  reviewReadiness(api);
+  const partitions = partitionIdsOf(api.cluster.map).flatMap(
+    (id) => replicas.partitions.get(id) ?? [],
+  );
+  const owedIds = owedPartitionIds(api);
+  const absence = absenceOf(api, owedIds.length > 0 || partitions.some(hasReplica));
+  if (absence !== undefined) return [absence];
+  const reasons = [
+    ...partitions.flatMap((partition) => {
+      const problem = problemOf(api, partition);
+      return problem === undefined ? [] : `partition ${partition.id} ${problem}`;
+    }),
+    ...owedIds.map((id) =>
+      readiness.claims.get(id)?.isOwed
+        ? `partition ${id} waits for this node to get its replica`
+        : `partition ${id} has not told yet whether it needs this node`,
+    ),
+  ];
+  if (replicas.lag.isOutdone)
+    reasons.unshift(
+      isDiskFull(replicas) ? 'the disk is full' : 'the node does not keep up with its peers',
+    );
+  if (reasons.length === 0 && !readiness.isFound)
+    reasons.push('a member has not found this node yet');
+  return reasons.slice(0, readinessReasonsMax);
+}
+
+/**
+ * For the health of gRPC. It has the same rule, but unlike `/readyz` it does not wait for the first
+ * elections of a cluster, nor turn clients away for want of a quorum. A machine is given up by a
+ * deployment without it, which must not halt for want of health.
+ */
+export function isServing(api: Api): boolean {
+  const { node, readiness, replicas } = api;
+  readiness.isAsked = true;
+  if (node.state !== 'running' || isGettingReplicas(api.peers) || replicas.lag.isOutdone)
+    return false;
+  reviewReadiness(api);
+  const isAwaited = readiness.started === undefined && !readiness.isFound && !isFirstStart(api);
+  if (isAwaited || owedPartitionIds(api).length > 0) return false;
+  return [...replicas.partitions.values()].every((partition) => {
+    if (partition.stopped !== undefined) return lacksMachine(replicas, partition.id);
+    const cause = readiness.catchUps.get(partition.id)?.cause;
+    const isBehind =
+      cause === 'restarted' || (cause === 'absent' && partition.raft.leader !== undefined);
+    const isAlone = !hasOtherVoter(partition) && !awaitsVote(partition);
+    return (!isBehind || isAlone) && !hasLostState(partition);
+  });
+}
+
+function problemOf(api: Api, partition: Partition): string | undefined {
+  if (partition.stopped !== undefined) return 'has stopped';
+  if (!hasReplica(partition)) return undefined;
+  if (hasLostState(partition)) return 'has a damaged or doubted state on this node';
+  const isBehind = api.readiness.catchUps.has(partition.id);
+  if (partition.raft.leader === undefined)
+    return isBehind || isCutOff(api, partition) ? 'has no known leader' : undefined;
+  if (!isBehind) return undefined;
+  return awaitsVote(partition) ? 'has not given this node its vote yet' : 'is catching up';
+}
+
+/**
+ * Such a replica votes, but cannot lead in the place of one that stops. A leader is exempt, so that
+ * replicas which doubt each other do not take all nodes out of service.
+ */
+function hasLostState(partition: Partition): boolean {
+  const { raft, trouble, outcomes } = partition;
+  if (raft.role === Role.leader || !hasReplica(partition)) return false;
+  // Most differences turn out to be harmless at the first comparison.
+  return (
+    trouble?.kind === 'unusable' || (isInDoubt(partition) && outcomes?.doubt?.isChecked === true)
+  );
+}
+
+/** Why a running node should get no clients, whatever leaders it knows. */
+function absenceOf(api: Api, hasReplicas: boolean): string | undefined {
+  const { roster, map } = api.cluster;
+  const own = memberNamed(roster, api.settings.nodeId);
+  if (own === undefined || own.phase === 'leaving') return 'the node is leaving the cluster';
+  if (isGettingReplicas(api.peers)) return 'the node is joining: it still gets its replicas';
+  if (hasReplicas) return undefined;
+  // Until the map has changed, this node is a spare, and its peers may run a release that cannot
+  // serve keys for it.
+  if (map.version === 0) return 'the node has no replicas';
+  return 2 * (connectedIds(api.peers).length + 1) > roster.members.length
+    ? undefined
+    : 'the node has no replicas, and reaches no majority of the members';
+}

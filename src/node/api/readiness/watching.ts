@@ -1,0 +1,140 @@
+// Notes when a replica must catch up: after the start, and whenever it may have missed much. Lag
+// under load is no such case, or it would take nodes out of service when they are needed most.
+
+import { thresholds } from '../../../base/thresholds.ts';
+import { partitionIdsOf } from '../../../cluster/partition-map.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { isVoter, votersOf } from '../../../raft/membership.ts';
+import { voteResult } from '../../../raft/quorum.ts';
+import { hasContact, isTakingPart, isUnheard, peerLacks } from '../../peers/index.ts';
+import type { Partition } from '../../replica/index.ts';
+import { hasReplica, isLagging } from '../../replica/index.ts';
+import { nowMs } from '../../shared/index.ts';
+import type { Api } from '../state/context.ts';
+import { advanceCatchUp, askSilentLeader, beginCatchUp } from './catching-up.ts';
+import { examineClaims, isFilling, isYoung, wasReadmitted } from './claims.ts';
+
+/**
+ * Milliseconds to wait for members that do not find this node: twice the time for which Kubernetes
+ * caches names.
+ */
+export const foundMsMax = 60_000;
+const reviewsPerElection = 4;
+
+/** Called at every tick. @param latenessMs by which the timer has missed this tick */
+export function tickReadiness(api: Api, latenessMs: number): void {
+  const { readiness, node, settings, replicas } = api;
+  if (node.state !== 'running') return;
+  if (latenessMs >= thresholds.stuckElections * settings.electionMs)
+    for (const partition of replicas.partitions.values()) noteAbsence(api, partition);
+  if (node.tickCount % Math.ceil(settings.electionTicks / reviewsPerElection) !== 0) return;
+  for (const partition of [...replicas.turns.watched, ...replicas.quiet.campaigners])
+    noteTrouble(api, partition);
+  reviewReadiness(api);
+  for (const [id, catchUp] of readiness.catchUps) {
+    const partition = replicas.partitions.get(id);
+    if (partition !== undefined) askSilentLeader(api, partition, catchUp);
+  }
+  if (readiness.isAsked || wasReadmitted(api)) void examineClaims(api);
+  else if (!isYoung(api)) readiness.claims.clear();
+}
+
+/** Brings the state up to date with what the node knows. Sends nothing. */
+export function reviewReadiness(api: Api): void {
+  const { readiness } = api;
+  readiness.sinceTick ??= api.node.tickCount;
+  noteStarted(api);
+  for (const [id, { isFromStart, isOwed }] of readiness.claims) {
+    const partition = runningPartition(api, id);
+    const isHere = partition !== undefined && (isFromStart ? hasReplica : hasVote)(partition);
+    if (partition === undefined || isHere) readiness.claims.delete(id);
+    if (isHere && (isFromStart || isOwed))
+      beginCatchUp(api, partition, { cause: 'restarted', staleIndex: 0 });
+  }
+  for (const [id, catchUp] of readiness.catchUps) {
+    const partition = runningPartition(api, id);
+    if (!partition || !hasReplica(partition) || advanceCatchUp(api, partition, catchUp))
+      readiness.catchUps.delete(id);
+  }
+  if (readiness.catchUps.size > 0 || owedPartitionIds(api).length > 0) return;
+  readiness.started = undefined;
+  readiness.unfoundSinceMs ??= nowMs(api);
+  readiness.isFound ||= isFound(api) || nowMs(api) - readiness.unfoundSinceMs >= foundMsMax;
+}
+
+/** Whether the replica lacks a leader, and not only for an election that is about to end. */
+export function isCutOff(api: Api, { id, raft }: Partition): boolean {
+  if (raft.leader !== undefined) return false;
+  const { waitedMs = 0 } = api.history.delays.get(id)?.get('leader') ?? {};
+  if (waitedMs >= thresholds.delayElections * api.settings.electionMs) return true;
+  const reached = votersOf(raft.confState).filter(
+    (voter) => voter === raft.id || hasContact(api.peers, api.peers.nodeIds.get(voter) ?? ''),
+  );
+  return voteResult(raft.confState, new Map(reached.map((voter) => [voter, true]))) !== 'won';
+}
+
+export function isFirstStart(api: Api): boolean {
+  return api.node.incarnation === 1 && !wasReadmitted(api);
+}
+
+/** A node that has been away learns of new partitions while it catches up with the others. */
+function noteStarted(api: Api): void {
+  const { started, claims } = api.readiness;
+  if (started === undefined) return;
+  const cause = isFirstStart(api) ? 'formed' : 'restarted';
+  for (const id of partitionIdsOf(api.cluster.map)) {
+    const partition = api.replicas.partitions.get(id);
+    if (partition === undefined || started.has(id)) continue;
+    started.add(id);
+    if (hasReplica(partition)) beginCatchUp(api, partition, { cause, staleIndex: 0 });
+    else if (cause === 'restarted') claims.set(id, { isFromStart: true, isOwed: undefined });
+  }
+}
+
+function noteTrouble(api: Api, partition: Partition): void {
+  const { readiness, replicas } = api;
+  const { id, snapshots } = partition;
+  if (runningPartition(api, id) === undefined) return;
+  const isCopying = snapshots.receive !== undefined;
+  if (hasReplica(partition) && isCutOff(api, partition)) noteAbsence(api, partition);
+  else if (hasVote(partition)) {
+    if (isCopying || (replicas.lag.isOutdone && isLagging(partition)))
+      beginCatchUp(api, partition, { cause: 'absent', staleIndex: 0 });
+  } else if (isFilling(api, id) && !readiness.claims.has(id))
+    readiness.claims.set(id, { isFromStart: false, isOwed: undefined });
+}
+
+function noteAbsence(api: Api, partition: Partition): void {
+  if (hasReplica(partition))
+    beginCatchUp(api, partition, { cause: 'absent', staleIndex: partition.lag.heardIndex });
+}
+
+function hasVote(partition: Partition): boolean {
+  return hasReplica(partition) && isVoter(partition.raft.confState, partition.raft.id);
+}
+
+/** A stopped replica never catches up, and is reported as stopped. */
+function runningPartition({ replicas, cluster }: Api, id: PartitionId): Partition | undefined {
+  const partition = replicas.partitions.get(id);
+  const isInMap = id === 0 || cluster.map.entries.has(id);
+  return isInMap && partition?.stopped === undefined ? partition : undefined;
+}
+
+/** The partitions that count on this node's vote in vain, or may do so. */
+export function owedPartitionIds({ readiness }: Api): PartitionId[] {
+  return [...readiness.claims].flatMap(([id, { isFromStart, isOwed }]) =>
+    (isOwed ?? isFromStart) ? id : [],
+  );
+}
+
+/**
+ * A follower may still call this node's old address. If the leader stopped then, that follower and
+ * this node could not form a quorum.
+ */
+function isFound({ peers }: Api): boolean {
+  return [...peers.table.values()].filter(isTakingPart).every(({ nodeId, heardAtTick }) => {
+    // A release without pulses may have nothing to say for any time.
+    const isHeard = heardAtTick > 0 || peerLacks(peers, nodeId, 'sleep');
+    return isHeard && hasContact(peers, nodeId) && !isUnheard(peers, nodeId);
+  });
+}

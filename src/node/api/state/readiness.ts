@@ -1,0 +1,61 @@
+// What a node keeps in order to tell whether it is ready (`readiness/verdict.ts`).
+
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+
+/** A replica that is not known to have what its leader has committed. */
+export interface CatchUp {
+  /** `formed`: this is the first start of the node. `absent`: it has run, and missed entries. */
+  readonly cause: 'formed' | 'restarted' | 'absent';
+  /** A leader's position is news if it is above this one, which was known before. */
+  readonly staleIndex: LogIndex;
+  /** The tick since which a leader is known, and has not told its position. */
+  silentSinceTick: number | undefined;
+  read: 'none' | 'running' | 'answered';
+  /** The commit index that the log is to reach, and when that was set. */
+  round: { readonly index: LogIndex; readonly sinceTick: number } | undefined;
+  /** Set once the log has caught up: what is left to apply. */
+  applyIndex: LogIndex | undefined;
+}
+
+/** A partition whose other replicas may count on a vote that this node cannot give yet. */
+export interface Claim {
+  /** The node had no replica when it started. Otherwise it has begun to get one since. */
+  readonly isFromStart: boolean;
+  /** Whether they count on it; undefined until they were asked. */
+  isOwed: boolean | undefined;
+}
+
+/** @owner api/readiness */
+export interface Readiness {
+  /** Somebody has asked. Until then, only a readmitted node sends messages to find the answer. */
+  isAsked: boolean;
+  /** The partitions seen since the start; undefined once the node has caught up with all. */
+  started: Set<PartitionId> | undefined;
+  /** When the node began to run. */
+  sinceTick: number | undefined;
+  readonly catchUps: Map<PartitionId, CatchUp>;
+  readonly claims: Map<PartitionId, Claim>;
+  /** The reads that are running. */
+  readCount: number;
+  /** When the peers are asked about `claims` next; infinite while they are being asked. */
+  inquiryTick: number;
+  /** Whether the members that this node reaches have reached it too, or the wait has ended. */
+  isFound: boolean;
+  /** Since when the node has waited for that alone, on the monotonic clock. */
+  unfoundSinceMs: number | undefined;
+}
+
+export function newReadiness(): Readiness {
+  return {
+    isAsked: false,
+    started: new Set(),
+    sinceTick: undefined,
+    catchUps: new Map(),
+    claims: new Map(),
+    readCount: 0,
+    inquiryTick: 0,
+    isFound: false,
+    unfoundSinceMs: undefined,
+  };
+}
