@@ -7,6 +7,7 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { test } from 'node:test';
 import { errorCatalogue } from '../src/base/errors.ts';
+import { messageTextExceptions, weakTableExceptions } from './support/tidy-exceptions.ts';
 
 const root = path.dirname(import.meta.dirname);
 
@@ -147,6 +148,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'time/timestamp',
     'base/json-flaws',
     'base/on-abort',
+    'base/parts',
     'base/shown-json',
     'base/wait-unless',
     'base/wording',
@@ -303,6 +305,22 @@ test('the parts of a replica import only those that ARCHITECTURE.md lists below 
 test('messages are built on routing, and a service on its instance', () => {
   expectNone(upwardImports('src/node/api', ['events', 'messages', 'routing', 'sessions', 'state']));
   expectNone(upwardImports('src/typed', ['service', 'instance.ts', 'call.ts']));
+});
+
+test('state is a field of its owner, and not hidden in a weak table of a module', () => {
+  const declared = /^(?:export )?(?:const|let) \w+(?:: Weak(?:Map|Set)\b| = new Weak(?:Map|Set)\b)/;
+  const offenders = code.flatMap((file) => matches(file, declared));
+  expectOnly(offenders, weakTableExceptions);
+});
+
+test('nothing decides by the text of a message of ours', () => {
+  const text = String.raw`(?:\b(?:message|nextStep|summary|failure|problem)\b|\b(?:messageOf|reasonOf|failureOf\?\.)\(.*\)|\bString\(error\))`;
+  const searched = String.raw`${text}\??\.(?:includes|startsWith|endsWith|match|search|replace)\(`;
+  const matched = String.raw`\.(?:test|exec)\((?:\w+\.)?${text}\)`;
+  const compared = String.raw`\.(?:message|nextStep|summary) [!=]== (?:'(?!string')|\x60|\w+Message\b)`;
+  const pattern = new RegExp([searched, matched, compared].join('|'));
+  const offenders = code.flatMap((file) => matches(file, pattern));
+  expectOnly(offenders, messageTextExceptions);
 });
 
 test('comments are as wide as the code', () => {

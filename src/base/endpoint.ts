@@ -1,6 +1,7 @@
 // Checks node ids and endpoints (`host:port`, `[IPv6 address]:port`) that users write. They are
 // checked on input, so that other code can rely on them. Whether the host exists is not checked.
 
+import { withNotes } from './error-notes.ts';
 import { KommanderError } from './errors.ts';
 
 export interface EndpointParts {
@@ -27,10 +28,12 @@ export function parseEndpoint(endpoint: string, rules: EndpointRules): EndpointP
   const parts = partsOf(endpoint, portMin);
   if (typeof parts !== 'string') return parts;
   const shown = endpoint.slice(0, 128);
-  throw new KommanderError(`option ${option}: "${shown}" is not an endpoint: ${parts}`, {
+  const ofOption = `: "${shown}" is not an endpoint: ${parts}`;
+  const error = new KommanderError(`option ${option}${ofOption}`, {
     code: 'INVALID_OPTION',
     details: { option, value: shown },
   });
+  throw withNotes(error, { ofOption });
 }
 
 /** What is wrong with an endpoint; undefined when it is valid. */

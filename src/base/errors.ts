@@ -4,6 +4,7 @@ import { recogniseCopies } from './copies.ts';
 import { type ErrorCode, errorCatalogue } from './error-catalogue.ts';
 import type { ErrorDetailsOf } from './error-details.ts';
 import { errorJson } from './error-json.ts';
+import { withNotes } from './error-notes.ts';
 
 export { type ErrorCode, errorCatalogue };
 
@@ -116,10 +117,11 @@ export function isKommanderError(error: unknown, code?: ErrorCode): boolean {
 
 /** @param what follows the option's name in the message, for example `is missing` */
 export function invalidOption(option: string, what: string): KommanderError {
-  return new KommanderError(`option ${option} ${what}`, {
+  const error = new KommanderError(`option ${option} ${what}`, {
     code: 'INVALID_OPTION',
     details: { option },
   });
+  return withNotes(error, { ofOption: ` ${what}` });
 }
 
 /** The error for a call or request that its caller has to correct. */

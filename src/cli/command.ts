@@ -65,11 +65,13 @@ export function addClusterCommand(parent: Command, text: CommandText): Command {
 
 export const clusterHeading = 'Cluster:';
 
-const apartCommands = new WeakSet<Command>();
+/** What help and completion need to know, and Commander has no field for. */
+type OwnCommand = Command & { isApartFromCluster?: boolean };
+type OwnOption = Option & { suggestions?: readonly string[] };
 
 /** For a command that asks no node, below one that does: it refuses the options of that one. */
-export function apartFromCluster(command: Command): Command {
-  apartCommands.add(command);
+export function apartFromCluster(command: OwnCommand): Command {
+  command.isApartFromCluster = true;
   return command.hook('preAction', () => {
     const parent = must(command.parent ?? undefined, 'it is below a command');
     const given = parent.options.find(
@@ -79,16 +81,14 @@ export function apartFromCluster(command: Command): Command {
   });
 }
 
-export function isApartFromCluster(command: Command): boolean {
-  return apartCommands.has(command);
+export function isApartFromCluster(command: OwnCommand): boolean {
+  return command.isApartFromCluster === true;
 }
 
 /** `--json`, for the commands that had it before `--output`. It leaves standard error as text. */
 export function jsonOption(): Option {
   return new Option('--json', 'the result as JSON').hideHelp();
 }
-
-const tableChoices = new WeakMap<Option, readonly string[]>();
 
 /**
  * Adds the options of a table, which checks their values itself. Each of the `headings` is printed
@@ -114,8 +114,8 @@ export function addOptions(
 }
 
 /** Gives completion the values of an option that is checked elsewhere. */
-export function suggesting(option: Option, choices: readonly string[]): Option {
-  tableChoices.set(option, choices);
+export function suggesting(option: OwnOption, choices: readonly string[]): Option {
+  option.suggestions = choices;
   return option;
 }
 
@@ -125,8 +125,8 @@ export function choosing(option: Option, choices: readonly string[]): Option {
   return option.argParser((text) => check(nameAmong(choices, text) ?? text, undefined));
 }
 
-export function choicesOf(option: Option): readonly string[] {
-  return option.argChoices ?? tableChoices.get(option) ?? [];
+export function choicesOf(option: OwnOption): readonly string[] {
+  return option.argChoices ?? option.suggestions ?? [];
 }
 
 /** A command and its parents, up to the program. */

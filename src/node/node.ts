@@ -284,6 +284,7 @@ export function nodeOf(layers: Layers): KommanderNode {
     timeMs: () => Math.floor(layers.time.steady.wallMs()),
     timing: { clock: layers.settings.clock, attemptMs: layers.settings.proposalTimeoutMs },
     life: layers.life,
+    parts: new Map(),
     metering: layers,
     awaitEntry: (...given) => awaitEntry(layers.api, ...given),
     awaitSwitch: (call, options) => awaitSwitch(layers.replicas, call, options),

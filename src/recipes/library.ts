@@ -5,6 +5,7 @@ export { errorText, errorTextLengthMax } from '../base/error-text.ts';
 export { FreeKommanderError as KommanderError, isKommanderError } from '../base/errors.ts';
 export { isJson } from '../base/json-flaws.ts';
 export { onAbort } from '../base/on-abort.ts';
+export { type Parts, partOf } from '../base/parts.ts';
 export { waitUnless } from '../base/wait-unless.ts';
 export type { ReadOptions, WaitOptions } from '../ports/call-options.ts';
 export type { Clock, Timer } from '../ports/clock.ts';

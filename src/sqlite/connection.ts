@@ -2,6 +2,7 @@
 // statements, and fails for good at an error that other replicas may not get.
 
 import type { DatabaseSync, SQLInputValue, SQLOutputValue, StatementSync } from 'node:sqlite';
+import { withNotes } from '../base/error-notes.ts';
 import { FreeKommanderError } from '../base/errors.ts';
 import { systemClock } from '../time/system-clock.ts';
 import { reasonOf } from '../typed/commands/thrown.ts';
@@ -52,9 +53,6 @@ export class SpoiledTransaction extends FreeKommanderError {
     super('a ranked search has ended the transaction', { code: 'APPLY_FAILED' });
   }
 }
-
-/** The statements of errors whose message, which a command may store, does not name them. */
-export const failedStatements: WeakMap<object, string> = new WeakMap();
 
 export class Connection {
   readonly path: string;
@@ -216,7 +214,8 @@ export class Connection {
       const isBug = code === 'SQLITE_ERROR' || code === 'SQLITE_RANGE';
       const message = reasonOf(error);
       const shared = isBug ? new TypeError(`${message}: ${shownSql(sql)}`) : new Error(message);
-      if (!isBug) failedStatements.set(shared, sql);
+      // A command may store this message, so it does not name the statement.
+      if (!isBug) withNotes(shared, { statement: sql });
       throw Object.assign(shared, { code, errcode });
     }
   }

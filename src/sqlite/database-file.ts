@@ -88,7 +88,8 @@ export class DatabaseFile implements OwnStore {
     const { files } = setting;
     disk.makeDirectory(files);
     const database = open.openDatabase(setting);
-    const opened = this.#use(database, new Upkeep(database, this.#health, this.#clock));
+    const home = this.#instance.home ?? { clock: this.#clock };
+    const opened = this.#use(database, new Upkeep(database, this.#health, home));
     this.#instance.home?.stores.add(this);
     database.log.listener = {
       failed: () => this.noteFailure(database.connection),

@@ -2,6 +2,8 @@
 // that would break the atomicity of a command or let replicas differ. It guards against mistakes,
 // not against a program that wants to do harm. SQLite's authorizer is missing in Node.js 22.
 
+import { withNotes } from '../base/error-notes.ts';
+
 /** Whose SQL it is. The schema counts as a migration. */
 export type Role = 'query' | 'command' | 'migration';
 
@@ -57,8 +59,13 @@ export function statementsOf(sql: string): SqlStatement[] {
 /** @throws TypeError */
 export function checkAllowed(statement: SqlStatement, role: Role): void {
   const problem = problemOf(statement, role);
-  if (problem !== undefined) throw new TypeError(`${problem}: ${shownSql(statement.sql)}`);
+  if (problem === undefined) return;
+  const shown = shownSql(statement.sql);
+  const error = new TypeError(`${problem}: ${shown}`);
+  throw problem === refusedKind ? withNotes(error, { ofRefusedKind: shown }) : error;
 }
+
+export const refusedKind = 'a replicated database does not run this kind of statement';
 
 /** Equal for definitions that differ only in spaces, comments, quotes and the case of names. */
 export function normalized(sql: string): string {
@@ -118,8 +125,7 @@ function problemOf({ tokens, effect }: SqlStatement, role: Role): string | undef
     return 'every command is a transaction already; use db.transaction() for a part of it';
   if (effect === 'define' && role !== 'migration')
     return 'only schema and migrate may create, alter or drop';
-  if (effect !== 'define' && !dataVerbs.includes(verb))
-    return 'a replicated database does not run this kind of statement';
+  if (effect !== 'define' && !dataVerbs.includes(verb)) return refusedKind;
   if (effect === 'write' && role === 'query') return 'a query cannot write; use a command';
   for (const [at, { kind, value }] of tokens.entries()) {
     // SQLite takes a text for a name where only a name can stand.

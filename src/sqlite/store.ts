@@ -48,6 +48,7 @@ interface Blank {
   readonly own: OwnTables;
 }
 
+/** A cache: the versions of a service never change, and queries write nothing. */
 const blanks = new WeakMap<Versions, Blank>();
 const hashEnd = 2 ** 32;
 

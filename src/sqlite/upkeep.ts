@@ -3,6 +3,7 @@
 
 import { nextTurn } from '../base/sleep.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
+import type { StoreHome } from '../typed/instance.ts';
 import { checkPages, readerOf } from './copies.ts';
 import { type Health, isDamage, isFull } from './health.ts';
 import type { OpenDatabase } from './open-database.ts';
@@ -29,12 +30,13 @@ export const upkeepLimits = {
   reopenedMs: 600_000,
 };
 
-/** When the next scan of any database may begin, by the clock of their nodes. */
-const scansDueMs = new WeakMap<Clock, number>();
+/** What the databases of one node share. */
+type Home = Pick<StoreHome, 'clock' | 'scanDueMs'>;
 
 export class Upkeep {
   readonly #database: Pick<OpenDatabase, 'connection' | 'log' | 'files'>;
   readonly #health: Health;
+  readonly #home: Home;
   readonly #clock: Clock;
   readonly #openedMs: number;
   #timer: Timer | undefined;
@@ -45,10 +47,12 @@ export class Upkeep {
   #shrinkDueMs = 0;
 
   /** A temporary database gets no timer. */
-  constructor(database: OpenDatabase, health: Health, clock: Clock) {
+  constructor(database: OpenDatabase, health: Health, home: Home) {
+    const { clock } = home;
     const { firstScanMs, scanBytesPerMs, tickMs } = upkeepLimits;
     this.#database = database;
     this.#health = health;
+    this.#home = home;
     this.#clock = clock;
     this.#openedMs = clock.monotonicMs();
     this.#scanDueMs = this.#openedMs + firstScanMs + database.log.fileBytes() / scanBytesPerMs;
@@ -97,7 +101,7 @@ export class Upkeep {
     if (!log.isAttached()) return;
     if (nowMs - this.#openedMs >= upkeepLimits.reopenedMs) this.#health.end('reopened');
     log.checkpointIfLong();
-    const dueMs = Math.max(this.#scanDueMs, scansDueMs.get(this.#clock) ?? 0);
+    const dueMs = Math.max(this.#scanDueMs, this.#home.scanDueMs ?? 0);
     if (nowMs >= dueMs && !this.#health.isDamaged) void this.#scan(nowMs);
   }
 
@@ -106,7 +110,7 @@ export class Upkeep {
     const { connection, log, files } = this.#database;
     const { scanRestFactor, scanPauseMs, tickMs } = upkeepLimits;
     const restMs = (): number => scanRestFactor * (this.#clock.monotonicMs() - sinceMs);
-    scansDueMs.set(this.#clock, Number.POSITIVE_INFINITY);
+    this.#home.scanDueMs = Number.POSITIVE_INFINITY;
     try {
       if (this.#tables.length === 0) {
         const sql = "SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage > 0";
@@ -121,7 +125,7 @@ export class Upkeep {
       this.#noteError(error);
     }
     const nowMs = this.#clock.monotonicMs();
-    scansDueMs.set(this.#clock, nowMs + restMs());
+    this.#home.scanDueMs = nowMs + restMs();
     if (this.#tables.length === 0) this.#scanDueMs = nowMs + scanPauseMs;
   }
 

@@ -11,6 +11,7 @@ import {
   type ServerHttp2Stream,
 } from 'node:http2';
 import type { Socket } from 'node:net';
+import { notesOf } from '../base/error-notes.ts';
 import type { HttpRequest, HttpResponse } from '../net/index.ts';
 import type { Endpoint, NodeId } from '../ports/transport.ts';
 import { type LoadedCalls, loadedCalls } from './calls/call-loader.ts';
@@ -24,7 +25,6 @@ import { type Listener, openListener } from './inbound/listener.ts';
 import { PeerGate } from './inbound/peer-gate.ts';
 import { isPeerRoute, RestHandler } from './rest/rest-handler.ts';
 import type { NetworkNode } from './shared/network-node.ts';
-import { unansweredMessage } from './shared/session-monitor.ts';
 
 /** Codes with which Node.js ends a session that violates HTTP/2, once or too often. */
 const brokenRuleCodes: ReadonlySet<string> = new Set([
@@ -112,7 +112,7 @@ export class NetworkServer {
       if (brokenRuleCodes.has(code)) this.#gate.countMalformed(undefined, error.message);
       // A session that broke the rules of HTTP/2 can end this way too, because Node.js sends GOAWAY
       // and waits for an answer.
-      else if (error.message === unansweredMessage) this.#node.counters.connectionsDropped += 1;
+      else if (notesOf(error).isUnanswered) this.#node.counters.connectionsDropped += 1;
     });
     this.#node.sessions.add(session, this.#listener.connectionOf(session));
   }

@@ -155,6 +155,8 @@ export interface StoreHome {
   readonly logIds: string[];
   /** The stores that may have open files. */
   readonly stores: Set<OwnStore>;
+  /** When the next store may be scanned for damage. They take turns, to spare the disk. */
+  scanDueMs?: number;
   /**
    * Tells the node a store's worst trouble, or that it has none any more. A store calls this before
    * it throws the error of that trouble. The node sets it before any store is used.

@@ -184,6 +184,7 @@ clusterTest('a read that meets a restore sees the whole new state', scores, asyn
     keysOf: () => assert.fail(),
     metering: undefined as never,
     life: undefined as never,
+    parts: new Map(),
     indexOf: () => 1,
   };
   const { promise: released, resolve: release } = Promise.withResolvers<void>();

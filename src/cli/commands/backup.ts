@@ -6,7 +6,8 @@ import { mkdir } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { must } from '../../base/assert.ts';
-import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import { notesOf } from '../../base/error-notes.ts';
+import { invalidOption, isKommanderError, KommanderError } from '../../base/errors.ts';
 import { developmentId } from '../../base/node-limits.ts';
 import { messageOf } from '../../base/thrown.ts';
 import { usageError } from '../../base/usage-error.ts';
@@ -123,11 +124,11 @@ function namingFlags<Flags>(
 ): typeof action {
   return (flags, command) =>
     action(flags, command).catch((error: unknown) => {
-      if (
-        isKommanderError(error, 'INVALID_OPTION') &&
-        command.options.some((each) => each.name() === error.details.option)
-      )
-        error.message = error.message.replace(/^option /, '--');
+      if (!isKommanderError(error, 'INVALID_OPTION')) throw error;
+      const flag = command.options.find((each) => each.name() === error.details.option);
+      const { ofOption } = notesOf(error);
+      if (flag !== undefined && ofOption !== undefined)
+        error.message = `--${flag.name()}${ofOption}`;
       throw error;
     });
 }
@@ -282,7 +283,7 @@ async function runRestore(
     }),
   ).catch((error: unknown) => {
     if (isKommanderError(error, 'INVALID_OPTION') && error.details.option === 'at')
-      error.message = `${error.message}\n${understood}`.trimEnd();
+      throw invalidOption('at', `${notesOf(error).ofOption}\n${understood}`.trim());
     throw error;
   });
   if (isSingle && !readOnly && data !== undefined) await markAsCopy(data);

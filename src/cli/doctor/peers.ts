@@ -1,6 +1,7 @@
 // Judges what other nodes replied: whether they are reached and accept the credentials, their
 // clocks and their releases.
 
+import { notesOf } from '../../base/error-notes.ts';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import { portAdvice } from '../../base/http-errors.ts';
 import { ownGeneration, releaseVersion } from '../../base/release.ts';
@@ -77,9 +78,10 @@ function judgeReply(
 /** Silence is only a warning: one node has to start first. */
 function judgeError(
   { security }: ServeOptions,
-  { code, message }: KommanderError,
+  error: KommanderError,
   hasMajority: boolean,
 ): Check {
+  const { code, message } = error;
   if (code === 'PROTOCOL_VERSION') return warning('peers', message);
   if (code === 'NOT_AUTHENTICATED' || code === 'WRONG_CERTIFICATE') {
     const more =
@@ -92,12 +94,9 @@ function judgeError(
       );
     return failed('peers', message, `Compare --security${more} on both nodes.`);
   }
-  if (message.endsWith(portAdvice))
-    return failed(
-      'peers',
-      message.replace(`; ${portAdvice}`, ''),
-      `Something listens there: ${portAdvice}.`,
-    );
+  const { ofWrongPort } = notesOf(error);
+  if (ofWrongPort !== undefined)
+    return failed('peers', ofWrongPort, `Something listens there: ${portAdvice}.`);
   return warning(
     'peers',
     message,

@@ -6,6 +6,7 @@ import {
   isKommanderError,
   KommanderError,
   onAbort,
+  type Parts,
   type ReadOptions,
   type WaitOptions,
   waitUnless,
@@ -87,6 +88,8 @@ export interface Context extends Link {
   writeCount: number;
   /** Stops the background work, such as schedules. Closing waits for each before it ends calls. */
   readonly stops: Set<() => Promise<void>>;
+  /** What single recipes keep, such as the pushes that are being gathered. */
+  readonly parts: Parts;
 }
 
 export interface Waiter {
@@ -125,6 +128,7 @@ export function newContext<Own extends Link>(link: Own, closed: AbortSignal): Ow
     takingCounts: new Map(),
     writeCount: 0,
     stops: new Set(),
+    parts: new Map(),
   };
 }
 

@@ -5,7 +5,7 @@
 import type { Context, RecipeWriteOptions } from '../calls/context.ts';
 import { ask, dated, ignoreFailure, send, writeOptions } from '../calls/context.ts';
 import { switched } from '../calls/switching.ts';
-import { isJson, isKommanderError } from '../library.ts';
+import { isJson, isKommanderError, partOf } from '../library.ts';
 import { anOption, optionsCheck } from '../operation.ts';
 import type { NewJob, Pushed, Settings } from './adding.ts';
 import { add, addAll, addLimits, push } from './adding.ts';
@@ -26,7 +26,6 @@ interface Gathered {
 }
 
 const askGapMs = 1_000;
-const pushesOf = new WeakMap<Context, Pushes>();
 const checkOptions = optionsCheck({
   ...writeOptions,
   delayMs: anOption,
@@ -41,7 +40,7 @@ export async function pushJob(context: Context, job: Pushed, given?: PushOptions
   const { delayMs, uniqueId, attempts, backoffMs, ...limits } = given ?? {};
   const isPlain = [delayMs, uniqueId, attempts, backoffMs].every((each) => each === undefined);
   const settings = isPlain ? undefined : { delayMs, uniqueId, attempts, backoffMs };
-  const pushes = pushesOf.get(context) ?? newPushes(context);
+  const pushes = partOf(context, newPushes);
   const { name, value } = job;
   if (context.writeCount > 0 && Object.keys(limits).length === 0) {
     if (!pushes.isSwitched) learnOfSwitch(context, pushes, name).catch(ignoreFailure);
@@ -82,10 +81,8 @@ async function pushAlone(
   }
 }
 
-function newPushes(context: Context): Pushes {
-  const pushes = { gathered: new Map<string, Gathered>(), isSwitched: false, askedMs: -Infinity };
-  pushesOf.set(context, pushes);
-  return pushes;
+function newPushes(): Pushes {
+  return { gathered: new Map(), isSwitched: false, askedMs: -Infinity };
 }
 
 async function learnOfSwitch(context: Context, pushes: Pushes, name: string): Promise<void> {

@@ -1,10 +1,11 @@
 // A migration as a list of stages: for each version its `migrate`, and then the checks of what that
 // has left. The node's own thread runs them here, and a process in `remote.ts`.
 
+import { notesOf } from '../../base/error-notes.ts';
 import { reasonOf } from '../../typed/commands/thrown.ts';
 import type { Sources } from '../../typed/service/store.ts';
 import type { Database } from '../api.ts';
-import { type Connection, failedStatements } from '../connection.ts';
+import type { Connection } from '../connection.ts';
 import { databaseOf } from '../database.ts';
 import { shownSql } from '../sql.ts';
 import { Changes } from './changes.ts';
@@ -74,7 +75,7 @@ export function runStages(
       }
     }
   } catch (cause) {
-    const sql = failedStatements.get(cause as object);
+    const sql = notesOf(cause).statement;
     throw sql === undefined ? cause : statementFailed(sql, cause);
   }
 }

@@ -1,10 +1,10 @@
 // Finds what a statement needs of each partition, so that it can run once on the rows of all. It
 // may ask for too much, but never for too little: a name counts wherever it stands.
 
-import { Connection } from '../connection.ts';
 import { rowidNames } from '../ranges.ts';
 import type { Schema, Table } from '../schema.ts';
 import { quoted, statementsOf, type Token, wordOf } from '../sql.ts';
+import { describeColumns } from './columns.ts';
 import { clausesOf, isNamed, isOneTable, isSign } from './statements.ts';
 
 /** The needed columns of one table. */
@@ -125,18 +125,15 @@ function singleTableOf(
   return { table, selectsOf: isDrawn ? () => [] : selectsOf };
 }
 
+/** A cache: the tables of a schema never change. */
 const knownColumns = new WeakMap<Table, readonly Column[]>();
 
 /** With the generated ones. Only an index tells the collation of a column. */
-export function columnsOf({ definitions }: Schema, table: Table): readonly Column[] {
+export function columnsOf(schema: Schema, table: Table): readonly Column[] {
   const known = knownColumns.get(table);
   if (known !== undefined) return known;
-  const connection = new Connection(':memory:');
-  try {
-    const { raw } = connection;
-    raw.exec(definitions.get(table.name.replace(/[A-Z]/g, (it) => it.toLowerCase())) ?? '');
+  return describeColumns(schema, table, (found, raw) => {
     const isStrict = raw.prepare('SELECT strict FROM pragma_table_list(?)').get(table.name)?.strict;
-    const found = raw.prepare('SELECT name, type FROM pragma_table_xinfo(?)').all(table.name);
     const list = found.map(({ name }) => quoted(name as string));
     raw.exec(`CREATE INDEX _kommander_all ON ${quoted(table.name)} (${list.join()})`);
     const parts = raw.prepare("SELECT coll FROM pragma_index_xinfo('_kommander_all')").all();
@@ -149,7 +146,5 @@ export function columnsOf({ definitions }: Schema, table: Table): readonly Colum
     });
     knownColumns.set(table, columns);
     return columns;
-  } finally {
-    connection.close();
-  }
+  });
 }

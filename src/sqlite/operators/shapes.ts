@@ -2,23 +2,21 @@
 
 import type { ColumnShape, TableShape } from '../../typed/service/tables.ts';
 import type { Version } from '../../typed/service/versions.ts';
-import { Connection } from '../connection.ts';
 import { schemaOf } from '../schema.ts';
 import { quoted } from '../sql.ts';
+import { describeColumns, lowerCase } from './columns.ts';
 import { refusal } from './statements.ts';
 
 /** @throws REQUEST_REFUSED there is no such table */
 export function shapeOf(version: Version, wanted: string): TableShape {
-  const { tables, definitions } = schemaOf(version);
+  const schema = schemaOf(version);
+  const { tables } = schema;
   const table = tables.find(({ name }) => lowerCase(name) === lowerCase(wanted));
   if (table === undefined)
     throw refusal(
       `there is no table ${JSON.stringify(wanted)}; the tables are ${tables.map(({ name }) => name).join(', ')}`,
     );
-  const connection = new Connection(':memory:');
-  try {
-    connection.raw.exec(definitions.get(lowerCase(table.name)) ?? '');
-    const found = connection.raw.prepare('SELECT * FROM pragma_table_xinfo(?)').all(table.name);
+  return describeColumns(schema, table, (found) => {
     const primaryCount = found.filter(({ pk }) => pk !== 0).length;
     const columns = found.map((column): ColumnShape => {
       const type = String(column.type).toUpperCase();
@@ -35,9 +33,7 @@ export function shapeOf(version: Version, wanted: string): TableShape {
     });
     const key = columns.find(({ name }) => quoted(name) === table.key)?.name ?? null;
     return { name: table.name, columns, key };
-  } finally {
-    connection.close();
-  }
+  });
 }
 
 /** Follows SQLite's rules for the affinity of a declared type, in their order. */
@@ -49,9 +45,4 @@ function kindOf(type: string): ColumnShape['kind'] {
   if (type.includes('BOOL')) return 'integer';
   // Such types as DATE and JSON have a numeric affinity too, but hold texts.
   return /NUM|DEC/.test(type) ? 'real' : 'any';
-}
-
-/** SQLite ignores the case of ASCII letters only. */
-function lowerCase(name: string): string {
-  return name.replace(/[A-Z]/g, (letter) => letter.toLowerCase());
 }

@@ -1,9 +1,17 @@
 // Checks the statement of an operator, and divides it into its clauses. SQLite has the last word on
 // whether it is valid.
 
+import { notesOf } from '../../base/error-notes.ts';
 import { KommanderError } from '../../base/errors.ts';
 import { reasonOf } from '../../typed/commands/thrown.ts';
-import { checkAllowed, type SqlStatement, statementsOf, type Token, wordOf } from '../sql.ts';
+import {
+  checkAllowed,
+  refusedKind,
+  type SqlStatement,
+  statementsOf,
+  type Token,
+  wordOf,
+} from '../sql.ts';
 
 /** Tokens that follow each other, and their text without the comments after it. */
 export interface Clause {
@@ -34,8 +42,10 @@ export function statementIn(sql: string): SqlStatement {
     if (odd === undefined) return first;
     throw new Error(`${JSON.stringify(odd.value)} has no value here; write the value itself`);
   } catch (error) {
-    const advice = '$&; an operator may run SELECT, and with --write INSERT, UPDATE and DELETE';
-    throw refusal(reasonOf(error).replace(/this kind of statement/, advice));
+    const { ofRefusedKind: shown } = notesOf(error);
+    if (shown === undefined) throw refusal(reasonOf(error));
+    const advice = 'an operator may run SELECT, and with --write INSERT, UPDATE and DELETE';
+    throw refusal(`${refusedKind}; ${advice}: ${shown}`);
   }
 }
 

@@ -5,6 +5,7 @@
 import { inspect } from 'node:util';
 import { must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
+import type { Parts } from '../../base/parts.ts';
 import type { Random } from '../../base/random.ts';
 import type { Layers } from '../../node/layers.ts';
 import type { KommanderNode } from '../../node/shared/api/node.ts';
@@ -203,6 +204,8 @@ export interface World {
   readonly fleet: Fleet | undefined;
   /** Undefined unless the partitions change in this run. */
   readonly ranges: Ranges | undefined;
+  /** What single checks remember between two steps. */
+  readonly parts: Parts;
   /** Undefined without a model. */
   play: Play | undefined;
   readonly random: Random;

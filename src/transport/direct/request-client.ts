@@ -3,6 +3,7 @@
 // repeats its request until it is answered.
 
 import type { ClientHttp2Session, IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2';
+import { withNotes } from '../../base/error-notes.ts';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import { portAdvice } from '../../base/http-errors.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -211,5 +212,9 @@ function explained(endpoint: Endpoint, error: Error): KommanderError {
     );
   }
   if (isKommanderError(error) && code !== 'MALFORMED_MESSAGE') return error;
-  return unanswered(endpoint, unreachedCodes.test(code) ? reason : `${reason}; ${portAdvice}`);
+  const plain = unanswered(endpoint, reason);
+  if (unreachedCodes.test(code)) return plain;
+  return withNotes(unanswered(endpoint, `${reason}; ${portAdvice}`), {
+    ofWrongPort: plain.message,
+  });
 }

@@ -3,7 +3,6 @@
 // and disconnected.
 
 import {
-  type Http2Session,
   constants as http2Constants,
   type IncomingHttpHeaders,
   type ServerHttp2Stream,
@@ -43,8 +42,6 @@ const proofMessageBytesMax = 64;
  * ended.
  */
 const sessionStreamsMax = 4;
-/** Open streams of frames, by connection. */
-const streamCounts: WeakMap<Http2Session, number> = new WeakMap();
 
 /** One stream, from its handshake to its end. */
 interface PeerStream {
@@ -79,7 +76,7 @@ export function takeGrpcStream(
   answer(call);
   const { secrets } = gate.node.security;
   try {
-    countStream(stream);
+    countStream(gate, stream);
     const handshake = readHandshake(headers);
     if (secrets === undefined) judge(call, handshake);
     else ask(call, new Challenge(sessionOf(stream), handshake, readNonce(headers)));
@@ -90,7 +87,7 @@ export function takeGrpcStream(
 }
 
 /** @throws MALFORMED_MESSAGE the connection has too many streams */
-function countStream(stream: ServerHttp2Stream): void {
+function countStream({ streamCounts }: PeerGate, stream: ServerHttp2Stream): void {
   const session = sessionOf(stream);
   const change = (by: number): number => {
     const count = (streamCounts.get(session) ?? 0) + by;

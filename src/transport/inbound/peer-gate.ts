@@ -25,6 +25,8 @@ export class PeerGate {
   readonly node: NetworkNode;
   readonly decoder: FrameDecoder = new FrameDecoder();
   readonly lanes: InboundLanes;
+  /** Open gRPC streams of frames, by connection. */
+  readonly streamCounts: WeakMap<Http2Session, number> = new WeakMap();
   readonly #options: PeerGateOptions;
   /** Sessions that are being closed. */
   readonly #closing: WeakSet<Http2Session> = new WeakSet();

@@ -6,12 +6,13 @@
 
 import type { Http2Session, Http2Stream } from 'node:http2';
 import type { Socket } from 'node:net';
+import { withNotes } from '../../base/error-notes.ts';
 import type { Clock, Timer } from '../../ports/clock.ts';
 
 /** Unanswered PINGs after which a session is closed. */
 const unansweredMax = 3;
 /** The error message of such a session. */
-export const unansweredMessage: string = `${unansweredMax} PINGs are unanswered`;
+const unansweredMessage = `${unansweredMax} PINGs are unanswered`;
 /**
  * Turns without a stream after which an inbound session is closed. Most clients and proxies keep
  * idle ones for a minute.
@@ -103,7 +104,7 @@ export class SessionMonitor {
     // After a pause, timers run before input is read: the answers may be there, and get one more
     // turn.
     if (watched.unansweredCount >= unansweredMax + Number(isLate)) {
-      session.destroy(new Error(unansweredMessage));
+      session.destroy(withNotes(new Error(unansweredMessage), { isUnanswered: true }));
       return;
     }
     if (watched.streamCount === 0) watched.idleTurns += 1;

@@ -2,12 +2,12 @@
 // whatever a schema does to one node, it would do to the next one, and again after every restart.
 
 import v8 from 'node:v8';
-import { type Context, createContext, Script } from 'node:vm';
 import type { Schema } from '../../base/operation-types.ts';
 import { isObject } from '../../base/plain-object.ts';
 import type { Timer } from '../../ports/clock.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { propertyOf } from './thrown.ts';
+import { tryInTime } from './time-limit.ts';
 
 /** For so long after guarded work has made a promise, those that follow from it are handled too. */
 const lingerMs = 10_000;
@@ -71,9 +71,8 @@ class RejectionGuard {
   }
 }
 
-/** Hooks belong to the thread, so all replicas share one guard, and one context for time limits. */
+/** Hooks belong to the thread, so all replicas share one guard. */
 const guard = new RejectionGuard();
-let caller: { readonly script: Script; readonly context: Context } | undefined;
 
 /** The objects of one schema that are searched for the application's functions. */
 const searchedCountMax = 10_000;
@@ -117,23 +116,7 @@ export function withRejectionsHandled<Result>(work: () => Result): Result {
   return guard.run(work);
 }
 
-/**
- * Runs `work`, which V8 breaks off after so many milliseconds, and whose promises may be rejected
- * unhandled. The time limit costs a thread, about 0.2 ms. Throws what `work` throws.
- *
- * @returns whether it has finished
- */
+/** As `tryInTime`, for work whose promises may be rejected unhandled. */
 export function tryContained(timeoutMs: number, work: () => void): boolean {
-  caller ??= { script: new Script('work()'), context: createContext() };
-  const { script, context } = caller;
-  context.work = work;
-  try {
-    guard.run(() => void script.runInContext(context, { timeout: timeoutMs }));
-    return true;
-  } catch (error) {
-    if (propertyOf(error, 'code') === 'ERR_SCRIPT_EXECUTION_TIMEOUT') return false;
-    throw error;
-  } finally {
-    context.work = undefined;
-  }
+  return guard.run(() => tryInTime(timeoutMs, work));
 }

@@ -11,11 +11,12 @@ import {
   mergedHeader,
   splitHeader,
 } from '../service/header.ts';
-import type { Timer } from '../service/store.ts';
+import type { JournalRecord, Timer } from '../service/store.ts';
 import { migrateTimers } from '../service/timer-migration.ts';
 import { type Version, type Versions, versionAt, versionsBetween } from '../service/versions.ts';
 import { JournalList } from './journal-list.ts';
 import { mapsOf, rangesOf } from './keyed.ts';
+import type { HeapTimer } from './timer-heap.ts';
 import { isBefore, TimerHeap } from './timer-heap.ts';
 
 export interface Contents {
@@ -23,6 +24,15 @@ export interface Contents {
   readonly header: Header;
   readonly timers: TimerHeap;
   readonly journal: JournalList;
+  /** Made when it is first needed. */
+  kept?: Kept;
+}
+
+/** The first section of a snapshot. */
+export interface Kept {
+  readonly header: Header;
+  readonly timers: HeapTimer[];
+  readonly journal: JournalRecord[];
 }
 
 export function contentsOf(state: object, header: Header = firstHeader()): Contents {

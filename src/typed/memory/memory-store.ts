@@ -17,7 +17,7 @@ import { finishedInTurns, lettingGo, type Steps } from '../data/steps.ts';
 import type { Instance } from '../instance.ts';
 import { checkCode } from '../service/code-ids.ts';
 import { checkedHeader, firstHeader, type Header } from '../service/header.ts';
-import type { JournalRecord, ServiceStore, StoreMethods } from '../service/store.ts';
+import type { ServiceStore, StoreMethods } from '../service/store.ts';
 import {
   otherKind,
   type Version,
@@ -33,6 +33,7 @@ import {
   tableStore,
 } from '../state/state-store.ts';
 import { capturing } from './capturing.ts';
+import type { Kept } from './contents.ts';
 import {
   type Contents,
   contentsOf,
@@ -45,14 +46,7 @@ import {
 import { JournalList } from './journal-list.ts';
 import { rangesOf } from './keyed.ts';
 import { encodeSections, type Pieces, readSections } from './sections.ts';
-import { type HeapTimer, TimerHeap } from './timer-heap.ts';
-
-/** The first section of a snapshot. */
-interface Kept {
-  readonly header: Header;
-  readonly timers: HeapTimer[];
-  readonly journal: JournalRecord[];
-}
+import { TimerHeap } from './timer-heap.ts';
 
 /** The present contents, captured. */
 interface Captured {
@@ -320,13 +314,10 @@ function statesOf({ definition: { stateCodec, compare } }: Version): StateStore<
 }
 
 /** Estimates of the heap are remembered by object, so the same contents must give the same one. */
-const keptViews = new WeakMap<Contents, Kept>();
-
 function keptOf(contents: Contents): Kept {
   const { header, timers, journal } = contents;
-  const kept = keptViews.get(contents) ?? { header, timers: timers.heap, journal: journal.records };
-  keptViews.set(contents, kept);
-  return kept;
+  contents.kept ??= { header, timers: timers.heap, journal: journal.records };
+  return contents.kept;
 }
 
 function* joined(first: Iterable<Uint8Array>, second: Iterable<Uint8Array>): Steps {

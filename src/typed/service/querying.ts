@@ -1,10 +1,10 @@
 // Runs one of the application's queries, and sorts out how it has ended: with an answer, a refusal
 // or a bug. The node is told of a bug, and of a query that has held the event loop for long.
 
-import { type Context, createContext, Script } from 'node:vm';
+import { must } from '../../base/assert.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import type { Operation } from '../commands/operations.ts';
-import { propertyOf } from '../commands/thrown.ts';
+import { tryInTime } from '../commands/time-limit.ts';
 import { NotDataError } from '../data/rows.ts';
 import type { Answer, QueryLimits } from '../instance.ts';
 import type { Replica } from './applying.ts';
@@ -129,29 +129,19 @@ class Job<Result> implements QueryJob<Outcome> {
 /** After a brief run has failed, those of the same name are refused for this time. */
 const refusedBriefMs = 5_000;
 
-/** Of the whole process, like its event loop. */
-let brevity:
-  | { readonly script: Script; readonly context: Context; readonly failedMs: Map<string, number> }
-  | undefined;
+/** When a brief run of each name has last failed. Of the whole thread, like its event loop. */
+const briefFailuresMs = new Map<string, number>();
 
-/**
- * Only `node:vm` can end JavaScript that runs for too long. A query changes nothing, so it may end
- * anywhere. This starts a thread, and is too costly for every query.
- */
+/** A query changes nothing, so it may end anywhere. The limit is too costly for every query. */
 function briefly(query: NamedQuery, read: () => Outcome): Outcome {
-  brevity ??= { script: new Script('read()'), context: createContext(), failedMs: new Map() };
-  const { script, context, failedMs } = brevity;
   // Many brief runs in a row would hold the node as one long run does.
-  if (systemClock.monotonicMs() - (failedMs.get(query.name) ?? -Infinity) < refusedBriefMs)
+  if (systemClock.monotonicMs() - (briefFailuresMs.get(query.name) ?? -Infinity) < refusedBriefMs)
     throw queryNotBrief(query);
-  context.read = read;
-  try {
-    return script.runInContext(context, { timeout: briefMs }) as Outcome;
-  } catch (error) {
-    if (propertyOf(error, 'code') !== 'ERR_SCRIPT_EXECUTION_TIMEOUT') throw error;
-    failedMs.set(query.name, systemClock.monotonicMs());
-    throw queryNotBrief(query);
-  } finally {
-    context.read = undefined;
-  }
+  let outcome: Outcome | undefined;
+  const hasFinished = tryInTime(briefMs, () => {
+    outcome = read();
+  });
+  if (hasFinished) return must(outcome, 'a query that has finished has an outcome');
+  briefFailuresMs.set(query.name, systemClock.monotonicMs());
+  throw queryNotBrief(query);
 }

@@ -184,6 +184,7 @@ export function nodeProxy(parts: Parts): KommanderNode {
     indexOf: (id) => replicaOf(id).index,
     timing: { clock: settings.clock, attemptMs: settings.proposalTimeoutMs },
     life,
+    parts: new Map(),
     metering: parts.metering,
     awaitEntry: (...given) => thread.call('awaitEntry', given),
     keysOf: keysByMachine({

@@ -83,8 +83,6 @@ export interface Statement extends SqlReading {
   readonly ranges: readonly MachineRange[];
 }
 
-const runningCounts = new WeakMap<Served, number>();
-
 /** The answer has a line with the names of the columns, and then one for each row. */
 export async function selectRows(served: Served, context: HttpContext): Promise<Answer> {
   const asked = await optionsOf(context, { ...fields, eachPartition: someFlag }, bodyBytesMax);
@@ -150,13 +148,13 @@ export async function withStatement(
       'service',
       `"${asked.service}" keeps its state in memory, and has no tables; use kommander inspect`,
     );
-  const runningCount = runningCounts.get(served) ?? 0;
+  const runningCount = served.statementCount ?? 0;
   if (runningCount >= statementsMax)
     throw new KommanderError(
       `${statementsMax} statements run through this node, the maximum; try again when one has ended`,
       { code: 'QUEUE_FULL' },
     );
-  runningCounts.set(served, runningCount + 1);
+  served.statementCount = runningCount + 1;
   const signal = AbortSignal.any([asked.signal, closing]);
   const deadlineMs = clock.monotonicMs() + (asked.timeoutMs ?? 30_000);
   const time = {
@@ -180,7 +178,7 @@ export async function withStatement(
       }
     }
   } finally {
-    runningCounts.set(served, (runningCounts.get(served) ?? 1) - 1);
+    served.statementCount = (served.statementCount ?? 1) - 1;
   }
 }
 

@@ -4,6 +4,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { isBlockedSwitch, KommanderError } from '../../../base/errors.ts';
 import { settingsOf } from '../../../base/option-table.ts';
+import { partOf } from '../../../base/parts.ts';
 import { pacedTurns } from '../../../base/sleep.ts';
 import { isThenable } from '../../../base/thenables.ts';
 import type { Parsed } from '../../../typed/commands/schema.ts';
@@ -71,14 +72,13 @@ interface Reads {
   readonly queue: Set<() => void>;
 }
 
-const byAccess = new WeakMap<ServiceAccess, LiveQueries>();
+const newLiveQueries = (access: ServiceAccess): LiveQueries => new LiveQueries(access);
 
 /** As `LiveMethod.live`. Its third argument is the input, if the schema has been run already. */
 export function liveOf(
   method: Method,
 ): (given: unknown, options?: LiveOptions, checked?: Parsed) => AsyncGenerator<unknown, void> {
-  const queries = byAccess.get(method.access) ?? new LiveQueries(method.access);
-  byAccess.set(method.access, queries);
+  const queries = partOf(method.access, newLiveQueries);
   return (given, options, checked) =>
     queries.open((limits) => questionOf(method, { given, checked }, limits), options);
 }

@@ -2,6 +2,7 @@
 // that falls behind goes on alone, and joins others again wherever it meets them.
 
 import type { Spans } from '../../../base/hash-spans.ts';
+import { partOf } from '../../../base/parts.ts';
 import type { JournalRecord } from '../../../typed/service/store.ts';
 import type { Wait } from '../../shared/index.ts';
 import { aborted, waited } from '../../shared/index.ts';
@@ -37,7 +38,8 @@ export type Steps = (
   onWait: (cursorNow: (() => string) | undefined) => void,
 ) => AsyncGenerator<Step, never>;
 
-const readingsByAccess = new WeakMap<ServiceAccess, Map<string, Reading>>();
+/** The readings of one service on one node, by the names of their places. */
+const newReadings = (): Map<string, Reading> => new Map();
 
 export async function* sharedItems(
   access: ServiceAccess,
@@ -45,8 +47,7 @@ export async function* sharedItems(
   first: Place,
   steps: Steps,
 ): AsyncGenerator<object, never> {
-  const readings = readingsByAccess.get(access) ?? new Map<string, Reading>();
-  readingsByAccess.set(access, readings);
+  const readings = partOf(access, newReadings);
   let [place, cursor] = [first, first.cursor];
   let held: Reading | undefined;
   let isWaiting = false;

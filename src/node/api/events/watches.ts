@@ -3,6 +3,7 @@
 // keys (docs/internals/sessions-and-feeds.md#live-queries).
 
 import { KommanderError } from '../../../base/errors.ts';
+import { partOf } from '../../../base/parts.ts';
 import { watch } from '../../../base/thenables.ts';
 import type { Timer } from '../../../ports/clock.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -58,13 +59,13 @@ interface Sweep {
   timer: Timer | undefined;
 }
 
-const watchesByAccess = new WeakMap<ServiceAccess, Map<string, Watch>>();
+/** The watches of one service on one node, by partition and version of its range. */
+const newWatches = (): Map<string, Watch> => new Map();
 let logCount = 0;
 
 /** The machine's partitions must exist. */
 export function watchFor(access: ServiceAccess, { key, isExact, onChange }: Interest): Watching {
-  const open = watchesByAccess.get(access) ?? new Map<string, Watch>();
-  watchesByAccess.set(access, open);
+  const open = partOf(access, newWatches);
   const hash = key === undefined ? undefined : access.keys.hashOf(key);
   const watches = access.keys
     .ranges()

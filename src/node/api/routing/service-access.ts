@@ -2,6 +2,7 @@
 // their key finds the partition.
 
 import { invalidArgument } from '../../../base/errors.ts';
+import { type Parts, partOf } from '../../../base/parts.ts';
 import { isThenable } from '../../../base/thenables.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Call } from '../../../typed/call.ts';
@@ -31,6 +32,10 @@ export interface ServiceAccess {
   /** The version that each partition was last seen in. No partition goes back. */
   readonly reached: Map<PartitionId, number>;
   readonly firstCalls: FirstCalls;
+  /** What subscriptions and live queries share. */
+  readonly parts: Parts;
+  /** The result of `node.service`, once it was called. */
+  handle: object | undefined;
 }
 
 export interface Method {
@@ -51,28 +56,32 @@ export interface Method {
 
 type Partitioned = Pick<Route, 'partitionId'>;
 
-const accesses = new WeakMap<Owner, WeakMap<object, ServiceAccess>>();
-
 /** @throws INVALID_ARGUMENT */
 export function accessTo(owner: Owner, machine: unknown): ServiceAccess {
-  const ofOwner = accesses.get(owner) ?? new WeakMap<object, ServiceAccess>();
-  const known = ofOwner.get(machine as object);
+  const accesses = partOf(owner, newAccesses);
+  const known = accesses.get(machine as object);
   if (known !== undefined) return known;
   const { definition } = Object(machine) as { readonly definition?: AnyDefinition };
   if (definition?.commands === undefined)
     throw invalidArgument('machine', 'the machine must be a result of defineMachine with commands');
   const keys = owner.keysOf(machine as object);
   const versions = versionsOf(keys.frozen ?? definition);
-  const access = {
+  const access: ServiceAccess = {
     owner,
     machine: machine as object,
     keys,
     versions,
     firstCalls: new FirstCalls(owner, keys, versions),
-    reached: new Map<PartitionId, number>(),
+    reached: new Map(),
+    parts: new Map(),
+    handle: undefined,
   };
-  accesses.set(owner, ofOwner.set(machine as object, access));
+  accesses.set(machine as object, access);
   return access;
+}
+
+function newAccesses(): WeakMap<object, ServiceAccess> {
+  return new WeakMap();
 }
 
 export function methodsOf(access: ServiceAccess, kind: Method['kind']): Method[] {

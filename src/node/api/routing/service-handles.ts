@@ -8,8 +8,8 @@ import { read } from './queries.ts';
 import { accessTo, type Method, methodsOf, type ServiceAccess } from './service-access.ts';
 import type { Owner } from './typed-handles.ts';
 
-const handles = new WeakMap<ServiceAccess, object>();
-const handleAccesses = new WeakMap<object, ServiceAccess>();
+/** A hidden field of a handle. Every name could be that of a command. */
+const accessKey = Symbol('access');
 
 /** Makes `live` of a query. It is passed in, because live queries are built on this file. */
 type LiveOf = (method: Method) => unknown;
@@ -17,15 +17,14 @@ type LiveOf = (method: Method) => unknown;
 /** @throws INVALID_ARGUMENT */
 export function serviceHandle(owner: Owner, machine: unknown, liveOf: LiveOf): object {
   const access = accessTo(owner, machine);
-  const handle = handles.get(access) ?? newHandle(access, liveOf);
-  handles.set(access, handle);
-  handleAccesses.set(handle, access);
-  return handle;
+  access.handle ??= newHandle(access, liveOf);
+  return access.handle;
 }
 
 /** What is behind a result of `node.service`. */
 export function accessOf(handle: object): ServiceAccess {
-  return must(handleAccesses.get(handle), 'the handle is one of a node');
+  const { [accessKey]: access } = handle as { readonly [accessKey]?: ServiceAccess };
+  return must(access, 'the handle is one of a node');
 }
 
 function newHandle(access: ServiceAccess, liveOf: LiveOf): object {
@@ -40,7 +39,8 @@ function newHandle(access: ServiceAccess, liveOf: LiveOf): object {
     const attempt: typeof call = (given, options) => attempted(call(given, options));
     return [method.name, Object.assign(call, { attempt, live: liveOf(method) })];
   });
-  return Object.freeze(Object.fromEntries([...commands, ...queries]) as object);
+  const handle = Object.fromEntries([...commands, ...queries]) as object;
+  return Object.freeze(Object.defineProperty(handle, accessKey, { value: access }));
 }
 
 async function attempted(result: Promise<unknown>): Promise<unknown> {

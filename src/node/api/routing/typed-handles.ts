@@ -3,6 +3,7 @@
 
 import { KommanderError } from '../../../base/errors.ts';
 import { timerMsMax } from '../../../base/option-table.ts';
+import type { Parts } from '../../../base/parts.ts';
 import type { ProposalInput, StateMachine } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -55,6 +56,8 @@ export interface Owner {
   readonly timeMs: () => number;
   readonly timing: Timing;
   readonly life: Life;
+  /** What the node keeps of each service that was called. */
+  readonly parts: Parts;
   readonly metering: Metering;
   /** Waits until some replica has applied this entry. @throws as `entries` */
   readonly awaitEntry: (id: PartitionId, index: LogIndex, options: WaitOptions) => Promise<void>;

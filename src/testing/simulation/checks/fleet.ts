@@ -3,6 +3,7 @@
 // none for nodes that were removed.
 
 import { isDeepStrictEqual } from 'node:util';
+import { partOf } from '../../../base/parts.ts';
 import { isRetired } from '../../../cluster/partition-map.ts';
 import { isRemoved, memberNamed, type Roster, type RosterMember } from '../../../cluster/roster.ts';
 import type { Layers } from '../../../node/layers.ts';
@@ -32,7 +33,7 @@ export function checkFleetNode(world: World, seat: Seat, host: Layers): void {
     if (isGone(world, partitionId)) fleet.configurations.delete(partitionId);
   }
   for (const roster of [host.control.system.state, host.cluster.roster]) {
-    if (!checkedRosters.has(roster)) checkRoster(world, seat, roster);
+    if (!partOf(world, newCheckedRosters).has(roster)) checkRoster(world, seat, roster);
   }
   noteSilence(world, host);
   for (const partition of host.replicas.partitions.values()) checkConfiguration(world, partition);
@@ -43,7 +44,7 @@ function isGone({ ranges }: World, partitionId: PartitionId): boolean {
 }
 
 /** Rosters are immutable, so each roster is compared only once. */
-const checkedRosters = new WeakSet<Roster>();
+const newCheckedRosters = (): WeakSet<Roster> => new WeakSet();
 
 const idRule = 'A replica id is never used again';
 
@@ -58,7 +59,7 @@ function checkDisk({ disks }: Fleet, seat: Seat, host: Layers): void {
 function checkRoster(world: World, seat: Seat, roster: Roster): void {
   const fleet = fleetOf(world);
   const { version, members, removedIdMax } = roster;
-  checkedRosters.add(roster);
+  partOf(world, newCheckedRosters).add(roster);
   const known = fleet.rosters.get(version) ?? roster;
   fleet.rosters.set(version, known);
   // Readmissions change a roster of version 0 without raising its version.

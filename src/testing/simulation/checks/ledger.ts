@@ -2,6 +2,7 @@
 // number is bounded, and they expire in the end.
 
 import { crc32 } from 'node:zlib';
+import { partOf } from '../../../base/parts.ts';
 import { receiptsOf } from '../../../node/replica/ledger/bookkeeping.ts';
 import { isInUse, keyPrefix, type Ledger } from '../../../node/replica/state/ledger.ts';
 import type { Partition } from '../../../node/replica/state/partition.ts';
@@ -10,7 +11,8 @@ import { partitionRecord } from '../records/safety.ts';
 import { ViolationError } from '../records/violation.ts';
 import type { Life, World } from '../world.ts';
 
-const checkedIndexes = new WeakMap<Ledger, LogIndex>();
+/** The index at which each ledger of one run was last checked. */
+const newCheckedIndexes = (): WeakMap<Ledger, LogIndex> => new WeakMap();
 
 /** The end of a run waits for sessions to expire only if `sessionMs` is at most this. */
 const awaitedSessionMsMax = 3_000;
@@ -20,6 +22,7 @@ export function checkLedger(world: World, { seat }: Life, partition: Partition):
   const { id, ledger, applying, raft } = partition;
   // A restore empties the ledger before it reads the next one.
   if (applying.lastApplied < raft.log.compactedIndex) return;
+  const checkedIndexes = partOf(world, newCheckedIndexes);
   if (!isInUse(ledger) || checkedIndexes.get(ledger) === ledger.index) return;
   checkedIndexes.set(ledger, ledger.index);
   const { ledgers } = partitionRecord(world.safety, id).order;

@@ -1,6 +1,7 @@
 // Follows each replica, after every step, through the stages of splits, merges and the dropping of
 // its data. Each stage is counted, and announced to the faults that wait for it.
 
+import { partOf } from '../../../base/parts.ts';
 import { storedVersion } from '../../../node/replica/ranges/fence.ts';
 import type { Partition } from '../../../node/replica/state/partition.ts';
 import type { RangeState } from '../../../node/shared/formats/snapshot-descriptor.ts';
@@ -12,12 +13,14 @@ interface Stage {
   readonly stored: number;
 }
 
-const stages = new WeakMap<Partition, Stage>();
+/** The last stage of each replica in one run. */
+const newStages = (): WeakMap<Partition, Stage> => new WeakMap();
 
 export function noteStage(world: World, life: Life, partition: Partition): void {
   const { id: partitionId, ranging } = partition;
   const { applied, isChanging, sinceIndex } = ranging;
   const stored = storedVersion(partition);
+  const stages = partOf(world, newStages);
   const former = stages.get(partition);
   if (former?.applied === applied && former.isChanging === isChanging && former.stored === stored)
     return;

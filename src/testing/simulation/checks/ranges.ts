@@ -2,6 +2,7 @@
 // that follows its keys through every split and merge.
 
 import { isDeepStrictEqual } from 'node:util';
+import { partOf } from '../../../base/parts.ts';
 import {
   brokenRangeRuleOf,
   changeAt,
@@ -21,13 +22,14 @@ import { type Life, rangesOf, tellMoment, type World } from '../world.ts';
 import type { Count } from './tally.ts';
 
 /** Maps are immutable, so each map is compared only once. */
-const checkedMaps = new WeakSet<PartitionMap>();
+const newCheckedMaps = (): WeakSet<PartitionMap> => new WeakSet();
 
 /** Checks the map that a node routes by, and the map in its replica of partition 0. */
 export function checkMaps(world: World, life: Life): void {
   const { host, seat } = life;
   if (host === undefined) return;
   const ranges = rangesOf(world);
+  const checkedMaps = partOf(world, newCheckedMaps);
   for (const map of [host.control.system.state.map, host.cluster.map]) {
     if (checkedMaps.has(map)) continue;
     checkedMaps.add(map);

@@ -323,6 +323,7 @@ function newWorld(
     members,
     fleet,
     ranges: settings.hasRanges ? newRanges(settings) : undefined,
+    parts: new Map(),
     play: undefined,
     random: streamOf(seed, 'world'),
     makeMachine: options.stateMachine,

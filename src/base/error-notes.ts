@@ -1,0 +1,25 @@
+// What our own code needs to know of an error, and its users do not. Messages are for people and
+// may change, so nothing reads them back. A note is invisible, and stays in the error's thread.
+
+export interface ErrorNotes {
+  /** Of INVALID_OPTION: what follows the option's name, so that a flag can take its place. */
+  readonly ofOption?: string;
+  /** Something that is no node answered at an address: the message without its advice. */
+  readonly ofWrongPort?: string;
+  /** The statement of SQL that has failed, if the message does not name it. */
+  readonly statement?: string;
+  /** The statement of SQL that was refused for its kind, as the message shows it. */
+  readonly ofRefusedKind?: string;
+  /** A connection was closed because its PINGs got no answer. */
+  readonly isUnanswered?: boolean;
+}
+
+const notesKey: unique symbol = Symbol('notes');
+
+export function withNotes<Noted extends Error>(error: Noted, notes: ErrorNotes): Noted {
+  return Object.defineProperty(error, notesKey, { value: notes });
+}
+
+export function notesOf(error: unknown): ErrorNotes {
+  return (Object(error) as { readonly [notesKey]?: ErrorNotes })[notesKey] ?? {};
+}

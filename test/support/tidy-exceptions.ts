@@ -1,0 +1,38 @@
+// The exceptions to two rules of `test/tidy.test.ts`, each with its reason.
+
+const ofReplicatedState =
+  'keeps what one replica knows of a replicated state, where a field would be replicated too';
+
+/** Files that may keep a WeakMap or WeakSet for the whole module. */
+export const weakTableExceptions: Readonly<Record<string, string>> = {
+  'src/base/on-abort.ts': "shares one listener among all waits on a user's signal",
+  'src/dashboard/recipe-polling.ts': 'is a page, whose module is the one owner there is',
+  'src/recipes/jobs/ages.ts': ofReplicatedState,
+  'src/recipes/maps/history.ts': ofReplicatedState,
+  'src/recipes/node/health.ts': ofReplicatedState,
+  'src/sqlite/operators/gathering.ts': 'is a cache by a table of a schema, which never changes',
+  'src/sqlite/store.ts': 'is a cache by the versions of a service, which never change',
+  'src/typed/data/rows.ts': "remembers a count for a user's objects, which must get no field",
+  'src/typed/state/heap-needs.ts': "remembers an estimate for a user's state, likewise",
+};
+
+/** Files that may look into the text of a message, mostly because others have written it. */
+export const messageTextExceptions: Readonly<Record<string, string>> = {
+  'src/base/errors.ts': 'recognises a refusal of earlier releases, which had no field for it',
+  'src/cli/terminal/failure.ts': 'rewords messages of Commander, and shows a cause only once',
+  'src/client/protocol/key-lines.ts': 'shortens a message of the JSON parser',
+  'src/dashboard/words.ts': 'shortens a summary for a heading, and decides nothing',
+  'src/discovery/etcd.ts': 'reads messages of etcd',
+  'src/discovery/redis/connection.ts': 'reads messages of Redis and of the system',
+  'src/discovery/registry/refusals.ts': 'explains an error of Node.js that has no message',
+  'src/node/api/diagnosis/contact-rules.ts':
+    'gets why a connection failed only as text, from any transport and from earlier releases',
+  'src/node/api/diagnosis/replica-report.ts': 'shows a cause only once',
+  'src/node/peers/contact.ts': "looks for the system's code in what any transport says",
+  'src/server/input/written-object.ts': 'shortens a message of the JSON parser',
+  'src/sqlite/operators/selecting.ts': 'reads a message of SQLite',
+  'src/sqlite/store.ts': 'reads a message of SQLite',
+  'src/typed/service/commands.ts': 'reads messages of V8',
+  'src/wal/rocksdb/': 'reads messages of RocksDB',
+  'src/workflows/worker/tasks.ts': 'drops a prefix that is wrong for a call, and decides nothing',
+};
