@@ -141,6 +141,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
   tools: ['node', 'offline', 'ports'],
   recipes: [
     'index',
+    'base/backoff',
     'base/errors',
     'base/error-text',
     'ports/call-options',
@@ -160,6 +161,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'index',
     'client/with-recipes',
     'base/assert',
+    'base/backoff',
     'base/durations',
     'base/wait-unless',
     'base/wording',

@@ -4,6 +4,7 @@
 import { createHash } from 'node:crypto';
 import { promisify } from 'node:util';
 import { deflateRaw, deflateRawSync, inflateRaw, inflateRawSync } from 'node:zlib';
+import { doubled } from '../base/backoff.ts';
 import { MalformedBytesError } from '../base/bytes.ts';
 import { type Codec, decode, encode } from '../base/codec.ts';
 import { isKommanderError, KommanderError } from '../base/errors.ts';
@@ -237,7 +238,7 @@ async function called<Result>(objects: Objects, work: Work<Result>): Promise<Res
       const error = isKommanderError(cause) ? cause : storeFailed(objects, messageOf(cause), cause);
       if (!error.retryable || !objects.mayRepeat(error, count)) throw error;
     }
-    await pause(clock, Math.min(repeatMs.max, repeatMs.min * 2 ** (count - 1)), { signal });
+    await pause(clock, doubled(repeatMs.min, count - 1, repeatMs.max), { signal });
   }
 }
 

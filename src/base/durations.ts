@@ -1,5 +1,10 @@
 // How people write durations. Options, the command line and workflows all read them here.
 
+type Span = `${number}${'ms' | 's' | 'm' | 'h' | 'd'}`;
+
+/** Milliseconds, or numbers with units, such as `'30s'`, `'1h30m'` or `'14d'`. */
+export type Duration = number | Span | `${Span}${Span}` | `${Span}${Span}${Span}`;
+
 const durationUnits: readonly (readonly [RegExp, number])[] = [
   [/^(?:ms|msecs?|millis|milliseconds?)$/, 1],
   [/^(?:s|secs?|seconds?)$/, 1_000],

@@ -1,5 +1,6 @@
 // The pauses of adapters between two attempts or two polls.
 
+import { doubled } from '../base/backoff.ts';
 import type { Random } from '../base/random.ts';
 import type { Clock } from './clock.ts';
 
@@ -13,7 +14,7 @@ export function backoffMs(
   failureCount: number,
   { msMin, msMax }: { readonly msMin: number; readonly msMax: number },
 ): number {
-  const fullMs = Math.min(msMax, msMin * 2 ** Math.max(failureCount - 1, 0));
+  const fullMs = doubled(msMin, Math.max(failureCount - 1, 0), msMax);
   return fullMs * (0.5 + random.unit() / 2);
 }
 

@@ -2,6 +2,7 @@
 // that was removed from its cluster is left out. If a node cannot run, all stop, so that the
 // service manager sees a failure instead of a computer that silently lacks some replicas.
 
+import { doubled } from '../base/backoff.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { NodeId } from '../ports/node-id.ts';
 import type { Observer } from '../ports/observer.ts';
@@ -89,7 +90,7 @@ export function superviseNodes(
       }
       observer({ level: 'warn', name: 'node-restarting', fields });
       await new Promise<void>((resolve) => {
-        clock.setTimer(firstPauseMs * 2 ** restarts, resolve);
+        clock.setTimer(doubled(firstPauseMs, restarts), resolve);
         void stopping.promise.then(resolve);
       });
     }

@@ -1,8 +1,13 @@
 // What the recipes use of the library wherever they run. Most of it is public, but
 // `../index.ts` would bring the node, and Node.js with it, into a client.
 
+export { type BackoffOptions, firstPauseMsOf, pauseAfterAttempt } from '../base/backoff.ts';
 export { errorText, errorTextLengthMax } from '../base/error-text.ts';
-export { FreeKommanderError as KommanderError, isKommanderError } from '../base/errors.ts';
+export {
+  FreeKommanderError as KommanderError,
+  invalidArgument,
+  isKommanderError,
+} from '../base/errors.ts';
 export { isJson } from '../base/json-flaws.ts';
 export { onAbort } from '../base/on-abort.ts';
 export { type Parts, partOf } from '../base/parts.ts';

@@ -1,6 +1,7 @@
 // Lets a database outlast a full disk: a transaction that has found no room is undone, in memory
 // too, and runs again when there may be room.
 
+import { doubled } from '../base/backoff.ts';
 import { sleep } from '../base/sleep.ts';
 import type { Clock } from '../ports/clock.ts';
 import { unwatch } from './digest.ts';
@@ -39,7 +40,7 @@ export async function awaitRoom(
 ): Promise<void> {
   // The free space of the computer must not change the course of a simulated run.
   const wantedBytes = files.isKept ? freeBytesOf(files) + gainBytesMin : Number.POSITIVE_INFINITY;
-  for (let restMs = Math.min(pollMs * 2 ** attempt, pauseMsMax); restMs > 0; restMs -= pollMs) {
+  for (let restMs = doubled(pollMs, attempt, pauseMsMax); restMs > 0; restMs -= pollMs) {
     await sleep(clock, pollMs);
     check();
     if (Number.isFinite(wantedBytes) && freeBytesOf(files) >= wantedBytes) return;

@@ -1,16 +1,14 @@
 // A workflow as the application writes it, and what its function is given.
 
 import * as v from 'valibot';
+import type { Duration } from '../base/durations.ts';
 import type { CallOf, Refusal } from '../index.ts';
 import { aDuration, aFunction, checkOptions, msOf, whole } from './options.ts';
 import { type Start, stepName, workflowName, workflowNames } from './service/inputs.ts';
 import { serviceName, tokenKeyOf } from './service/state.ts';
 import { invalid } from './values.ts';
 
-type Span = `${number}${'ms' | 's' | 'm' | 'h' | 'd'}`;
-
-/** Milliseconds, or numbers with units, such as `'30s'`, `'1h30m'` or `'14d'`. */
-export type Duration = number | Span | `${Span}${Span}` | `${Span}${Span}${Span}`;
+export type { Duration };
 
 /** What the function of a step or of an undo gets. */
 export interface StepContext {

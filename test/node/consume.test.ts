@@ -28,7 +28,7 @@ test('a failed event waits twice as long each time, and holds back only its own 
       if (text === 'a1') timesMs.push(cluster.time.monotonicMs());
       if (attempt < 4) failAt('a1')(text);
     },
-    { backoffMs: 200, onError: (error) => errors.push(error) },
+    { backoff: '200ms', onError: (error) => errors.push(error) },
   );
   await cluster.run(50);
   await cluster.send('say', ['a1', 'a2', 'b1']);

@@ -58,7 +58,7 @@ recipeTest(
         times.push(cluster.time.monotonicMs());
         throw new RangeError(`attempt ${attempt} ${'!'.repeat(2_000)}`);
       },
-      { attempts: 2, backoffMs: 200, onError: (_, job) => errors.push(`${job?.value}`) },
+      { attempts: 2, backoff: '200ms', onError: (_, job) => errors.push(`${job?.value}`) },
     );
     await sleep(1_900);
     await worker.stop();
@@ -331,6 +331,7 @@ recipeTest(
       uniqueId: () => queue.push(1, { uniqueId: 'x'.repeat(257) }),
       attempts: () => queue.push(1, { attempts: 0 }),
       backoffMs: () => queue.work(() => {}, { backoffMs: Number.NaN }),
+      backoff: () => queue.push(1, { backoff: '1s', backoffMs: 1_000 }),
       concurrency: () => queue.work(() => {}, { concurrency: 10_001 }),
       handler: () => queue.work(undefined as never),
       limit: () => queue.failed({ limit: 1_001 }),

@@ -2,6 +2,7 @@
 // caller's policy allows, and `poll` repeats a look until it finds something. Both pause with
 // `backOff`, which loops with another bound than a deadline use directly.
 
+import { doubled } from '../../base/backoff.ts';
 import {
   type ErrorCode,
   FreeKommanderError,
@@ -126,7 +127,7 @@ export async function poll<Result>(
  * @throws ABORTED
  */
 export function backOff(peers: Peers, limits: WaitLimits, count: number): Promise<void> {
-  const pauseMs = Math.min(firstPauseMs * 2 ** count, peers.settings.electionMs / 4);
+  const pauseMs = doubled(firstPauseMs, count, peers.settings.electionMs / 4);
   return pauseFor(peers, limits, pauseMs, peers.sleepers);
 }
 

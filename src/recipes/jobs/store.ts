@@ -2,6 +2,7 @@
 // lease. In version 1 a job is only ready or taken, and the state has the shape that earlier
 // releases know.
 
+import { pauseAfterAttempt } from '../library.ts';
 import { aName, aNumber, type Log, laterOperation, type Operation, runAt } from '../operation.ts';
 import type { QueueExtension, Retries, State, StoredItem, StoredQueue } from '../state.ts';
 import { grow, limits, sizeOf, stateFull } from '../state.ts';
@@ -19,8 +20,6 @@ export interface Place {
 const unpackedMax = 1_024;
 /** Delays end at multiples of these milliseconds, so that many jobs share a timer. */
 const dueStepMs = 10;
-/** A back-off stops doubling here. */
-const backoffMsMax = 3_600_000;
 
 /** Undefined if the queue has no job. */
 export function placeOf(state: State, name: string, log?: Log): Place | undefined {
@@ -108,10 +107,8 @@ export function failItem(place: Place, item: StoredItem, error: string, retries:
   const { attempts = retries.attempts, backoffMs = retries.backoffMs } = item;
   const { state, queue, log } = place;
   queue.takenCount -= 1;
-  if (item.attempt < attempts) {
-    const doubledMs = backoffMs * 2 ** Math.min(32, item.attempt - 1);
-    return enqueue(place, item, Math.min(doubledMs, Math.max(backoffMs, backoffMsMax)));
-  }
+  if (item.attempt < attempts)
+    return enqueue(place, item, pauseAfterAttempt(item.attempt, backoffMs));
   extensionOf(queue).failed.set(item.id, { item, error, failedAtMs: log?.timeMs ?? 0 });
   resize(state, error.length);
 }

@@ -16,6 +16,7 @@ import {
 } from '../jobs/store.ts';
 import type { LeaseRequest } from '../leases/table.ts';
 import { addLease, aLeaseRequest, leaseOf } from '../leases/table.ts';
+import { type BackoffOptions, firstPauseMsOf, invalidArgument } from '../library.ts';
 import { aNumber, type Log, laterOperation, type Operation } from '../operation.ts';
 import type { Retries, State, StoredBatch, StoredItem } from '../state.ts';
 
@@ -45,6 +46,13 @@ export const aRetries: Readonly<Record<keyof Retries, v.GenericSchema<number>>> 
   attempts: aNumber(1, 1_000_000),
   backoffMs: aNumber(0, 86_400_000),
 };
+
+/** Commands store the first pause as `backoffMs`, however it was given. @throws INVALID_ARGUMENT */
+export function backoffMsOf(options: BackoffOptions): number | undefined {
+  return firstPauseMsOf(options, (problem) =>
+    invalidArgument('backoff', `the argument backoff ${problem}`),
+  );
+}
 
 export interface Exchange extends LeaseRequest, Retries {
   /** The lease, or 0 to get a new one. */

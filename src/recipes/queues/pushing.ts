@@ -9,6 +9,7 @@ import { isJson, isKommanderError, partOf } from '../library.ts';
 import { anOption, optionsCheck } from '../operation.ts';
 import type { NewJob, Pushed, Settings } from './adding.ts';
 import { add, addAll, addLimits, push } from './adding.ts';
+import { backoffMsOf } from './exchange.ts';
 import type { PushOptions } from './types.ts';
 
 /** The pushes of one node or client. */
@@ -31,13 +32,15 @@ const checkOptions = optionsCheck({
   delayMs: anOption,
   uniqueId: anOption,
   attempts: anOption,
+  backoff: anOption,
   backoffMs: anOption,
 });
 
 /** Resolves with the id of the job. */
 export async function pushJob(context: Context, job: Pushed, given?: PushOptions): Promise<number> {
   if (given !== undefined) checkOptions(given);
-  const { delayMs, uniqueId, attempts, backoffMs, ...limits } = given ?? {};
+  const { delayMs, uniqueId, attempts, backoff, backoffMs: givenMs, ...limits } = given ?? {};
+  const backoffMs = backoff === undefined ? givenMs : backoffMsOf({ backoff, backoffMs: givenMs });
   const isPlain = [delayMs, uniqueId, attempts, backoffMs].every((each) => each === undefined);
   const settings = isPlain ? undefined : { delayMs, uniqueId, attempts, backoffMs };
   const pushes = partOf(context, newPushes);

@@ -3,19 +3,14 @@
 import type { RecipeWriteOptions } from '../calls/context.ts';
 import type { PatienceOptions } from '../calls/waiting.ts';
 import type { Lease } from '../leases/lease.ts';
-import type { ReadOptions, WaitOptions } from '../library.ts';
+import type { BackoffOptions, ReadOptions, WaitOptions } from '../library.ts';
 
-export interface RetryOptions {
+export interface RetryOptions extends BackoffOptions {
   /** How often a job is tried before it has failed for good: 1 … 1_000_000 (default 10). */
   readonly attempts?: number | undefined;
-  /**
-   * The wait after the first failed attempt: 0 … 86_400_000 milliseconds (default 1_000). It
-   * doubles with each further one, up to an hour.
-   */
-  readonly backoffMs?: number | undefined;
 }
 
-/** `attempts` and `backoffMs` go before those of the worker. */
+/** `attempts` and `backoff` go before those of the worker. */
 export interface PushOptions extends RecipeWriteOptions, RetryOptions {
   /** The job is ready only after these milliseconds, at most ten years. */
   readonly delayMs?: number | undefined;

@@ -8,8 +8,8 @@ import { type PatienceOptions, waitFor } from '../calls/waiting.ts';
 import { type Holding, obtain } from '../leases/lease.ts';
 import type { LeaseRequest } from '../leases/table.ts';
 import { errorText, isKommanderError, onAbort } from '../library.ts';
-import { aNumber, optionsCheck } from '../operation.ts';
-import { aRetries, exchange, type Grant, usualRetries } from './exchange.ts';
+import { aNumber, anOption, optionsCheck } from '../operation.ts';
+import { aRetries, backoffMsOf, exchange, type Grant, usualRetries } from './exchange.ts';
 import {
   changeOf,
   noteChange,
@@ -28,6 +28,7 @@ const checkHandler = optionsCheck({ handler: v.function() });
 const checkOptions = optionsCheck({
   concurrency: v.optional(aNumber(1, 10_000)),
   attempts: v.optional(aRetries.attempts),
+  backoff: anOption,
   backoffMs: v.optional(aRetries.backoffMs),
   onError: v.optional(v.function()),
 });
@@ -42,7 +43,8 @@ export function startWorker<Value>(
   checkHandler({ handler });
   checkOptions(options);
   context.closed.throwIfAborted();
-  const { attempts = usualRetries.attempts, backoffMs = usualRetries.backoffMs } = options;
+  const { attempts = usualRetries.attempts } = options;
+  const backoffMs = backoffMsOf(options) ?? usualRetries.backoffMs;
   const stopping = new AbortController();
   const worker: WorkerState<Value> = {
     context,

@@ -2,6 +2,7 @@
 // SQL runs in a process. A function runs on the event loop, and so does SQL where no process can be
 // started, or under the clock of a test. Both ways give the same database.
 
+import { doubled } from '../../base/backoff.ts';
 import { decode } from '../../base/codec.ts';
 import { FreeKommanderError } from '../../base/errors.ts';
 import { sleep } from '../../base/sleep.ts';
@@ -205,7 +206,7 @@ export class Migrator {
   #pauseAfter(error: unknown, count: number): Promise<void> {
     const fields = { partitionId: this.#instance.partitionId, reason: (error as Error).message };
     this.#instance.observe?.({ level: 'warn', name: 'migration-interrupted', fields });
-    return sleep(systemClock, migratorLimits.pauseMs * 2 ** (count - 1));
+    return sleep(systemClock, doubled(migratorLimits.pauseMs, count - 1));
   }
 
   #giveUp({ message: reason }: ProcessFailure): void {

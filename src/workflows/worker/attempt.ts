@@ -2,6 +2,7 @@
 // attempt that is given up cannot be stopped, so it may still succeed later.
 
 import { must } from '../../base/assert.ts';
+import { pauseAfterAttempt } from '../../base/backoff.ts';
 import { type Clock, KommanderError, type Timer } from '../../index.ts';
 import type { StepContext } from '../definition.ts';
 import { msOf } from '../options.ts';
@@ -12,7 +13,6 @@ import { stored } from '../values.ts';
 import { presentStep, type Task, uniqueIdOf } from './tasks.ts';
 
 const defaults = { attempts: 5, backoff: 1_000 } as const;
-const backoffMsMax = 3_600_000;
 
 /** How an attempt has ended. */
 export type Outcome = { readonly value: unknown } | { readonly error: unknown };
@@ -123,9 +123,7 @@ export class StepAttempt {
     };
     if (!mayRetry || !this.#deservesRetry(outcome.error)) return { ...failed, state: 'failed' };
     const firstMs = msOf(task.options?.backoff ?? defaults.backoff);
-    const doubledMs = firstMs * 2 ** Math.min(this.number - 1, 32);
-    const afterMs = Math.max(firstMs, Math.min(doubledMs, backoffMsMax));
-    return { ...failed, state: 'waiting', afterMs };
+    return { ...failed, state: 'waiting', afterMs: pauseAfterAttempt(this.number, firstMs) };
   }
 
   #deservesRetry(error: unknown): boolean {

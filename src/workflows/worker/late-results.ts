@@ -1,6 +1,7 @@
 // Hands in the result of an attempt that its run no longer waits for. Without it, the step would
 // run again, or its effect could not be undone.
 
+import { doubled } from '../../base/backoff.ts';
 import { isKommanderError } from '../../index.ts';
 import { type Link, pauseMs } from '../link.ts';
 import { type Change, serviceVersion, stepOf } from '../service/state.ts';
@@ -21,6 +22,6 @@ export async function handIn(link: Link, claim: Claim, change: Change): Promise<
       const mayPass = isKommanderError(error) && (error.retryable || error.mayHaveCommitted);
       if (!mayPass || count === handInsMax) throw error;
     }
-    await link.pause(pauseMs * 2 ** (count - 1));
+    await link.pause(doubled(pauseMs, count - 1));
   }
 }

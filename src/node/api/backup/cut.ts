@@ -4,6 +4,7 @@
 
 import type { Cut } from '../../../backup/memory.ts';
 import { must } from '../../../base/assert.ts';
+import { doubled } from '../../../base/backoff.ts';
 import { KommanderError } from '../../../base/errors.ts';
 import {
   changeOf,
@@ -45,7 +46,7 @@ export function takeCut(work: BackupWork, known?: Cut): Promise<Cut> {
     // Without a pause: writes must not wait for an attempt that cannot succeed.
     const current = cutAt(api, plan, await findLeads(work, ids, 0));
     if (known !== undefined && isSameCut(known, current)) return await confirmed(work, plan, known);
-    const pauseMs = Math.ceil(2 * (nowMs(api) - startMs) + pauseSlackMs) * 2 ** missCount;
+    const pauseMs = doubled(Math.ceil(2 * (nowMs(api) - startMs) + pauseSlackMs), missCount);
     const before = await findLeads(work, ids, Math.min(pauseMs, api.settings.electionMs));
     // The moment of the cut is here.
     let after = await findLeads(work, ids, 0);

@@ -2,6 +2,7 @@
 // is given up only when a peer's copy is stored, and a peer checks its own store before it gives
 // one.
 
+import { doubled } from '../../../base/backoff.ts';
 import { isKommanderError } from '../../../base/errors.ts';
 import { messageOf } from '../../../base/thrown.ts';
 import { changeOf } from '../../../cluster/partition-map.ts';
@@ -115,7 +116,7 @@ async function heal(
     if (api.node.state === 'running') api.observe({ level, name: 'rebuild-failed', fields });
   }
   healing.count = attempt;
-  healing.dueMs = nowMs(api) + api.settings.electionMs * 2 ** (attempt - 1);
+  healing.dueMs = nowMs(api) + doubled(api.settings.electionMs, attempt - 1);
 }
 
 /** The comparison reports a difference as any other does. Never rejects. */

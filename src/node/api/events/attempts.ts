@@ -1,6 +1,7 @@
 // The rules for attempts: which delivery of a record this is, which records are taken together,
 // and when one has failed for good.
 
+import { pauseAfterAttempt } from '../../../base/backoff.ts';
 import { spanAt } from '../../../base/hash-spans.ts';
 import { type FailureReport, hashRange } from '../../../typed/service/deliveries.ts';
 import type { Stretch } from '../../../typed/service/marks.ts';
@@ -10,7 +11,6 @@ import type { ReadPage } from './subscription.ts';
 
 /** A record that has been lost with so many claims may kill its process, and is taken alone. */
 const suspectLostCount = 2;
-const backoffMsMax = 3_600_000;
 
 export interface Task {
   readonly record: JournalRecord;
@@ -73,8 +73,7 @@ export function failureOf(
   { hash, id, record, attempt, failedCount }: HandlerAttempt,
   { error, isRun }: { readonly error: string; readonly isRun: boolean },
 ): FailureReport {
-  const doubledMs = Math.min(backoffMs * 2 ** Math.min(attempt - 1, 32), backoffMsMax);
-  const waitMs = Math.max(backoffMs, doubledMs);
+  const waitMs = pauseAfterAttempt(attempt, backoffMs);
   const report = { hash, position: record.position, count: failedCount + Number(isRun) };
   if (attempt < attempts) return { ...report, backoffMs: waitMs };
   const final = { key: record.key, id, attempt: isRun ? attempt : attempt - 1, error };

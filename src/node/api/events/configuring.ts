@@ -1,6 +1,7 @@
 // Gives a consumer or hold the settings that only an upgraded journal has. A partition whose
 // journal is not upgraded refuses the step, and its leader takes that for the demand to upgrade it.
 
+import { doubled } from '../../../base/backoff.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { allHashes } from '../../../base/hash-spans.ts';
 import type { ReadKind } from '../../../typed/service/marks.ts';
@@ -24,7 +25,7 @@ export async function configure(journals: Journals, settings: SubscriptionSettin
   } as const;
   const deadlineMs = clock.monotonicMs() + limits.timeoutMs;
   await journals.forEach(allHashes, async (range) => {
-    for (let pauseMs = retryPauseMs; ; pauseMs = Math.min(2 * pauseMs, pauseMsMax)) {
+    for (let pauseMs = retryPauseMs; ; pauseMs = doubled(pauseMs, 1, pauseMsMax)) {
       try {
         return await journals.write(range, step);
       } catch (error) {

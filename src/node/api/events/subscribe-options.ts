@@ -1,5 +1,6 @@
 // Checks the options of a subscription, and those that exclude each other.
 
+import { type BackoffOptions, firstPauseMsOf } from '../../../base/backoff.ts';
 import { invalidOption } from '../../../base/errors.ts';
 import { allHashes, piecesOf } from '../../../base/hash-spans.ts';
 import {
@@ -96,6 +97,7 @@ const consumeTable = {
   from: { choices: beginnings },
   concurrency: { min: 1, max: 10_000, byDefault: 1 },
   attempts: { min: 1, max: 1_000_000, byDefault: 10 },
+  backoff: { expected: 'a duration', accepts: () => true },
   backoffMs: { min: 0, max: deliveryLimits.backoffMsMax, byDefault: 1_000 },
   onError: { expected: 'a function', accepts: (it: unknown) => typeof it === 'function' },
 };
@@ -105,13 +107,16 @@ export async function consumeSettings(
   access: ServiceAccess,
   given: ConsumeOptions | undefined,
 ): Promise<ConsumeSettings> {
-  const { concurrency, attempts, backoffMs, onError, ...reading } = settingsOf<
-    WorkSettings & SubscribeOptions & { readonly consumer: string }
+  const { concurrency, attempts, backoff, backoffMs, onError, ...reading } = settingsOf<
+    WorkSettings & BackoffOptions & SubscribeOptions & { readonly consumer: string }
   >(consumeTable as never, checkedOptions(given), { owner: 'consume' });
+  const firstMs = firstPauseMsOf({ backoff, backoffMs: given?.backoffMs }, (problem) =>
+    invalidOption('backoff', `of consume ${problem}`),
+  );
   return {
     name: reading.consumer,
     reading: await subscriptionSettings(access, reading),
-    working: { concurrency, attempts, backoffMs, onError },
+    working: { concurrency, attempts, backoffMs: firstMs ?? backoffMs, onError },
   };
 }
 

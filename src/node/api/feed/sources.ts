@@ -1,6 +1,7 @@
 // Finds a feed's next page: in this node's log, or else in that of any peer. Committed entries are
 // the same everywhere, so the source may change from one page to the next.
 
+import { doubled } from '../../../base/backoff.ts';
 import { isKommanderError, KommanderError, withoutEffect } from '../../../base/errors.ts';
 import { isMerged, isRetired } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -80,7 +81,7 @@ export async function nextPage(api: Api, cursor: Cursor): Promise<readonly Entry
       // This node's disk is slow, but no peer has the entry. Each read gets twice the time, so few
       // are left hanging.
       const restMs = deadlineMs - nowMs(api);
-      const limits = { waitMs: Math.max(0, Math.min(electionMs * 2 ** attempt, restMs)), signal };
+      const limits = { waitMs: Math.max(0, doubled(electionMs, attempt, restMs)), signal };
       const entries = await storedPage(replicas, partition, fromIndex, limits);
       if (entries !== undefined) return entries;
     }

@@ -2,6 +2,7 @@
 // fenced by the range for which it was made. It has all messages for that range that are not known
 // to be received, up to its positions, so batches may be repeated, late or out of order.
 
+import { doubled } from '../../../base/backoff.ts';
 import { advance, evenSpans, update } from '../../../base/hash-spans.ts';
 import { messageOf } from '../../../base/thrown.ts';
 import { hashEnd } from '../../../cluster/hash-ranges.ts';
@@ -109,7 +110,7 @@ function resume(recipient: Recipient): void {
 function postpone(api: Api, { partition }: Relay, recipient: Recipient, reason: string): void {
   const { node, settings, replicas } = api;
   const ticksMax = settings.electionTicks * (recipient.isPaused ? 1 / 4 : pauseElectionsMax);
-  const retryTick = node.tickCount + Math.ceil(Math.min(2 ** recipient.failureCount, ticksMax));
+  const retryTick = node.tickCount + Math.ceil(doubled(1, recipient.failureCount, ticksMax));
   const isFirst = recipient.retryTick === undefined;
   recipient.retryTick = Math.min(recipient.retryTick ?? retryTick, retryTick);
   if (!isFirst || ++recipient.failureCount !== loggedFailureCount) return;
@@ -192,7 +193,7 @@ async function write(
 ): Promise<CommitResult | undefined> {
   const { replicas, peers, settings } = api;
   // A silent leader must not hold the messages up for long, and a slow one must get enough time.
-  const timeoutMs = settings.electionMs * 2 ** Math.min(recipient.failureCount, 4);
+  const timeoutMs = doubled(settings.electionMs, Math.min(recipient.failureCount, 4));
   const checked = checkedWrite(replicas, messagesType, encodeMessageStep(batch), { timeoutMs });
   return await retry(peers, checked, whenMisrouted, async () => {
     if (!isCurrent(api, relay)) return undefined;

@@ -2,6 +2,7 @@
 // makes them one after the other (docs/internals/cluster.md#the-balancer). Times are in election
 // timeouts.
 
+import { doubled } from '../../../base/backoff.ts';
 import { isKommanderError, type KommanderError } from '../../../base/errors.ts';
 import { messageOf } from '../../../base/thrown.ts';
 import type { Move } from '../../../cluster/balance-layout.ts';
@@ -138,7 +139,7 @@ function noteStep(control: Control, watch: Watch, step: BalanceStep): void {
 function noteFailure(watched: WatchedPartition, error: KommanderError, now: number): void {
   const count = (watched.failure?.count ?? 0) + 1;
   const isPatient = error.code === 'MEMBERSHIP_TIMEOUT' && count < roundLimits.patientAttemptsMax;
-  const elections = isPatient ? 0 : Math.min(2 ** count, roundLimits.retryElectionsMax);
+  const elections = isPatient ? 0 : doubled(1, count, roundLimits.retryElectionsMax);
   watched.failure = { count, retryAt: now + elections, reason: reasonOf(error) };
 }
 

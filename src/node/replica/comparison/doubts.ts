@@ -3,6 +3,7 @@
 // replica, it keeps its log and its vote and applies entries, but leaves its callers and the
 // leadership to others.
 
+import { doubled } from '../../../base/backoff.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { listed } from '../../../base/wording.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -217,7 +218,7 @@ async function compareStates(
   };
   const { firstMs, doubledMsMax, factor, msMax } = askPause;
   const startMs = nowMs(replicas);
-  let pauseMs = Math.min(doubledMsMax, firstMs * 2 ** doubt.askCount++);
+  let pauseMs = doubled(firstMs, doubt.askCount++, doubledMsMax);
   outcomes.isAsking = true;
   doubt.isStale = false;
   try {

@@ -1,5 +1,6 @@
 // The public types of subscriptions to the events of a service.
 
+import type { BackoffOptions } from '../../../base/backoff.ts';
 import type { EventData } from '../../../typed/commands/operations.ts';
 import type { GivenOf, RefusalOf } from '../../../typed/service/service.ts';
 import type { WaitOptions } from './calls.ts';
@@ -115,7 +116,8 @@ export type Delivery<Service extends AnyService, Refusals extends boolean = fals
 };
 
 export interface ConsumeOptions<Refusals = boolean, Given = never>
-  extends Pick<SubscribeOptions<Refusals>, 'refusals' | 'whenFull'> {
+  extends Pick<SubscribeOptions<Refusals>, 'refusals' | 'whenFull'>,
+    BackoffOptions {
   /** The cluster keeps the position under this name. Calls with one name share the events. */
   readonly consumer: string;
   /** Where a new consumer begins, as for `subscribe`. Default: `first`. */
@@ -124,11 +126,6 @@ export interface ConsumeOptions<Refusals = boolean, Given = never>
   readonly concurrency?: number;
   /** How often an event is tried before it has failed for good: 1 … 1,000,000. Default: 10. */
   readonly attempts?: number;
-  /**
-   * The wait after the first failed attempt: 0 … 86,400,000 milliseconds. It doubles with each
-   * further one, up to an hour. Default: 1,000.
-   */
-  readonly backoffMs?: number;
   /**
    * Gets what a handler throws, with its delivery, and without one why a partition cannot be
    * reached. The work goes on. By default, some of both are logged as `consumer-error`.
