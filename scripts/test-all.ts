@@ -53,6 +53,7 @@ const parts: readonly Part[] = [
   onNode(oldestNode, '--import=./test/support/using-declarations.ts'),
   onNode(newestNode, watchdogOption),
   { name: 'accidents', isBeside: true, command: () => own('scripts/accidents.ts') },
+  { name: 'tabs', isBeside: true, command: () => own('test/tabs/main.ts') },
   {
     name: 'upgrades',
     isBeside: true,

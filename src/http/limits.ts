@@ -14,6 +14,8 @@ export interface HttpLimits extends RequestLimits {
   readonly requestTimeoutMs: number;
   /** Milliseconds that an idle connection is kept. */
   readonly keepAliveTimeoutMs: number;
+  /** Milliseconds between two pings of a WebSocket. */
+  readonly pingMs: number;
 }
 
 export const defaultHttpLimits: HttpLimits = {
@@ -26,6 +28,7 @@ export const defaultHttpLimits: HttpLimits = {
   headersTimeoutMs: 10_000,
   requestTimeoutMs: 60_000,
   keepAliveTimeoutMs: 60_000,
+  pingMs: 10_000,
   stalledAnswerMs: 300_000,
 };
 

@@ -130,7 +130,10 @@ export async function openProcesses(
     flags: moreFlags = [],
     flagsOf = () => [],
     directoryOf,
+    entry,
   }: {
+    /** The script of the command line. */
+    readonly entry?: string;
     readonly flags?: readonly string[];
     readonly flagsOf?: (nodeId: string) => readonly string[];
     readonly directoryOf?: (nodeId: string) => string | undefined;
@@ -143,10 +146,8 @@ export async function openProcesses(
     const data = directoryOf?.(nodeId) ?? join(directory, nodeId);
     const flags = ['--members', members, '--data', data, '--partitions', '3'];
     const http = `127.0.0.1:${ports[nodeIds.length + at]}`;
-    return new NodeProcess(nodeId, http, [
-      ...[...flags, ...moreFlags, ...flagsOf(nodeId)],
-      '--stop-with-parent',
-    ]);
+    const all = [...flags, ...moreFlags, ...flagsOf(nodeId), '--stop-with-parent'];
+    return new NodeProcess(nodeId, http, all, entry);
   });
   t.after(async () => {
     for (const node of nodes) if (!node.hasEnded) await node.end('SIGKILL');

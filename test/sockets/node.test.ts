@@ -11,7 +11,7 @@ import { socketLimits, unbegunCode } from '../../src/client/protocol/socket.ts';
 import { openHttpApi } from '../../src/http/api.ts';
 import type { RouteGroup } from '../../src/http/group.ts';
 import type { HttpLimits } from '../../src/http/limits.ts';
-import { unsentBytesMax } from '../../src/http/sockets/connection.ts';
+import { unansweredPingsMax, unsentBytesMax } from '../../src/http/sockets/connection.ts';
 import { lineBytesMax } from '../../src/http/sockets/messages.ts';
 import type { Answer } from '../../src/net/index.ts';
 import type { ObservedEvent } from '../../src/ports/observer.ts';
@@ -108,6 +108,7 @@ test('a socket whose upgrade may have been let through for its credentials carri
   const cookie = { headers: { cookie: 'session=1' } };
   for (const socket of [
     await rawSocket(t, open.url, cookie),
+    await rawSocket(t, open.url, { headers: { 'x-forwarded-for': '192.0.2.1' } }),
     await rawSocket(t, guarded.url, { headers: bearer(token) }),
   ]) {
     assert.equal(socket.carried, 'streams');
@@ -285,25 +286,27 @@ test('a client that asks and does not read is not listened to until it reads (sl
   await socket.first(id);
 });
 
-test('a socket that is never used is closed, and one that answers no ping is dropped (slow)', async (t) => {
+test('a socket is closed if it is never used, or has been idle for long (slow)', async (t) => {
   const unused = await openStore(t, { limits: { headersTimeoutMs: 2_000 } });
   const { closed } = await rawSocket(t, unused.url);
-  const { url, service } = await openStore(t, { limits: { keepAliveTimeoutMs: 2_000 } });
+  const idle = await rawSocket(t, (await openStore(t, { limits: { keepAliveTimeoutMs: 1 } })).url);
+  assert.equal(await idle.ask('GET /v1/status'), '200');
+  assert.deepEqual([await closed, await idle.closed], [unbegunCode, unbegunCode]);
+});
+
+test('a socket gets pings and signs of life, and is dropped if it answers none (slow)', async (t) => {
+  const { url, service } = await openStore(t, { limits: { pingMs: 1 } });
   service.hold();
+  const living = await rawSocket(t, url);
+  living.begin('GET /v1/kv/a');
+  await until(() => service.calls.length === 1);
   const deaf = await rawSocket(t, url, { autoPong: false });
   deaf.begin('GET /v1/kv/a');
   assert.equal(await deaf.closed, 1006);
-  await until(() => service.calls.every(({ signal }) => signal?.aborted));
-  assert.equal(await closed, unbegunCode);
-});
-
-test('a socket that waits for an answer gets pings and signs of life (slow)', async (t) => {
-  const { url, service } = await openStore(t, { limits: { keepAliveTimeoutMs: 12_000 } });
-  service.hold();
-  const { webSocket, begin } = await rawSocket(t, url);
-  begin('GET /v1/kv/a');
-  const [[message]] = await Promise.all([once(webSocket, 'message'), once(webSocket, 'ping')]);
-  assert.equal(`${message}`, '["alive"]\n');
+  await until(() => service.calls[1]?.signal?.aborted === true);
+  for (let count = 0; count < unansweredPingsMax / 2; count++)
+    assert.equal(`${(await once(living.webSocket, 'message'))[0]}`, '["alive"]\n');
+  assert.equal(service.calls[0]?.signal?.aborted, false);
 });
 
 test('at the limit of connections, an idle socket makes room and a busy one does not', async (t) => {

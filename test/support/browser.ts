@@ -20,12 +20,13 @@ export const skipWithoutBrowser = executablePath === undefined && 'chromium is n
  * A start costs about a second: share the browser among tests, and close it. Names that end in
  * `.test` lead to 127.0.0.1.
  */
-export async function openBrowser(): Promise<Browser> {
+export async function openBrowser(flags: readonly string[] = []): Promise<Browser> {
   if (executablePath === undefined) throw new Error('chromium is not installed');
   const { chromium } = await import('playwright-core');
   return await chromium.launch({
     executablePath,
     args: [
+      ...flags,
       ...['--disable-gpu', '--disable-lcd-text', '--disable-quic', '--no-proxy-server'],
       '--host-resolver-rules=MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1',
     ],

@@ -22,6 +22,8 @@ import { lineBytesMax, parseClientMessage } from './messages.ts';
 const pieceBytesMax = 65_536;
 /** With more bytes that the client has not taken, nothing is read from it. */
 export const unsentBytesMax = 1_048_576;
+/** After so many pings without a word from the client, its connection counts as lost. */
+export const unansweredPingsMax = 6;
 /** The code of RFC 6455 §7.4.1 for a message that breaks the rules. */
 const violationCode = 1_008;
 
@@ -61,10 +63,11 @@ export class SocketConnection {
   #lastId = 0;
   #begunCount = 0;
   #isClosing = false;
-  #heardMs = systemClock.monotonicMs();
-  #pingedMs = this.#heardMs;
+  /** Pings since the client was last heard. */
+  #unansweredCount = 0;
+  #pingedMs = systemClock.monotonicMs();
   /** When the last answer has ended. */
-  #usedMs = this.#heardMs;
+  #usedMs = this.#pingedMs;
 
   /** @param socket beneath `webSocket`, which writes to it without a queue of its own */
   constructor(webSocket: WebSocket, socket: Socket, terms: SocketTerms) {
@@ -74,7 +77,7 @@ export class SocketConnection {
     webSocket.on('message', (data) => this.#receive(data as Buffer));
     webSocket.on('ping', () => this.#checkUnsent());
     webSocket.on('pong', () => {
-      this.#heardMs = systemClock.monotonicMs();
+      this.#unansweredCount = 0;
     });
     // The library closes the socket after a frame that is too large or not valid.
     webSocket.on('error', () => this.#dropAll());
@@ -105,16 +108,18 @@ export class SocketConnection {
 
   /** Ends what has waited too long, and shows the client and its proxies that the socket lives. */
   sweep(nowMs: number): void {
-    const { keepAliveTimeoutMs, headersTimeoutMs, stalledAnswerMs } = this.#terms.limits;
-    if (nowMs - this.#heardMs > keepAliveTimeoutMs) {
-      this.destroy();
-      return;
-    }
+    const { keepAliveTimeoutMs, headersTimeoutMs, stalledAnswerMs, pingMs } = this.#terms.limits;
     for (const exchange of this.#exchanges.values())
       if (exchange.stall && nowMs - exchange.stall.sinceMs > stalledAnswerMs) this.#abort(exchange);
     const idleMsMax = this.#begunCount === 0 ? headersTimeoutMs : keepAliveTimeoutMs;
     if (this.#exchanges.size === 0 && nowMs - this.#usedMs > idleMsMax) this.drain();
-    if (nowMs - this.#pingedMs < keepAliveTimeoutMs / 6 || !this.#isOpen) return;
+    if (nowMs - this.#pingedMs < pingMs || !this.#isOpen) return;
+    // Pings are counted, and not time, which also passes while this process stands still.
+    if (this.#unansweredCount === unansweredPingsMax) {
+      this.destroy();
+      return;
+    }
+    this.#unansweredCount += 1;
     this.#pingedMs = nowMs;
     this.#webSocket.ping();
     // A script cannot see a ping.
@@ -127,7 +132,7 @@ export class SocketConnection {
 
   #receive(data: Buffer): void {
     if (!this.#isOpen) return;
-    this.#heardMs = systemClock.monotonicMs();
+    this.#unansweredCount = 0;
     let line: ClientLine;
     let body: Uint8Array;
     try {

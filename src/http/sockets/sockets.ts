@@ -58,10 +58,8 @@ export class Sockets {
   /** What a socket would carry for the sender of this request. */
   offerFor({ headers }: IncomingMessage, isBehindMiddleware: boolean): Carried {
     const { carried, hasTokens } = this.#options;
-    // A page of another origin sends its cookies with an upgrade, but not with its calls.
-    const isForeign = headers.origin && URL.parse(headers.origin)?.host !== headers.host;
-    const mayUseCookie = !hasTokens && headers.cookie !== undefined && !isForeign;
-    return carried ?? (isBehindMiddleware || mayUseCookie ? 'streams' : 'calls');
+    const mayBeGuarded = isBehindMiddleware || (!hasTokens && mayHavePassedGuard(headers));
+    return carried ?? (mayBeGuarded ? 'streams' : 'calls');
   }
 
   /**
@@ -146,6 +144,14 @@ export class Sockets {
     this.#timer =
       this.#open.size === 0 ? undefined : systemClock.setTimer(sweepMs, () => this.#sweep());
   }
+}
+
+/** Whether a request has come through a proxy, or has a cookie that one may have checked. */
+function mayHavePassedGuard(headers: IncomingHttpHeaders): boolean {
+  if ((headers['x-forwarded-for'] ?? headers.forwarded ?? headers.via) !== undefined) return true;
+  const { cookie, origin, host } = headers;
+  // A page of another origin sends its cookies with an upgrade, but not with its calls.
+  return cookie !== undefined && (origin === undefined || URL.parse(origin)?.host === host);
 }
 
 function lastingHeadersOf({ headers }: IncomingMessage): IncomingHttpHeaders {

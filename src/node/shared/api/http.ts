@@ -25,7 +25,7 @@ export interface HttpOptions {
    * What the [WebSocket](docs/reference/websocket.md) of a client carries. Middleware and proxies
    * see only its upgrade. With `'streams'`, they see every call, and the start of every stream.
    * Default: `'calls'`, which includes streams, but `'streams'` behind the middleware of your own
-   * server, and where a cookie may stand in for `tokens`.
+   * server, and behind a proxy if the port has no `tokens`.
    */
   readonly webSocket?: 'calls' | 'streams' | undefined;
   /** Lets other computers use the port without authentication. */
