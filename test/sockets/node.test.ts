@@ -294,6 +294,17 @@ test('a socket is closed if it is never used, or has been idle for long (slow)',
   assert.deepEqual([await closed, await idle.closed], [unbegunCode, unbegunCode]);
 });
 
+test('the time limits of a request do not end the socket that it has opened (slow)', async (t) => {
+  const limits = { headersTimeoutMs: 2_000, requestTimeoutMs: 2_000, pingMs: 4_000 };
+  const { url, service } = await openStore(t, { limits });
+  const release = service.hold();
+  const socket = await rawSocket(t, url);
+  const id = socket.begin('PUT /v1/kv/a');
+  await Promise.race([once(socket.webSocket, 'ping'), socket.closed]);
+  release();
+  assert.equal((await socket.first(id)).line[2], 200);
+});
+
 test('a socket gets pings and signs of life, and is dropped if it answers none (slow)', async (t) => {
   const { url, service } = await openStore(t, { limits: { pingMs: 1 } });
   service.hold();

@@ -42,7 +42,8 @@ function sendByHttp(server: Server, message: Message): Sending {
   const move = async (reply: Reply, socket: ClientSocket): Promise<Reply> => {
     await socket.settled;
     if (!isAborted) moved = socket.trySend(message, () => sending);
-    if (socket !== server.sockets.shared) socket.retire();
+    // One that is still opening is left to end by itself, which shows whether it was refused.
+    if (moved && socket !== server.sockets.shared) socket.retire();
     // Whatever fails on the socket, the stream over HTTP is still open.
     const other = await moved?.reply.catch(() => undefined);
     if (!other?.ok || other === reply) return reply;
