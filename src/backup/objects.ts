@@ -272,14 +272,20 @@ export function storeFailed(
   reason: string,
   cause?: unknown,
 ): KommanderError {
-  const advice = isDenial(cause)
-    ? 'only the user of the nodes may use their backup, so run as that user, or change the permissions'
-    : 'check that it can be reached, and has room';
+  const advice = adviceFor(cause);
   return new KommanderError(`the store of the backup, ${title}, has failed: ${reason}; ${advice}`, {
     code: 'BACKUP_STORE_FAILED',
     details: { reason },
     cause,
   });
+}
+
+function adviceFor(cause: unknown): string {
+  if (errorCodeOf(cause) === 'EROFS')
+    return 'this process sees it read-only: add it to ReadWritePaths= of a systemd unit, or mount a volume there in a container';
+  return isDenial(cause)
+    ? 'only the user of the nodes may use their backup, so run as that user, or change the permissions'
+    : 'check that it can be reached, and has room';
 }
 
 /** The error for an object that is missing, or is not what its name says. */

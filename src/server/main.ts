@@ -41,6 +41,8 @@ if (!isSupported(process.versions.node)) {
 } else if (!(await tryHandOver())) {
   const { runCommandLine } = await import('../cli/command-line.ts');
   await runCommandLine(process.argv, import.meta.filename);
-  // Freezing has loaded the application's modules, whose timers would keep the process alive.
-  if (process.argv[2] === 'freeze') process.stdout.write('', () => process.exit());
+  // `freeze` and `serve --check` have loaded modules of the application, whose timers would keep
+  // the process alive.
+  if (['freeze', 'serve'].includes(process.argv[2] ?? ''))
+    process.stdout.write('', () => process.exit());
 }

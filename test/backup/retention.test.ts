@@ -5,6 +5,7 @@ import { chmod } from 'node:fs/promises';
 import process from 'node:process';
 import { test } from 'node:test';
 import { recordName } from '../../src/backup/format.ts';
+import { storeFailed } from '../../src/backup/objects.ts';
 import { encryptedStore } from '../../src/backup/stores/encryption.ts';
 import { checkBackup, listBackup } from '../../src/offline/backup/checking.ts';
 import { openSource } from '../../src/offline/backup/opening.ts';
@@ -99,4 +100,9 @@ test('a directory that may not be read is not called empty', {
     code: 'BACKUP_STORE_FAILED',
     message: /EACCES.*run as that user/,
   });
+});
+
+test('the error for a read-only place says how a sandbox is opened', () => {
+  const cause = Object.assign(new Error('read-only file system'), { code: 'EROFS' });
+  assert.match(storeFailed({ title: '/mnt' }, cause.message, cause).message, /ReadWritePaths=/);
 });

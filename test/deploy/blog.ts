@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
+import type { blog } from '../../examples/blog/blog.ts';
 import { createClient } from '../../src/client/with-recipes.ts';
 import { type Store, underLoad } from './load.ts';
 import { passed, shell, soon, startServer } from './programs.ts';
@@ -47,10 +48,7 @@ export async function checkBlog(deployment: Deployment): Promise<void> {
 /** Calls the service through the port of Kommander. */
 export function callers(deployment: Deployment): Store {
   const { urls, token } = deployment;
-  // The types of the example need the declarations of Drizzle, which do not compile here.
-  const service = createClient({ urls: [...urls], token }).service('blog') as unknown as {
-    publish(article: object): Promise<{ id: number }>;
-  };
+  const service = createClient({ urls: [...urls], token }).service<typeof blog>('blog');
   return {
     write: async (slug) => (await service.publish({ author: 'Ada', slug, title: slug })).id,
     stored: (prefix) => articlesAt(flagsOf(deployment), prefix),

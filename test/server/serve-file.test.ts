@@ -124,6 +124,14 @@ test('the setting worker is not taken for the thread in silence', () => {
   assert.throws(() => namesOf({ workerThread: true, wal: 'memory' }), /needs a log on disk/);
 });
 
+test('--check ends although the module has started a timer (slow)', async (t) => {
+  const code = `setInterval(() => {}, 1000);
+    export const shop = defineMachine({ initial, commands });`;
+  const words = [entryFile, 'serve', await fileWith(t, code), '--check'];
+  const child = spawn(process.execPath, words, { env: {}, stdio: 'ignore', signal: t.signal });
+  assert.deepEqual(await once(child, 'exit'), [0, null]);
+});
+
 test('with a thread, a node counts for the quorum while its service blocks (slow)', async (t) => {
   const signals = await newDirectory(t);
   const begun = join(signals, 'begun');
