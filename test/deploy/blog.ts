@@ -4,8 +4,8 @@
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
+import { createClient } from 'kommander/client';
 import type { blog } from '../../examples/blog/blog.ts';
-import { createClient } from '../../src/client/with-recipes.ts';
 import { type Store, underLoad } from './load.ts';
 import { passed, shell, soon, startServer } from './programs.ts';
 
