@@ -24,6 +24,8 @@ tests:
         values: 1x4 stale
       - series: kommander_findings{job="k", node_id="a", cause="certificate-expired", severity="critical", subject="c"}
         values: 1x4 stale
+      - series: kommander_findings{job="k", node_id="a", cause="certificate-unusable", severity="warning", subject="c"}
+        values: 1x4 stale
       - series: kommander_findings{job="k", node_id="a", cause="wrong-secret", severity="critical", subject="c"}
         values: 1x4 stale
       - series: kommander_findings{job="k", node_id="a", cause="node-removed", severity="critical", subject="c"}
@@ -53,6 +55,10 @@ tests:
           - { labels: '{alertname="KommanderClockOff", cause="clock-off"}', value: 1 }
           - {
               labels: '{alertname="KommanderCertificateExpired", cause="certificate-expired"}',
+              value: 1,
+            }
+          - {
+              labels: '{alertname="KommanderCertificateUnusable", cause="certificate-unusable"}',
               value: 1,
             }
           - { labels: '{alertname="KommanderWrongSecret", cause="wrong-secret"}', value: 1 }

@@ -129,6 +129,13 @@ groups:
         annotations:
           summary: The certificate of node {{ $labels.subject }} has expired
           description: *explain
+      # The cluster works, until a connection breaks or a node restarts.
+      - alert: KommanderCertificateUnusable
+        expr: max by (job, cause, severity, subject) (kommander_findings{cause="certificate-unusable"}) > 0
+        for: 2m
+        annotations:
+          summary: New connections with node {{ $labels.subject }} will fail because of certificates; restart no node
+          description: *explain
       - alert: KommanderWrongSecret
         expr: max by (job, cause, severity, subject) (kommander_findings{cause="wrong-secret"}) > 0
         for: 1m
@@ -153,7 +160,7 @@ groups:
           max by (job, cause, severity, subject) (kommander_findings{
             severity!="info",
             cause!~"node-down|node-unreachable|link-cut|quorum-lost|quorum-unreachable|disk-full|disk-slow",
-            cause!~"clock-off|certificate-expired|wrong-secret|node-removed|directory-emptied",
+            cause!~"clock-off|certificate-expired|certificate-unusable|wrong-secret|node-removed|directory-emptied",
             cause!~"memory-full|memory-nearly-full|replicas-differ|apply-bug|digest-failed",
             cause!~"jobs-failed|jobs-waiting|queues-nearly-full|schedule-overdue|schedule-failed",
             cause!~"messages-waiting|messages-failed",

@@ -28,10 +28,11 @@ export function absentNodes({ nodes, findings }: ClusterOverview): ReadonlySet<s
   const absent = new Set(
     nodes.flatMap(({ nodeId, absence }) => (absence === 'not-connected' ? [nodeId] : [])),
   );
-  // A node whose memory is full still votes and replicates.
+  // With these causes, a node still votes and replicates.
+  const isPresent = (cause: string): boolean =>
+    cause === 'memory-full' || cause === 'certificate-unusable';
   for (const { cause, severity, nodeId, partitionIds } of findings)
-    if (severity === 'critical' && nodeId && !partitionIds && cause !== 'memory-full')
-      absent.add(nodeId);
+    if (severity === 'critical' && nodeId && !partitionIds && !isPresent(cause)) absent.add(nodeId);
   return absent;
 }
 

@@ -14,6 +14,7 @@ import {
   RouteServer,
   type TlsMaterial,
 } from '../net/index.ts';
+import type { CertificateState } from '../ports/certificates.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Observer } from '../ports/observer.ts';
 import type { Endpoint } from '../ports/transport.ts';
@@ -67,6 +68,8 @@ export interface HttpApi<Given = unknown> {
    * SERVER_STARTING.
    */
   attach(attached: Attached & Given): void;
+  /** As `TlsMaterial.followState`; without TLS, nothing is called. */
+  followCertificates(listener: (state: CertificateState) => void): void;
   /**
    * Answers a request that another server has taken. Never rejects.
    * @param isDirect no code of that server has seen the request
@@ -104,7 +107,12 @@ export async function openHttpApi<Given>(options: HttpApiOptions<Given>): Promis
   const isLoopback = checkHttpListen(options);
   const tls =
     options.tls &&
-    (await openTlsMaterial(options.tls.files, { mode: options.tls.mode, clock, observer }));
+    (await openTlsMaterial(options.tls.files, {
+      mode: options.tls.mode,
+      isForClients: true,
+      clock,
+      observer,
+    }));
   try {
     return await openApi({ ...options, observer, clock, isLoopback }, tls);
   } catch (error) {
@@ -197,6 +205,7 @@ async function openApi<Given>(
       claimUpgrades(request.socket);
       return take(request, response, { isBehindMiddleware: isDirect !== true });
     },
+    followCertificates: (listener) => tls?.followState(listener),
     async prepare(credentials) {
       const next = newGuard(credentials.tokens);
       const useCertificates = credentials.tls && (await tls?.prepare(credentials.tls.files));

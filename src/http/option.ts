@@ -11,6 +11,7 @@ import type { HttpOptions } from '../node/shared/api/http.ts';
 import type { KommanderNode } from '../node/shared/api/node.ts';
 import type { NodeOptions } from '../node/shared/api/options.ts';
 import { guardedObserver } from '../ports/observer.ts';
+import { caFileOf } from '../transport/network-transport.ts';
 import { type HttpApi, openHttpApi } from './api.ts';
 import type { RouteGroup } from './group.ts';
 import { openBehindPort } from './port.ts';
@@ -64,7 +65,10 @@ export async function openWithPort(
     listen: listen?.replace(/^:(?=\d+$)/, '0.0.0.0:'),
     tokens:
       tokens && ('file' in tokens ? tokens : { token: tokens.join('\n'), origin: 'http.tokens' }),
-    tls: tls && { mode, files: files as typeof tls },
+    tls: tls && {
+      mode,
+      files: { ...(files as typeof tls), nodesCaFile: caFileOf(options.transport) },
+    },
     origins,
     webSocket,
     insecure,

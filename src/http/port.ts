@@ -10,6 +10,7 @@ import type { NodeOptions } from '../node/shared/api/options.ts';
 import type { Life } from '../node/shared/life.ts';
 import { nodeOptionTable } from '../node/shared/options.ts';
 import { isCutOff, lifeOf } from '../node/shared/own-node.ts';
+import type { CertificateState } from '../ports/certificates.ts';
 import type { Observer } from '../ports/observer.ts';
 import { systemClock } from '../time/system-clock.ts';
 import type { HttpApi } from './api.ts';
@@ -48,6 +49,7 @@ export async function openBehindPort<Given>(
   const unreadyReasons = readinessOf(node);
   // The first question makes the node find out, so the first probe need not wait for that.
   void unreadyReasons();
+  api.followCertificates((state) => tellCertificates(node, state));
   api.attach({
     node,
     backup: options.backup,
@@ -68,6 +70,13 @@ export async function openBehindPort<Given>(
     },
   });
   return { node, life };
+}
+
+function tellCertificates(node: OwnNode, state: CertificateState): void {
+  node._noteHttpCertificates?.(state).catch((error: unknown) => {
+    // The node's thread has ended.
+    if (!isKommanderError(error)) throw error;
+  });
 }
 
 function readinessOf(node: OwnNode): Attached['unreadyReasons'] {

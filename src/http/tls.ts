@@ -7,13 +7,13 @@ import { createServer, type ServerOptions } from 'node:https';
 import type { Socket } from 'node:net';
 import { TLSSocket, type TlsOptions } from 'node:tls';
 import { assert } from '../base/assert.ts';
-import type { RequestHead, TlsFiles, TlsMaterial } from '../net/index.ts';
+import type { RequestHead, TlsMaterial, WatchedFiles } from '../net/index.ts';
 import type { CredentialProblem } from './guard.ts';
 
 export interface HttpTlsOptions {
   /** `mtls`: clients need a certificate. */
   readonly mode: 'tls' | 'mtls';
-  readonly files: TlsFiles;
+  readonly files: WatchedFiles;
 }
 
 /** A server for HTTP/1.1 over TLS. It uses new certificates as soon as `tls` has them. */
@@ -21,6 +21,9 @@ export function createTlsServer(tls: TlsMaterial, options: ServerOptions): Serve
   const handshakeTimeout = options.headersTimeout;
   const server = createServer({ ...options, ...optionsOf(tls), handshakeTimeout });
   tls.onChange(() => server.setSecureContext(optionsOf(tls)));
+  server.on('secureConnection', (socket) => {
+    if (tls.callerProblem(socket) === undefined) tls.checks.noteCaller(socket);
+  });
   // Without a TLS connection no HTTP error can be sent.
   server.on('tlsClientError', (_, socket) => socket.destroy());
   return server;

@@ -46,6 +46,7 @@ export {
 export { openRouter, type Router, type RouteTable } from './http/router.ts';
 export { listenAt } from './listen-at.ts';
 export { belongsTo } from './tls/certificate-owner.ts';
-export { certificatesIn, loadTlsContents } from './tls/contents.ts';
+export { certificatesIn, loadTlsContents, type WatchedFiles } from './tls/contents.ts';
 export { openTlsMaterial, type TlsMaterial } from './tls/material.ts';
+export { signerPath } from './tls/signers.ts';
 export { checkDirectory, readWrittenBytes, readWrittenText } from './written-file.ts';

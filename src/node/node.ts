@@ -22,6 +22,7 @@ import {
   liveOf,
   machineMethods,
   metricsOf,
+  noteHttpCertificates,
   query,
   queryReplica,
   rebuild,
@@ -227,6 +228,7 @@ export function nodeOf(layers: Layers): KommanderNode {
       await waited<NodeId>(limits, (wait) => submitTransfer(layers.replicas, partition, to, wait));
     },
     _readLog: (range) => layers.replicas.wal.read(range),
+    _noteHttpCertificates: async (state) => noteHttpCertificates(layers.api, state),
     _unreadyReasons: async () => unreadyReasons(layers.api),
     _life: layers.life,
     _lacksQuorum: (partitionId) => lacksQuorum(layers.replicas, partitionId),

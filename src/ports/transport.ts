@@ -5,6 +5,7 @@
 import type { ErrorCode, ErrorDetails, KommanderError } from '../base/errors.ts';
 import type { LogIndex, PeerMessage, ReplicaId, Term } from '../raft/types.ts';
 import type { NodeCalls } from './calls.ts';
+import type { PeerCertificates } from './certificates.ts';
 import type { Clock, Timestamp } from './clock.ts';
 import type { Endpoint, NodeId } from './node-id.ts';
 import type { Observer } from './observer.ts';
@@ -345,8 +346,11 @@ export interface Transport {
   failureOf?(peer: NodeId): string | undefined;
   /**
    * For `explain`: the certificate that this node shows, if peers check when it ends (wall clock).
+   * If one of its signers ends sooner, that one.
    */
   certificate?(): { readonly file: string; readonly endsAtMs: number } | undefined;
+  /** For the transports of the library alone. */
+  _certificates?(): PeerCertificates | undefined;
   /** Idempotent. Frames that are still queued may be lost. */
   close(): Promise<void>;
 }

@@ -7,6 +7,7 @@
 import { assert } from '../base/assert.ts';
 import { parseEndpoint } from '../base/endpoint.ts';
 import { seededRandom } from '../base/random.ts';
+import type { PeerCertificates } from '../ports/certificates.ts';
 import {
   type Endpoint,
   type Frame,
@@ -25,7 +26,13 @@ import { PeerAddresses } from './outbound/peer-addresses.ts';
 import { type OpenConnection, PeerLane } from './outbound/peer-lane.ts';
 import { cannotListen } from './protocol/errors.ts';
 import { snapshotLaneVersion } from './protocol/handshake.ts';
-import { checkListen, openSecurity, prepareSecurity, type Security } from './security/security.ts';
+import {
+  checkListen,
+  openSecurity,
+  prepareSecurity,
+  type Security,
+  tlsFilesOf,
+} from './security/security.ts';
 import { checkedSecurity, type SecurityOptions } from './security/security-options.ts';
 import { ConnectQueue } from './shared/connect-queue.ts';
 import {
@@ -73,6 +80,11 @@ export function insideOf(transport: Transport): TransportInside {
   return transport;
 }
 
+/** The file with the authorities of the nodes; undefined for a transport of another kind. */
+export function caFileOf(transport: Transport): string | undefined {
+  return transport instanceof OpenableTransport ? transport.caFile : undefined;
+}
+
 class OpenableTransport implements NetworkTransport {
   readonly frameBytesMax: number;
   readonly #settings: NetworkSettings;
@@ -90,6 +102,10 @@ class OpenableTransport implements NetworkTransport {
     this.#settings = settings;
     this.#openConnection = openConnection;
     this.frameBytesMax = settings.frameBytesMax;
+  }
+
+  get caFile(): string | undefined {
+    return tlsFilesOf(this.#settings.security)?.caFile;
   }
 
   async prepareCredentials(next: SecurityOptions | undefined): Promise<(() => void) | undefined> {
@@ -203,7 +219,12 @@ class OpenableTransport implements NetworkTransport {
   }
 
   certificate(): { file: string; endsAtMs: number } | undefined {
-    return this.#node?.security.tls?.expiry();
+    const { end } = this._certificates()?.state() ?? {};
+    return end && { file: end.file, endsAtMs: end.endsAtMs };
+  }
+
+  _certificates(): PeerCertificates | undefined {
+    return this.#node?.security.tls?.checks;
   }
 
   stats(): TransportStats {

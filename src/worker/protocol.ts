@@ -23,6 +23,7 @@ import type { PackedResult } from '../node/shared/formats/results.ts';
 import type { WriteTrace } from '../node/shared/state/telemetry.ts';
 import type { CallCredentials, ClientCall } from '../ports/authenticate.ts';
 import type { BackupOptions, S3Credentials } from '../ports/backup-store.ts';
+import type { CertificateState } from '../ports/certificates.ts';
 import type { DiscoveredNode, Discovery, DiscoveryContext } from '../ports/discovery.ts';
 import type { MemoryNeeds, MemoryReading } from '../ports/memory-gauge.ts';
 import type { ObservedEvent, Observer } from '../ports/observer.ts';
@@ -106,6 +107,7 @@ export interface Methods extends ProxiedMethods, WritingMethods, Pick<KommanderN
     options: Omit<FeedOptions, 'onMove'> & { readonly wantsMoves: boolean },
   ): Promise<void>;
   _readLog: Wal['read'];
+  _noteHttpCertificates(state: CertificateState): Promise<void>;
   _unreadyReasons(): Promise<readonly string[]>;
   awaitPlaced(name: string, options?: WaitOptions): Promise<void>;
   awaitSwitch(call: EarlyCall, options: WaitOptions): Promise<void>;

@@ -10,6 +10,7 @@ import { genesisState } from '../../src/cluster/system-state.ts';
 import { packCut } from '../../src/node/api/backup/memory-format.ts';
 import { silenceTopic } from '../../src/node/api/backup/paused.ts';
 import { memoryTopic } from '../../src/node/api/backup/sharing.ts';
+import { certificatesTopic } from '../../src/node/api/diagnosis/certificate-report.ts';
 import { healthCodec } from '../../src/node/api/diagnosis/health-rules.ts';
 import { stateTopic } from '../../src/node/api/diagnosis/state-report.ts';
 import { nodeTopic, replicasTopic } from '../../src/node/api/diagnosis/topics.ts';
@@ -185,6 +186,17 @@ export const mapDecoders: readonly Decoder[] = [
     ],
   ]),
   described('node-report', nodeTopic.response, [sampleNodeReport]),
+  described('certificate-report', certificatesTopic.response, [
+    {
+      nodes: {
+        end: { role: 'authority', subject: 's', file: 'f', endsAtMs: 7 },
+        othersEnd: undefined,
+        problems: [{ kind: 'usage', text: 't' }],
+      },
+      http: undefined,
+      refusals: [{ peer: 'b', problem: { kind: 'untrusted', text: 't' } }],
+    },
+  ]),
   described('state-report', stateTopic.response, [
     {
       memory: { ...newMemoryWatch().status, quotaBytes: 9, nearestLimit: 'quota', fullness: 0.5 },

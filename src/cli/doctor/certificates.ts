@@ -3,7 +3,7 @@
 
 import type { X509Certificate } from 'node:crypto';
 import { isKommanderError } from '../../base/errors.ts';
-import { certificatesIn } from '../../net/index.ts';
+import { certificatesIn, signerPath } from '../../net/index.ts';
 import type { ServeOptions } from '../../server/options/serve.ts';
 import { type Check, ok, unchecked, warning } from './check.ts';
 import { judgeExpiry } from './verdicts.ts';
@@ -23,9 +23,8 @@ export async function checkCertificates(files: Files, wallMs: number): Promise<C
       expiry(at === 0 ? file : `intermediate ${at} in ${file}`, each),
     );
     if (tlsCa === undefined) return checks;
-    const [authority] = (await certificatesIn('caFile', tlsCa))
-      .filter(({ publicKey }) => chain.some((each) => each.verify(publicKey)))
-      .sort((a, b) => b.validToDate.getTime() - a.validToDate.getTime());
+    const path = signerPath(chain, await certificatesIn('caFile', tlsCa), wallMs);
+    const authority = path.isTrusted ? path.certificates.at(-1) : undefined;
     if (authority !== undefined) return [...checks, expiry(`its authority in ${tlsCa}`, authority)];
     const found = `no authority in ${tlsCa} has signed it: nodes with that file refuse this one`;
     const step = 'Append the intermediate certificates to it, or give the right --tls-ca.';

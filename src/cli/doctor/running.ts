@@ -26,7 +26,7 @@ import {
 } from './verdicts.ts';
 
 /** Findings with these causes have checks of their own, which also show a healthy value. */
-const measuredCauses = /^(?:disk-|memory-|clock-|certificate-expir)/;
+const measuredCauses = /^(?:disk-|memory-|clock-|certificate-(?:expir|unusable))/;
 
 /** @throws as `callRoute` */
 export async function examineRunning(target: Target): Promise<Examination> {
@@ -37,7 +37,7 @@ export async function examineRunning(target: Target): Promise<Examination> {
   const url = askedUrl(target);
   const own = findings.filter((each) => each.nodeId === nodeId && !measuredCauses.test(each.cause));
   const checks = [
-    ...own.map(judgeFinding),
+    ...own.map((finding) => judgeFinding(finding, 'node')),
     judgeFiles(await filesMaxOf(targetAt(url, target.credentials)), 'the node'),
   ];
   const report = nodes.find((node) => node.nodeId === nodeId)?.report;
@@ -45,17 +45,13 @@ export async function examineRunning(target: Target): Promise<Examination> {
   if (own.length === 0)
     checks.push(ok('node', `${nodeId} has been running for ${durationText(report.uptimeMs)}`));
   checks.push(
-    ...judgeReport(report),
+    ...judgeReport(report, findings),
     ...judgeMemory(report, findings),
     ok('ports', `the HTTP API answers at ${url}`),
     judgeOthers(findings.filter((each) => each.nodeId !== nodeId && each.severity !== 'info')),
     ...judgeVoters(partitions),
     ...judgeReleases(nodes),
   );
-  if (url.startsWith('https:') && !report.certificate)
-    checks.push(
-      unchecked('certificate', 'that of the HTTP API is valid now; the node does not tell its end'),
-    );
   return { nodeId, isRunning: true, checks };
 }
 
@@ -68,9 +64,12 @@ export async function examineRemotely(target: Target): Promise<Examination> {
   return { ...examination, checks: [...examination.checks, ...lacking] };
 }
 
-function judgeFinding({ severity, summary, evidence: [first], nextStep }: Finding): Check {
+function judgeFinding(
+  { severity, summary, evidence: [first], nextStep }: Finding,
+  name: Check['name'],
+): Check {
   return (severity === 'critical' ? failed : warning)(
-    'node',
+    name,
     first ? `${summary} (${first})` : summary,
     nextStep,
   );
@@ -87,16 +86,29 @@ async function filesMaxOf(target: Target): Promise<number> {
   }
 }
 
-function judgeReport({ disk, electionMs, certificate, wallMs, connections }: NodeReport): Check[] {
+function judgeCertificates(report: NodeReport, findings: readonly Finding[]): Check[] {
+  const { nodeId, certificate, wallMs } = report;
+  const found = findings.filter(
+    ({ cause, nodeId: subject }) =>
+      subject === nodeId && cause.startsWith('certificate-') && measuredCauses.test(cause),
+  );
+  if (found.length > 0) return found.map((finding) => judgeFinding(finding, 'certificate'));
+  return [
+    certificate
+      ? judgeExpiry(certificate.file, { ...certificate, wallMs })
+      : ok('certificate', 'none that can expire is used between nodes'),
+  ];
+}
+
+function judgeReport(report: NodeReport, findings: readonly Finding[]): Check[] {
+  const { disk, electionMs, connections } = report;
   return [
     disk.space
       ? judgeSpace(disk.space, typeof disk.fullMs === 'number')
       : unchecked('disk', 'its log store tells no free space'),
     judgeRecentSyncs(disk, electionMs),
     judgeClocks(connections.flatMap(({ peer, clock }) => (clock ? { peer, ...clock } : []))),
-    certificate
-      ? judgeExpiry(certificate.file, { ...certificate, wallMs })
-      : ok('certificate', 'none that can expire is used between nodes'),
+    ...judgeCertificates(report, findings),
     ...(connections.length === 0
       ? [ok('peers', 'it is the only member')]
       : connections.map(judgeConnection)),

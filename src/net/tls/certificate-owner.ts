@@ -59,7 +59,7 @@ export function ownerNames(
  * contain a comma or an unusual character. No node has such a name, and a quoted one must not count
  * as several.
  */
-function alternativeNames(certificate: X509Certificate): readonly string[] {
+export function alternativeNames(certificate: X509Certificate): readonly string[] {
   try {
     const text = certificate.subjectAltName ?? '';
     return text.replaceAll(/"(?:[^"\\]|\\.)*"/g, '').split(', ');

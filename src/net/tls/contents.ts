@@ -8,6 +8,7 @@ import { KommanderError } from '../../base/errors.ts';
 import { isError, isSystemError } from '../../base/thrown.ts';
 import { writtenPem } from '../../base/written-text.ts';
 import type { TlsFiles } from '../../ports/tls-files.ts';
+import type { Chain } from './signers.ts';
 
 /** Only TLS 1.3. */
 export const tlsVersions = { minVersion: 'TLSv1.3', maxVersion: 'TLSv1.3' } as const;
@@ -19,12 +20,23 @@ const fileBytesMax = 1_048_576;
  * A certificate may become valid this much later than now: clocks differ, and new certificates are
  * used immediately.
  */
-const clockSlackMs = 60_000;
+export const clockSlackMs = 60_000;
+
+export interface WatchedFiles extends TlsFiles {
+  /**
+   * For the HTTP port: the authorities of the nodes. They may have signed its certificate, but
+   * admit no caller.
+   */
+  readonly nodesCaFile?: string | undefined;
+}
 
 /** The content of files that fit together. */
 export interface TlsContents {
   /** This node's own certificate. */
   readonly certificate: X509Certificate;
+  /** `chain` and `authorities`, parsed. */
+  readonly shown: Chain;
+  readonly trusted: readonly X509Certificate[];
   /** PEM of the certificate and the intermediate ones. */
   readonly chain: string;
   /** PEM. */
@@ -45,7 +57,8 @@ export interface TlsContents {
 export async function loadTlsContents(files: TlsFiles, nowMs: number): Promise<TlsContents> {
   const { certificateFile, keyFile, caFile } = files;
   const chain = await textOf('certificateFile', certificateFile);
-  const [certificate] = certificatesOf('certificateFile', certificateFile, chain);
+  const shown = certificatesOf('certificateFile', certificateFile, chain);
+  const [certificate] = shown;
   const key = await textOf('keyFile', keyFile);
   checkKey(files, certificate, key);
   const authorities = caFile === undefined ? [] : await certificatesIn('caFile', caFile);
@@ -54,7 +67,7 @@ export async function loadTlsContents(files: TlsFiles, nowMs: number): Promise<T
   const ca = authorities.map((authority) => authority.toString());
   try {
     const context = createSecureContext({ ...tlsVersions, cert: chain, key, ca });
-    return { certificate, chain, key, authorities: ca, context };
+    return { certificate, shown, trusted: authorities, chain, key, authorities: ca, context };
   } catch (error) {
     if (!isOpenSslError(error)) throw error;
     throw invalid('certificateFile', `${certificateFile} cannot be used: ${error.message}`, error);
@@ -67,9 +80,9 @@ export async function loadTlsContents(files: TlsFiles, nowMs: number): Promise<T
  *
  * @returns undefined if a file is missing
  */
-export async function stampOf(files: TlsFiles): Promise<string | undefined> {
-  const { certificateFile, keyFile, caFile } = files;
-  const paths = [certificateFile, keyFile, ...(caFile === undefined ? [] : [caFile])];
+export async function stampOf(files: WatchedFiles): Promise<string | undefined> {
+  const { certificateFile, keyFile, caFile, nodesCaFile } = files;
+  const paths = [certificateFile, keyFile, caFile, nodesCaFile].flatMap((path) => path ?? []);
   try {
     const found = await Promise.all(paths.map((path) => stat(path, { bigint: true })));
     return found
@@ -84,10 +97,7 @@ export async function stampOf(files: TlsFiles): Promise<string | undefined> {
 type FileOption = 'certificateFile' | 'keyFile' | 'caFile';
 
 /** The certificates of a file, whatever their dates. @throws INVALID_OPTION */
-export async function certificatesIn(
-  option: FileOption,
-  path: string,
-): Promise<readonly X509Certificate[]> {
+export async function certificatesIn(option: FileOption, path: string): Promise<Chain> {
   return certificatesOf(option, path, await textOf(option, path));
 }
 
@@ -106,11 +116,7 @@ async function textOf(option: FileOption, path: string): Promise<string> {
  * All certificates of a file, at least one. OpenSSL would accept the complete ones of a file that
  * is being written.
  */
-function certificatesOf(
-  option: FileOption,
-  path: string,
-  text: string,
-): readonly [X509Certificate, ...X509Certificate[]] {
+export function certificatesOf(option: FileOption, path: string, text: string): Chain {
   const begun = text.match(/-----BEGIN [A-Z0-9 ]*CERTIFICATE-----/g) ?? [];
   const whole = text.match(/-----BEGIN ([A-Z0-9 ]*CERTIFICATE)-----[^-]*-----END \1-----/g) ?? [];
   try {

@@ -1,14 +1,15 @@
 // The certificate, key and authorities of a node. The files are checked every second, and used once
 // they have stopped changing and fit together; until then the present ones stay in use. Open
-// connections are not affected. certificate-owner.ts decides which node a certificate belongs to.
+// connections are not affected. certificate-owner.ts decides which node a certificate belongs to,
+// and checks.ts whether it will work.
 
 import { constants, X509Certificate } from 'node:crypto';
 import type { ConnectionOptions, PeerCertificate, TLSSocket, TlsOptions } from 'node:tls';
+import { isDeepStrictEqual } from 'node:util';
 import type { ErrorDetailsOf } from '../../base/error-details.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
-import type { Clock, Timer } from '../../ports/clock.ts';
-import type { Observer } from '../../ports/observer.ts';
-import type { TlsFiles } from '../../ports/tls-files.ts';
+import type { CertificateState } from '../../ports/certificates.ts';
+import type { Timer } from '../../ports/clock.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import {
   belongsTo,
@@ -17,20 +18,20 @@ import {
   type PinnedKeys,
   pinnedKeys,
 } from './certificate-owner.ts';
-import { loadTlsContents, stampOf, type TlsContents, tlsVersions } from './contents.ts';
+import { CertificateChecks, type ChecksContext, dayOf } from './checks.ts';
+import {
+  loadTlsContents,
+  stampOf,
+  type TlsContents,
+  tlsVersions,
+  type WatchedFiles,
+} from './contents.ts';
+import { type Inspection, inspect } from './inspection.ts';
+import { endMsOf } from './signers.ts';
 
 const lookMs = 1_000;
-const dayMs = 86_400_000;
-const endWarningMs = 14 * dayMs;
 /** Timeout of the TLS handshake on the called side, in milliseconds. */
 const handshakeMsMax = 10_000;
-
-export interface TlsMaterialContext {
-  /** `tls`: callers have no certificate. `mtls`: they have one. */
-  readonly mode: 'tls' | 'mtls';
-  readonly clock: Clock;
-  readonly observer: Observer;
-}
 
 /**
  * Opens files that `checkedSecurity` has checked.
@@ -38,18 +39,20 @@ export interface TlsMaterialContext {
  * @throws INVALID_OPTION a file cannot be read or does not fit the others
  */
 export async function openTlsMaterial(
-  files: TlsFiles,
-  context: TlsMaterialContext,
+  files: WatchedFiles,
+  context: ChecksContext,
 ): Promise<TlsMaterial> {
   const stamp = await stampOf(files);
-  const contents = await loadTlsContents(files, context.clock.wallMs());
-  return new TlsMaterial(files, context, { stamp, contents });
+  const nowMs = context.clock.wallMs();
+  const contents = await loadTlsContents(files, nowMs);
+  return new TlsMaterial(context, await inspect({ files, contents }, context, nowMs), stamp);
 }
 
 /** The certificates in use. Made by `openTlsMaterial`. */
 export class TlsMaterial {
-  #files: TlsFiles;
-  readonly #context: TlsMaterialContext;
+  readonly checks: CertificateChecks;
+  #files: WatchedFiles;
+  readonly #context: ChecksContext;
   #pinned: PinnedKeys | undefined;
   readonly #listeners: Set<() => void> = new Set();
   /** The node that the certificate must belong to; undefined until `checkOwner`. */
@@ -59,24 +62,21 @@ export class TlsMaterial {
   #stamp: string | undefined;
   /** Whether the files were read since their stamp stopped changing: see `stampOf`. */
   #isRead = false;
-  /** Why the files could not be used at the last read, as reported. */
-  #problem: string | undefined;
-  /** When the last warning of the certificate's expiry was reported, on the monotonic clock. */
-  #endWarnedMs: number | undefined;
+  #follower:
+    | { readonly listener: (state: CertificateState) => void; told: CertificateState | undefined }
+    | undefined;
   #timer: Timer | undefined;
   #isClosed = false;
 
-  constructor(
-    files: TlsFiles,
-    context: TlsMaterialContext,
-    first: { readonly stamp: string | undefined; readonly contents: TlsContents },
-  ) {
-    this.#files = files;
+  constructor(context: ChecksContext, first: Inspection, stamp: string | undefined) {
+    this.checks = new CertificateChecks(context, first);
+    this.#files = first.files;
     this.#context = context;
-    this.#pinned = pinnedKeys(files);
-    this.#stamp = first.stamp;
+    this.#pinned = pinnedKeys(first.files);
+    this.#stamp = stamp;
     this.#contents = first.contents;
-    this.#use(first.contents);
+    this.#reportRead();
+    this.#review();
     this.#lookLater();
   }
 
@@ -159,11 +159,10 @@ export class TlsMaterial {
     return ownerNames(certificate, this.#pinned);
   }
 
-  /** When the certificate in use ends; undefined with pinned keys, where that does not count. */
-  expiry(): { file: string; endsAtMs: number } | undefined {
-    if (this.#pinned !== undefined) return undefined;
-    const endsAtMs = this.#contents.certificate.validToDate.getTime();
-    return { file: this.#files.certificateFile, endsAtMs };
+  /** Calls `listener` at once, and whenever the state of `checks` has changed. */
+  followState(listener: (state: CertificateState) => void): void {
+    this.#follower = { listener, told: undefined };
+    this.#review();
   }
 
   /**
@@ -178,15 +177,13 @@ export class TlsMaterial {
    *
    * @throws INVALID_OPTION
    */
-  async prepare(files: TlsFiles): Promise<() => void> {
-    const contents = await loadTlsContents(files, this.#context.clock.wallMs());
-    this.#checkOwned(contents);
+  async prepare(files: WatchedFiles): Promise<() => void> {
+    const inspection = await this.#load(files);
     return () => {
       this.#files = files;
       this.#stamp = undefined;
       this.#pinned = pinnedKeys(files);
-      this.#pinOwnKey();
-      if (!isSame(contents, this.#contents)) this.#use(contents);
+      this.#use(inspection);
     };
   }
 
@@ -195,6 +192,7 @@ export class TlsMaterial {
     this.#isClosed = true;
     this.#timer?.cancel();
     this.#listeners.clear();
+    this.#follower = undefined;
   }
 
   #checkOwned({ certificate }: TlsContents): void {
@@ -250,7 +248,7 @@ export class TlsMaterial {
   }
 
   async #look(): Promise<void> {
-    this.#warnOfEnd();
+    this.#review();
     const stamp = await stampOf(this.#files);
     if (stamp !== this.#stamp) {
       // The files may be incomplete, and half a list of authorities looks like a whole one.
@@ -258,29 +256,50 @@ export class TlsMaterial {
       this.#isRead = false;
       return;
     }
-    if (this.#isRead && this.#problem === undefined) return;
+    if (this.#isRead && !this.checks.isUnread) return;
     this.#isRead = true;
+    const files = this.#files;
     try {
-      const files = this.#files;
-      const contents = await loadTlsContents(files, this.#context.clock.wallMs());
-      if (this.#isClosed || files !== this.#files) return;
-      this.#checkOwned(contents);
-      this.#problem = undefined;
-      if (!isSame(contents, this.#contents)) this.#use(contents);
+      const inspection = await this.#load(files);
+      if (!this.#isClosed && files === this.#files) this.#use(inspection);
     } catch (error) {
       if (!isKommanderError(error, 'INVALID_OPTION')) throw error;
-      if (!this.#isClosed) this.#keepPresent(error.message);
+      if (this.#isClosed || files !== this.#files) return;
+      this.checks.noteUnread(error.message);
+      this.#review();
     }
   }
 
-  #use(contents: TlsContents): void {
-    this.#contents = contents;
+  /** @throws INVALID_OPTION */
+  async #load(files: WatchedFiles): Promise<Inspection> {
+    const nowMs = this.#context.clock.wallMs();
+    const contents = await loadTlsContents(files, nowMs);
+    this.#checkOwned(contents);
+    return inspect({ files, contents }, this.#context, nowMs);
+  }
+
+  #use(inspection: Inspection): void {
+    const isNew = !isSame(inspection.contents, this.#contents);
+    this.#contents = inspection.contents;
+    this.checks.take(inspection);
     this.#pinOwnKey();
-    const { certificateFile: file } = this.#files;
-    this.#report('info', 'certificate-read', { file, endsOn: dayOf(contents.certificate) });
-    this.#endWarnedMs = undefined;
-    this.#warnOfEnd();
-    for (const listener of this.#listeners) listener();
+    if (isNew) this.#reportRead();
+    this.#review();
+    if (isNew) for (const listener of this.#listeners) listener();
+  }
+
+  #reportRead(): void {
+    const endsOn = dayOf(endMsOf(this.#contents.certificate));
+    const fields = { file: this.#files.certificateFile, endsOn };
+    this.#context.observer({ level: 'info', name: 'certificate-read', fields });
+  }
+
+  #review(): void {
+    const state = this.checks.review();
+    const follower = this.#follower;
+    if (follower === undefined || isDeepStrictEqual(state, follower.told)) return;
+    follower.told = state;
+    follower.listener(state);
   }
 
   /** Pins need to list only the others' keys, but a node that joins may ask at its own address. */
@@ -288,28 +307,6 @@ export class TlsMaterial {
     const listed = pinnedKeys(this.#files);
     if (listed === undefined || this.#owner === undefined) return;
     this.#pinned = new Map([[fingerprintOf(this.#contents.certificate), [this.#owner]], ...listed]);
-  }
-
-  #keepPresent(problem: string): void {
-    if (problem === this.#problem) return;
-    this.#problem = problem;
-    this.#report('warn', 'certificate-not-read', { message: problem });
-  }
-
-  #warnOfEnd(): void {
-    const { clock } = this.#context;
-    const { certificate } = this.#contents;
-    const restMs = certificate.validToDate.getTime() - clock.wallMs();
-    if (this.#pinned !== undefined || restMs > endWarningMs) return;
-    const nowMs = clock.monotonicMs();
-    if (this.#endWarnedMs !== undefined && nowMs - this.#endWarnedMs < dayMs) return;
-    this.#endWarnedMs = nowMs;
-    const { certificateFile: file } = this.#files;
-    this.#report('warn', 'certificate-ends-soon', { file, endsOn: dayOf(certificate) });
-  }
-
-  #report(level: 'info' | 'warn', name: string, fields: Readonly<Record<string, unknown>>): void {
-    this.#context.observer({ level, name, fields });
   }
 }
 
@@ -325,10 +322,6 @@ function shownBy(socket: TLSSocket): X509Certificate | undefined {
 
 function isSame(a: TlsContents, b: TlsContents): boolean {
   return a.chain === b.chain && a.key === b.key && a.authorities.join() === b.authorities.join();
-}
-
-function dayOf(certificate: X509Certificate): string {
-  return certificate.validToDate.toISOString().slice(0, 10);
 }
 
 function wrongCertificate(

@@ -13,6 +13,7 @@ export { tickHealing } from './comparison/healing.ts';
 export { rebuild } from './comparison/rebuilding.ts';
 export { verify } from './comparison/verifying.ts';
 export { noteBug } from './diagnosis/bugs.ts';
+export { noteHttpCertificates } from './diagnosis/certificate-report.ts';
 export { noteUnwatched, tickHistory } from './diagnosis/history.ts';
 export { noteIncident } from './diagnosis/incidents.ts';
 export { diagnosisMethods } from './diagnosis/methods.ts';

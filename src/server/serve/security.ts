@@ -71,12 +71,14 @@ export function nodeSecurityOf(options: ServeOptions): SecurityOptions | undefin
 export function httpSecurityOf(
   options: ServeOptions,
 ): Pick<ServerApiOptions, 'tokens' | 'tls' | 'insecure'> {
-  const { httpSecurity: mode, httpTokenFile: file, httpToken: token, insecure } = options;
+  const { httpSecurity: mode, httpTokenFile: file, httpToken: token, insecure, tlsCa } = options;
   if (file !== undefined && token !== undefined) throw twice('httpTokenFile', 'httpToken');
   const tokens = file === undefined ? token && { token } : { file };
   if (mode === undefined) return { insecure, ...(tokens ? { tokens } : {}) };
   const files =
-    mode === 'mtls' ? peerFiles(options, 'httpSecurity') : ownFiles(options, 'httpSecurity');
+    mode === 'mtls'
+      ? peerFiles(options, 'httpSecurity')
+      : { ...ownFiles(options, 'httpSecurity'), ...(tlsCa && { nodesCaFile: tlsCa }) };
   return { insecure, tls: { mode, files }, ...(tokens ? { tokens } : {}) };
 }
 

@@ -249,6 +249,7 @@ function openTlsServer(
       socket.destroy();
       return;
     }
+    tls.checks.noteCaller(socket);
     (socket.alpnProtocol === 'h2' ? http2 : http1).emit('connection', socket);
   });
   tls.onChange(() => server.setSecureContext(tls.serverOptions()));

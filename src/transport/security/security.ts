@@ -83,7 +83,7 @@ export async function prepareSecurity(
   };
 }
 
-function tlsFilesOf(options: SecurityOptions | undefined): TlsFiles | undefined {
+export function tlsFilesOf(options: SecurityOptions | undefined): TlsFiles | undefined {
   if (options === undefined || options.mode === 'insecure') return undefined;
   return options.mode === 'shared-secret' ? options.tls : options;
 }

@@ -70,6 +70,7 @@ export function nodeProxy(parts: Parts): KommanderNode {
   const node: OwnNode = {
     nodeId,
     _readLog: (range) => thread.call('_readLog', [range]),
+    _noteHttpCertificates: (state) => thread.call('_noteHttpCertificates', [state]),
     _unreadyReasons: () => thread.call('_unreadyReasons', []),
     _life: life,
     _lacksQuorum: (id) => view.lacksQuorum(id),

@@ -1,6 +1,7 @@
 // Makes the application's asynchronous calls on the node. Most calls need no translation. This file
 // translates abort signals, and the calls that involve callbacks, streams or results of a machine.
 
+import { noteHttpCertificates } from '../../node/api/diagnosis/certificate-report.ts';
 import { diagnosisMethods } from '../../node/api/diagnosis/methods.ts';
 import { awaitEntry } from '../../node/api/feed/feed.ts';
 import { awaitMessages } from '../../node/api/messages/waiting.ts';
@@ -102,6 +103,7 @@ function methodsOf(parts: Parts): Methods {
       );
     },
     _readLog: (range) => layers.replicas.wal.read(range),
+    _noteHttpCertificates: async (state) => noteHttpCertificates(layers.api, state),
     _unreadyReasons: async () => unreadyReasons(layers.api),
     awaitPlaced: (name, options) => awaitPlaced(layers.control, name, options),
     awaitSwitch: (call, options) => awaitSwitch(layers.replicas, call, options),

@@ -17,7 +17,8 @@ import type { NodeReport, ReplicaReport, StateReport } from '../../shared/index.
 import { backupFacts } from '../backup/continuous.ts';
 import type { Api } from '../state/context.ts';
 import { machineVersions } from '../upgrade/versions.ts';
-import type { Facts, ServiceReport, StoreReport } from './facts.ts';
+import { certificateReport, certificatesTopic } from './certificate-report.ts';
+import type { CertificateReport, Facts, ServiceReport, StoreReport } from './facts.ts';
 import { incidentReports, incidentsTopic } from './incidents.ts';
 import { machineFacts } from './machine-rules.ts';
 import { nodeReport } from './node-report.ts';
@@ -32,6 +33,7 @@ export async function collectFacts(api: Api, partitionId?: PartitionId): Promise
   const peers = otherMembers(api.peers);
   const reports = new Map<NodeId, NodeReport>();
   const stores = new Map<NodeId, readonly StoreReport[]>();
+  const certificates = new Map<NodeId, CertificateReport>();
   const stateSizes = new Map<PartitionId, number>();
   /** @returns the report with only the largest states */
   const noteSizes = (report: StateReport): StateReport => {
@@ -42,17 +44,20 @@ export async function collectFacts(api: Api, partitionId?: PartitionId): Promise
   const serviceFacts: ServiceReport[] = [];
   const incidents = incidentReports(api);
   const askReport = async (peer: NodeId): Promise<void> => {
-    const [report, states, troubles = [], ofServices = [], ownIncidents = []] = await Promise.all([
-      tryInquire(api.peers, peer, { topic: nodeTopic, request: undefined }),
-      tryInquire(api.peers, peer, { topic: stateTopic, request: undefined }),
-      tryInquire(api.peers, peer, { topic: storesTopic, request: undefined }),
-      peerHas(api.peers, peer, 'journals')
-        ? tryInquire(api.peers, peer, { topic: servicesTopic, request: undefined })
-        : undefined,
-      tryInquire(api.peers, peer, { topic: incidentsTopic, request: undefined }),
-    ]);
+    const [ofCertificates, report, states, troubles = [], ofServices = [], ownIncidents = []] =
+      await Promise.all([
+        tryInquire(api.peers, peer, { topic: certificatesTopic, request: undefined }),
+        tryInquire(api.peers, peer, { topic: nodeTopic, request: undefined }),
+        tryInquire(api.peers, peer, { topic: stateTopic, request: undefined }),
+        tryInquire(api.peers, peer, { topic: storesTopic, request: undefined }),
+        peerHas(api.peers, peer, 'journals')
+          ? tryInquire(api.peers, peer, { topic: servicesTopic, request: undefined })
+          : undefined,
+        tryInquire(api.peers, peer, { topic: incidentsTopic, request: undefined }),
+      ]);
     incidents.push(...ownIncidents);
     stores.set(peer, troubles);
+    if (ofCertificates !== undefined) certificates.set(peer, ofCertificates);
     for (const each of ofServices) serviceFacts.push(each);
     if (report !== undefined) reports.set(peer, { ...report, ...(states && noteSizes(states)) });
   };
@@ -97,6 +102,7 @@ export async function collectFacts(api: Api, partitionId?: PartitionId): Promise
     ),
     partitions,
     stores: stores.set(own.nodeId, storeReports(api)),
+    certificates: certificates.set(own.nodeId, certificateReport(api)),
     stateSizes,
     versions,
     services: serviceFacts,
@@ -123,6 +129,7 @@ export function ownFacts(api: Api): Facts {
     absences: new Map(),
     partitions,
     stores,
+    certificates: new Map([[own.nodeId, certificateReport(api)]]),
     services: serviceReports(api),
     busy: busyPeers(api),
     backup: backupFacts(api),

@@ -3,6 +3,7 @@
 
 import { thresholds } from '../../../base/thresholds.ts';
 import type { PartitionMap } from '../../../cluster/partition-map.ts';
+import type { CertificateProblem, CertificateState } from '../../../ports/certificates.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -55,6 +56,14 @@ export interface IncidentReport extends SlowStatement {
   readonly error: string | undefined;
 }
 
+/** What one node knows of certificates. A port without TLS is undefined. */
+export interface CertificateReport {
+  readonly nodes: CertificateState | undefined;
+  readonly http: CertificateState | undefined;
+  /** The connected peers with which the node would make no new connection. */
+  readonly refusals: readonly { readonly peer: NodeId; readonly problem: CertificateProblem }[];
+}
+
 export interface Facts {
   /** The report of the node that was asked. */
   readonly own: NodeReport;
@@ -68,6 +77,7 @@ export interface Facts {
    */
   readonly partitions: ReadonlyMap<PartitionId, readonly ReplicaReport[]>;
   readonly stores?: ReadonlyMap<NodeId, readonly StoreReport[]>;
+  readonly certificates?: ReadonlyMap<NodeId, CertificateReport>;
   /** The bytes of each partition's state, if the peers were asked. */
   readonly stateSizes?: ReadonlyMap<PartitionId, number>;
   /** The typed machines of these partitions, if the peers were asked. */

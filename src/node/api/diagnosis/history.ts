@@ -11,6 +11,7 @@ import { hasReplica, isRestoring } from '../../replica/index.ts';
 import { nowMs } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 import type { Awaited, Delay } from '../state/diagnosis.ts';
+import { watchPeerCertificates } from './certificate-report.ts';
 import { watchServices } from './service-report.ts';
 
 const syncSamplesMax = 15;
@@ -31,6 +32,7 @@ export function tickHistory(api: Api, latenessMs: number): void {
   if (api.node.tickCount % api.settings.electionTicks !== 0 || api.node.state !== 'running') return;
   noteDelays(api);
   noteChanges(api);
+  watchPeerCertificates(api);
   void watchServices(api);
 }
 

@@ -1,10 +1,10 @@
-// The rules for what a node knows about itself: its state, disk, event loop and certificate.
+// The rules for what a node knows about itself: its state, disk and event loop.
 
 import { isNearlyFull, thresholds } from '../../../base/thresholds.ts';
-import { durationText, emptiedFinding, listed, sizeText, timeText } from '../../../base/wording.ts';
+import { durationText, emptiedFinding, listed, sizeText } from '../../../base/wording.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { Finding, NodeReport } from '../../shared/index.ts';
-import { expiredFinding, otherDirectoryFinding } from '../../shared/index.ts';
+import { otherDirectoryFinding } from '../../shared/index.ts';
 import { memoryFinding } from './state-rules.ts';
 
 /** Why a node is refused or has failed. */
@@ -48,14 +48,7 @@ export function removalFinding(nodeId: NodeId, evidence: string): Finding {
 }
 
 export function nodeFindings(report: NodeReport): Finding[] {
-  const rules = [
-    spaceFinding,
-    memoryFinding,
-    syncFinding,
-    loopFinding,
-    certificateFinding,
-    formingFinding,
-  ];
+  const rules = [spaceFinding, memoryFinding, syncFinding, loopFinding, formingFinding];
   return rules.flatMap((rule) => rule(report) ?? []);
 }
 
@@ -115,19 +108,6 @@ function loopFinding({ nodeId, blocked, electionMs }: NodeReport): Finding | und
     nextStep:
       'If a finding names a slow command, query or migration, begin there. If none does, look for a lack of processors or for swapping (`vmstat 1`), a paused container, or other code that runs for long. As a last resort, raise the option electionTicks (--election-ticks) on all nodes.',
   };
-}
-
-function certificateFinding(report: NodeReport): Finding | undefined {
-  const { nodeId, certificate, wallMs } = report;
-  if (certificate === undefined) return undefined;
-  const restMs = certificate.endsAtMs - wallMs;
-  if (restMs > thresholds.certificateRestMs) return undefined;
-  const finding = expiredFinding(nodeId, [
-    `${certificate.file} is valid until ${timeText(certificate.endsAtMs)}, and the node's clock shows ${timeText(wallMs)}`,
-  ]);
-  if (isExpired(report)) return finding;
-  const summary = `the certificate of node ${nodeId} expires in ${durationText(restMs)}`;
-  return { ...finding, cause: 'certificate-expiring', severity: 'warning', summary };
 }
 
 function formingFinding({ nodeId, state, connections }: NodeReport): Finding | undefined {

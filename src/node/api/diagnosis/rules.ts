@@ -8,6 +8,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import type { Finding, NodeReport } from '../../shared/index.ts';
 import { findingCauses } from '../../shared/index.ts';
 import { backupFindings } from './backup-rules.ts';
+import { certificateFindings } from './certificate-rules.ts';
 import { clockFindings } from './clock-rules.ts';
 import { contactFindings } from './contact-rules.ts';
 import { type Absence, bestReplica, type Facts, votersOf } from './facts.ts';
@@ -41,7 +42,12 @@ export function wholeFindingsOf(facts: Facts): Finding[] {
   // knows is out of date.
   if (failure !== undefined) return [failure];
   const contacts = contactFindings(facts);
-  const roots = ordered([...contacts, ...reports.flatMap(nodeFindings), ...clockFindings(facts)]);
+  const roots = ordered([
+    ...contacts,
+    ...reports.flatMap(nodeFindings),
+    ...certificateFindings(facts),
+    ...clockFindings(facts),
+  ]);
   if (own.state !== 'running') return roots;
   const isExplained = (peer: NodeId): boolean =>
     contacts.some(({ nodeId }) => nodeId === peer || nodeId === own.nodeId);

@@ -25,6 +25,7 @@ import type {
   StateReport,
 } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
+import { certificatesTopic, chainTopic } from './certificate-report.ts';
 import { incidentsTopic } from './incidents.ts';
 import { nodeReport } from './node-report.ts';
 import { isRemarkable, replicaReport } from './replica-report.ts';
@@ -154,6 +155,8 @@ export const diagnosisTopics: readonly Topic<unknown, unknown, Api>[] = [
   stateTopic,
   servicesTopic,
   incidentsTopic,
+  certificatesTopic,
+  chainTopic,
 ];
 
 export function replicaReports(

@@ -441,8 +441,19 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     name: 'kommander.certificate.expiry_timestamp',
     kind: 'gauge',
     unit: 's',
-    description: 'Unix time at which the certificate for peers expires. Absent without TLS.',
+    description:
+      'Unix time at which the certificate for peers, an intermediate or their authority expires. Absent without TLS.',
     measure: ({ report: { certificate } }) => certificate && certificate.endsAtMs / 1_000,
+  },
+  {
+    name: 'kommander.certificate.http_expiry_timestamp',
+    kind: 'gauge',
+    unit: 's',
+    description: 'The same for the certificate of the HTTP port.',
+    measure({ api }) {
+      const { end } = api.certificates.http ?? {};
+      return end && end.endsAtMs / 1_000;
+    },
   },
 ];
 

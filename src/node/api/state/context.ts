@@ -7,6 +7,7 @@ import type { Replicas } from '../../replica/index.ts';
 import type { Shared } from '../../shared/index.ts';
 import { nowMs } from '../../shared/index.ts';
 import { type Backups, newBackups } from './backup.ts';
+import { type Certificates, newCertificates } from './certificates.ts';
 import { type History, newHistory } from './diagnosis.ts';
 import type { Relay } from './messages.ts';
 import { newReadiness, type Readiness } from './readiness.ts';
@@ -32,6 +33,7 @@ export interface Api extends Shared {
   readonly replicas: Replicas;
   readonly control: Control;
   readonly history: History;
+  readonly certificates: Certificates;
   readonly readiness: Readiness;
   readonly backups: Backups;
   readonly sessions: OwnSessions;
@@ -51,6 +53,7 @@ export function newApi(shared: Shared, control: Control): Api {
     replicas,
     control,
     history: newHistory(nowMs(shared)),
+    certificates: newCertificates(),
     readiness: newReadiness(),
     backups: newBackups(),
     sessions: newOwnSessions(),

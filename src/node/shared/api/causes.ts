@@ -67,6 +67,7 @@ export const findingCauses = [
   'clock-off',
   'disk-nearly-full',
   'memory-nearly-full',
+  'certificate-unusable',
   'certificate-expiring',
   'log-long',
   'clock-jumped',

@@ -237,7 +237,7 @@ export interface NodeReport extends Partial<StateReport> {
   readonly blocked:
     | { readonly forMs: number; readonly agoMs: number; readonly isByDisk: boolean }
     | undefined;
-  /** The certificate that the node presents to its peers. */
+  /** The certificate that the node presents to its peers, or its signer if that ends sooner. */
   readonly certificate: { readonly file: string; readonly endsAtMs: number } | undefined;
   readonly connections: readonly ConnectionReport[];
   /** The members that were removed recently. */

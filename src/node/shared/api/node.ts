@@ -3,6 +3,7 @@
 import type { MemberRole, MemberStep, PartitionMembers } from '../../../cluster/member-plan.ts';
 import type { WantedMembers, WantedRole } from '../../../cluster/wanted-members.ts';
 import type { MembershipChange, MembershipResult } from '../../../ports/calls.ts';
+import type { CertificateState } from '../../../ports/certificates.ts';
 import type { Clock } from '../../../ports/clock.ts';
 import type {
   CommittedEntry,
@@ -521,6 +522,8 @@ export interface KommanderNode
 export interface OwnNode extends KommanderNode {
   /** For the port, which serves stored entries to the repair of another node. */
   readonly _readLog?: Wal['read'];
+  /** For the port, whose certificates the node's findings and metrics cover. */
+  readonly _noteHttpCertificates?: (state: CertificateState) => Promise<void>;
   /** For the port: why the node is not ready; empty if it is. */
   readonly _unreadyReasons?: () => Promise<readonly string[]>;
   /** For what must end with the node. */

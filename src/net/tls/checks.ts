@@ -1,0 +1,265 @@
+// Keeps what is wrong with the certificates in use, and when they end, for the log and the
+// diagnosis. Nothing here decides whom a connection accepts.
+
+import { X509Certificate } from 'node:crypto';
+import type { DetailedPeerCertificate, TLSSocket } from 'node:tls';
+import { isKommanderError } from '../../base/errors.ts';
+import { thresholds } from '../../base/thresholds.ts';
+import {
+  type CertificateEnd,
+  type CertificateProblem,
+  type CertificateState,
+  type CertificateVerdict,
+  firstEnd,
+  type PeerCertificates,
+} from '../../ports/certificates.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { Observer } from '../../ports/observer.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import { belongsTo, fingerprintOf, ownerNames, pinnedKeys } from './certificate-owner.ts';
+import { certificatesOf, clockSlackMs } from './contents.ts';
+import { type Audience, type Inspection, lossesOf } from './inspection.ts';
+import { type Chain, endMsOf, isSame, nameText, signerPath } from './signers.ts';
+
+const dayMs = 86_400_000;
+const nodeNames = /DNS:|URI:urn:kommander:node:/;
+
+export const checkLimits = {
+  /** The different certificates of open connections that are kept. */
+  callersMax: 256,
+  /** Those of them that are named as problems. */
+  namedCallersMax: 4,
+  /** Certificates of another's chain that are looked at. */
+  chainLengthMax: 8,
+  /** The HTTP port may lose a name or change its authority on purpose: that is told for a day. */
+  clientLossMs: 86_400_000,
+} as const;
+
+export interface ChecksContext extends Audience {
+  readonly clock: Clock;
+  readonly observer: Observer;
+}
+
+interface Caller {
+  readonly chain: Chain;
+  verdict: CertificateVerdict;
+  socketCount: number;
+}
+
+export class CertificateChecks implements PeerCertificates {
+  readonly #context: ChecksContext;
+  #present: Inspection;
+  /** The last files that had lost nothing. */
+  #baseline: Inspection;
+  #losses: readonly CertificateProblem[] = [];
+  #lostAtMs = 0;
+  /** Why the files could not be used at the last read. */
+  #unread: string | undefined;
+  /** By the fingerprint of the certificate. */
+  readonly #callers: Map<string, Caller> = new Map();
+  #loggedTexts: readonly string[] = [];
+  /** The expiry of the last warning, and when that was logged, on the monotonic clock. */
+  #endWarning: { readonly endsAtMs: number; readonly atMs: number } | undefined;
+
+  constructor(context: ChecksContext, first: Inspection) {
+    this.#context = context;
+    this.#present = first;
+    this.#baseline = first;
+  }
+
+  get isUnread(): boolean {
+    return this.#unread !== undefined;
+  }
+
+  /** These files are in use from now on. */
+  take(next: Inspection): void {
+    const { clock } = this.#context;
+    this.#unread = undefined;
+    this.#present = next;
+    this.#losses = lossesOf({ former: this.#baseline, next }, this.#context, clock.wallMs());
+    this.#lostAtMs = clock.monotonicMs();
+    if (this.#losses.length === 0) this.#baseline = next;
+    for (const caller of this.#callers.values()) caller.verdict = this.#judge(caller.chain);
+  }
+
+  noteUnread(message: string): void {
+    if (message === this.#unread) return;
+    this.#unread = message;
+    this.#context.observer({ level: 'warn', name: 'certificate-not-read', fields: { message } });
+  }
+
+  /** Keeps the certificate of an accepted caller while its connection is open. */
+  noteCaller(socket: TLSSocket): void {
+    const shown = socket.destroyed ? undefined : socket.getPeerCertificate(true);
+    if (shown?.raw === undefined) return;
+    // A peer is judged by the certificate that it would show next, and not by an earlier one.
+    if (!this.#context.isForClients && nodeNames.test(shown.subjectaltname ?? '')) return;
+    const { fingerprint256: key } = shown;
+    let caller = this.#callers.get(key);
+    if (caller === undefined) {
+      if (this.#callers.size >= checkLimits.callersMax) return;
+      const chain = chainOf(shown);
+      caller = { chain, verdict: this.#judge(chain), socketCount: 0 };
+      this.#callers.set(key, caller);
+    }
+    const kept = caller;
+    kept.socketCount += 1;
+    socket.once('close', () => {
+      if (--kept.socketCount === 0) this.#callers.delete(key);
+    });
+  }
+
+  /** Logs what is new. Called regularly, because time alone changes the state. */
+  review(): CertificateState {
+    const { clock, observer, isForClients } = this.#context;
+    if (isForClients && clock.monotonicMs() - this.#lostAtMs >= checkLimits.clientLossMs) {
+      this.#losses = [];
+      this.#baseline = this.#present;
+    }
+    const state = this.state();
+    const texts = state.problems.flatMap(({ kind, text }) => (kind === 'unread' ? [] : text));
+    for (const message of texts.filter((text) => !this.#loggedTexts.includes(text)))
+      observer({ level: 'warn', name: 'certificate-unusable', fields: { message } });
+    this.#loggedTexts = texts;
+    const first = firstEnd([state.end, state.othersEnd]);
+    if (first !== undefined) this.#warnOfEnd(first);
+    return state;
+  }
+
+  state(): CertificateState {
+    const { path, usageProblem } = this.#present;
+    const verdicts = [...this.#callers.values()].map(({ verdict }) => verdict);
+    const refused = verdicts.flatMap(({ problem }) => problem ?? []);
+    const problems: (CertificateProblem | undefined)[] = [
+      this.#unread === undefined ? undefined : { kind: 'unread', text: this.#unread },
+      ...this.#losses,
+      usageProblem,
+      path && this.#earlyProblem(path.certificates),
+      ...refused.slice(0, checkLimits.namedCallersMax).map(({ text }) => ({
+        kind: 'caller' as const,
+        text: `an open connection could not be made again: ${text}`,
+      })),
+    ];
+    return {
+      end: path && this.#ownEnd(path.certificates),
+      othersEnd: firstEnd([this.#lastAuthority(), ...verdicts.map(({ end }) => end)]),
+      problems: problems.flatMap((problem) => problem ?? []),
+    };
+  }
+
+  /** The file may hold more than certificates, such as the key. */
+  shownChain(): string {
+    return this.#present.contents.shown.slice(0, checkLimits.chainLengthMax).join('');
+  }
+
+  judgePeer(nodeId: NodeId, pem: string): CertificateVerdict {
+    try {
+      const [own, ...others] = certificatesOf('certificateFile', `the chain of ${nodeId}`, pem);
+      return this.#judge([own, ...others.slice(0, checkLimits.chainLengthMax - 1)], nodeId);
+    } catch (error) {
+      if (!isKommanderError(error, 'INVALID_OPTION')) throw error;
+      return refusal('untrusted', error.message);
+    }
+  }
+
+  #warnOfEnd({ file, endsAtMs }: CertificateEnd): void {
+    const { clock, observer } = this.#context;
+    if (endsAtMs - clock.wallMs() > thresholds.certificateRestMs) return;
+    const last = this.#endWarning;
+    if (last?.endsAtMs === endsAtMs && clock.monotonicMs() - last.atMs < dayMs) return;
+    this.#endWarning = { endsAtMs, atMs: clock.monotonicMs() };
+    const fields = { file, endsOn: dayOf(endsAtMs) };
+    observer({ level: 'warn', name: 'certificate-ends-soon', fields });
+  }
+
+  #judge(chain: Chain, nodeId?: NodeId): CertificateVerdict {
+    const { files, contents } = this.#present;
+    const [own] = chain;
+    const pinned = pinnedKeys(files);
+    if (pinned !== undefined) {
+      const key = fingerprintOf(own);
+      // A node that joins may call its own address.
+      const isKnown = pinned.has(key) || key === fingerprintOf(contents.certificate);
+      if (nodeId === undefined ? isKnown : belongsTo(own, nodeId, pinned))
+        return { problem: undefined, end: undefined };
+      return refusal('untrusted', `the key ${key} is not in pins${nodeId ? ` for ${nodeId}` : ''}`);
+    }
+    const owner = nodeId ?? ownerNames(own, undefined)[0];
+    const path = signerPath(chain, contents.trusted, this.#context.clock.wallMs());
+    const { issuer } = path.certificates.at(-1) as X509Certificate;
+    if (!path.isTrusted)
+      return refusal(
+        'untrusted',
+        `the certificate of ${owner} leads to no authority in ${files.caFile}: the certificate of its signer ${nameText(issuer)} is missing`,
+      );
+    if (nodeId !== undefined && !belongsTo(own, nodeId, undefined))
+      return refusal('names', `the certificate of ${nodeId} lacks the DNS name ${nodeId}`);
+    const authorities = path.certificates.filter((each) => includes(contents.trusted, each));
+    return {
+      problem: this.#earlyProblem(path.certificates),
+      end: firstEnd(authorities.map((each) => endOf(each, 'authority', files.caFile))),
+    };
+  }
+
+  #earlyProblem(certificates: Chain): CertificateProblem | undefined {
+    const latestMs = this.#context.clock.wallMs() + clockSlackMs;
+    const early = certificates.find(({ validFromDate }) => validFromDate.getTime() > latestMs);
+    if (early === undefined) return undefined;
+    const text = `the certificate ${nameText(early.subject)} is not valid before ${early.validFromDate.toISOString()}`;
+    return { kind: 'early', text };
+  }
+
+  #ownEnd([own, ...signers]: Chain): CertificateEnd | undefined {
+    const { files, contents, caFile } = this.#present;
+    return firstEnd([
+      endOf(own, 'own', files.certificateFile),
+      ...signers.map((signer) =>
+        includes(contents.shown, signer) && !includes(contents.trusted, signer)
+          ? endOf(signer, 'intermediate', files.certificateFile)
+          : endOf(signer, 'authority', caFile),
+      ),
+    ]);
+  }
+
+  /** After its end, nobody is accepted. An earlier authority may be left over, and of no use. */
+  #lastAuthority(): CertificateEnd | undefined {
+    const { mode, isForClients } = this.#context;
+    const { files, contents } = this.#present;
+    const [last] = contents.trusted.toSorted((a, b) => endMsOf(b) - endMsOf(a));
+    const checksOthers = mode === 'mtls' || !isForClients;
+    return last && checksOthers ? endOf(last, 'authority', files.caFile) : undefined;
+  }
+}
+
+export function dayOf(timeMs: number): string {
+  return new Date(timeMs).toISOString().slice(0, 10);
+}
+
+function endOf(
+  certificate: X509Certificate,
+  role: CertificateEnd['role'],
+  file = '',
+): CertificateEnd {
+  const endsAtMs = Math.max(0, endMsOf(certificate));
+  return { role, subject: nameText(certificate.subject), file, endsAtMs };
+}
+
+function includes(certificates: readonly X509Certificate[], one: X509Certificate): boolean {
+  return certificates.some((each) => isSame(each, one));
+}
+
+function refusal(kind: CertificateProblem['kind'], text: string): CertificateVerdict {
+  return { problem: { kind, text }, end: undefined };
+}
+
+/** Node.js makes a root its own issuer. */
+function chainOf(shown: DetailedPeerCertificate): Chain {
+  const chain: [X509Certificate, ...X509Certificate[]] = [new X509Certificate(shown.raw)];
+  for (let last = shown; chain.length < checkLimits.chainLengthMax; ) {
+    const signer: DetailedPeerCertificate | undefined = last.issuerCertificate;
+    if (signer === undefined || signer === last) break;
+    chain.push(new X509Certificate(signer.raw));
+    last = signer;
+  }
+  return chain;
+}

@@ -1,0 +1,116 @@
+// Judges files that fit together: whether the certificate can work, and whether it has lost what
+// made its predecessor work. Only that loss is a sure sign of a mistake, for a port need not know
+// its own authority: `caFile` lists those of the others.
+
+import { X509Certificate } from 'node:crypto';
+import * as nodeTls from 'node:tls';
+import { isKommanderError } from '../../base/errors.ts';
+import { listed } from '../../base/wording.ts';
+import type { CertificateProblem } from '../../ports/certificates.ts';
+import { alternativeNames } from './certificate-owner.ts';
+import { certificatesIn, type TlsContents, type WatchedFiles } from './contents.ts';
+import { nameText, type SignerPath, signerPath } from './signers.ts';
+import { tryHandshake } from './trial.ts';
+
+/** Whom a certificate is shown to. */
+export interface Audience {
+  /** `tls`: callers have no certificate. `mtls`: they have one. */
+  readonly mode: 'tls' | 'mtls';
+  /** Set for the HTTP port, whose clients know it by its host names and trust what they like. */
+  readonly isForClients?: boolean;
+}
+
+export interface Inspection {
+  readonly files: WatchedFiles;
+  readonly contents: TlsContents;
+  /** Undefined if the other side goes by the key alone. */
+  readonly path: SignerPath | undefined;
+  /** The file with the authorities of `path`. */
+  readonly caFile: string | undefined;
+  readonly usageProblem: CertificateProblem | undefined;
+}
+
+export async function inspect(
+  { files, contents }: Pick<Inspection, 'files' | 'contents'>,
+  { mode, isForClients }: Audience,
+  nowMs: number,
+): Promise<Inspection> {
+  let { caFile } = files;
+  if (files.pins !== undefined && !isForClients)
+    return { files, contents, path: undefined, caFile, usageProblem: undefined };
+  let path = signerPath(contents.shown, contents.trusted, nowMs);
+  if (!path.isTrusted && files.nodesCaFile !== undefined) {
+    const other = signerPath(contents.shown, await authoritiesIn(files.nodesCaFile), nowMs);
+    if (other.isTrusted) path = other;
+    if (other.isTrusted || caFile === undefined) caFile = files.nodesCaFile;
+  }
+  const isCalling = mode === 'mtls' && !isForClients;
+  const failure = await tryHandshake(contents, { signers: path.certificates, isCalling });
+  const usageProblem = failure && {
+    kind: 'usage' as const,
+    text: `TLS refuses ${files.certificateFile} as the certificate of a ${failure.role}: ${failure.reason}`,
+  };
+  return { files, contents, path, caFile, usageProblem };
+}
+
+/** The port between nodes reports what is wrong with its own file. */
+async function authoritiesIn(caFile: string): Promise<readonly X509Certificate[]> {
+  try {
+    return await certificatesIn('caFile', caFile);
+  } catch (error) {
+    if (!isKommanderError(error, 'INVALID_OPTION')) throw error;
+    return [];
+  }
+}
+
+/** What `next` lacks, and `former` had. */
+export function lossesOf(
+  { former, next }: Readonly<Record<'former' | 'next', Inspection>>,
+  { isForClients = false }: Audience,
+  nowMs: number,
+): CertificateProblem[] {
+  const { path, caFile, files } = next;
+  if (path === undefined || former.path === undefined) return [];
+  // This spares a start the reading of all public authorities.
+  if (former.contents.chain === next.contents.chain && !former.path.isTrusted) return [];
+  const losses: CertificateProblem[] = [];
+  const isTrusted = (each: Inspection): boolean =>
+    each.path?.isTrusted === true || (isForClients && isPublic(each, nowMs));
+  const { issuer } = path.certificates.at(-1) as X509Certificate;
+  if (!isTrusted(next) && (isTrusted(former) || hasLostIntermediates(former.path, path))) {
+    const authorities = caFile === undefined ? 'a known authority' : `an authority in ${caFile}`;
+    const text = `${files.certificateFile} no longer leads to ${authorities}: the certificate of its signer ${nameText(issuer)} is missing`;
+    losses.push({ kind: 'untrusted', text });
+  }
+  const names = isForClients ? lostNames(former.contents, next.contents) : [];
+  if (names.length > 0)
+    losses.push({
+      kind: 'names',
+      text: `${files.certificateFile} is no longer valid for ${listed(names)}`,
+    });
+  return losses;
+}
+
+/** Whether an authority that Node.js trusts has signed the certificate. */
+function isPublic({ contents }: Inspection, nowMs: number): boolean {
+  const roots = nodeTls.getCACertificates?.('default') ?? nodeTls.rootCertificates;
+  const authorities = roots.map((pem) => new X509Certificate(pem));
+  return signerPath(contents.shown, authorities, nowMs).isTrusted;
+}
+
+/** Whether a certificate is alone and not signed by the root that its predecessor's chain had. */
+function hasLostIntermediates(former: SignerPath, { certificates }: SignerPath): boolean {
+  const [own, signer] = certificates;
+  const { issuer: root } = former.certificates.at(-1) as X509Certificate;
+  return former.certificates.length > 1 && signer === undefined && own.issuer !== root;
+}
+
+function lostNames(former: TlsContents, { certificate }: TlsContents): string[] {
+  const kept = alternativeNames(certificate);
+  return alternativeNames(former.certificate).flatMap((name) => {
+    const [, kind, text = ''] = /^(DNS|IP Address):(.+)$/.exec(name) ?? [];
+    if (kind === undefined || kept.includes(name)) return [];
+    // A wildcard may have taken the name's place.
+    return kind === 'DNS' && certificate.checkHost(text, { subject: 'never' }) ? [] : text;
+  });
+}

@@ -1,0 +1,70 @@
+// Finds who has signed a certificate, up to a root. A handshake decides whom to accept; this only
+// tells ahead of it which certificates it will depend on, and whether one is missing.
+
+import type { X509Certificate } from 'node:crypto';
+
+/** Signatures that are followed for one certificate; a chain may have loops and forks. */
+const signaturesMax = 32;
+
+/** A certificate, followed by any intermediate ones. */
+export type Chain = readonly [X509Certificate, ...X509Certificate[]];
+
+export interface SignerPath {
+  /** The certificate, its signer, the signer of that, and so on, as far as they are known. */
+  readonly certificates: Chain;
+  /** The last one is a root among the authorities. */
+  readonly isTrusted: boolean;
+}
+
+/**
+ * Like OpenSSL, prefers an authority to an intermediate of the chain, and of several copies of an
+ * authority takes one that is valid.
+ */
+export function signerPath(
+  chain: Chain,
+  authorities: readonly X509Certificate[],
+  nowMs: number,
+): SignerPath {
+  const paths: SignerPath[] = [];
+  const open: Chain[] = [[chain[0]]];
+  let signatureCount = 0;
+  for (let path = open.pop(); path !== undefined; path = open.pop()) {
+    const last = path.at(-1) as X509Certificate;
+    const isTrusted =
+      last.issuer === last.subject && authorities.some((each) => isSame(each, last));
+    const hasSigned = (signer: X509Certificate): boolean =>
+      !path.some((each) => isSame(each, signer)) &&
+      last.checkIssued(signer) &&
+      last.verify(signer.publicKey);
+    let signers: X509Certificate[] = [];
+    if (!isTrusted && signatureCount < signaturesMax) {
+      signers = authorities.filter(hasSigned);
+      if (signers.length === 0) signers = chain.filter(hasSigned);
+    }
+    signatureCount += signers.length;
+    if (signers.length === 0) paths.push({ certificates: path, isTrusted });
+    for (const signer of signers) open.push([...path, signer]);
+  }
+  const isBegun = ({ certificates }: SignerPath): number =>
+    Number(certificates.every((each) => each.validFromDate.getTime() <= nowMs));
+  // The certificate itself is in every path, and must not hide which of its signers lasts longer.
+  const endOf = ({ certificates }: SignerPath): number =>
+    Math.min(Number.MAX_SAFE_INTEGER, ...certificates.slice(1).map(endMsOf));
+  return paths.sort(
+    (a, b) =>
+      Number(b.isTrusted) - Number(a.isTrusted) || isBegun(b) - isBegun(a) || endOf(b) - endOf(a),
+  )[0] as SignerPath;
+}
+
+export function endMsOf(certificate: X509Certificate): number {
+  return certificate.validToDate.getTime();
+}
+
+export function isSame(a: X509Certificate, b: X509Certificate): boolean {
+  return a.raw.equals(b.raw);
+}
+
+/** A subject or issuer in one short line. Node.js gives undefined for an empty one. */
+export function nameText(name: string | undefined): string {
+  return `"${(name ?? '').replaceAll('\n', ', ').slice(0, 128)}"`;
+}

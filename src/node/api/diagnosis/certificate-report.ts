@@ -1,0 +1,103 @@
+// The facts about the certificates of a node's two ports. Only a peer knows whom it trusts, so each
+// node fetches the certificates that its peers would show next, and judges them by its own files.
+
+import { choice, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
+import { memberCountMax } from '../../../base/node-limits.ts';
+import {
+  type CertificateEnd,
+  type CertificateProblem,
+  type CertificateState,
+  type CertificateVerdict,
+  certificateFaults,
+  firstEnd,
+  type PeerCertificates,
+} from '../../../ports/certificates.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { Topic } from '../../peers/index.ts';
+import { otherMembers, tryInquire } from '../../peers/index.ts';
+import { nowMs } from '../../shared/index.ts';
+import type { Api } from '../state/context.ts';
+import type { CertificateReport } from './facts.ts';
+
+/** The pause between two rounds of questions. A large cluster asks less often. */
+const pause = { msMin: 2_000, msPerPeer: 200 } as const;
+const problemsMax = 16;
+
+const end = optional(
+  record<CertificateEnd>({
+    role: choice(['own', 'intermediate', 'authority']),
+    subject: text,
+    file: text,
+    endsAtMs: whole,
+  }),
+);
+const problem = record<CertificateProblem>({ kind: choice(certificateFaults), text });
+const state = optional(
+  record<CertificateState>({ end, othersEnd: end, problems: list(problem, problemsMax) }),
+);
+
+export const certificatesTopic: Topic<void, CertificateReport, Api> = {
+  name: 'diagnosis.certificates',
+  request: nothing,
+  response: record<CertificateReport>({
+    nodes: state,
+    http: state,
+    refusals: list(record({ peer: text, problem }), memberCountMax),
+  }),
+  isReadOnly: true,
+  answer: certificateReport,
+};
+
+export const chainTopic: Topic<void, string | undefined, Api> = {
+  name: 'diagnosis.chain',
+  room: 'upkeep',
+  request: nothing,
+  response: optional(text),
+  isReadOnly: true,
+  answer: (api) => api.peers.transport._certificates?.()?.shownChain(),
+};
+
+export function certificateReport(api: Api): CertificateReport {
+  const { http, verdicts } = api.certificates;
+  const own = api.peers.transport._certificates?.()?.state();
+  const peerEnds = [...verdicts.values()].map((verdict) => verdict.end);
+  return {
+    nodes: own && { ...own, othersEnd: firstEnd([own.othersEnd, ...peerEnds]) },
+    http,
+    refusals: [...verdicts].flatMap(([peer, { problem }]) => (problem ? { peer, problem } : [])),
+  };
+}
+
+/** The HTTP port may be in another thread, so it tells whenever its state has changed. */
+export function noteHttpCertificates({ certificates }: Api, http: CertificateState): void {
+  certificates.http = http;
+}
+
+/** Called once per election timeout. */
+export function watchPeerCertificates(api: Api): void {
+  if (nowMs(api) < api.certificates.dueMs) return;
+  const own = api.peers.transport._certificates?.();
+  if (own !== undefined) void judgePeers(api, own);
+}
+
+/** Rejects only on a bug. */
+async function judgePeers(api: Api, own: PeerCertificates): Promise<void> {
+  const { certificates } = api;
+  const peers = otherMembers(api.peers);
+  const verdicts = new Map<NodeId, CertificateVerdict>();
+  certificates.dueMs = Number.POSITIVE_INFINITY;
+  await Promise.all(
+    peers.map(async (peer) => {
+      const chain = await tryInquire(api.peers, peer, { topic: chainTopic, request: undefined });
+      // Without a connection, the failures of the attempts tell what is wrong.
+      if (chain === undefined) return;
+      const verdict = own.judgePeer(peer, chain);
+      verdicts.set(peer, verdict);
+      const message = verdict.problem?.text;
+      if (message !== undefined && message !== certificates.verdicts.get(peer)?.problem?.text)
+        api.observe({ level: 'warn', name: 'certificate-unusable', fields: { peer, message } });
+    }),
+  );
+  certificates.verdicts = verdicts;
+  certificates.dueMs = nowMs(api) + Math.max(pause.msMin, pause.msPerPeer * peers.length);
+}

@@ -1,0 +1,152 @@
+// The rules for certificates that will not work, or not for long, although the open connections
+// still do. `contact-rules.ts` has those for connections that have already failed.
+
+import { thresholds } from '../../../base/thresholds.ts';
+import { durationText, few, timeText } from '../../../base/wording.ts';
+import type { CertificateEnd, CertificateProblem } from '../../../ports/certificates.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { Finding, NodeReport } from '../../shared/index.ts';
+import { expiredFinding } from '../../shared/index.ts';
+import type { CertificateReport, Facts } from './facts.ts';
+
+type Port = 'nodes' | 'http';
+
+const renewals: Readonly<Record<CertificateEnd['role'], string | undefined>> = {
+  own: undefined,
+  intermediate:
+    'Append a renewed intermediate to the certificate in the place of this one, or replace both; the node reads them without a restart.',
+  authority:
+    'Add a new authority to the caFile (--tls-ca) of every node and client, then replace all certificates with ones that it has signed, then remove the old authority. Nothing needs a restart.',
+};
+
+const unread =
+  'Mend the files, or put the previous ones back. The node goes on with those that it has read before, but would not start with these.';
+const early = 'Compare the clocks, or use a certificate that is valid already.';
+const caller =
+  'Put the authority or pin back until that node or client has a new certificate, and has connected with it.';
+const onPurpose = 'If all clients are ready for the change, this ends by itself after a day.';
+
+const steps: Readonly<Record<Port, Record<CertificateProblem['kind'], string>>> = {
+  nodes: {
+    unread,
+    untrusted:
+      "Append its intermediate certificates, or add its authority to every node's caFile (--tls-ca) or its key to their pins, or put the previous files back: `openssl verify -CAfile CA -untrusted FILE FILE`.",
+    usage:
+      'Use a certificate whose extended key usage allows serverAuth and clientAuth, from an authority that may sign it: `openssl x509 -noout -text -in FILE`.',
+    names: "Use a certificate with the node's id as a DNS name.",
+    early,
+    caller,
+  },
+  http: {
+    unread,
+    untrusted: `Append its intermediate certificates, or use one of the previous authority, or add the new authority to caFile (--tls-ca). ${onPurpose}`,
+    usage:
+      'Use a certificate whose extended key usage allows serverAuth, from an authority that may sign it: `openssl x509 -noout -text -in FILE`.',
+    names: `Use a certificate with all the names by which clients reach the node. ${onPurpose}`,
+    early,
+    caller,
+  },
+};
+
+export function certificateFindings(facts: Facts): Finding[] {
+  const { reports, certificates = new Map<NodeId, CertificateReport>() } = facts;
+  const refusals = [...certificates].flatMap(([from, report]) =>
+    report.refusals.map(({ peer, problem: { kind, text } }) => ({
+      peer,
+      problem: { kind, text: `${from} would refuse it: ${text}` },
+    })),
+  );
+  const nodeIds = new Set([...certificates.keys(), ...refusals.map(({ peer }) => peer)]);
+  return [
+    ...reports.flatMap((report) => {
+      const { nodes, http } = certificates.get(report.nodeId) ?? {};
+      // A node of an earlier release, or a transport of another kind, tells only this.
+      const told = report.certificate && {
+        ...report.certificate,
+        role: 'own' as const,
+        subject: '',
+      };
+      const ends = [
+        { port: 'nodes', isOwn: true, end: nodes === undefined ? told : nodes.end },
+        { port: 'http', isOwn: true, end: http?.end },
+        { port: 'nodes', isOwn: false, end: nodes?.othersEnd },
+        { port: 'http', isOwn: false, end: http?.othersEnd },
+      ] as const;
+      // Both ports may have the same files, and one authority may sign for both sides.
+      return ends.flatMap(({ end, ...use }, at) => {
+        const isTold = ends.slice(0, at).some((earlier) => isSameEnd(earlier.end, end));
+        if (end === undefined || isTold) return [];
+        const isNear = end.endsAtMs - report.wallMs <= thresholds.certificateRestMs;
+        return isNear ? endFinding(report, { ...use, end }) : [];
+      });
+    }),
+    ...[...nodeIds].flatMap((nodeId) => {
+      const { nodes, http } = certificates.get(nodeId) ?? {};
+      const refused = refusals.flatMap(({ peer, problem }) => (peer === nodeId ? problem : []));
+      const own = nodes?.problems ?? [];
+      const others = http?.problems.filter(({ text }) => !own.some((each) => each.text === text));
+      return [
+        ...unusableFinding(nodeId, 'nodes', [...own, ...refused]),
+        ...unusableFinding(nodeId, 'http', others ?? []),
+      ];
+    }),
+  ];
+}
+
+function unusableFinding(
+  nodeId: NodeId,
+  port: Port,
+  problems: readonly CertificateProblem[],
+): Finding[] {
+  if (problems.length === 0) return [];
+  const kinds = [...new Set(problems.map(({ kind }) => kind))];
+  const owner = ownerText(nodeId, port);
+  const summary = kinds.every((kind) => kind === 'unread')
+    ? `the certificate files of ${owner} cannot be used, so it would not start again`
+    : `new connections with ${owner} will fail because of certificates; the open ones still work`;
+  const advice = kinds.map((kind) => steps[port][kind]);
+  if (port === 'nodes') advice.push('Restart no node until this finding is gone.');
+  return [
+    {
+      cause: 'certificate-unusable',
+      severity: 'warning',
+      nodeId,
+      summary,
+      evidence: few(problems.map(({ text }) => text)),
+      nextStep: advice.join(' '),
+    },
+  ];
+}
+
+function isSameEnd(a: CertificateEnd | undefined, b: CertificateEnd | undefined): boolean {
+  return a?.endsAtMs === b?.endsAtMs && a?.subject === b?.subject && a?.file === b?.file;
+}
+
+function endFinding(
+  { nodeId, wallMs }: NodeReport,
+  { port, end, isOwn }: { port: Port; end: CertificateEnd; isOwn: boolean },
+): Finding {
+  const { role, subject, file, endsAtMs } = end;
+  const owner = ownerText(nodeId, port);
+  const what = {
+    own: `the certificate of ${owner}`,
+    intermediate: `an intermediate certificate of ${owner}`,
+    authority: isOwn ? `the authority of ${owner}` : `an authority that ${owner} needs for others`,
+  }[role];
+  const expired = expiredFinding(nodeId, [
+    `${role === 'own' ? '' : `${subject} in `}${file} is valid until ${timeText(endsAtMs)}, and the node's clock shows ${timeText(wallMs)}`,
+  ]);
+  const finding = { ...expired, nextStep: renewals[role] ?? expired.nextStep };
+  if (endsAtMs >= wallMs) {
+    const summary = `${what} expires in ${durationText(endsAtMs - wallMs)}`;
+    return { ...finding, cause: 'certificate-expiring', severity: 'warning', summary };
+  }
+  const summary = `${what} has expired: new connections with it fail`;
+  // The cause `certificate-expired` says that the node is about to lose all its peers.
+  if (port === 'nodes' && isOwn) return { ...finding, summary };
+  return { ...finding, cause: 'certificate-unusable', summary };
+}
+
+function ownerText(nodeId: NodeId, port: Port): string {
+  return port === 'nodes' ? `node ${nodeId}` : `the HTTP port of node ${nodeId}`;
+}

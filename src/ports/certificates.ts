@@ -1,0 +1,64 @@
+// What a port that speaks TLS tells the diagnosis about its certificates. Open connections outlive
+// a certificate, so these facts are about the connections that are yet to be made.
+
+/**
+ * - `unread`: the files cannot be used, and the previous ones are still in use.
+ * - `untrusted`: no trusted authority has signed the certificate, or its key is not pinned.
+ * - `usage`: TLS refuses it for another reason, such as its key usage.
+ * - `names`: it lacks a name.
+ * - `early`: it, an intermediate or its authority is not valid yet.
+ * - `caller`: the certificate of an open connection would not be accepted again.
+ */
+export const certificateFaults = [
+  'unread',
+  'untrusted',
+  'usage',
+  'names',
+  'early',
+  'caller',
+] as const;
+
+export interface CertificateProblem {
+  readonly kind: (typeof certificateFaults)[number];
+  /** For people. It names files, but shows no key. */
+  readonly text: string;
+}
+
+/** The first of some certificates to expire. */
+export interface CertificateEnd {
+  readonly role: 'own' | 'intermediate' | 'authority';
+  readonly subject: string;
+  readonly file: string;
+  /** On the wall clock. */
+  readonly endsAtMs: number;
+}
+
+export interface CertificateState {
+  /** Of what the port shows, up to its authority. Undefined if nobody checks the dates. */
+  readonly end: CertificateEnd | undefined;
+  /** Of the authorities that have signed the certificates of others. */
+  readonly othersEnd: CertificateEnd | undefined;
+  readonly problems: readonly CertificateProblem[];
+}
+
+/** What a port makes of somebody else's certificate. */
+export interface CertificateVerdict {
+  readonly problem: CertificateProblem | undefined;
+  /** Of this port's authorities that it depends on. */
+  readonly end: CertificateEnd | undefined;
+}
+
+/** The certificates of the port between nodes. */
+export interface PeerCertificates {
+  state(): CertificateState;
+  /** What new connections are shown, in PEM: the certificate and its intermediates. */
+  shownChain(): string;
+  /** Whether a new connection with a peer that shows this chain would be accepted here. */
+  judgePeer(nodeId: string, chain: string): CertificateVerdict;
+}
+
+export function firstEnd(
+  ends: readonly (CertificateEnd | undefined)[],
+): CertificateEnd | undefined {
+  return ends.flatMap((end) => end ?? []).sort((a, b) => a.endsAtMs - b.endsAtMs)[0];
+}
