@@ -150,6 +150,6 @@ export const workflowBugs: readonly SeededBug[] = [
     profile: 'calm',
     model: 'workflows',
     seed: 7,
-    places: [{ function: 'fill', beside: 'tryBegin', change: { replace: '<', by: '<=' } }],
+    places: [{ function: 'hasRoom', beside: 'tryBegin', change: { replace: '<', by: '<=' } }],
   },
 ];

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { beforeEach, test } from 'node:test';
 import { defineWorkflow, type Flow } from '../../src/workflows/index.ts';
-import { bank, reached, sharedStage } from './support.ts';
+import { bank, reached, sharedStage, until } from './support.ts';
 
 const stage = sharedStage();
 const { deposit, withdraw } = bank.commands;
@@ -96,6 +96,35 @@ test('a child is not retried alone, and the retry of its parent resumes it', asy
   await reached(stage, child, 'completed');
   assert.equal(await stage.balanceOf('dee'), -100);
 });
+
+for (const isCancelled of [false, true])
+  test(`the retry of a parent has a child finish its undos, and ${isCancelled ? 'a cancellation stops it there' : 'then go forward'}`, async () => {
+    const log: string[] = [];
+    const released = Promise.withResolvers<void>();
+    const undo = async (): Promise<void> => {
+      assert.ok(!isDown, 'the stock is down');
+      log.push('release');
+      await released.promise;
+    };
+    const packing = defineWorkflow(`packing-${isCancelled}`, async (flow) => {
+      await flow.step('reserve', () => log.push('reserve'), { undo, attempts: 1 });
+      await ship(flow);
+    });
+    const sale = defineWorkflow(`sale-${isCancelled}`, (flow) =>
+      flow.child('packing', packing, undefined),
+    );
+    stage.work(sale, packing);
+    const id = await stage.flows.start(sale);
+    await failedChildOf(sale.name, id);
+    await stage.flows.retry(sale, id);
+    await until(stage.cluster, () => log.includes('release'));
+    if (isCancelled) await stage.flows.cancel(sale, id);
+    await stage.cluster.advance(1_000);
+    released.resolve();
+    const { remaining } = await reached(stage, [sale, id], isCancelled ? 'cancelled' : 'completed');
+    const again = isCancelled ? [] : ['reserve'];
+    assert.deepEqual([log, remaining], [['reserve', 'release', ...again], []]);
+  });
 
 test('a parent takes the result of a child that was retried with force', async () => {
   stage.work(checkout, paying);

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { defineWorkflow, type Flow } from '../../src/workflows/index.ts';
-import { guessedRoundsMax } from '../../src/workflows/worker/listeners.ts';
+import { holdLimits } from '../../src/workflows/worker/listeners.ts';
 import { Replay, taskLimits } from '../../src/workflows/worker/replay.ts';
 import { reached, sharedStage, until } from './support.ts';
 
@@ -170,14 +170,14 @@ for (const [style, contestants] of Object.entries({
 
 type Month = (flow: Flow, at: number, listener: Promise<unknown>) => Promise<unknown>;
 
-const months: [style: string, month: Month, heldHours: number][] = [
-  ['races it', (flow, at, listener) => Promise.race([listener, deadline(flow, at)]), 0],
-  ['sleeps in a function', awaiting(deadline), 0],
-  ['sleeps after a catch', awaiting(expiry), 0],
-  ['sleeps two functions deep', awaiting(awaiting(deadline)), 1],
+const months: [style: string, month: Month][] = [
+  ['races it', (flow, at, listener) => Promise.race([listener, deadline(flow, at)])],
+  ['sleeps in a function', awaiting(deadline)],
+  ['sleeps after a catch', awaiting(expiry)],
+  ['sleeps two functions deep', awaiting(awaiting(deadline))],
 ];
 
-for (const [style, month, heldHours] of months)
+for (const [style, month] of months)
   test(`a listener gets its signal beside a loop that ${style}`, async () => {
     const heard: unknown[] = [];
     const subscription = defineWorkflow(`subscription-${++count}`, async (flow) => {
@@ -191,7 +191,7 @@ for (const [style, month, heldHours] of months)
     const id = await stage.flows.start(subscription);
     await stage.cluster.advance(1.5 * hourMs);
     await stage.flows.signal(subscription, id, 'payment', 30);
-    await stage.cluster.advance(heldHours * hourMs + 60_000);
+    await stage.cluster.advance(60_000);
     assert.deepEqual(heard, [30]);
     await stage.flows.cancel(subscription, id);
   });
@@ -267,7 +267,7 @@ test('an unread signal holds back the flag of a busy loop only for a while', asy
   const id = await stage.flows.start(busy);
   for (const name of ['misspelt', 'stop']) await stage.flows.signal(busy, id, name);
   stage.work(busy);
-  assert.equal(await stage.flows.result(busy, id), guessedRoundsMax + 1);
+  assert.equal(await stage.flows.result(busy, id), holdLimits.roundsMax + 1);
 });
 
 test('a signal with the same name and idempotency key counts once, even after the end', async () => {
@@ -300,7 +300,7 @@ test('the sleeps that have lost their races do not count as open', async () => {
     replay.note({ name: `${at}`, kind: 'signal', state: 'done', size: 0 });
   await replay.advance();
   assert.deepEqual(
-    [replay.mistake, replay.listening(false)],
+    [replay.mistake, replay.listening()],
     [undefined, { waits: [`${taskLimits.openMax + 10}`] }],
   );
 });

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { defineWorkflow, type StepContext } from '../../src/workflows/index.ts';
 import { patience } from '../../src/workflows/service/health.ts';
-import { stopLimits } from '../../src/workflows/worker/execution.ts';
+import { stopLimits } from '../../src/workflows/worker/planner.ts';
 import { Replay } from '../../src/workflows/worker/replay.ts';
 import { Undos } from '../../src/workflows/worker/undos.ts';
 import { aborted, bank, reached, sharedStage, until } from './support.ts';
@@ -372,6 +372,30 @@ test('a parent that still waits learns that the late step of its child has taken
   assert.partialDeepStrictEqual(remaining, [{ name: 'mail', reason: 'no-undo' }]);
 });
 
+for (const how of ['was retried', 'has continued as new'])
+  test(`a parent that ${how} learns that the late step of its child was undone`, async () => {
+    const { flows } = stage;
+    const answer = Promise.withResolvers<void>();
+    const suffix = how.replaceAll(' ', '-');
+    const seat = defineWorkflow(`seat-that-${suffix}`, (flow) =>
+      flow.step('book', () => answer.promise, { timeout: 200, attempts: 1, undo() {} }),
+    );
+    const trip = defineWorkflow(`trip-that-${suffix}`, async (flow, isSecond: boolean) => {
+      if (!isSecond) await flow.child('seat', seat, undefined).catch(() => {});
+      if (!isSecond && how !== 'was retried') await flow.continueAsNew(true);
+      await flow.step('ship', () => assert.fail('the carrier is down'), { attempts: 1 });
+    });
+    stage.work(seat, trip);
+    const id = await flows.start(trip, false);
+    await reached(stage, [trip, id], 'failed');
+    if (how === 'was retried') await flows.retry(trip, id);
+    const { remaining } = await reached(stage, [trip, id], 'failed');
+    assert.partialDeepStrictEqual(remaining, [{ name: 'seat', reason: 'unknown' }]);
+    answer.resolve();
+    await stage.cluster.advance(1_000);
+    assert.deepEqual((await reached(stage, [trip, id], 'failed')).remaining, []);
+  });
+
 test('a run that has ended still shows what it was waiting for, as in release 0.4.0', async () => {
   const open = defineWorkflow('open', (flow) =>
     Promise.all([
@@ -411,10 +435,11 @@ test('a run names more losers of races than one write can hold (slow)', async ()
 test('a step whose result only its worker has counts as at risk until it is undone', async () => {
   const order = defineWorkflow('w', (flow) => flow.step('charge', () => {}, { undo() {} }));
   const replay = new Replay(order, { run: 'w/a', uid: '', stamp: '', length: 0, entries: [] });
-  const undos = new Undos(replay, (change) => replay.note(change));
+  const unstored = new Map<string, unknown>();
+  const undos = new Undos(replay, { record: (change) => replay.note(change) }, unstored);
   await replay.advance();
   assert.equal(undos.stepAtRisk(), undefined);
-  undos.unstored.set('charge', new URL('charge:7'));
+  unstored.set('charge', new URL('charge:7'));
   assert.equal(undos.stepAtRisk(), 'charge');
   replay.note({ name: 'undo:charge', kind: 'step', state: 'done', size: 0 });
   assert.equal(undos.stepAtRisk(), undefined);

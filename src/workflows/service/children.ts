@@ -15,7 +15,7 @@ import {
 import { cancel, newRun, remove, resume } from './operating.ts';
 import { remainingOf } from './remaining.ts';
 import { hasFailedUndos, obstacleToRetry } from './rewinding.ts';
-import { keep, reopen, setStatus, unkeep } from './runs.ts';
+import { type End, endRun, keep, reopen, setStatus, unkeep } from './runs.ts';
 import { runAt } from './shard-runs.ts';
 import { isEnd, keyOf, type Run, type RunName, type Turn } from './state.ts';
 
@@ -59,6 +59,22 @@ function resumeChild(turn: Turn, run: Run, given: ChildStart): void {
   if (hasStopped) resume(turn, run, force);
   setPinned(turn, run, hasUndo);
   if (run.status === 'completed') answerParent(turn, run);
+  else if (run.isStopping) run.isToGoOn = true;
+}
+
+/**
+ * Ends a run for its worker. But a child that has only caught up on its undos goes forward at once,
+ * because its old failure would fail the retry of its parent.
+ */
+export function endOrGoOn(turn: Turn, run: Run, end: End, resultSize: number): void {
+  const { isToGoOn, isPinned = false, isRetryForced = false } = run;
+  if (!isToGoOn) return endRun(turn, run, end, resultSize);
+  run.isToGoOn = false;
+  const goesOn = !hasFailedUndos(run) && (isRetryForced || obstacleToRetry(run) === undefined);
+  endRun(turn, run, { ...end, isKeptFromParent: goesOn }, resultSize);
+  if (!goesOn) return;
+  resume(turn, run, isRetryForced);
+  setPinned(turn, run, isPinned);
 }
 
 /** Has a completed child undo its steps. It answers when it is cancelled, or an undo has failed. */

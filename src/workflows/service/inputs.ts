@@ -95,6 +95,13 @@ export interface Take {
 /** A step that a worker runs, or will begin once this write is durable. */
 export type Running = readonly [name: string, ageMs: number, hasTimeout: boolean];
 
+/** How a run continues as new. */
+export interface NextHistory {
+  readonly input?: unknown;
+  /** The signals that waits have taken in vain, oldest first. They return to the queue. */
+  readonly unread?: readonly Pick<Signal, 'name' | 'data'>[] | undefined;
+}
+
 /** What a worker writes of a run that it holds. Version 1 ignores the fields after `error`. */
 export interface Save {
   readonly run: string;
@@ -109,7 +116,7 @@ export interface Save {
   readonly listening?: Listening | undefined;
   readonly progress?: { readonly value?: unknown } | undefined;
   /** With the status `ready`: the run continues as new. */
-  readonly next?: { readonly input?: unknown } | undefined;
+  readonly next?: NextHistory | undefined;
   /** With the status `stuck`: steps have run whose outcomes could not be written. */
   readonly hasLostWork?: boolean | undefined;
 }
@@ -250,7 +257,9 @@ export const inputs = {
         v.object({ waits: v.array(entryName), yielding: v.optional(v.array(entryName)) }),
       ),
       progress: v.optional(v.object({ value: data })),
-      next: v.optional(v.object({ input: data })),
+      next: v.optional(
+        v.object({ input: data, unread: v.optional(v.array(v.object({ name: stepName, data }))) }),
+      ),
       hasLostWork: v.optional(v.boolean()),
     }),
     byRun,

@@ -29,6 +29,8 @@ export interface Outcome extends Pick<Change, 'value' | 'error' | 'left' | 'obst
 export interface Answer extends Address, Outcome {
   /** The child that answers, if it is kept until its parent releases it. */
   readonly pinned?: RunName | undefined;
+  /** The child that answers, as `WORKFLOW/ID`. Unlike a stamp, it outlasts the parent's history. */
+  readonly child?: string | undefined;
 }
 
 /** A child, and the wait that gets its answer. */
@@ -154,12 +156,12 @@ export function leavePlace(turn: Turn, run: Run): void {
 
 /** Tells the parent of a run, if it has one, how the run has ended. */
 export function answerParent(turn: Turn, run: Run): void {
-  const { parent } = run;
-  if (parent === undefined) return;
+  if (run.parent === undefined) return;
+  const address = { ...run.parent, child: run.key };
   if (run.status !== 'completed')
-    return sendAnswer(turn, { ...parent, ...outcomeOfStopped(run, isUndo(parent.name)) });
+    return sendAnswer(turn, { ...address, ...outcomeOfStopped(run, isUndo(address.name)) });
   const done = {
-    ...parent,
+    ...address,
     state: 'done',
     ...(run.isPinned && { pinned: nameOf(run.key) }),
   } as const;

@@ -81,6 +81,7 @@ export function newRun({ shard, context }: Turn, given: Start): Run {
 /** Stops a run's children, and has a worker undo its steps. @returns whether it had not ended */
 export function cancel(turn: Turn, run: Run, { force }: Pick<Forcible, 'force'>): boolean {
   if (isEnd(run.status)) return false;
+  if (run.isToGoOn) run.isToGoOn = false;
   if (force) noteForced(turn, run);
   if (force || !needsWorker(run)) endRun(turn, run, { status: 'cancelled' });
   else if (!run.isStopping) {

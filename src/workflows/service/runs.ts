@@ -224,10 +224,13 @@ export interface End {
   readonly status: EndStatus;
   readonly result?: unknown;
   readonly error?: string | undefined;
+  /** The caller resumes the run at once. */
+  readonly isKeptFromParent?: boolean;
 }
 
 /** Ends a run, and tells its parent, its children, its limit of concurrency and its callers. */
-export function endRun(turn: Turn, run: Run, { status, result, error }: End, resultSize = 0): void {
+export function endRun(turn: Turn, run: Run, end: End, resultSize = 0): void {
+  const { status, result, error, isKeptFromParent } = end;
   assert(!isEnd(run.status), 'a run ends once, unless it is reopened');
   assert(status !== 'completed' || !run.isStopping, 'a run that has stopped does not complete');
   // Its parent may resume it, and the function must not then get the failures that this end causes.
@@ -244,7 +247,7 @@ export function endRun(turn: Turn, run: Run, { status, result, error }: End, res
   if (run.isPinned && status !== 'completed') run.isPinned = false;
   if (!run.isPinned) releaseChildren(turn, run);
   leavePlace(turn, run);
-  answerParent(turn, run);
+  if (!isKeptFromParent) answerParent(turn, run);
   const ending = must(endingOf(run), 'the run has ended');
   const isPartial = resultSize > eventResultSizeMax || hasBuffers(result);
   turn.context.emit('ended', isPartial ? { ...ending, result: undefined, isPartial } : ending);

@@ -29,14 +29,14 @@ interface Match {
 export function signal(turn: Turn, run: Run, { name, data }: Signal): undefined | Refused {
   const { context } = turn;
   if (isEnd(run.status)) return context.refuse('RUN_ENDED');
-  const { value, size: valueSize } = stored('the data of the signal', data);
-  const accepted = { name, value, size: sizeOf(name, valueSize), atMs: context.timeMs };
+  const accepted = unreadOf(name, data, context.timeMs);
   const wait = takerOf(run, name);
   if (wait !== undefined) {
-    endWait(turn, run, wait, { state: 'done', value, size: accepted.size });
+    endWait(turn, run, wait, { state: 'done', value: accepted.value, size: accepted.size });
     return undefined;
   }
-  if (run.signals?.length === limits.signalsMax || run.size + accepted.size > limits.runSizeMax)
+  const isFull = (run.signals?.length ?? 0) >= limits.signalsMax;
+  if (isFull || run.size + accepted.size > limits.runSizeMax)
     return context.refuse('TOO_MANY_SIGNALS');
   run.signals ??= [];
   run.signals.push(accepted);
@@ -60,6 +60,19 @@ export function signalOnce(turn: Turn, run: Run, given: KeyedSignal): undefined 
     run.size -= oldest.length;
   }
   return undefined;
+}
+
+/** A signal as the queue has it. @throws INVALID_ARGUMENT if its data cannot be stored */
+export function unreadOf(name: string, data: unknown, atMs: number): UnreadSignal {
+  const { value, size } = stored('the data of the signal', data);
+  return { name, value, size: sizeOf(name, size), atMs };
+}
+
+/** Returns signals to the head of the queue, because the function has not seen them. */
+export function putBack(run: Run, signals: readonly UnreadSignal[]): void {
+  if (signals.length === 0) return;
+  run.signals = [...signals, ...(run.signals ?? [])];
+  for (const { size } of signals) run.size += size;
 }
 
 /** The wait that takes a new signal at once. */

@@ -206,6 +206,8 @@ export interface Run {
   repeats?: Map<string, number> | undefined;
   /** The last retry was forced, and so are those of the children that it resumes. */
   isRetryForced?: boolean;
+  /** Its parent has asked for its result while it had undos to finish. Then it goes forward. */
+  isToGoOn?: boolean;
   /** For how long after its end its id prevents a start. Absent for the usual time. */
   readonly idLifetimeMs?: number;
   /** Present once the run has continued as new. */

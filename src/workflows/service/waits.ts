@@ -12,6 +12,7 @@ import {
   stopChildren,
   unavailable,
 } from './messages.ts';
+import { targetOf } from './remaining.ts';
 import {
   arrive,
   dropEarlyCalls,
@@ -135,15 +136,33 @@ export function answer(turn: Turn, given: Answer): void {
  * A child answers again when a late result or a repeated undo has changed what it has left. The
  * function never sees that part of an outcome, so the entry is replaced and no worker is needed.
  */
-function correctLeft(turn: Turn, { run: key, stamp, name, left }: Answer): void {
-  const run = runAt(turn.shard, key);
-  if (left === undefined || run?.stamp !== stamp) return;
-  for (const entries of [run.history, run.arrived ?? []]) {
+function correctLeft(turn: Turn, given: Answer): void {
+  const run = runAt(turn.shard, given.run);
+  if (run === undefined || given.child === undefined) return;
+  const isPresent = run.history.some((entry) => targetOf(entry) === given.child);
+  keepingParentInformed(turn, run, () =>
+    isPresent ? correctEntry(run, given) : correctCarried(run, given),
+  );
+}
+
+/** The entry may have outlasted a retry. The answers of one child arrive in their order. */
+function correctEntry({ history, arrived = [] }: Run, { name, left }: Answer): void {
+  for (const entries of [history, arrived]) {
     const at = entries.findLastIndex((entry) => entry.name === name);
     const entry = entries[at];
-    if (entry?.left !== undefined)
-      keepingParentInformed(turn, run, () => entries.splice(at, 1, { ...entry, left }));
+    if (left !== undefined && entry?.left !== undefined) entries[at] = { ...entry, left };
   }
+}
+
+/** The run has continued as new since, perhaps before the child's first answer. */
+function correctCarried(run: Run, { child, left, pinned }: Answer): void {
+  if (run.continuation === undefined) return;
+  const reason = left ?? (pinned === undefined ? 'no-undo' : 'not-undone');
+  const remaining = run.continuation.remaining.flatMap((effect) => {
+    if (effect.target !== child) return effect;
+    return reason === 'nothing' ? [] : { ...effect, reason };
+  });
+  run.continuation = { ...run.continuation, remaining };
 }
 
 /** What the run can keep of an answer. The details of a refusal may hold errors. */

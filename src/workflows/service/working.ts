@@ -3,6 +3,7 @@
 
 import { assert } from '../../base/assert.ts';
 import { type Stored, stored } from '../values.ts';
+import { endOrGoOn } from './children.ts';
 import type { Late, Renew, Running, Save, Take } from './inputs.ts';
 import { releaseChildren } from './messages.ts';
 import { firstWaitOf } from './packed-runs.ts';
@@ -10,7 +11,6 @@ import { accountsOf, effectsIn, usedIn } from './remaining.ts';
 import {
   arrive,
   closeWaits,
-  endRun,
   entryOf,
   lease,
   noteUnused,
@@ -21,7 +21,7 @@ import {
   takeArrived,
 } from './runs.ts';
 import { indexedRun, runAt } from './shard-runs.ts';
-import { hasBacklog, serveBacklog } from './signals.ts';
+import { hasBacklog, putBack, serveBacklog, unreadOf } from './signals.ts';
 import {
   hasEffect,
   isEnd,
@@ -92,6 +92,7 @@ export function save(turn: Turn, given: Save): Saved | undefined {
   const result = stored('the result', given.result);
   const progress = given.progress && stored('the progress', given.progress.value);
   const nextInput = given.next && stored('the input', given.next.input);
+  const unread = given.next?.unread?.map(({ name, data }) => unreadOf(name, data, 0)) ?? [];
   held.missedCount = 0;
   held.steps = runningStepsOf(turn, given.running);
   if (held.writtenSteps !== undefined) held.writtenSteps = undefined;
@@ -105,10 +106,12 @@ export function save(turn: Turn, given: Save): Saved | undefined {
       run.history.length === from && (held.steps?.length ?? 0) < limits.shownStepsMax;
     return { isHeld: true, ...tailOf(run, from), ...backlogOf(run) };
   }
-  if (isEnd(status)) endRun(turn, run, { status, result: result.value, error }, result.size);
+  if (isEnd(status)) endOrGoOn(turn, run, { status, result: result.value, error }, result.size);
   else if (status === 'stuck') setStuck(turn, run, given);
-  else if (nextInput !== undefined) continueAsNew(turn, run, nextInput);
-  else setStatus(turn, run, status);
+  else if (nextInput !== undefined) {
+    continueAsNew(turn, run, nextInput);
+    putBack(run, unread);
+  } else setStatus(turn, run, status);
   return { isHeld: false, length: from, entries: [] };
 }
 

@@ -7,6 +7,7 @@ import { hasEffect, isUndo, undoPrefix } from '../service/state.ts';
 import { isSameValue } from '../values.ts';
 import type { Replay } from './replay.ts';
 import type { Task } from './tasks.ts';
+import { isUnheard } from './traces.ts';
 
 /** One name is enough to refuse a retry, and a few tell the operator where to look. */
 const sequelsMax = 10;
@@ -48,7 +49,7 @@ function mayHaveEffect({ records, fresh }: Replay, task: Task): boolean {
 export function unusedOf(replay: Replay, removed: readonly string[] = []): string[] {
   const { records, effects, outcomeRounds } = replay;
   const losers = new Set(
-    effects.filter(({ answer }) => answer.attention === 'lost').map(({ task }) => task.name),
+    effects.filter(({ answer }) => isUnheard(answer.trace)).map(({ task }) => task.name),
   );
   return records.entries
     .filter((entry) => hasEffect(entry) && entry.state === 'done' && !isUndo(entry.name))

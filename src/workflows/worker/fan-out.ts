@@ -8,7 +8,7 @@ export class FanOut<Item, Result> {
   readonly #each: (item: Item, index: number) => Result;
   readonly #concurrency: number;
   readonly #results: Awaited<Result>[] = [];
-  readonly #ending = Promise.withResolvers<Awaited<Result>[]>();
+  readonly #ending = Promise.withResolvers<void>();
   #begunCount = 0;
   #endedCount = 0;
   #hasFailed = false;
@@ -24,33 +24,42 @@ export class FanOut<Item, Result> {
   }
 
   /** Resolves with the results in the order of the items, or rejects with the first error. */
-  run(): Promise<Awaited<Result>[]> {
-    this.#fill();
-    return this.#ending.promise;
+  async run(): Promise<Awaited<Result>[]> {
+    if (this.#items.length === 0) return [];
+    const loops: Promise<void>[] = [];
+    while (this.#hasNext() && this.#hasRoom()) loops.push(this.#work());
+    // The loops are awaited so that the tracer sees who waits for the items.
+    await Promise.all([this.#ending.promise, ...loops]);
+    return this.#results;
   }
 
   /** Begins one more item, whatever the limit. @returns whether there was one */
   tryBegin(): boolean {
-    if (this.#hasFailed || this.#begunCount === this.#items.length) return false;
-    this.#begunCount += 1;
-    void this.#work(this.#begunCount - 1);
+    if (!this.#hasNext()) return false;
+    void this.#work();
     return true;
   }
 
-  #fill(): void {
-    if (this.#endedCount === this.#items.length) this.#ending.resolve(this.#results);
-    while (this.#begunCount - this.#endedCount < this.#concurrency) if (!this.tryBegin()) return;
+  #hasNext(): boolean {
+    return !this.#hasFailed && this.#begunCount < this.#items.length;
   }
 
-  /** Never rejects. */
-  async #work(index: number): Promise<void> {
-    try {
-      this.#results[index] = await this.#each(this.#items[index] as Item, index);
-    } catch (error) {
-      this.#hasFailed = true;
-      return this.#ending.reject(error);
-    }
-    this.#endedCount += 1;
-    this.#fill();
+  #hasRoom(): boolean {
+    return this.#begunCount - this.#endedCount < this.#concurrency;
+  }
+
+  /** Works on one item after the other. Never rejects. */
+  async #work(): Promise<void> {
+    do {
+      const index = this.#begunCount++;
+      try {
+        this.#results[index] = await this.#each(this.#items[index] as Item, index);
+      } catch (error) {
+        this.#hasFailed = true;
+        return this.#ending.reject(error);
+      }
+      this.#endedCount += 1;
+    } while (this.#hasNext() && this.#hasRoom());
+    if (this.#endedCount === this.#items.length) this.#ending.resolve();
   }
 }

@@ -28,8 +28,6 @@ export class Records {
   readonly late = new Map<string, Pick<Recorded, 'entry' | 'position'>>();
   /** The calls and children that have not answered, without the undos. */
   readonly unanswered = new Map<string, Change>();
-  /** The steps that wait for their next attempt. */
-  readonly backingOff = new Set<string>();
   hasSignalWaits = false;
   readonly #byName = new Map<string, Recorded>();
 
@@ -72,8 +70,6 @@ export class Records {
     if (kind === 'signal') this.hasSignalWaits = true;
     else if (kind === 'step') {
       if (state !== 'due') this.lost.delete(name);
-      if (state === 'waiting') this.backingOff.add(name);
-      else this.backingOff.delete(name);
     } else if ((kind === 'call' || kind === 'child') && !isUndo(name)) {
       if (isFinal(entry)) this.unanswered.delete(name);
       else this.unanswered.set(name, entry);

@@ -15,14 +15,14 @@ import {
   type Listening,
   lacksResult,
   limits,
+  sizeOf,
 } from '../service/state.ts';
 import type { Script } from '../service/views.ts';
 import { invalid, type Stored, stored } from '../values.ts';
-import { Answer, type Scene } from './answer.ts';
 import type { FanOut } from './fan-out.ts';
-import { Listeners } from './listeners.ts';
+import { hasLost, Listeners } from './listeners.ts';
 import { type Noted, Records } from './records.ts';
-import { catchUnhandled, drained } from './rounds.ts';
+import { catchUnhandled } from './rounds.ts';
 import {
   type Asked,
   checkName,
@@ -32,6 +32,7 @@ import {
   presentStep,
   type Task,
 } from './tasks.ts';
+import { Tracer } from './tracer.ts';
 
 /** Beyond these, a run fails. */
 export const taskLimits = {
@@ -57,6 +58,8 @@ export class Replay {
   readonly open = new Map<string, Asked>();
   /** Those of them that have to begin, or to be tried again. Whoever begins one deletes it. */
   readonly fresh = new Set<Task>();
+  /** The fresh waits that get a signal which an earlier wait has taken in vain, and their ends. */
+  readonly inherited = new Map<Task, Change>();
   /** The steps, calls and children that the function has asked for, in that order. */
   readonly effects: Asked[] = [];
   /** The round in which the function has got the outcome of each name. */
@@ -79,8 +82,8 @@ export class Replay {
   readonly #workflow: Workflow;
   readonly #assumed: ReadonlyMap<string, boolean> | undefined;
   #script: Script | undefined;
-  readonly #scene: Scene = { round: 0, called: new WeakSet(), contestants: new WeakMap() };
-  readonly #listeners = new Listeners(this.#scene);
+  readonly #tracer = new Tracer();
+  readonly #listeners = new Listeners(this.#tracer);
   readonly #fanOuts: Pick<FanOut<never, unknown>, 'tryBegin'>[] = [];
   readonly #names = new Set<string>();
   /** The names in the history that the function has yet to ask for. */
@@ -90,12 +93,8 @@ export class Replay {
   readonly #errors = new Map<unknown, string>();
   /** The outcomes for which nobody waited when they came. */
   readonly #unawaited: Asked[] = [];
-  /** The outcome of the present round. */
-  #trigger: Asked | undefined;
   #lastFailed: string | undefined;
   #otherKind: string | undefined;
-  /** The function may use `flow` only in answer to an outcome. */
-  #isInRound = false;
 
   /** @param assumed answers of `hasPassed` that replace those which follow from the history */
   constructor(workflow: Workflow, script: Script, assumed?: ReadonlyMap<string, boolean>) {
@@ -107,6 +106,12 @@ export class Replay {
   /** Whether the function has ended, in whatever way. */
   get isOver(): boolean {
     return (this.result ?? this.nextInput ?? this.thrown ?? this.mistake) !== undefined;
+  }
+
+  /** Whether the function has returned, or continues as new, and nothing has stopped the run. */
+  get hasReturned(): boolean {
+    const hasOutcome = (this.result ?? this.nextInput) !== undefined;
+    return hasOutcome && (this.mistake ?? this.records.stop) === undefined;
   }
 
   /** Takes the next entry of the history. */
@@ -128,7 +133,8 @@ export class Replay {
   async advance(): Promise<void> {
     const script = this.#script;
     this.#script = undefined;
-    if (script !== undefined) await this.#inRound(() => void this.#run(script));
+    if (script !== undefined)
+      await this.#tracer.runRound(() => this.#tracer.awaits(this.#run(script)));
     while (!this.isOver) {
       const entry = this.#nextOutcome();
       if (entry === undefined) {
@@ -153,21 +159,20 @@ export class Replay {
   }
 
   /** The waits that may take a signal now; undefined if the run has never waited for one. */
-  listening(hasRunningSteps: boolean): Listening | undefined {
-    const { hasSignalWaits, stop, unanswered, backingOff } = this.records;
+  listening(): Listening | undefined {
+    const { hasSignalWaits, stop } = this.records;
     if (!hasSignalWaits) return undefined;
     if (this.isOver || stop !== undefined) return { waits: [] };
-    const hasCalls = [...unanswered.values()].some(({ kind }) => kind === 'call');
-    const isBusy = hasRunningSteps || hasCalls || backingOff.size > 0;
-    const willWake = (): boolean =>
-      [...this.open.values()].some(
-        (asked) => asked.task.kind !== 'signal' && !this.#listeners.hasLost(asked),
-      );
-    const isBusySince = (since: number): boolean =>
-      [...this.open.values()].some(
-        ({ task, round }) => round === since && (task.kind === 'step' || task.kind === 'call'),
-      );
-    return this.#listeners.listening({ isBusy, isBusySince, willWake });
+    const open = [...this.open.values()];
+    const isBusy = (asked: Asked): boolean =>
+      (asked.task.kind === 'step' || asked.task.kind === 'call') && !hasLost(asked);
+    const isIdle = open.findLast((asked) => !hasLost(asked)) === undefined;
+    return this.#listeners.listening({ busyRound: open.findLast(isBusy)?.round, isIdle });
+  }
+
+  /** The signals that have gone to waits which had lost, and that the function has not seen. */
+  droppedSignals(): ReturnType<Listeners['dropped']> {
+    return this.#listeners.dropped();
   }
 
   /** Fails the run for a mistake, unless it has made one before. */
@@ -179,7 +184,7 @@ export class Replay {
 
   /** Opens a task. The execution does so for undos. */
   add(task: Task): Asked {
-    const asked = { task, answer: new Answer<unknown>(this.#scene), round: this.#scene.round };
+    const asked = { task, answer: this.#tracer.answer(), round: this.#tracer.round };
     const entry = this.records.get(task.name)?.entry;
     this.open.set(task.name, asked);
     if (entry === undefined || entry.state === 'due') this.fresh.add(task);
@@ -232,7 +237,7 @@ export class Replay {
       checkName(name);
       if (outer !== undefined)
         throw invalid(`"${name}" is inside the step "${outer.name}"; use flow only between steps`);
-      if (!this.#isInRound)
+      if (!this.#tracer.isInRound)
         throw invalid(
           `before "${name}", the function has awaited something other than a step or wait; put that into flow.step`,
         );
@@ -240,23 +245,29 @@ export class Replay {
     } catch (error) {
       this.fail(error, outer?.name);
       // The outer step must end. Elsewhere nobody might catch the error.
-      const answer = new Answer(this.#scene);
+      const answer = this.#tracer.answer();
       if (outer !== undefined) answer.fail(error);
-      return answer;
+      return answer.promise as Promise<never>;
     }
   }
 
   #ask(name: string, make: () => Task): Promise<unknown> {
     this.#checkRoom(name);
     const task = make();
-    if (this.#trigger !== undefined) this.#listeners.noteReaction(this.#trigger);
     if (!this.records.has(name)) this.#checkNew(task);
     this.#names.add(name);
     this.#unasked.delete(name);
     const asked = this.add(task);
     if (hasEffect(task)) this.effects.push(asked);
-    this.#listeners.add(asked);
-    return asked.answer;
+    const unheeded = this.#listeners.add(asked);
+    if (unheeded !== undefined && !this.records.has(name)) this.#inherit(task, unheeded);
+    return asked.answer.promise;
+  }
+
+  #inherit(task: Task, { value }: Change): void {
+    const { name, kind } = task;
+    const size = sizeOf(name, stored('the data of the signal', value).size);
+    this.inherited.set(task, { name, kind, state: 'done', value, size });
   }
 
   #hasPassed(name: string): boolean {
@@ -285,8 +296,7 @@ export class Replay {
 
   /** A loop of races leaves sleeps and waits behind, which need no work when the run ends. */
   #wantedCount(): number {
-    const isWanted = (asked: Asked): boolean =>
-      hasEffect(asked.task) || !this.#listeners.hasLost(asked);
+    const isWanted = (asked: Asked): boolean => hasEffect(asked.task) || !hasLost(asked);
     return [...this.open.values()].filter(isWanted).length;
   }
 
@@ -296,12 +306,12 @@ export class Replay {
       this.newFeature = `the wait "${name}", which follows one that has lost a race`;
   }
 
-  #continueAsNew(input: unknown): Promise<never> {
+  #continueAsNew(input: unknown): Promise<unknown> {
     const nextInput = stored('the input of continueAsNew', input);
     this.#checkAwaited();
     this.nextInput ??= nextInput;
     this.newFeature = 'flow.continueAsNew';
-    return new Answer(this.#scene);
+    return this.#tracer.answer().promise;
   }
 
   #publish(value: unknown): void {
@@ -315,12 +325,11 @@ export class Replay {
 
   /** What has lost a race was awaited, but what the last round has begun beside it was not. */
   #checkAwaited(): void {
-    const isForgotten = ({ task, answer, round }: Asked): boolean =>
-      answer.lastRound === undefined ||
-      (round === this.#scene.round && hasEffect(task) && answer.attention !== 'lost');
-    const forgotten =
-      this.#unawaited.find(({ answer }) => answer.lastRound === undefined) ??
-      [...this.open.values()].find(isForgotten);
+    const isUnused = ({ answer }: Asked): boolean => answer.trace.lastRound === undefined;
+    const isForgotten = (asked: Asked): boolean =>
+      (isUnused(asked) || (asked.round === this.#tracer.round && hasEffect(asked.task))) &&
+      !hasLost(asked);
+    const forgotten = this.#unawaited.find(isUnused) ?? [...this.open.values()].find(isForgotten);
     if (forgotten !== undefined)
       this.fail(
         `the function has returned without awaiting "${forgotten.task.name}"; write await before it`,
@@ -335,27 +344,25 @@ export class Replay {
   /** If a deployment has lowered the concurrency of a `flow.map`, its history is ahead of it. */
   async #tryWidening(): Promise<boolean> {
     let hasBegun = false;
-    await this.#inRound(() => {
+    await this.#tracer.runRound(() => {
       hasBegun = this.#fanOuts.toReversed().some((fanOut) => fanOut.tryBegin());
     });
     return hasBegun;
   }
 
-  #deliver({ name, value }: Change, error?: Error): Promise<void> {
+  #deliver(outcome: Change, error?: Error): Promise<void> {
+    const { name, value } = outcome;
     const asked = must(this.open.get(name), 'only what is open gets an outcome');
-    const { task, answer } = asked;
+    const { answer } = asked;
     this.open.delete(name);
     this.#undelivered.delete(name);
-    if (task.kind === 'signal') this.#listeners.delete(asked);
     this.#lastFailed = error === undefined ? undefined : name;
-    if (answer.lastRound === undefined) this.#unawaited.push(asked);
-    return this.#inRound(() => {
-      this.#trigger = asked;
-      this.outcomeRounds.set(name, this.#scene.round);
+    if (answer.trace.lastRound === undefined && !hasLost(asked)) this.#unawaited.push(asked);
+    return this.#tracer.runRound(() => {
+      this.#listeners.noteOutcome(asked, outcome);
+      this.outcomeRounds.set(name, this.#tracer.round);
       if (error === undefined) answer.fulfil(stored('the result', value).value);
       else answer.fail(error);
-      // Only these count as the winners of hidden races, so a step is spared the microtasks.
-      if (task.kind === 'sleep' || task.kind === 'signal') answer.watchForHiddenWin();
     });
   }
 
@@ -373,16 +380,5 @@ export class Replay {
     );
     await this.#deliver(entry, error);
     await release();
-  }
-
-  async #inRound(begin: () => void): Promise<void> {
-    // What is under way must not pass for an answer to this round.
-    await drained();
-    this.#scene.round += 1;
-    this.#isInRound = true;
-    begin();
-    await drained();
-    this.#isInRound = false;
-    this.#trigger = undefined;
   }
 }

@@ -12,8 +12,8 @@ import { stepName } from '../service/inputs.ts';
 import { type Change, type Kind, nameOf, sizeOf, stepOf, undoPrefix } from '../service/state.ts';
 import type { Script } from '../service/views.ts';
 import { invalid, stored } from '../values.ts';
-import type { Answer } from './answer.ts';
 import { FanOut } from './fan-out.ts';
+import type { Answer } from './tracer.ts';
 
 /** A step, which the worker runs, or a wait, which the service ends. */
 export interface Task {
@@ -40,7 +40,7 @@ export interface Done {
 /** A task that the function has asked for. */
 export interface Asked {
   readonly task: Task;
-  readonly answer: Answer<unknown>;
+  readonly answer: Answer;
   /** How many outcomes the function had had when it asked. */
   readonly round: number;
 }

@@ -3,26 +3,31 @@
 
 import { must } from '../../base/assert.ts';
 import { problemOf } from '../problems.ts';
-import { type Change, isFinal, lacksResult, sizeOf, undoPrefix } from '../service/state.ts';
+import { isFinal, lacksResult, sizeOf, undoPrefix } from '../service/state.ts';
 import { stored } from '../values.ts';
 import type { Replay } from './replay.ts';
 import type { Task } from './tasks.ts';
+import type { Unsaved } from './unsaved.ts';
 
 /** The undos of one run on one worker. */
 export class Undos {
-  /** The results that could not be stored. Only the worker that has run the step has them. */
-  readonly unstored = new Map<string, unknown>();
   readonly #replay: Replay;
-  readonly #record: (change: Change) => void;
+  readonly #unsaved: Pick<Unsaved, 'record'>;
+  readonly #unstored: ReadonlyMap<string, unknown>;
   /** What remains to be undone, the next one last. */
   #pending: Task[] | undefined;
   /** The late results that `#pending` includes. */
   #lateCount = 0;
 
-  /** @param record adds a change to the history */
-  constructor(replay: Replay, record: (change: Change) => void) {
+  /** @param unstored the results of steps that could not be stored, and that this worker has */
+  constructor(
+    replay: Replay,
+    unsaved: Pick<Unsaved, 'record'>,
+    unstored: ReadonlyMap<string, unknown>,
+  ) {
     this.#replay = replay;
-    this.#record = record;
+    this.#unsaved = unsaved;
+    this.#unstored = unstored;
   }
 
   /** Whether every undo has succeeded, or has failed for good. */
@@ -34,7 +39,7 @@ export class Undos {
   stepAtRisk(): string | undefined {
     const { records, effects } = this.#replay;
     const isAtRisk = ({ name, undo }: Task): boolean =>
-      undo !== undefined && this.unstored.has(name) && !records.successOf(undoPrefix + name);
+      undo !== undefined && this.#unstored.has(name) && !records.successOf(undoPrefix + name);
     return effects.find(({ task }) => isAtRisk(task))?.task.name;
   }
 
@@ -82,7 +87,7 @@ export class Undos {
   #tryOpening({ name: own, kind, undo }: Task): boolean {
     const { records } = this.#replay;
     const { entry } = must(records.successOf(own), 'only what has succeeded is undone');
-    const kept = this.unstored.has(own) ? { value: this.unstored.get(own) } : undefined;
+    const kept = this.#unstored.has(own) ? { value: this.#unstored.get(own) } : undefined;
     try {
       const result = lacksResult(entry) ? kept : stored('the result', entry.value);
       const sent = records.get(own)?.first ?? entry;
@@ -90,7 +95,7 @@ export class Undos {
       return true;
     } catch (thrown) {
       const [name, error] = [undoPrefix + own, problemOf(thrown)];
-      this.#record({ name, kind, state: 'failed', error, size: sizeOf(name, 0, error) });
+      this.#unsaved.record({ name, kind, state: 'failed', error, size: sizeOf(name, 0, error) });
       return false;
     }
   }

@@ -12,7 +12,8 @@ import { leaseMsMax } from '../service/inputs.ts';
 import type { Started } from '../service/operating.ts';
 import { keyOf, limits, nameOf, type RunName, shardOf } from '../service/state.ts';
 import type { Claim } from '../service/views.ts';
-import { Execution, type Host } from './execution.ts';
+import { Execution } from './execution.ts';
+import type { Host } from './hold.ts';
 import { codeMarkOf } from './lost-steps.ts';
 import { Reporter } from './reporting.ts';
 import { presentStep, refuseInStep } from './tasks.ts';
@@ -267,7 +268,7 @@ export class RunWorker implements Host {
         );
       else if (
         nowMs - execution.confirmedMs >= 2 * lookMs ||
-        execution.hasUnshownStep(shownAfterMs)
+        execution.steps.hasUnshown(shownAfterMs)
       )
         due.push(execution);
     }
@@ -278,7 +279,7 @@ export class RunWorker implements Host {
   /** Never rejects. */
   async #renew(shard: string, executions: readonly Execution[], sentMs: number): Promise<void> {
     const leases = executions.map(
-      (each) => [each.claim.run, each.claim.token, each.showSteps()] as const,
+      (each) => [each.claim.run, each.claim.token, each.steps.show()] as const,
     );
     this.#renewing.add(shard);
     try {

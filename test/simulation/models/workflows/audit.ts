@@ -105,9 +105,11 @@ function checkAccounted({ scene, order, runs, check }: Books, effect: Effect): v
     if (isCompleted || link !== effect || order.isForced) continue;
     // A deployment may have put a new step before the one that a lost worker had begun.
     const isOutOfReach = scene.features.has('changes') && !isListedAsDone(details, name);
+    // As after a timeout, the run may never get the result that the undo needs.
+    const isAbandoned = order.abandoned.has(effect.key) && !hasResult(details, name);
     check(
       'A failed or cancelled run undoes what it can',
-      isOutOfReach || !(effect.hasUndo && effect.isReliable),
+      isOutOfReach || isAbandoned || !(effect.hasUndo && effect.isReliable),
       `${effect.site} stands`,
     );
   }
@@ -115,6 +117,10 @@ function checkAccounted({ scene, order, runs, check }: Books, effect: Effect): v
 
 function isListedAsDone({ steps }: RunDetails, name: string): boolean {
   return steps.some((step) => step.name === name && step.status === 'done');
+}
+
+function hasResult({ steps }: RunDetails, name: string): boolean {
+  return steps.some((step) => step.name === name && step.result !== undefined);
 }
 
 /** A run may be cancelled before the function of its next lap begins. Its history is empty then. */

@@ -2,8 +2,8 @@
 // code has it. A function returns the receipts of all effects on which its result relies.
 
 import { must, unreachable } from '../../../../src/base/assert.ts';
-import { isKommanderError } from '../../../../src/index.ts';
 import { defineWorkflow, type Flow, type Workflow } from '../../../../src/workflows/index.ts';
+import { readInbox } from './inbox.ts';
 import { priceIn } from './ledger.ts';
 import {
   expect,
@@ -17,12 +17,10 @@ import {
 import {
   type CallPart,
   type ChildPart,
-  type InboxPart,
   type Part,
   type Program,
   removedUpTo,
   type StepPart,
-  type Wrapping,
 } from './programs.ts';
 import type { Payment, Service } from './service.ts';
 import { attemptStep, attemptUndo, type Place, planted } from './steps.ts';
@@ -55,9 +53,6 @@ interface Scope extends Place {
   readonly child: Workflow<Input, Result>;
   readonly seen: string[];
 }
-
-/** The rounds after which a loop over signals gives up, and how long each waits. */
-const inboxLimits = { roundCount: 6, waitMs: 150 } as const;
 
 export function workflowsOf(scene: Scene, service: Service, worker: WorkerProcess): Workflow[] {
   const removed = removedUpTo(worker.version);
@@ -124,7 +119,7 @@ async function perform(scope: Scope, part: Part): Promise<Outcome[]> {
     case 'child':
       return await runChild(scope, part);
     case 'inbox':
-      return await readInbox(scope, part);
+      return await readInbox(flow, worker, part);
     case 'sleep':
       await flow.sleep(part.name, part.ms);
       return [];
@@ -231,39 +226,4 @@ async function saga(scope: Scope, part: Part & { kind: 'saga' }): Promise<Outcom
     if (part.throws) throw error;
     return [];
   }
-}
-
-/** The data of `add` is the number of the signal, and that of `end` is minus its number, less 1. */
-async function readInbox({ flow, worker }: Scope, part: InboxPart): Promise<number[]> {
-  const { style, wrappings } = part;
-  const { roundCount, waitMs } = inboxLimits;
-  const numbers: number[] = [];
-  let add: Promise<number> | undefined;
-  let end: Promise<number> | undefined;
-  for (let round = 0; round < roundCount; round++) {
-    const options = style === 'timeout' ? { timeout: waitMs } : {};
-    if (style !== 'keptBoth') add = undefined;
-    if (style === 'newWaits') end = undefined;
-    add ??= wrap(
-      wrappings.add,
-      flow.waitFor<number>(`add ${round}`, { signal: 'add', ...options }),
-    );
-    end ??= wrap(wrappings.end, flow.waitFor<number>(`end ${round}`, { signal: 'end' }));
-    const timers =
-      style === 'timeout' ? [] : [wrap(wrappings.timer, flow.sleep(`timer ${round}`, waitMs))];
-    const data = await Promise.race([add, end, ...timers]).catch((error: unknown) => {
-      if (!isKommanderError(error, 'WAIT_TIMEOUT')) throw error;
-    });
-    if (data === undefined) continue;
-    if (data < 0) return [...numbers, -data - 1];
-    numbers.push(data);
-    add = undefined;
-    if (data % 2 === 0) await flow.step(`note ${round}`, () => worker.sleep(100));
-  }
-  return numbers;
-}
-
-function wrap<Value>(wrapping: Wrapping, wait: Promise<Value>): Promise<Value> {
-  if (wrapping === 'then') return wait.then((value) => value);
-  return wrapping === 'async' ? (async () => await wait)() : wait;
 }

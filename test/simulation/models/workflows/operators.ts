@@ -62,6 +62,7 @@ async function startOrder(crew: Crew, client: ModelClient): Promise<void> {
     runs: new Map([[keyOf(root), root]]),
     members: new Map(),
     effects: [],
+    abandoned: new Set(),
     events: [],
     isStarted: false,
     isRepaired: false,

@@ -59,6 +59,8 @@ export interface Order {
   /** By their paths. */
   readonly members: Map<string, Member>;
   readonly effects: Effect[];
+  /** The keys of the steps that were aborted because their function had returned without them. */
+  readonly abandoned: Set<string>;
   /** All that has happened to it, for the report of a violation. */
   readonly events: string[];
   isStarted: boolean;

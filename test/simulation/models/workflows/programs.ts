@@ -49,8 +49,8 @@ export interface ChildPart extends Program {
 /** The ways in which people write a loop over the signals `add` and `end`. */
 const inboxStyles = ['newWaits', 'keptEnd', 'keptBoth', 'timeout'] as const;
 
-/** What stands between a wait and the race: nothing, `then`, or an asynchronous function. */
-const wrappings = ['none', 'none', 'then', 'async'] as const;
+/** What stands between a wait and the race. All but the first two are asynchronous functions. */
+const wrappings = ['none', 'then', 'awaited', 'returned', 'nested', 'raced', 'mapped'] as const;
 export type Wrapping = (typeof wrappings)[number];
 
 export interface InboxPart {
@@ -58,6 +58,12 @@ export interface InboxPart {
   readonly name: string;
   readonly style: (typeof inboxStyles)[number];
   readonly wrappings: Readonly<Record<'add' | 'end' | 'timer', Wrapping>>;
+  /** The timer is a function that ends with a step. */
+  readonly reminds: boolean;
+  /** The loop sleeps between two races. */
+  readonly pauses: boolean;
+  /** The first wait for `add` has the name of its signal, as if no other were to follow. */
+  readonly isFirstPlain: boolean;
 }
 
 type Leaf = StepPart | CallPart | ChildPart;
@@ -131,9 +137,16 @@ export function drawProgram(random: Random, features: Features): Program {
 }
 
 function drawInbox(random: Random): InboxPart {
-  const [add, end] = [oneOf(random, wrappings), oneOf(random, wrappings)];
-  const wrapped = { add, end, timer: oneOf(random, wrappings) };
-  return { kind: 'inbox', name: 'inbox', style: oneOf(random, inboxStyles), wrappings: wrapped };
+  const wrapping = (): Wrapping => (random.below(4) === 0 ? 'none' : oneOf(random, wrappings));
+  return {
+    kind: 'inbox',
+    name: 'inbox',
+    style: oneOf(random, inboxStyles),
+    wrappings: { add: wrapping(), end: wrapping(), timer: wrapping() },
+    reminds: random.below(3) === 0,
+    pauses: random.below(2) === 0,
+    isFirstPlain: random.below(3) === 0,
+  };
 }
 
 function drawLapCount({ random, features }: Drawing): number {

@@ -1,6 +1,7 @@
 // The work of generated steps and of their undos: requests to another system, which take time and
 // may fail or hang. The worker may be paused or die between a request and its answer.
 
+import { isKommanderError } from '../../../../src/index.ts';
 import type { StepContext } from '../../../../src/workflows/index.ts';
 import { checkBeginning, effectWith, enter, priceIn, receiptOf, undo } from './ledger.ts';
 import {
@@ -43,6 +44,12 @@ export async function attemptStep(
   const sinceMs = scene.run.nowMs();
   const attempt = { order, member, name, sinceMs, signal, returnedMs: () => place.returnedMs };
   worker.attempts.add(attempt);
+  const noteAbort = (): void => {
+    if (isKommanderError(signal.reason, 'ABORTED') && place.returnedMs !== undefined)
+      order.abandoned.add(key);
+  };
+  noteAbort();
+  signal.addEventListener('abort', noteAbort);
   const who = `${member.path}${name} on ${worker.name}`;
   try {
     const receipt = await request(place, part, { key, signal });

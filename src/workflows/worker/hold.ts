@@ -1,0 +1,27 @@
+// What the parts of an execution know of their worker, and of its hold on the run. Only
+// `execution.ts` changes it.
+
+import type { Link } from '../link.ts';
+import type { Claim } from '../service/views.ts';
+import type { Reporter } from './reporting.ts';
+
+/** What an execution needs of its worker. */
+export interface Host {
+  readonly link: Link;
+  readonly reporter: Reporter;
+  readonly leaseMs: number;
+  readonly isStopping: boolean;
+}
+
+/** A worker's hold on one run. */
+export interface Hold {
+  readonly host: Host;
+  /** The newest one. A run that has waited goes on with another. */
+  readonly claim: Claim;
+  /** Version 1 of the service keeps no notes, and lacks some features. */
+  readonly isFirstVersion: boolean;
+  /** Nothing may be written under the lease any more. */
+  readonly isLost: boolean;
+  /** Has the execution look for something to do. */
+  wake(): void;
+}

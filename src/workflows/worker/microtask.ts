@@ -1,0 +1,78 @@
+// Follows which asynchronous function is running within one microtask of a workflow. Such a
+// function runs from its call until it awaits, settles, or returns a promise. V8 has an event for
+// all but the last, which shows only in that the `then` of the promise is read and not called.
+
+import { type Caller, isSameFunction } from './promise-hooks.ts';
+import { newTrace, type Trace } from './traces.ts';
+
+/** A piece of a workflow's function that runs without a break. */
+export class Microtask {
+  /** The function that goes on in it, or the promise whose callback it runs. */
+  readonly base: Trace;
+  /** Otherwise a call of `then` comes from the base, which has been resolved with that promise. */
+  hasReadThen = false;
+  /** The newest promise from `new Promise`, until something is awaited or uses that promise. */
+  host: Trace | undefined;
+  /** The functions that it has called and that still run, the innermost last. */
+  readonly #calls: { readonly trace: Trace; readonly caller: Caller }[] = [];
+  /** The other promises that it has made, the newest last. */
+  readonly #made: Trace[] = [];
+  /** The innermost function has read a `then`. Unless it calls that next, it has returned. */
+  #mayHaveReturned = false;
+
+  constructor(base: Trace) {
+    this.base = base;
+  }
+
+  /** The function that is running. */
+  running(): Trace {
+    if (this.#mayHaveReturned) this.#calls.pop();
+    this.#mayHaveReturned = false;
+    return this.#calls.at(-1)?.trace ?? this.base;
+  }
+
+  /** The promise of the `Promise.race`, or its like, that is taking in its contestants. */
+  contest(): Trace | undefined {
+    return this.#made.findLast(({ isSettled }) => !isSettled);
+  }
+
+  /** A promise without a parent has been made. @returns its trace */
+  noteMade(caller: Caller): Trace {
+    const { kind } = caller;
+    const trace = newTrace(kind === 'function' ? 'function' : 'other', this.running());
+    if (kind === 'function') this.#calls.push({ trace, caller });
+    else {
+      this.#made.push(trace);
+      this.host = kind === 'constructor' ? trace : undefined;
+    }
+    return trace;
+  }
+
+  /** The running function awaits, and so returns to its caller. @returns that function */
+  noteAwait(): Trace {
+    const trace = this.running();
+    this.#calls.pop();
+    this.host = undefined;
+    return trace;
+  }
+
+  /** @param reader asked only if it matters, because it reads the stack */
+  noteThenRead(reader: () => Caller): void {
+    this.hasReadThen = true;
+    const call = this.running() === this.base ? undefined : this.#calls.at(-1);
+    this.#mayHaveReturned = call !== undefined && isSameFunction(reader(), call.caller);
+  }
+
+  /** The `then` of this promise is called. */
+  noteThen(trace: Trace): void {
+    this.#mayHaveReturned = false;
+    if (this.host === trace) this.host = undefined;
+  }
+
+  /** A promise has settled. */
+  noteSettled(trace: Trace): void {
+    if (this.running() === trace) this.#calls.pop();
+    // A callback has settled the promise within whose constructor it was given to `then`.
+    if (this.base.host === trace) trace.kind = 'contest';
+  }
+}

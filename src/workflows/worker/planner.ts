@@ -1,0 +1,179 @@
+// Decides what a run does next: which waits and steps begin, what becomes of the steps that still
+// run when it returns or stops, when its undos begin, and how it ends. Nothing here waits.
+
+import { KommanderError } from '../../index.ts';
+import type { Workflow } from '../definition.ts';
+import { problemLimits } from '../problems.ts';
+import type { Save } from '../service/inputs.ts';
+import { isUndo, noteOf, serviceVersion, sizeOf } from '../service/state.ts';
+import { sequelsOf, untriedUndosOf, unusedOf } from './accounting.ts';
+import type { StepAttempt } from './attempt.ts';
+import type { Hold } from './hold.ts';
+import type { Replay } from './replay.ts';
+import type { Steps } from './steps.ts';
+import type { Task } from './tasks.ts';
+import { Undos } from './undos.ts';
+import type { Unsaved } from './unsaved.ts';
+
+/** Milliseconds for which a run that has stopped waits for a step, before it begins its undos. */
+export const stopLimits = {
+  /** For a step that the cancellation has aborted. */
+  abortedMs: 10_000,
+  /** For any other that has no timeout. */
+  runningMs: 600_000,
+} as const;
+
+/** What a write asks for, beside its changes. */
+export type Next = Pick<Save, 'status' | 'result' | 'error' | 'next' | 'hasLostWork'>;
+
+/** The other parts of an execution. */
+export interface Parts {
+  readonly hold: Hold;
+  readonly workflow: Workflow;
+  readonly replay: Replay;
+  readonly unsaved: Unsaved;
+  readonly steps: Steps;
+}
+
+/** The decisions of one execution. */
+export class Planner {
+  readonly undos: Undos;
+  readonly #parts: Parts;
+  /** Once the function has returned: the unused effects that still lack their note. */
+  #unnoted: string[] | undefined;
+
+  constructor(parts: Parts) {
+    const { replay, unsaved, steps } = parts;
+    this.#parts = parts;
+    this.undos = new Undos(replay, unsaved, steps.unstored);
+  }
+
+  /** Records a failure and new waits, and leaves in `fresh` only the steps that may begin. */
+  plan(): void {
+    const { replay } = this.#parts;
+    if (this.#obstacle() !== undefined) return replay.fresh.clear();
+    if (replay.records.stop === undefined) this.#recordFailure();
+    if (replay.records.stop !== undefined) this.#planUndo();
+    else if (replay.isOver) this.#planReturn();
+    this.#recordWaits();
+  }
+
+  /** Bounds the time for which a run that has stopped waits for the steps that run. */
+  limitSteps(): void {
+    const { replay, steps } = this.#parts;
+    if (replay.records.stop === undefined) return;
+    for (const attempt of steps.running) this.#limitAfterStop(attempt);
+  }
+
+  /** The status with which the worker gives the run up; undefined while it has work to do. */
+  parting(): Next | undefined {
+    const { hold, replay, steps } = this.#parts;
+    if (!steps.isAtRest) return undefined;
+    const error = this.#obstacle();
+    if (error !== undefined) return { status: 'stuck', error };
+    if (replay.fresh.size > 0) return hold.host.isStopping ? { status: 'ready' } : undefined;
+    const isStopping = replay.records.stop !== undefined;
+    return (isStopping ? this.#endAfterUndos() : this.#endByReturn()) ?? { status: 'waiting' };
+  }
+
+  /** Why the run must wait for other code, on this worker or on the nodes. */
+  #obstacle(): string | undefined {
+    const { hold, replay } = this.#parts;
+    const { newFeature, records } = replay;
+    const mismatch = replay.mismatch();
+    if (mismatch !== undefined || newFeature === undefined) return mismatch;
+    if (!hold.isFirstVersion || records.stop !== undefined) return undefined;
+    return `${newFeature} needs version ${serviceVersion} of the service "workflows", which comes when all nodes run this release. A new worker or a retry then lets the run go on`;
+  }
+
+  #recordFailure(): void {
+    const { replay, unsaved } = this.#parts;
+    const failure = replay.mistake ?? replay.thrown;
+    if (failure === undefined) return;
+    const { error, target } = failure;
+    const value = sequelsOf(replay);
+    const size = sizeOf(value.join(), 0, error);
+    unsaved.record({ name: '', kind: 'failure', state: 'failed', error, target, value, size });
+  }
+
+  #recordWaits(): void {
+    const { replay, unsaved, steps } = this.#parts;
+    for (const task of replay.fresh) {
+      const { name, kind, wait, undo } = task;
+      const inherited = replay.inherited.get(task);
+      if (inherited !== undefined) steps.endAtOnce(task, inherited);
+      else if (wait !== undefined && unsaved.hasRoom)
+        unsaved.record({ name, kind, state: 'waiting', ...wait, ...(undo && { hasUndo: true }) });
+    }
+  }
+
+  /** The function has returned, so whatever still runs has lost a race. */
+  #planReturn(): void {
+    const { hold, workflow, replay, unsaved, steps } = this.#parts;
+    replay.fresh.clear();
+    for (const attempt of steps.running) {
+      if (!unsaved.hasRoom) return;
+      // The note keeps a retry from taking this failure for the step's own.
+      if (!hold.isFirstVersion) unsaved.record(noteOf('unused', attempt.task.name));
+      attempt.giveUp(aborted('the run has ended without this step'));
+    }
+    if (!steps.isAtRest || hold.isFirstVersion) return;
+    this.#unnoted ??= unusedOf(replay, workflow.removed);
+    while (this.#unnoted.length > 0 && unsaved.hasRoom)
+      unsaved.record(noteOf('unused', this.#unnoted.pop()));
+  }
+
+  #planUndo(): void {
+    const { hold, replay, steps } = this.#parts;
+    const { fresh, records } = replay;
+    // A lost step must run again, because only its result lets it be undone.
+    const mustRun = ({ name, work, undo }: Task): boolean =>
+      isUndo(name) || (!!work && !!undo && records.lost.has(name) && !records.late.has(name));
+    for (const task of fresh) if (!mustRun(task)) fresh.delete(task);
+    this.limitSteps();
+    if (!steps.isAtRest) return;
+    if (fresh.size > 0) return;
+    // Only its answer tells whether a call or child must be undone. Version 1 stops no child before
+    // its parent has ended.
+    for (const { kind } of records.unanswered.values())
+      if (kind === 'call' || !hold.isFirstVersion) return;
+    this.undos.advance();
+  }
+
+  /** A step with an undo is not aborted, because its outcome would then be unknown. */
+  #limitAfterStop(attempt: StepAttempt): void {
+    const { name, undo, options } = attempt.task;
+    if (isUndo(name)) return;
+    const reason = (): Error => aborted('the step had not ended long after its run had stopped');
+    if (this.#parts.replay.records.stop?.kind === 'cancel' && undo === undefined) {
+      attempt.abort(aborted('the run was cancelled'));
+      attempt.limit(stopLimits.abortedMs, reason);
+    } else if (options?.timeout === undefined) attempt.limit(stopLimits.runningMs, reason);
+  }
+
+  #endByReturn(): Next | undefined {
+    const { replay } = this.#parts;
+    const { result, nextInput } = replay;
+    // The notes that had no room need a further write.
+    if (this.#unnoted?.length) return { status: 'running' };
+    if (nextInput !== undefined)
+      return { status: 'ready', next: { input: nextInput.value, unread: replay.droppedSignals() } };
+    return result && { status: 'completed', result: result.value };
+  }
+
+  #endAfterUndos(): Next | undefined {
+    const { replay } = this.#parts;
+    const { stop } = replay.records;
+    if (stop === undefined || !this.undos.isFinished) return undefined;
+    const failures = this.undos.failures();
+    if (stop.kind === 'cancel' && failures.length === 0) return { status: 'cancelled' };
+    const step = stop.target === undefined ? '' : `at "${stop.target}": `;
+    const cause = stop.error === undefined ? 'it was cancelled' : step + stop.error.message;
+    const error = [cause, ...failures, ...untriedUndosOf(replay)].join('; ');
+    return { status: 'failed', error: error.slice(0, 4 * problemLimits.messageLengthMax) };
+  }
+}
+
+function aborted(message: string): KommanderError {
+  return new KommanderError(message, { code: 'ABORTED' });
+}

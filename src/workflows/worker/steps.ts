@@ -1,0 +1,181 @@
+// The steps of one run on one worker: it begins their attempts, shows them to the service, and
+// queues their outcomes for the function. Which steps may begin is decided in `planner.ts`.
+
+import { assert } from '../../base/assert.ts';
+import { isBug } from '../problems.ts';
+import type { Running } from '../service/inputs.ts';
+import { type Change, isUndo, lacksResult, limits } from '../service/state.ts';
+import { type Owner, StepAttempt, successOf } from './attempt.ts';
+import type { Hold } from './hold.ts';
+import { handIn } from './late-results.ts';
+import type { Replay } from './replay.ts';
+import { presentStep, type Task } from './tasks.ts';
+
+/** The attempts of one execution. */
+export class Steps {
+  /** The results that could not be stored. Only the worker that has run the step has them. */
+  readonly unstored = new Map<string, unknown>();
+  readonly #hold: Hold;
+  readonly #replay: Replay;
+  readonly #owner: Owner;
+  readonly #running = new Set<StepAttempt>();
+  /** The outcomes that the function has yet to get. A change is one that has needed no attempt. */
+  readonly #ended: (StepAttempt | Change)[] = [];
+  /** The steps that the service was last told of. */
+  #shown: readonly Running[] = [];
+  /** The guarded steps that were about to begin at the last write. */
+  #toldGuarded: readonly Task[] = [];
+
+  constructor(hold: Hold, replay: Replay) {
+    this.#hold = hold;
+    this.#replay = replay;
+    this.#owner = {
+      clock: hold.host.link.clock,
+      onEnd: (attempt) => this.#onEnd(attempt),
+      onLate: (task, value) => this.#onLate(task, value),
+      onMistake: (task, error) => replay.fail(error, task.name),
+    };
+  }
+
+  /** Oldest first. */
+  get running(): ReadonlySet<StepAttempt> {
+    return this.#running;
+  }
+
+  /** Whether no attempt runs, and the function has had every outcome. */
+  get isAtRest(): boolean {
+    return this.#running.size + this.#ended.length === 0;
+  }
+
+  /** Begins all fresh steps. All that the function has seen must be durable. */
+  beginFresh(): void {
+    const { fresh, records } = this.#replay;
+    if (this.#freshGuarded().some((task) => !this.#toldGuarded.includes(task))) return;
+    for (const task of fresh) {
+      assert(task.work !== undefined, 'every wait is recorded before a step begins');
+      const late = records.late.get(task.name);
+      if (late === undefined) this.#begin(task);
+      else this.endAtOnce(task, late.entry);
+    }
+  }
+
+  /** Queues an outcome that is known already, so that the task need not begin. */
+  endAtOnce(task: Task, outcome: Change): void {
+    assert(this.#replay.fresh.delete(task), 'a task begins once');
+    this.#ended.push(outcome);
+  }
+
+  /** Takes the oldest outcome that the function has yet to get. */
+  takeOutcome(): Change | undefined {
+    const ended = this.#ended.shift();
+    return ended instanceof StepAttempt ? this.#changeOf(ended) : ended;
+  }
+
+  /** A step that runs, or whose outcome the function has yet to get. */
+  stepAtRisk(): string | undefined {
+    const attempts = [...this.#running, ...this.#ended];
+    return attempts.find((each) => each instanceof StepAttempt)?.task.name;
+  }
+
+  /** Whether a step has run for this long, and the service has not been told of it. */
+  hasUnshown(ageMs: number): boolean {
+    const [oldest] = this.#running;
+    if (oldest === undefined || this.#owner.clock.monotonicMs() - oldest.beganMs < ageMs)
+      return false;
+    return !this.#shown.some(([name]) => name === oldest.task.name);
+  }
+
+  /** The oldest steps that run, and those that are about to, for a renewal or a write. */
+  show(): readonly Running[] {
+    const nowMs = this.#owner.clock.monotonicMs();
+    const shown: Running[] = [];
+    const show = ({ name, options }: Task, ageMs: number): void =>
+      void shown.push([name, Math.floor(ageMs), options?.timeout !== undefined]);
+    for (const { task, beganMs } of this.#running)
+      if (shown.length < limits.shownStepsMax) show(task, nowMs - beganMs);
+    for (const task of this.#replay.fresh)
+      if (shown.length < limits.shownStepsMax && task.work !== undefined) show(task, 0);
+    this.#shown = shown;
+    return shown;
+  }
+
+  /** As `show`. Unlike a renewal, a write is answered before a step begins. */
+  showInWrite(): readonly Running[] {
+    this.#toldGuarded = this.#freshGuarded();
+    return this.show();
+  }
+
+  /** A new lease lists no step. */
+  forgetShown(): void {
+    this.#shown = [];
+    this.#toldGuarded = [];
+  }
+
+  /** Once the run is lost: hands in the results among these changes, and those that are queued. */
+  handInResults(unsaved: readonly Change[] = []): void {
+    assert(this.#hold.isLost, 'a worker that holds its run writes the results');
+    for (const change of unsaved)
+      if (change.kind === 'step' && change.state === 'done') this.#handIn(change);
+    for (const ended of this.#ended.splice(0))
+      if (ended instanceof StepAttempt && ended.outcome !== undefined && 'value' in ended.outcome)
+        this.#handIn(successOf(ended.task, ended.outcome.value));
+  }
+
+  /** Older code may take the run over, and lacks these steps. So a write lists them first. */
+  #freshGuarded(): Task[] {
+    const { fresh, guards } = this.#replay;
+    if (guards.size === 0 || this.#hold.isFirstVersion) return [];
+    return [...fresh].filter(({ name }) => guards.has(name));
+  }
+
+  #begin(task: Task): void {
+    const { fresh, records } = this.#replay;
+    const number = (records.get(task.name)?.failureCount ?? 0) + 1;
+    const attempt = new StepAttempt(this.#owner, task, number);
+    fresh.delete(task);
+    this.#running.add(attempt);
+    attempt.begin(this.#hold.claim);
+  }
+
+  #onEnd(attempt: StepAttempt): void {
+    assert(this.#running.delete(attempt), 'an attempt ends once');
+    this.#ended.push(attempt);
+    if (this.#hold.isLost) this.handInResults();
+    else this.#hold.wake();
+  }
+
+  #changeOf(attempt: StepAttempt): Change {
+    const { records, isOver, hasReturned } = this.#replay;
+    const { host, claim } = this.#hold;
+    const { task, outcome } = attempt;
+    const isOfUndo = isUndo(task.name);
+    const mayRetry = isOfUndo || (records.stop === undefined && !isOver);
+    const hasRoom = records.size < (isOfUndo ? 2 : 1) * limits.runSizeMax;
+    const change = attempt.change(mayRetry && hasRoom);
+    if (outcome !== undefined && 'value' in outcome) {
+      if (lacksResult(change)) this.unstored.set(task.name, outcome.value);
+    } else if (change.error !== undefined && !hasReturned) {
+      const report = { error: outcome?.error, run: claim.run, step: task.name };
+      host.reporter.ofRun({ ...report, isNotable: isBug(change.error) });
+    }
+    return change;
+  }
+
+  #onLate(task: Task, value: unknown): void {
+    const { host, claim } = this.#hold;
+    this.#handIn(successOf(task, value));
+    if (task.undo === undefined) return;
+    const error = new Error(
+      `the step "${task.name}" has succeeded after it was given up; inspect shows whether its effect remains`,
+    );
+    host.reporter.ofRun({ error, run: claim.run, step: task.name, isNotable: true });
+  }
+
+  #handIn(change: Change): void {
+    const { host, claim } = this.#hold;
+    // The caller may be within a step, where commands are refused.
+    presentStep
+      .run(undefined, () => handIn(host.link, claim, change))
+      .catch((error: unknown) => host.reporter.ofService(error));
+  }
+}

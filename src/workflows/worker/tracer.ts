@@ -1,0 +1,240 @@
+// Records which promises of a workflow's function wait for which others. That tells a forgotten
+// `await` from an awaited step, and a wait that has lost a race from one that goes on.
+//
+// Nothing global is replaced. The promises that the function makes get a prototype that sees how
+// they are used: by the standard, `await` reads the `constructor` of a promise and calls nothing,
+// while `Promise.race` and its like read it and then call `then`. The hooks of V8 tell who uses
+// them. Without the hooks, only the promises of `flow` and of their `then` are traced.
+
+import { must } from '../../base/assert.ts';
+import { Microtask } from './microtask.ts';
+import { callerOf, PromiseHooks } from './promise-hooks.ts';
+import { drained } from './rounds.ts';
+import { newTrace, type Trace } from './traces.ts';
+
+/** The promise of a step or wait, and what settles it. */
+export interface Answer {
+  readonly promise: Promise<unknown>;
+  readonly trace: Trace;
+  fulfil(value: unknown): void;
+  /** The replay reports a rejection that nobody awaits, so Node.js does not. */
+  fail(error: unknown): void;
+}
+
+type Callback = ((given: unknown) => unknown) | null | undefined;
+
+/** On a traced promise. On the hidden promise of an `await`, it has the function that goes on. */
+const markKey = Symbol('kommander.trace');
+
+interface Mark {
+  readonly tracer: Tracer;
+  readonly trace: Trace;
+}
+
+type Marked = Promise<unknown> & { [markKey]?: Mark };
+
+/** The hooks are those of the process, and so is what they must remember between two events. */
+const now: {
+  /** Set while a microtask of some workflow's function runs. */
+  work: { readonly tracer: Tracer; readonly microtask: Microtask } | undefined;
+  /** The promise whose `constructor` was just read, by an `await` or by a contest. */
+  read: Marked | undefined;
+  /** This file itself is using a promise. */
+  isQuiet: boolean;
+} = { work: undefined, read: undefined, isQuiet: false };
+
+const hooks = new PromiseHooks({
+  init: onInit,
+  before: onBefore,
+  after: onAfter,
+  settled: onSettled,
+});
+
+/** Traces one function. It runs in rounds: one at its start, and one for each outcome. */
+export class Tracer {
+  /** How many rounds have begun. */
+  round = 0;
+  /** The function may use `flow` only then. */
+  isInRound = false;
+  readonly root: Trace = newTrace('root');
+  /** Contestants share the callback that decides their contest. These have been called. */
+  readonly called = new WeakSet<object>();
+
+  /** The function whose code is running, if that is known. */
+  get caller(): Trace | undefined {
+    return microtaskOf(this)?.running();
+  }
+
+  /** Calls `begin`, and lets the function run until it waits again. */
+  async runRound(begin: () => void): Promise<void> {
+    // What is under way must not pass for an answer to this round.
+    await drained();
+    this.round += 1;
+    this.isInRound = true;
+    try {
+      if (hooks.hold()) now.work = { tracer: this, microtask: new Microtask(this.root) };
+      begin();
+      now.work = undefined;
+      await drained();
+    } finally {
+      now.work = undefined;
+      this.isInRound = false;
+      hooks.release();
+    }
+  }
+
+  /** Notes that the worker itself waits for a promise. */
+  awaits(promise: Promise<unknown>): void {
+    (promise as Marked)[markKey]?.trace.uses.push({ kind: 'await', by: this.root });
+  }
+
+  /** Makes the promise of a step or wait. */
+  answer(): Answer {
+    const { promise, resolve, reject } = quietly(() => Promise.withResolvers<unknown>());
+    const trace = this.follow(promise, newTrace('answer', this.caller));
+    const fail = (error: unknown): void => {
+      void plainThen(promise, undefined, () => {});
+      reject(error);
+    };
+    return { promise, trace, fulfil: resolve, fail };
+  }
+
+  /** Begins to trace a promise. */
+  follow(promise: Marked, trace: Trace): Trace {
+    // An instance of a subclass needs its own prototype.
+    if (Object.getPrototypeOf(promise) !== Promise.prototype) return trace;
+    promise[markKey] = { tracer: this, trace };
+    Object.setPrototypeOf(promise, tracedPrototype);
+    return trace;
+  }
+}
+
+const tracedPrototype: object = Object.create(Promise.prototype, {
+  constructor: { get: onConstructorRead },
+  // biome-ignore lint/suspicious/noThenProperty: It is the prototype of promises.
+  then: { get: onThenRead },
+  finally: { value: tracedFinally },
+});
+
+function onConstructorRead(this: Marked): PromiseConstructor {
+  const mark = this[markKey];
+  if (mark === undefined || now.isQuiet) return Promise;
+  const { tracer, trace } = mark;
+  trace.lastRound = tracer.round;
+  now.read = this;
+  // No hook will tell who awaits it: a step does, or the runtime lacks the hooks.
+  if (tracer.caller === undefined) trace.uses.push({ kind: 'await', by: tracer.root });
+  return Promise;
+}
+
+function onThenRead(): typeof tracedThen {
+  now.work?.microtask.noteThenRead(() => callerOf(onThenRead));
+  return tracedThen;
+}
+
+/** It reads `constructor` and then calls `then`, but is no contest. */
+function tracedFinally(this: Marked, onEnd: () => void): Promise<unknown> {
+  return quietly(() => Promise.prototype.finally.call(this, onEnd));
+}
+
+function tracedThen(this: Marked, onValue: Callback, onError: Callback): Promise<unknown> {
+  const mark = must(this[markKey], 'a promise with this prototype is traced');
+  const { tracer, trace } = mark;
+  const microtask = microtaskOf(tracer);
+  const wasRead = now.read === this;
+  now.read = undefined;
+  now.work?.microtask.noteThen(trace);
+  trace.lastRound = tracer.round;
+  if (onValue && onError && wasRead) return enterContest(this, mark, [onValue, onError]);
+  const derived = plainThen(this, onValue, onError);
+  if (microtask?.hasReadThen === false) {
+    // The base was resolved with this promise, as by `return`, and now begins to follow it.
+    trace.uses.push({ kind: 'await', by: microtask.base });
+  } else {
+    const by = tracer.follow(derived, newTrace('callback', tracer.caller, microtask?.host));
+    trace.uses.push({ kind: 'then', by });
+  }
+  return derived;
+}
+
+/** A promise takes part in `Promise.race` or its like, which has made its own just before. */
+function enterContest(
+  promise: Promise<unknown>,
+  { tracer, trace }: Mark,
+  callbacks: readonly [onValue: NonNullable<Callback>, onError: NonNullable<Callback>],
+): Promise<unknown> {
+  const microtask = microtaskOf(tracer);
+  // The read of `constructor` was no `await` after all.
+  if (microtask === undefined) trace.uses.pop();
+  const by = microtask?.contest() ?? tracer.root;
+  const isDecided = (): boolean => by.isSettled || callbacks.some((it) => tracer.called.has(it));
+  let isInTime = false;
+  trace.uses.push({ kind: 'contest', by, isLost: () => !isInTime && isDecided() });
+  const [onValue, onError] = callbacks.map((callback) => (given: unknown) => {
+    isInTime = !isDecided();
+    if (!isInTime && given !== undefined) trace.hasValueDropped = true;
+    tracer.called.add(callback);
+    return callback(given);
+  });
+  // In release 0.4.0, the promise of a step or wait took two more microtasks than others. That
+  // decides a race of settled promises, and stored runs must decide theirs as they first did.
+  const delayed = trace.kind === 'answer' ? plainThen(plainThen(promise)) : promise;
+  return plainThen(delayed, onValue, onError);
+}
+
+function onInit(promise: Marked, parent: Marked | undefined): void {
+  const { work, read, isQuiet } = now;
+  if (work === undefined || isQuiet) return;
+  const { tracer, microtask } = work;
+  now.read = undefined;
+  if (parent === undefined)
+    return void tracer.follow(promise, microtask.noteMade(callerOf(onInit)));
+  const awaited = parent[markKey];
+  // The `await` of a plain value first wraps it in a promise, whose parent is the function's own.
+  if (awaited !== undefined && parent !== read) return;
+  const by = microtask.noteAwait();
+  promise[markKey] = { tracer, trace: by };
+  if (awaited?.tracer === tracer) awaited.trace.uses.push({ kind: 'await', by });
+}
+
+function onBefore(promise: Marked): void {
+  const mark = promise[markKey];
+  now.read = undefined;
+  now.work = mark?.tracer.isInRound
+    ? { tracer: mark.tracer, microtask: new Microtask(mark.trace) }
+    : undefined;
+}
+
+function onAfter(): void {
+  now.work = undefined;
+}
+
+function onSettled(promise: Marked): void {
+  const mark = promise[markKey];
+  // The hidden promise of an `await` settles too, while its function goes on.
+  if (mark === undefined || Object.getPrototypeOf(promise) !== tracedPrototype) return;
+  mark.trace.isSettled = true;
+  microtaskOf(mark.tracer)?.noteSettled(mark.trace);
+}
+
+function microtaskOf(tracer: Tracer): Microtask | undefined {
+  return now.work?.tracer === tracer ? now.work.microtask : undefined;
+}
+
+function plainThen(
+  promise: Promise<unknown>,
+  onValue?: Callback,
+  onError?: Callback,
+): Promise<unknown> {
+  return quietly(() => Promise.prototype.then.call(promise, onValue, onError));
+}
+
+function quietly<Result>(work: () => Result): Result {
+  const wasQuiet = now.isQuiet;
+  now.isQuiet = true;
+  try {
+    return work();
+  } finally {
+    now.isQuiet = wasQuiet;
+  }
+}

@@ -1,0 +1,128 @@
+// The promises of a workflow's function as a graph, which `tracer.ts` records. An edge leads from a
+// promise to the one that waits for it. The paths from a step or wait tell whether the function
+// still waits for it, or has left it behind in a race.
+
+/** What is known of one promise. */
+export interface Trace {
+  /**
+   * - `function`: the promise of an asynchronous function.
+   * - `callback`: what `then` has returned.
+   * - `contest`: a race that is written by hand, with `new Promise`, and has been decided.
+   * - `root`: stands for whoever waits outside of the graph, such as the worker.
+   */
+  kind: 'answer' | 'function' | 'callback' | 'contest' | 'other' | 'root';
+  /** The function that has made it, and to which it belongs until something uses it. */
+  maker: Trace | undefined;
+  /** Of a callback: the promise that it may settle, if it is part of a race written by hand. */
+  readonly host?: Trace | undefined;
+  uses: Use[];
+  /** The last round in which the function has used it; undefined if it never has. */
+  lastRound: number | undefined;
+  isSettled: boolean;
+  /** A contest was decided without it. Such uses are dropped, because a loop adds one each turn. */
+  hasLost: boolean;
+  /** It has given a value other than `undefined` to a contest that was decided already. */
+  hasValueDropped?: boolean;
+}
+
+/** One promise waits for another. */
+export type Use =
+  | { readonly kind: 'await' | 'then'; readonly by: Trace }
+  | {
+      readonly kind: 'contest';
+      readonly by: Trace;
+      /** Whether the contest was decided before this promise had settled. */
+      readonly isLost: () => boolean;
+    };
+
+/**
+ * From the weakest to the strongest:
+ *
+ * - `unused`: nothing waits for it so far, apart from callbacks.
+ * - `lost`: it has lost a race, or all that wait for it have.
+ * - `detached`: a function or race waits for it, for which nothing waits so far.
+ * - `awaited`: the workflow's function waits for it.
+ */
+const attentions = ['unused', 'lost', 'detached', 'awaited'] as const;
+/** One of `attentions`. */
+export type Attention = (typeof attentions)[number];
+
+/** How a promise that has not settled stands. */
+export interface Standing {
+  readonly attention: Attention;
+  /** The promise, and all that wait for it. */
+  readonly traces: readonly Trace[];
+}
+
+/** A function that calls itself in each turn makes a long path. Beyond this, it is awaited. */
+export const pathLengthMax = 500;
+
+/** A promise that nothing has used. */
+export function newTrace(kind: Trace['kind'], maker?: Trace, host?: Trace): Trace {
+  return { kind, maker, host, uses: [], lastRound: undefined, isSettled: false, hasLost: false };
+}
+
+/** Follows all paths from a promise that has not settled. */
+export function standingOf(start: Trace): Standing {
+  const known = new Map<Trace, Attention>();
+  const visit = (trace: Trace, length: number): Attention => {
+    if (trace.kind === 'root' || length > pathLengthMax) return 'awaited';
+    const earlier = known.get(trace);
+    if (earlier !== undefined) return earlier;
+    // A function may await what it has made, so a path can come back here.
+    known.set(trace, 'unused');
+    const attention = attentionOf(trace, (next) => visit(next, length + 1));
+    known.set(trace, attention);
+    return attention;
+  };
+  return { attention: visit(start, 0), traces: [...known.keys()] };
+}
+
+/** The last round in which the function has used any of these promises; 0 if it never has. */
+export function lastUseOf(traces: readonly Trace[]): number {
+  return traces.reduce((last, { lastRound = 0 }) => Math.max(last, lastRound), 0);
+}
+
+/** Whether code of the function runs when this promise settles, even if it has lost a race. */
+export function hasCodeBehind({ uses }: Trace): boolean {
+  return uses.some(({ kind }) => kind !== 'contest');
+}
+
+/**
+ * Whether the outcome of a promise has gone only into contests that were decided without it. A
+ * function that awaits it gets the outcome, even if that function has lost.
+ */
+export function isUnheard(start: Trace): boolean {
+  const traces = [start];
+  for (const trace of traces) {
+    dropLostUses(trace);
+    if (trace.uses.some(({ kind }) => kind !== 'then')) return false;
+    traces.push(...trace.uses.map(({ by }) => by));
+  }
+  return traces.some(({ hasLost }) => hasLost);
+}
+
+function attentionOf(trace: Trace, visit: (next: Trace) => Attention): Attention {
+  dropLostUses(trace);
+  if (trace.uses.length === 0 && !trace.hasLost) return attentionOfUnused(trace, visit);
+  let strongest: Attention = trace.hasLost ? 'lost' : 'unused';
+  for (const { kind, by } of trace.uses) {
+    const above = visit(by);
+    const attention = above === 'unused' && kind !== 'then' ? 'detached' : above;
+    if (attentions.indexOf(attention) > attentions.indexOf(strongest)) strongest = attention;
+  }
+  return strongest;
+}
+
+/** What a function has made, and has not come to use, loses with that function. */
+function attentionOfUnused(trace: Trace, visit: (next: Trace) => Attention): Attention {
+  if (trace.host?.kind === 'contest') return 'lost';
+  while (trace.maker?.isSettled) trace.maker = trace.maker.maker;
+  return trace.maker !== undefined && visit(trace.maker) === 'lost' ? 'lost' : 'unused';
+}
+
+function dropLostUses(trace: Trace): void {
+  const kept = trace.uses.filter((use) => use.kind !== 'contest' || !use.isLost());
+  trace.hasLost ||= kept.length < trace.uses.length;
+  trace.uses = kept;
+}

@@ -1,0 +1,48 @@
+// The changes of a run that its function knows of, and the service does not. They make up the next
+// write, so their size is bounded.
+
+import { type Change, limits } from '../service/state.ts';
+import type { Hold } from './hold.ts';
+import type { Replay } from './replay.ts';
+
+/** The changes since the last write. */
+export class Unsaved {
+  readonly #hold: Hold;
+  readonly #replay: Replay;
+  #changes: Change[] = [];
+  #size = 0;
+
+  constructor(hold: Hold, replay: Replay) {
+    this.#hold = hold;
+    this.#replay = replay;
+  }
+
+  /** Oldest first. */
+  get changes(): readonly Change[] {
+    return this.#changes;
+  }
+
+  /** Whether the write takes a further change. */
+  get hasRoom(): boolean {
+    return this.#size < limits.batchSize;
+  }
+
+  /** Adds a change to the history that the function sees, and to the next write. */
+  record(given: Change): void {
+    // The function must get now what it will get in a replay, and version 1 drops these parts.
+    const { error } = given;
+    const change =
+      this.#hold.isFirstVersion && error !== undefined
+        ? { ...given, error: { ...error, fields: undefined, causes: undefined } }
+        : given;
+    this.#replay.note(change);
+    this.#changes.push(change);
+    this.#size += change.size;
+  }
+
+  /** Begins a new list, because a write that is under way may still read the old one. */
+  clear(): void {
+    this.#changes = [];
+    this.#size = 0;
+  }
+}
