@@ -3,7 +3,7 @@
 
 import { type Duration, millisecondsIn } from './durations.ts';
 
-export const backoffLimits = {
+const backoffLimits = {
   /** The longest first pause of a job or an event. */
   firstMsMax: 86_400_000,
   /** The pause after a failed attempt stops doubling here. */

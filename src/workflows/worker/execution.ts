@@ -3,6 +3,7 @@
 // function does next, such as its end. But no step begins until all before it is durable.
 
 import { assert } from '../../base/assert.ts';
+import { doubled } from '../../base/backoff.ts';
 import { isKommanderError, KommanderError } from '../../index.ts';
 import type { Workflow } from '../definition.ts';
 import { pauseMs } from '../link.ts';
@@ -287,7 +288,7 @@ export class Execution implements Hold {
    */
   async #patiently<Result>(call: () => Promise<Result>): Promise<Result | undefined> {
     const { link, reporter, leaseMs } = this.host;
-    for (let waitMs = pauseMs; !this.#isLost; waitMs = Math.min(2 * waitMs, leaseMs)) {
+    for (let waitMs = pauseMs; !this.#isLost; waitMs = doubled(waitMs, 1, leaseMs)) {
       try {
         return await call();
       } catch (error) {
