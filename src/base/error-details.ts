@@ -252,7 +252,7 @@ export const errorDetailNames = {
   KEY_NOT_FOUND: ['partitionId', 'key'],
   LEASE_NOT_FOUND: [],
   REVISION_GONE: ['reason?'],
-  ROUTE_NOT_FOUND: ['path?'],
+  ROUTE_NOT_FOUND: ['path?', 'reason?'],
   METHOD_NOT_ALLOWED: ['allow'],
   BODY_TOO_LARGE: ['bytesMax'],
   SERVER_STARTING: ['reason?'],

@@ -22,6 +22,7 @@ import { tokenThrew } from './core/credentials.ts';
 import { recipesKey } from './core/key-leaders.ts';
 import { stopwatch, webClock } from './core/runtime.ts';
 import { inSession, type Writer } from './core/sessions.ts';
+import { Waits } from './core/waits.ts';
 import { type Fields, fieldsIn } from './protocol/answers.ts';
 import { batchLimits, type RecipeOperation } from './protocol/batch.ts';
 
@@ -55,6 +56,7 @@ export function recipesOf(
 }
 
 function linkOf(writer: Writer, ownerId: string): RemoteLink {
+  const waits = new Waits(writer);
   async function send(request: Request<Outcome>, limits: CallOptions): Promise<unknown> {
     const { result, leader } = await callServers(writer, request, limits).catch(forRecipes);
     const { keyLeaders } = writer.servers;
@@ -90,8 +92,10 @@ function linkOf(writer: Writer, ownerId: string): RemoteLink {
       return await whenAdmitted(writer, options, (limits) => send(request, limits));
     },
     awaitChange(call, unlike, signal) {
-      const waitMs = Math.ceil(Math.min(heldMsMax, heldShare * writer.attemptMs));
-      return send({ ...requestOf(jsonTextOf(call), { unlike, waitMs }), waitMs }, { signal });
+      return waits.run(signal, (mayBeHeld) => {
+        const waitMs = mayBeHeld ? Math.ceil(Math.min(heldMsMax, heldShare * writer.attemptMs)) : 1;
+        return send({ ...requestOf(jsonTextOf(call), { unlike, waitMs }), waitMs }, { signal });
+      });
     },
     // A worker must outlast a restart of all nodes, but only an operator can upgrade them.
     mayPass: ({ code, retryable }) => (retryable ? !upgradeCodes.has(code) : outageCodes.has(code)),

@@ -26,6 +26,7 @@ import type { Attached, RouteGroup, ServerStart } from './group.ts';
 import { challengeOf, checkHttpListen, HttpGuard, type OptionNames } from './guard.ts';
 import { answerInvalidRequest } from './invalid-requests.ts';
 import { defaultHttpLimits, type HttpLimits } from './limits.ts';
+import { MountedAnswers } from './mounted-answers.ts';
 import { type MountedRoute, Mounts } from './mounts.ts';
 import { Sockets } from './sockets/sockets.ts';
 import { asksForSocket, claimUpgrades } from './sockets/upgrades.ts';
@@ -133,7 +134,11 @@ async function openApi<Given>(
   const limits = { ...defaultHttpLimits, ...options.limits };
   const mounts = new Mounts(options);
   const { router } = mounts;
-  const sharing = { origins, pathHeads: mounts.sharedPathHeads };
+  const sharing = {
+    origins,
+    optionName: options.optionNames.origins,
+    pathHeads: mounts.sharedPathHeads,
+  };
   function newGuard(tokens: TokenSource | undefined): HttpGuard {
     const certificateProblem =
       options.tls?.mode === 'mtls' && tls ? certificateCheck(tls) : undefined;
@@ -158,6 +163,7 @@ async function openApi<Given>(
       error.code === 'NOT_AUTHENTICATED' ? { 'www-authenticate': challengeOf(error) } : {},
   });
   const connections = new HttpConnections(limits.connectionsMax);
+  const mountedAnswers = new MountedAnswers();
   const sockets = new Sockets({
     limits,
     connections,
@@ -175,8 +181,7 @@ async function openApi<Given>(
         .catch((error: unknown) => routes.refuse(request, response, error));
     if (!mounts.isClosing)
       response.setHeader(offerHeader, sockets.offerFor(request, isBehindMiddleware));
-    if (origins.length > 0 && shareWithOrigins(sharing, request, response))
-      return Promise.resolve();
+    if (shareWithOrigins(sharing, request, response)) return Promise.resolve();
     return routes.take(request, response, invite);
   };
   const server = newServer({ limits, tls, routes, connections, take });
@@ -203,6 +208,7 @@ async function openApi<Given>(
     attach: (attached) => mounts.attach(attached),
     take(request, response, isDirect) {
       claimUpgrades(request.socket);
+      if (!asksForSocket(request)) mountedAnswers.note(request, response);
       return take(request, response, { isBehindMiddleware: isDirect !== true });
     },
     followCertificates: (listener) => tls?.followState(listener),
@@ -219,6 +225,7 @@ async function openApi<Given>(
     async close() {
       await drain(0);
       sockets.close();
+      mountedAnswers.close();
       connections.close();
       tls?.close();
       guard.close();

@@ -5,18 +5,20 @@
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { isIP } from 'node:net';
+import { KommanderError } from '../base/errors.ts';
+import { errorBody } from '../base/http-errors.ts';
+import { shownJson } from '../base/shown-json.ts';
+import { originPath } from '../client/protocol/services.ts';
 import { hasBody, type RequestHead } from '../net/index.ts';
 
-const preflightHeaders = {
-  'access-control-allow-methods': 'GET, PUT, DELETE',
-  'access-control-allow-headers':
-    'authorization, content-type, idempotency-key, idempotency-sequence, if-match, if-none-match, last-event-id',
-  'access-control-max-age': '600',
-};
+const usualHeaders =
+  'authorization, content-type, idempotency-key, idempotency-sequence, if-match, if-none-match, last-event-id';
 
 /** Which pages may use which routes. */
 export interface Sharing {
   readonly origins: readonly string[];
+  /** What the user calls the option that lists them. */
+  readonly optionName: string;
   /** The first two segments of the routes' paths, such as `/v1/kv`. */
   readonly pathHeads: ReadonlySet<string>;
 }
@@ -27,7 +29,7 @@ export function pathHeadOf(target: string): string {
 
 /**
  * Lets the page that has sent a request read the answer, if it may.
- * @returns whether it was a preflight, and is answered
+ * @returns whether it is answered, as a preflight is
  */
 export function shareWithOrigins(
   sharing: Sharing,
@@ -35,14 +37,48 @@ export function shareWithOrigins(
   response: ServerResponse,
 ): boolean {
   const origin = sharingOrigin(sharing, request);
-  if (origin === undefined) return false;
+  if (origin === undefined) return tryTellUnlisted(sharing, request, response);
   response.setHeader('access-control-allow-origin', origin);
   response.setHeader('access-control-expose-headers', '*');
+  // The client learns there whether its streams take connections of HTTP/1.1.
+  response.setHeader('timing-allow-origin', origin);
   response.setHeader('vary', 'origin');
   // A request with a body goes to the router, which bounds how much is read from unauthenticated
   // callers.
   if (request.method !== 'OPTIONS' || hasBody(request)) return false;
-  response.writeHead(204, preflightHeaders).end();
+  // The page is trusted, and each library for tracing has headers of its own.
+  const wanted = request.headers['access-control-request-headers']?.match(/[\w.-]+/g) ?? [];
+  response.writeHead(204, {
+    'access-control-allow-methods': 'GET, PUT, DELETE',
+    'access-control-allow-headers': [usualHeaders, ...wanted].join(', '),
+    'access-control-max-age': '600',
+    vary: 'origin, access-control-request-headers',
+  });
+  response.end();
+  return true;
+}
+
+/**
+ * The only answer that a page of any origin can read: that it is not listed. To such a page, every
+ * other refusal looks like a lost network.
+ */
+function tryTellUnlisted(
+  { origins, optionName }: Sharing,
+  request: IncomingMessage,
+  response: ServerResponse,
+): boolean {
+  const { origin } = request.headers;
+  if (request.url !== originPath || request.method !== 'GET' || hasBody(request)) return false;
+  if (origin === undefined) return false;
+  const headers = { 'access-control-allow-origin': '*', 'cache-control': 'no-store' };
+  if (origins.includes(origin)) {
+    response.writeHead(204, headers).end();
+    return true;
+  }
+  const message = `pages of ${shownJson(origin, 200)} may not use this node: name that origin in ${optionName}, or serve the API from it; nothing was done`;
+  const details = { reason: 'foreign-page' };
+  response.writeHead(403, { ...headers, 'content-type': 'application/json' });
+  response.end(errorBody(new KommanderError(message, { code: 'PERMISSION_DENIED', details })));
   return true;
 }
 

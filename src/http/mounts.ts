@@ -124,8 +124,9 @@ function advising(router: Router<MountedRoute>, advice: string): Router<MountedR
       return router(method, path);
     } catch (error) {
       if (!isKommanderError(error, 'ROUTE_NOT_FOUND') || !path.startsWith('/v1/')) throw error;
-      const { code, details } = error;
-      throw new KommanderError(`${error.message}. ${advice}`, { code, details });
+      // A client must not take this node for one of an earlier release.
+      const details = { ...error.details, reason: 'not-among-machines' };
+      throw new KommanderError(`${error.message}. ${advice}`, { code: error.code, details });
     }
   };
 }

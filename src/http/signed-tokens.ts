@@ -1,10 +1,11 @@
 // Checks a token that a backend has signed with one of the port's tokens. Nothing of it is read
 // before its signature has passed.
 
+import { isUtf8 } from 'node:buffer';
 import { createHmac, timingSafeEqual } from 'node:crypto';
 import { isCallerId } from '../base/caller-id.ts';
+import { fieldsIn } from '../client/protocol/answers.ts';
 import { type Claims, isTokenKeys, signedLimits } from '../client/protocol/signed-tokens.ts';
-import { jsonOf } from '../net/index.ts';
 import type { Grant } from './token-lines.ts';
 
 /** Milliseconds by which the backend's clock may be ahead of the node's. */
@@ -34,7 +35,8 @@ export function claimsOf(
   const isSignedWith = (key: string): boolean =>
     timingSafeEqual(createHmac('sha256', key).update(signed).digest(), given);
   if (!keys.some(isSignedWith)) return 'wrong-token';
-  const claims = Object(jsonOf(Buffer.from(payload, 'base64url'))) as Record<string, unknown>;
+  const json = Buffer.from(payload, 'base64url');
+  const claims = isUtf8(json) ? fieldsIn(json.toString()) : {};
   const { exp, nbf = 0, service, sub, read = [], write = [] } = claims;
   const isValid =
     typeof exp === 'number' &&

@@ -26,6 +26,7 @@ export {
   hangUpUnless,
   hasBody,
   jsonOf,
+  jsonTextIn,
   type RequestHead,
   wholeBody,
 } from './http/request-body.ts';

@@ -1,5 +1,6 @@
 // `kommander queue`: adds jobs, runs a program for one, and looks after queues and their jobs.
 
+import { isUtf8 } from 'node:buffer';
 import { type Command, Option } from 'commander';
 import { changedNumberIn } from '../../base/json-numbers.ts';
 import { usageError } from '../../base/usage-error.ts';
@@ -272,6 +273,7 @@ async function push(
   if (json !== undefined) checkExact(json, 'JSON', 'pass it through standard input');
   const bytes =
     json === undefined ? await standardInput(keyValueLimits.valueBytesMax) : Buffer.from(json);
+  if (!isUtf8(bytes)) throw usageError('the job must be encoded as UTF-8', { option: 'JSON' });
   const value = jsonOf(bytes);
   if (value === undefined)
     throw usageError(`the job is not JSON; put a text in quotes: '"text"'`, { option: 'JSON' });

@@ -9,6 +9,7 @@ import type { Part } from '../protocol/batch.ts';
 import type { Admission, Limits } from './admission.ts';
 import type { Batcher, joinBatch } from './batching.ts';
 import type { RenewToken } from './credentials.ts';
+import { explainedFailure } from './hidden-answers.ts';
 import type { Holding } from './holding.ts';
 import { alarm, stopwatch } from './runtime.ts';
 import { type Reply, send } from './sending.ts';
@@ -200,7 +201,13 @@ async function exchange<Result>(
   let limitMs = limitMsOf(call);
   const headers = { ...ownHeaders, ...credentials };
   let isTimeOver = false;
-  const hangUp = (): void => sending.abort(timePassed(limitMs));
+  let isGivenUp = false;
+  let probing: AbortController | undefined;
+  const hangUp = (): void => {
+    isGivenUp = true;
+    probing?.abort();
+    sending.abort(timePassed(limitMs));
+  };
   const giveUp = (): void => {
     isTimeOver = limitMs < caller.attemptMs && signal?.aborted !== true;
     hangUp();
@@ -231,8 +238,11 @@ async function exchange<Result>(
     return isOfEarlierRelease(error) || request.isUnknown?.(error)
       ? earlierRelease(url, error)
       : error;
-  } catch (error) {
-    return holding && attempt.isWorking && isTimeOver ? tooSlow(holding) : noAnswer(url, error);
+  } catch (thrown) {
+    if (holding && attempt.isWorking && isTimeOver) return tooSlow(holding);
+    if (isGivenUp) return noAnswer(url, thrown);
+    probing = new AbortController();
+    return await explainedFailure(caller, server, { message, thrown, signal: probing.signal });
   } finally {
     cancel();
   }
@@ -244,7 +254,9 @@ function tooSlow({ name }: Holding): KommanderError {
 }
 
 function earlierRelease(url: string, cause?: KommanderError): KommanderError {
-  const message = `${url} runs an earlier release, which cannot do this: upgrade it`;
+  // A node of release 0.4.0 that only lacks a machine says so in its message alone.
+  const said = cause?.code === 'ROUTE_NOT_FOUND' ? `. It says: ${cause.message}` : '';
+  const message = `${url} runs an earlier release, which cannot do this: upgrade it${said}`;
   return new KommanderError(message, { code: 'UPGRADE_NEEDED', details: { peer: url }, cause });
 }
 
@@ -253,9 +265,12 @@ function isUnknownOperation(outcome: unknown): boolean {
 }
 
 /** Every release refuses the parameters that it does not know. Their values were checked here. */
-function isOfEarlierRelease({ code, details: { argument, path } }: KommanderError): boolean {
+function isOfEarlierRelease({
+  code,
+  details: { argument, path, reason },
+}: KommanderError): boolean {
   if (code === 'ROUTE_NOT_FOUND')
-    return /^\/v1\/(?:watch|recipes|leases|services$)/.test(String(path));
+    return reason === undefined && /^\/v1\/(?:watch|recipes|leases|services$)/.test(String(path));
   const newer: readonly unknown[] = [
     'idempotency-age-ms',
     'consistency',

@@ -16,6 +16,7 @@ import {
 } from '../protocol/answers.ts';
 import { batchLimits, type OutcomeLine, type Part } from '../protocol/batch.ts';
 import type { CommandGroup } from '../protocol/services.ts';
+import { explainedFailure } from './hidden-answers.ts';
 import { afterTurn, alarm, stopwatch } from './runtime.ts';
 import { type Sending, send } from './sending.ts';
 import type { Server, Servers } from './servers.ts';
@@ -73,7 +74,8 @@ interface Batch extends Pick<BatchedAttempt, 'credentials'> {
   count: number;
   /** An upper bound of the bytes of the request's body. */
   bytes: number;
-  sending: Sending | undefined;
+  /** Present once it is sent. */
+  abort: Sending['abort'] | undefined;
 }
 
 /** Makes an attempt together with others. @returns a function that gives it up */
@@ -136,7 +138,7 @@ function batchFor(
     members: [],
     count,
     bytes,
-    sending: undefined,
+    abort: undefined,
   };
   batcher.gathering?.set(server, batch);
   whenGateOpens(server, () => void sendBatch(batcher, batch));
@@ -179,7 +181,7 @@ async function exchange(batcher: Batcher, batch: Batch): Promise<KommanderError 
   const cancelGate = alarm(gateMs, undefined, openGate);
   // Earlier releases take batches only at the path of the keys.
   const isOfKeys = !server.isKeyless && !members.some(({ operation }) => 'service' in operation);
-  batch.sending = send(batcher.fetch, server, {
+  const message = {
     method: 'POST',
     path: isOfKeys ? '/v1/kv' : '/v1/batch',
     headers: { 'content-type': 'application/json', ...credentials },
@@ -188,10 +190,18 @@ async function exchange(batcher: Batcher, batch: Batch): Promise<KommanderError 
       openGate();
       takeLine(batcher, batch, line);
     }),
-  });
-  const cancel = alarm(attemptMs, undefined, () => batch.sending?.abort(timePassed(attemptMs)));
+  };
+  const sending = send(batcher.fetch, server, message);
+  let isGivenUp = false;
+  let probing: AbortController | undefined;
+  batch.abort = (reason) => {
+    isGivenUp = true;
+    probing?.abort();
+    sending.abort(reason);
+  };
+  const cancel = alarm(attemptMs, undefined, () => batch.abort?.(timePassed(attemptMs)));
   try {
-    const reply = await batch.sending.reply;
+    const reply = await sending.reply;
     if (reply.ok)
       return members.some(isWaiting) ? strangeAnswer(server.url, reply.status) : undefined;
     const error = errorIn(server.url, reply.status, await reply.text());
@@ -200,8 +210,18 @@ async function exchange(batcher: Batcher, batch: Batch): Promise<KommanderError 
     if (isOfKeys && error.code === 'ROUTE_NOT_FOUND') server.isKeyless = true;
     else server.batchRefusalAgeMs = stopwatch();
     return undefined;
-  } catch (error) {
-    return noAnswer(server.url, error);
+  } catch (thrown) {
+    if (isGivenUp) return noAnswer(server.url, thrown);
+    probing = new AbortController();
+    const error = await explainedFailure(batcher, server, {
+      message,
+      thrown,
+      signal: probing.signal,
+    });
+    if (error.code !== 'BODY_TOO_LARGE') return error;
+    // Each of its calls may be short enough alone.
+    server.batchRefusalAgeMs = stopwatch();
+    return noAnswer(server.url, thrown);
   } finally {
     cancel();
     cancelGate();
@@ -240,20 +260,16 @@ function takeLine({ servers }: Batcher, { server, members }: Batch, line: string
   }
 }
 
-function giveUp(
-  { server: { url }, members, sending }: Batch,
-  member: Member,
-  limitMs: number,
-): void {
+function giveUp({ server: { url }, members, abort }: Batch, member: Member, limitMs: number): void {
   const cause = timePassed(limitMs);
   const message = `the call has ended before its request to ${url} began; nothing was sent`;
   settle(
     member,
-    sending
+    abort
       ? noAnswer(url, cause)
       : new KommanderError(message, { code: 'TRANSPORT_FAILED', details: { url } }),
   );
-  if (!members.some(isWaiting)) sending?.abort(cause);
+  if (!members.some(isWaiting)) abort?.(cause);
 }
 
 function isWaiting({ done }: Member): boolean {

@@ -355,8 +355,9 @@ function takeOutcome<Result>(
   if (isOfServer) noteFailure(server, isSilence(outcome));
   if (call.isRefused) return;
   call.hasTransientError ||= mayPass;
-  // During a deployment, another node may have the service or command that this one lacks.
-  const isLacking = outcome.code === 'ROUTE_NOT_FOUND' && isOfService;
+  // During a deployment, another node may have the machine or command that this one lacks.
+  const isLacking =
+    outcome.code === 'ROUTE_NOT_FOUND' && (isOfService || outcome.details.reason !== undefined);
   if (isLacking && call.reason && call.reason.code !== outcome.code && !isSilence(call.reason))
     return;
   const mayAskOthers = isLacking && (call.round < lackingRoundsMax || call.open.length > 0);
@@ -414,6 +415,7 @@ function ending(cause: KommanderError, mayHaveCommitted: boolean): KommanderErro
     return new KommanderError(cause.message, { code: 'TRANSPORT_FAILED', cause: cause.cause });
   }
   if (cause.code === 'OUTCOME_UNKNOWN' || cause.code === 'RESULT_UNAVAILABLE') return cause;
+  if (cause.code === 'BODY_TOO_LARGE' && cause.mayHaveCommitted) return cause;
   const message = `an attempt of the write may have committed, and the call ended with ${cause.code} (${cause.message}). Repeat it only with the same idempotencyKey, or with ifIndex`;
   return new KommanderError(message, { code: 'OUTCOME_UNKNOWN', cause });
 }

@@ -44,7 +44,7 @@ export class LongRequest {
   }
 
   /** Notes where its latest request has gone. */
-  noteAnswer(origin: string, isOnSocket: boolean | undefined): void {
+  noteServer(origin: string, isOnSocket: boolean | undefined): void {
     if (!tab.hasOthers() || isOnSocket || speaksHttp2(origin)) return this.end();
     if (origin === this.#own.origin) return;
     this.#own = { ...this.#own, origin };

@@ -125,7 +125,7 @@ async function* eventsOf(
   let heldChars = 0;
   const ageMs = stopwatch();
   const { request, options } = watch;
-  request.noteAnswer(server.origin, isOnSocket);
+  request.noteServer(server.origin, isOnSocket);
   let hasRevision = false;
   const mayEnd = (): boolean => hasRevision && held.length === 0 && !request.mayStayOpen;
   const onEnded = (): void => {

@@ -15,7 +15,10 @@ export type Fields = Readonly<Record<string, unknown>>;
 
 /** The error in an answer that is not 2xx. */
 export function errorIn(url: string, status: number, body: string): KommanderError {
-  return errorOf(fieldsIn(body)) ?? strangeAnswer(url, status);
+  const error = errorOf(fieldsIn(body));
+  if (error !== undefined || status !== 413) return error ?? strangeAnswer(url, status);
+  const message = `a proxy in front of ${url} has refused the request as too large: send less, or raise its limit; nothing was done`;
+  return new FreeKommanderError(message, { code: 'BODY_TOO_LARGE', details: { status } });
 }
 
 /** Undefined if the fields are not those of a node's error. */

@@ -7,6 +7,9 @@ import type { GetOptions } from '../api.ts';
 /** Bytes of the body of a call. */
 export const callBytesMax = 1_048_576;
 
+/** Tells a page of any origin whether that is listed. It needs no token and no preflight. */
+export const originPath = '/v1/origin';
+
 interface Once {
   readonly idempotencyKey?: string | undefined;
   readonly sequence?: number | undefined;

@@ -27,6 +27,7 @@ export interface Source {
   /** By `packValue`. */
   readonly input?: string | undefined;
   readonly key?: string | undefined;
+  /** For a live query, the cursor of the answer that the client has, or the empty text. */
   readonly after?: string | undefined;
   readonly from?: 'first' | 'oldest' | 'now' | undefined;
 }
@@ -45,10 +46,12 @@ export interface Notice {
   readonly id: number;
   /** By `packValue`: an answer, or an item without its cursor. */
   readonly value?: string;
-  /** Comes without an item too, so that a quiet subscription can go on elsewhere. */
+  /**
+   * Comes without an item too, so that a quiet subscription can go on elsewhere. For a live query
+   * it is the digest of a long answer, which is left out if the client has it.
+   */
   readonly cursor?: string;
-  /** The source has ended. */
-  /** Only the refusal of a query has a `cause`. */
+  /** The source has ended. Only the refusal of a query has a `cause`. */
   readonly error?: HttpErrorBody & { readonly cause?: string };
 }
 

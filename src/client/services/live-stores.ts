@@ -81,7 +81,7 @@ class StoreReader implements Reader {
   readonly #wanted: Wanted;
   /** The text and the cursor of the answer. */
   #text: string | undefined;
-  #cursor: string | undefined;
+  #cursor = '';
   /** Present while it is in the stream. */
   #release: (() => void) | undefined;
   #cancelGrace: (() => void) | undefined;
@@ -125,7 +125,7 @@ class StoreReader implements Reader {
     }
     this.#endGap();
     this.#text = text ?? this.#text;
-    this.#cursor = cursor;
+    this.#cursor = cursor ?? '';
     if (isNew || !this.state.isCurrent)
       this.#set({ isCurrent: true, answer, error: undefined, hasEnded: false });
   }

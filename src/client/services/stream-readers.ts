@@ -173,7 +173,7 @@ class Follower implements Reader {
     this.#stream = stream;
     this.#wanted = wanted;
     this.#timeoutMs = timeoutMs;
-    this.#cursor = wanted.after;
+    this.#cursor = wanted.kind === 'live' ? '' : wanted.after;
   }
 
   source(): Wanted {
@@ -183,7 +183,7 @@ class Follower implements Reader {
   onNotice(value: string | undefined, cursor: string | undefined): void {
     this.isPatient = true;
     this.#stopAlarm();
-    this.#cursor = cursor ?? this.#cursor;
+    this.#cursor = cursor ?? (this.#wanted.kind === 'live' ? '' : this.#cursor);
     if (value === undefined) return;
     if (this.#wanted.kind === 'live')
       this.#untaken = value === this.#lastTaken ? [] : [{ value, cursor }];

@@ -191,7 +191,7 @@ export class ClientStream {
     connection.server = server;
     if (signal.aborted) await body.cancel();
     signal.throwIfAborted();
-    this.#request.noteAnswer(server.origin, isOnSocket);
+    this.#request.noteServer(server.origin, isOnSocket);
     const mayEnd = (): boolean => unserved.size === 0 && !this.#request.mayStayOpen;
     const onEnded = (): void => {
       connection.hasMadeRoom = true;

@@ -136,7 +136,7 @@ export function needsFullAccess({ operation }: Method): boolean {
 const tokenKey = Symbol.for('kommander.tokenKey');
 
 /** The key that the token of a call must cover; undefined for all keys. */
-export function tokenKeyOf({ method, input, key }: Admitted): string | undefined {
+function tokenKeyOf({ method, input, key }: Admitted): string | undefined {
   const { options } = method.operation;
   if (options?.key === undefined) return undefined;
   const own = Reflect.get(options, tokenKey) as ((input: unknown) => string) | undefined;

@@ -1,13 +1,12 @@
 // `POST /v1/services/{service}/{operation}`: a command or query with plain JSON, for any language.
 // The body is the input, and the answer is the result.
 
-import { utf8Text } from '../../base/bytes.ts';
 import { invalidArgument } from '../../base/errors.ts';
 import { httpStatusOf } from '../../base/http-errors.ts';
 import { changedNumberIn } from '../../base/json-numbers.ts';
 import { harmless } from '../../base/shown-json.ts';
 import { callBytesMax } from '../../client/protocol/services.ts';
-import { type Answer, jsonOf, parseQuery, percentDecoded } from '../../net/index.ts';
+import { type Answer, jsonOf, jsonTextIn, parseQuery, percentDecoded } from '../../net/index.ts';
 import type { HttpContext } from '../group.ts';
 import { parseIdempotency } from '../idempotency.ts';
 import { consistencyNames, parseConsistency } from '../parameters.ts';
@@ -54,7 +53,7 @@ export function inputIn(body: Uint8Array, argument: 'body' | 'input' = 'body'): 
   if (body.byteLength === 0) return undefined;
   if (jsonOf(body) === undefined)
     throw invalidArgument(argument, `the ${argument} must be JSON; a text needs its quotes`);
-  const text = utf8Text(body);
+  const text = jsonTextIn(body);
   const change = changedNumberIn(text);
   if (change !== undefined) throw invalidArgument('input', `the input is not valid: ${change}`);
   return givenIn(text);

@@ -7,12 +7,27 @@ export const portLimits = {
   /** Each counts towards `requestsMax` too. */
   streams: 2_000,
   'live queries and subscriptions': 100_000,
-  /** Of their requests, and of what their readers have not taken yet. */
+  /** Of their requests, and of the errors and cursors that their readers have not taken yet. */
   'bytes for streams': 67_108_864,
 } as const;
 
 /** Sources that a port opens or ends in one turn of the event loop, which heartbeats need too. */
 export const sourcesPerTurnMax = 64;
+
+/** Sources of one stream whose schemas and hooks run at a time. */
+const admittedCountMax = 64;
+
+/** Calls `admit` for all, a few at a time. It must not reject. */
+export async function admitEach<Each>(
+  all: readonly Each[],
+  admit: (each: Each) => Promise<void>,
+): Promise<void> {
+  const rest = all.values();
+  const work = async (): Promise<void> => {
+    for (const each of rest) await admit(each);
+  };
+  await Promise.all(Array.from({ length: Math.min(all.length, admittedCountMax) }, work));
+}
 
 export type Good = keyof typeof portLimits;
 

@@ -1,6 +1,8 @@
 // One open answer with server-sent events, and the live queries and subscriptions that write to it.
-// A source is asked for more only while the reader keeps up.
+// A source is asked for its next notice only when the reader is ready for one, so neither a crowd
+// nor a slow reader makes copies pile up. Just before a notice leaves, its caller is checked again.
 
+import { assert } from '../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { clientError, errorBody } from '../../base/http-errors.ts';
 import { nextTurn } from '../../base/sleep.ts';
@@ -10,12 +12,12 @@ import type { Answer } from '../../net/index.ts';
 import type { Timer } from '../../ports/clock.ts';
 import type { Caller } from '../caller.ts';
 import type { HttpContext, Served } from '../group.ts';
-import type { StreamBudget } from './stream-limits.ts';
+import { admitEach, type StreamBudget } from './stream-limits.ts';
 
 /** Milliseconds after which a stream says something, and checks its token again. */
 const keepAliveMs = 5_000;
-/** With more characters queued, sources wait for the reader. */
-const queuedCharsMax = 65_536;
+/** With more bytes queued, sources wait for the reader. */
+const queuedBytesMax = 65_536;
 
 export interface StreamPort extends Served {
   readonly budget: StreamBudget;
@@ -29,10 +31,27 @@ export interface Feeder {
   readonly byteCount: number;
   /** Fires some turns after the feeder has left its stream. */
   readonly ending: AbortController;
-  /** Throws if the caller may no longer read what it sends. */
-  check?: (caller: Caller) => void;
   /** Called with each keep-alive. */
   onKeepAlive?: () => void;
+  /** Called if a check refuses what it has sent. */
+  onRefused?: (error: unknown) => void;
+  /** After that, nothing of it leaves. */
+  isRefused?: true;
+}
+
+/** Who sends a notice. */
+export interface Sender {
+  readonly feeder: Feeder;
+  /** Fails if the caller may no longer read what it sends. */
+  readonly check: (caller: Caller) => Promise<void> | undefined;
+}
+
+/** The parts of one event. Bytes may be shared with other streams, and are not copied. */
+export type Parts = readonly (string | Uint8Array)[];
+
+interface Queued {
+  readonly parts: Parts;
+  readonly sender: Sender | undefined;
 }
 
 export class Stream {
@@ -42,13 +61,16 @@ export class Stream {
   readonly #holder: string;
   readonly #onEnd: () => void;
   readonly #feeders = new Map<number, Feeder>();
-  /** What the reader has not taken, and who has written it. */
-  #queue = '';
-  readonly #writers = new Set<Feeder>();
-  /** What the budget counts for the request and the queue. */
-  #bodyBytes = 0;
+  /** What the reader has not taken. */
+  #queue: Queued[] = [];
   #queuedBytes = 0;
-  #taken = Promise.withResolvers<void>();
+  /** What the budget counts for the request, and for the part of the queue that could not wait. */
+  #bodyBytes = 0;
+  #chargedBytes = 0;
+  /** The reader waits for the next piece. */
+  #isReaderReady = false;
+  /** Each queues a notice. The oldest comes first, and a feeder has at most one. */
+  readonly #waiting = new Map<Feeder, () => void>();
   #wake = (): void => {};
   #timer: Timer;
   #reason: KommanderError | undefined;
@@ -82,7 +104,7 @@ export class Stream {
       throw error;
     }
     this.#bodyBytes = bodyBytes;
-    this.#queue = firstText + this.#queue;
+    this.#queue.unshift({ parts: [firstText], sender: undefined });
     if (this.#port.closing.aborted || this.#context.signal.aborted) this.#onClosing();
     // `x-accel-buffering` keeps nginx from collecting the events.
     const headers = { 'content-type': 'text/event-stream', 'x-accel-buffering': 'no' };
@@ -114,6 +136,7 @@ export class Stream {
     const feeder = this.#feeders.get(id);
     if (feeder === undefined) return;
     this.#feeders.delete(id);
+    this.#waiting.get(feeder)?.();
     this.#port.budget.giveBack('live queries and subscriptions', this.#holder, 1);
     this.#port.budget.giveBack('bytes for streams', this.#holder, feeder.byteCount);
     void this.#port.pace().then(() => feeder.ending.abort(removed));
@@ -123,18 +146,37 @@ export class Stream {
     return this.#feeders.get(feeder.id) === feeder;
   }
 
-  /**
-   * @returns a promise if the feeder must wait before it writes more
-   * @throws QUEUE_FULL
-   */
-  write(text: string, feeder?: Feeder): Promise<void> | undefined {
-    if (this.#reason !== undefined || (feeder && !this.has(feeder))) return undefined;
+  /** Queues a short text at once. @throws QUEUE_FULL */
+  write(text: string, sender?: Sender): void {
+    if (this.#reason !== undefined || (sender && !this.has(sender.feeder))) return;
     this.#port.budget.take('bytes for streams', this.#holder, text.length);
-    this.#queuedBytes += text.length;
-    this.#queue += text;
-    if (feeder !== undefined) this.#writers.add(feeder);
-    this.#wake();
-    return this.#queue.length > queuedCharsMax ? this.#taken.promise : undefined;
+    this.#chargedBytes += text.length;
+    this.#push({ parts: [text], sender });
+  }
+
+  /**
+   * Makes and queues a notice as soon as the reader is ready for it, unless its feeder leaves first.
+   *
+   * @returns a promise if the feeder must wait before it sends more
+   * @throws what `make` throws
+   */
+  send(sender: Sender, make: () => Parts): Promise<void> | undefined {
+    const { feeder } = sender;
+    assert(!this.#waiting.has(feeder), 'a feeder sends one notice at a time');
+    const queue = (): undefined => {
+      if (this.has(feeder)) this.#push({ parts: make(), sender });
+    };
+    if (!this.has(feeder) || (this.#hasRoom() && this.#waiting.size === 0)) return queue();
+    return new Promise((resolve, reject) => {
+      this.#waiting.set(feeder, () => {
+        this.#waiting.delete(feeder);
+        try {
+          resolve(queue());
+        } catch (error) {
+          reject(error);
+        }
+      });
+    });
   }
 
   /** What the reader may be told of an error. That of a bug is only logged. */
@@ -165,9 +207,9 @@ export class Stream {
 
   #keepAlive(): void {
     this.#timer = this.#port.clock.setTimer(keepAliveMs, () => this.#keepAlive());
-    if (this.#queue !== '') return;
-    this.#queue = ':\n\n';
-    this.#wake();
+    // A cursor must not overtake an item that waits.
+    if (this.#queue.length > 0 || this.#waiting.size > 0) return;
+    this.#push({ parts: [':\n\n'], sender: undefined });
     try {
       for (const { onKeepAlive } of this.#feeders.values()) onKeepAlive?.();
     } catch (error) {
@@ -175,30 +217,59 @@ export class Stream {
     }
   }
 
-  #takeQueue(): string {
-    const text = this.#queue;
-    this.#port.budget.giveBack('bytes for streams', this.#holder, this.#queuedBytes);
-    [this.#queue, this.#queuedBytes] = ['', 0];
-    this.#writers.clear();
-    this.#taken.resolve();
-    this.#taken = Promise.withResolvers();
-    return text;
+  #hasRoom(): boolean {
+    return this.#isReaderReady && this.#queuedBytes < queuedBytesMax;
+  }
+
+  #push(queued: Queued): void {
+    this.#queue.push(queued);
+    for (const { length } of queued.parts) this.#queuedBytes += length;
+    this.#wake();
+  }
+
+  #takeQueue(): Queued[] {
+    this.#port.budget.giveBack('bytes for streams', this.#holder, this.#chargedBytes);
+    this.#chargedBytes = 0;
+    this.#queuedBytes = 0;
+    this.#isReaderReady = false;
+    return this.#queue.splice(0);
+  }
+
+  /** Resolves when something is queued, or the stream has ended. */
+  async #gather(): Promise<void> {
+    this.#isReaderReady = true;
+    for (const queue of this.#waiting.values()) {
+      if (!this.#hasRoom()) return;
+      queue();
+    }
+    if (this.#queue.length === 0 && this.#reason === undefined)
+      await new Promise<void>((resolve) => {
+        this.#wake = resolve;
+      });
+    // One piece takes all that a batch of commands has changed.
+    await nextTurn(this.#port.clock);
+  }
+
+  /** Those notices that the caller may still read. @throws if it may no longer have the stream */
+  async #allowedOf(taken: readonly Queued[]): Promise<Queued[]> {
+    const caller = await this.#context.authorize();
+    const senders = new Set(taken.flatMap(({ sender }) => sender ?? []));
+    await admitEach([...senders], async ({ feeder, check }) => {
+      try {
+        if (!feeder.isRefused) await check(caller);
+      } catch (error) {
+        feeder.isRefused = true;
+        feeder.onRefused?.(error);
+      }
+    });
+    return taken.filter(({ sender }) => !sender?.feeder.isRefused);
   }
 
   async *#pieces(): AsyncGenerator<Uint8Array> {
     try {
       while (this.#reason === undefined) {
-        if (this.#queue === '') {
-          await new Promise<void>((resolve) => {
-            this.#wake = resolve;
-          });
-          // One piece takes all that a batch of commands has changed.
-          await nextTurn(this.#port.clock);
-          continue;
-        }
-        const caller = await this.#context.authorize();
-        for (const { check } of this.#writers) check?.(caller);
-        yield Buffer.from(this.#takeQueue());
+        await this.#gather();
+        if (this.#reason === undefined) yield* piecesOf(await this.#allowedOf(this.#takeQueue()));
       }
     } catch (error) {
       this.end(error);
@@ -207,6 +278,21 @@ export class Stream {
     }
     yield Buffer.from(`event: failure\ndata: ${errorBody(this.#reason as KommanderError)}\n`);
   }
+}
+
+/** Joins the texts between shared bytes. */
+function* piecesOf(queued: readonly Queued[]): Generator<Uint8Array> {
+  let text = '';
+  for (const part of queued.flatMap(({ parts }) => parts)) {
+    if (typeof part === 'string') {
+      text += part;
+      continue;
+    }
+    if (text !== '') yield Buffer.from(text);
+    text = '';
+    yield part;
+  }
+  if (text !== '') yield Buffer.from(text);
 }
 
 /** Making an error for each of many feeders would take long. */

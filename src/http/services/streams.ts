@@ -5,17 +5,11 @@ import { invalidArgument, isKommanderError, KommanderError } from '../../base/er
 import { errorFields } from '../../base/http-errors.ts';
 import type { Rule } from '../../base/option-table.ts';
 import { isObject } from '../../base/plain-object.ts';
-import { harmless } from '../../base/shown-json.ts';
 import { pacedTurns } from '../../base/sleep.ts';
-import {
-  type Notice,
-  type Source,
-  type StreamRequest,
-  streamLimits,
-} from '../../client/protocol/streams.ts';
+import { type Source, type StreamRequest, streamLimits } from '../../client/protocol/streams.ts';
 import { packValue } from '../../client/protocol/values.ts';
 import { type Answer, jsonAnswer, jsonOf, parseQuery, percentDecoded } from '../../net/index.ts';
-import { liveOf } from '../../node/api/events/live.ts';
+import { type SharedAnswer, sharedAnswersOf } from '../../node/api/events/live.ts';
 import type { InnerOptions } from '../../node/api/events/subscribe-options.ts';
 import { drawNonce } from '../../time/seed.ts';
 import { reasonOf } from '../../typed/commands/thrown.ts';
@@ -26,22 +20,24 @@ import type { HttpContext } from '../group.ts';
 import {
   type Admitted,
   admitCall,
+  checkAdmitted,
   checkAllowed,
   methodNamed,
   type ServedService,
   type ServedServices,
   serviceNamed,
-  tokenKeyOf,
 } from './access.ts';
-import { inputIn, plainJson } from './plain.ts';
+import { checkAnswerSize, Encodings, noticeText } from './notices.ts';
+import { inputIn } from './plain.ts';
 import { admitPlain } from './plain-input.ts';
 import { answerText, givenIn, queryFailed, refusalIn } from './running.ts';
-import { type Feeder, Stream, type StreamPort } from './stream.ts';
-import { StreamBudget, sourcesPerTurnMax } from './stream-limits.ts';
+import { type Feeder, type Parts, type Sender, Stream, type StreamPort } from './stream.ts';
+import { admitEach, StreamBudget, sourcesPerTurnMax } from './stream-limits.ts';
 
 export interface ServedStreams extends ServedServices, StreamPort {
   /** Those of `kommander/client`, by their ids. */
   readonly streams: Map<string, Stream>;
+  readonly encodings: Encodings;
 }
 
 export function withStreams(services: ServedServices): ServedStreams {
@@ -50,13 +46,12 @@ export function withStreams(services: ServedServices): ServedStreams {
     budget: new StreamBudget(),
     pace: pacedTurns(services.clock, sourcesPerTurnMax),
     streams: new Map(),
+    encodings: new Encodings(),
   };
 }
 
 /** Milliseconds for which a partition may be unavailable. Another node may reach it. */
 const timeoutMs = 5_000;
-/** Sources of one request whose schemas and hooks run at a time. */
-const admittedCountMax = 64;
 
 const aText: Rule = { expected: 'text', accepts: (text) => typeof text === 'string' };
 const aList = (accepts: (item: unknown) => boolean, what: string): Rule => ({
@@ -138,45 +133,32 @@ async function addAll(adding: Adding, sources: readonly Source[]): Promise<void>
       return [];
     }
   });
-  const rest = added.values();
-  const work = async (): Promise<void> => {
-    for (const { source, feeder } of rest) {
-      const fail = (error: unknown): void => {
-        if (!stream.has(feeder)) return;
-        stream.remove(feeder.id);
-        tellError(stream, feeder.id, error);
-      };
-      // Otherwise even the head of the answer would wait for all, and the client would take the
-      // node for silent and burden the next one too.
-      if (stream.has(feeder)) await state.pace();
-      if (!stream.has(feeder)) continue;
-      const admit = source.kind === 'live' ? admitLive : admitSubscription;
-      await admit(adding, source, feeder).then((run) => void run().catch(fail), fail);
-    }
-  };
-  await Promise.all(Array.from({ length: Math.min(added.length, admittedCountMax) }, work));
+  await admitEach(added, async ({ source, feeder }) => {
+    const fail = (error: unknown): void => {
+      if (!stream.has(feeder)) return;
+      stream.remove(feeder.id);
+      tellError(stream, feeder.id, error);
+    };
+    feeder.onRefused = fail;
+    // Otherwise even the head of the answer would wait for all, and the client would take the node
+    // for silent and burden the next one too.
+    if (stream.has(feeder)) await state.pace();
+    if (!stream.has(feeder)) return;
+    const admit = source.kind === 'live' ? admitLive : admitSubscription;
+    await admit(adding, source, feeder).then((run) => void run().catch(fail), fail);
+  });
 }
 
 function tellError(stream: Stream, id: number, thrown: unknown): void {
   try {
     const error = stream.shown(thrown);
     const isRefusal = error.code === 'COMMAND_REFUSED';
-    void stream.write(
+    stream.write(
       noticeText({ id, error: isRefusal ? refusalIn(error, packValue) : errorFields(error) }),
     );
   } catch (error) {
     stream.end(error);
   }
-}
-
-function noticeText(notice: Notice): string {
-  return eventText(harmless(JSON.stringify(notice)));
-}
-
-/** @throws REQUEST_REFUSED */
-function eventText(json: string): string {
-  if (json.length <= streamLimits.noticeCharsMax) return `data: ${json}\n\n`;
-  throw queryFailed(`a stream takes answers of up to ${streamLimits.noticeCharsMax} characters`);
 }
 
 /** @throws ROUTE_NOT_FOUND if this node lacks anything that the source names */
@@ -192,13 +174,10 @@ type Run = () => Promise<void>;
 
 async function admitLive(adding: Adding, source: Source, feeder: Feeder): Promise<Run> {
   const { state, stream, caller } = adding;
-  const { id, name = '', input = '' } = source;
+  const { name = '', input = '' } = source;
   const service = serviceOf(state, source);
   const admitted = await admitQuery(service, caller, { name, given: givenIn(input) });
-  return () =>
-    runLive({ stream, feeder, admitted }, (answer) =>
-      noticeText({ id, value: answerText(answer, packValue) }),
-    );
+  return () => runLive({ stream, feeder, admitted }, state.encodings.noticesOf(source));
 }
 
 /** @throws INVALID_ARGUMENT, and as `admitCall` */
@@ -210,14 +189,15 @@ async function admitQuery(...[service, caller, call]: Parameters<typeof admitCal
 
 async function runLive(
   { stream, feeder, admitted }: { stream: Stream; feeder: Feeder; admitted: Admitted },
-  textOf: (answer: unknown) => string,
+  partsOf: (answer: SharedAnswer) => Parts,
 ): Promise<void> {
-  const { service, method, given, input } = admitted;
+  const { method, given, input } = admitted;
   const limits = { timeoutMs, signal: feeder.ending.signal };
-  feeder.check = checkOf(service, tokenKeyOf(admitted));
+  const sender: Sender = { feeder, check: (caller) => checkAdmitted({ ...admitted, caller }) };
+  const asked = { given, checked: { value: input }, checkAnswer: checkAnswerSize };
   try {
-    for await (const answer of liveOf(method)(given, limits, { value: input }))
-      await stream.write(textOf(answer), feeder);
+    for await (const answer of sharedAnswersOf(method, asked, limits))
+      await stream.send(sender, () => partsOf(answer));
   } catch (error) {
     throw combineError(error);
   }
@@ -228,37 +208,44 @@ function combineError(error: unknown): KommanderError {
   return isKommanderError(error) ? error : queryFailed(`combine has thrown: ${reasonOf(error)}`);
 }
 
-function checkOf({ name }: ServedService, key: string | undefined): (caller: Caller) => void {
-  return (caller) => caller.checkService('read', name, key);
-}
-
 async function admitSubscription(adding: Adding, source: Source, feeder: Feeder): Promise<Run> {
   const { state, stream, caller } = adding;
   const { id, name, key, after } = source;
   const service = serviceOf(state, source);
   const { publicEvents = [] } = service.definition;
-  await checkAllowed(service, caller, { kind: 'subscription', name: '', input: undefined, key });
+  const call = { kind: 'subscription', name: '', input: undefined, key } as const;
+  const ofEvents: Sender = { feeder, check: (caller) => checkAllowed(service, caller, call) };
+  await ofEvents.check(caller);
   const given = givenIn(source.input ?? '');
   const first = name === undefined ? undefined : await admitQuery(service, caller, { name, given });
+  const ofState: Sender = {
+    feeder,
+    async check(caller) {
+      await ofEvents.check(caller);
+      if (first !== undefined) await checkAdmitted({ ...first, caller });
+    },
+  };
   const from = name === undefined ? (source.from ?? 'first') : { query: name, input: given };
   let sentCursor: string | undefined;
   const _onBegun: InnerOptions['_onBegun'] = (cursorNow) => {
     feeder.onKeepAlive = () => {
       const cursor = cursorNow();
-      if (cursor !== sentCursor) void stream.write(noticeText({ id, cursor }), feeder);
+      if (cursor !== sentCursor) stream.write(noticeText({ id, cursor }), ofEvents);
       sentCursor = cursor;
     };
     feeder.onKeepAlive();
   };
   const options = { key, after, from, timeoutMs, signal: feeder.ending.signal, _onBegun };
-  feeder.check = checkOf(service, key);
   return async () => {
     const items = state.node.subscribe(service.machine as never, options as never);
     for await (const { event, state: part, cursor } of items as AsyncIterable<Item>) {
       if (event !== undefined && !publicEvents.includes(event.name)) continue;
       const item = part ? { state: { ...part, answer: combined(first, part.answer) } } : { event };
       sentCursor = cursor;
-      await stream.write(noticeText({ id, value: answerText(item, packValue), cursor }), feeder);
+      if (part) checkAnswerSize(item);
+      await stream.send(part ? ofState : ofEvents, () => [
+        noticeText({ id, value: answerText(item, packValue), cursor }),
+      ]);
     }
   };
 }
@@ -291,10 +278,12 @@ export async function livePlainly(state: ServedStreams, context: HttpContext): P
   const stream = new Stream(state, context);
   // An `EventSource` comes back after so many milliseconds.
   const answer = stream.answer('retry: 1000\n\n', input.length);
-  const run = async (): Promise<void> =>
-    await runLive({ stream, feeder: stream.add(0, 0), admitted }, (each) =>
-      eventText(answerText(each, plainJson)),
-    );
-  run().catch((error: unknown) => stream.end(error));
+  const fail = (error: unknown): void => stream.end(error);
+  const run = async (): Promise<void> => {
+    const feeder = stream.add(0, 0);
+    feeder.onRefused = fail;
+    await runLive({ stream, feeder, admitted }, (each) => state.encodings.plainEventOf(each));
+  };
+  run().catch(fail);
   return answer;
 }

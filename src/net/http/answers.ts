@@ -121,7 +121,8 @@ function headersOf(answer: Answer): AnswerHeaders {
     'content-type': typeof body === 'string' ? 'application/json' : 'application/octet-stream',
   };
   if (body !== undefined) headers['content-length'] = Buffer.byteLength(body);
-  headers['cache-control'] = 'no-store';
+  // What compresses a stream holds its pieces back.
+  headers['cache-control'] = body === undefined ? 'no-store, no-transform' : 'no-store';
   headers['x-content-type-options'] = 'nosniff';
   return Object.assign(headers, answer.headers);
 }

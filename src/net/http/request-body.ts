@@ -7,7 +7,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { constants, type Http2ServerRequest, type Http2ServerResponse } from 'node:http2';
 import { ByteWriter, MalformedBytesError, utf8Text } from '../../base/bytes.ts';
-import { KommanderError } from '../../base/errors.ts';
+import { invalidArgument, KommanderError } from '../../base/errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 
 /** A request over HTTP/1.1 or HTTP/2. */
@@ -95,14 +95,33 @@ export function holdBody(body: Uint8Array, { bytesMax, held, subject }: BodyLimi
   held.bytes += body.byteLength;
 }
 
-/** The value that a body has as JSON; undefined when it is not JSON in UTF-8. */
+/**
+ * The value that a body has as JSON; undefined when it is not JSON.
+ * @throws INVALID_ARGUMENT as `jsonTextIn`
+ */
 export function jsonOf(body: Uint8Array): unknown {
   try {
-    return JSON.parse(utf8Text(body));
+    return JSON.parse(jsonTextIn(body));
   } catch (error) {
-    if (error instanceof SyntaxError || error instanceof MalformedBytesError) return undefined;
+    if (error instanceof SyntaxError) return undefined;
     throw error;
   }
+}
+
+/**
+ * A body as text, without the byte order mark that editors on Windows add (RFC 8259 §8.1).
+ * @throws INVALID_ARGUMENT it is not in UTF-8, which its sender cannot see by looking at it
+ */
+export function jsonTextIn(body: Uint8Array): string {
+  try {
+    // UTF-16 without a mark is valid UTF-8 as long as it has only ASCII.
+    if (body[0] !== 0 && body[1] !== 0) return utf8Text(body).replace(/^\ufeff/, '');
+  } catch (error) {
+    if (!(error instanceof MalformedBytesError)) throw error;
+  }
+  const problem =
+    'JSON must be encoded as UTF-8, and this is not; convert it from UTF-16 or Latin-1';
+  throw invalidArgument('body', problem);
 }
 
 /** What the client says that the body has; 0 when it does not say. */

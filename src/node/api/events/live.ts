@@ -39,15 +39,25 @@ interface Question {
   readonly read: (options: WorkOptions) => Promise<unknown>;
 }
 
+interface Asked {
+  readonly given: unknown;
+  /** The input, if the schema has been run already. */
+  readonly checked?: Parsed;
+  /** Throws for an answer that must not be encoded. All who give one give the same. */
+  readonly checkAnswer?: (answer: unknown) => void;
+}
+
 /** `text` is by `encodeValue`. Only `combine` can make an answer that has none. */
-type Answer = { readonly text: string } | { readonly text?: undefined; readonly value: unknown };
+export type SharedAnswer =
+  | { readonly text: string }
+  | { readonly text?: undefined; readonly value: unknown };
 
 interface Reader {
   /** What the reader has had last. */
-  last: Answer | undefined;
+  last: SharedAnswer | undefined;
   /** The `changeCount` when it has asked for the next answer. */
   neededCount: number;
-  wait: Wait<Answer | undefined> | undefined;
+  wait: Wait<SharedAnswer | undefined> | undefined;
   hasLeft: boolean;
 }
 
@@ -59,7 +69,7 @@ interface Shared extends Question {
   changeCount: number;
   /** The `changeCount` when the read of `answer` began. Invariant: at most `changeCount`. */
   readCount: number;
-  answer: Answer | undefined;
+  answer: SharedAnswer | undefined;
   /** Present while it is being read. It ends a slow read when the last reader leaves. */
   reading: AbortController | undefined;
   watching: Watching | undefined;
@@ -74,19 +84,34 @@ interface Reads {
 
 const newLiveQueries = (access: ServiceAccess): LiveQueries => new LiveQueries(access);
 
-/** As `LiveMethod.live`. Its third argument is the input, if the schema has been run already. */
+/** As `LiveMethod.live`. */
 export function liveOf(
   method: Method,
-): (given: unknown, options?: LiveOptions, checked?: Parsed) => AsyncGenerator<unknown, void> {
+): (given: unknown, options?: LiveOptions) => AsyncGenerator<unknown, void> {
   const queries = partOf(method.access, newLiveQueries);
-  return (given, options, checked) =>
-    queries.open((limits) => questionOf(method, { given, checked }, limits), options);
+  return (given, options) =>
+    queries.open((limits) => questionOf(method, { given }, limits), options, valueIn);
+}
+
+/** The same answers, each as one object for all its readers. */
+export function sharedAnswersOf(
+  method: Method,
+  asked: Asked,
+  options: LiveOptions,
+): AsyncGenerator<SharedAnswer, void> {
+  const ask = (limits: WaitOptions): Promise<Question> => questionOf(method, asked, limits);
+  return partOf(method.access, newLiveQueries).open(ask, options, (answer) => answer);
+}
+
+/** A copy that its reader may change. */
+export function valueIn(answer: SharedAnswer): unknown {
+  return answer.text === undefined ? answer.value : decodeValue(answer.text);
 }
 
 /** The input is parsed once, because a schema may give another default each time. */
 async function questionOf(
   method: Method,
-  { given, checked }: { readonly given: unknown; readonly checked: Parsed | undefined },
+  { given, checked, checkAnswer }: Asked,
   limits: WaitOptions,
 ): Promise<Question> {
   const { access, name, operation } = method;
@@ -99,10 +124,14 @@ async function questionOf(
   // The caller may change its input afterwards.
   const input = { value: decodeValue(text) };
   return {
-    id: `${name} ${text}`,
+    id: `${checkAnswer ? 'checked' : 'any'} ${name} ${text}`,
     name,
     key: operation.options?.key && key,
-    read: (options) => read(method, given, options, input),
+    async read(options) {
+      const answer = await read(method, given, options, input);
+      checkAnswer?.(answer);
+      return answer;
+    },
   };
 }
 
@@ -119,12 +148,13 @@ class LiveQueries {
     this.#nextTurn = pacedTurns(access.owner.timing.clock, liveLimits.readsPerTurnMax);
   }
 
-  open(
+  open<Given>(
     questionOf: (limits: WaitOptions) => Promise<Question>,
     options: LiveOptions | undefined,
-  ): AsyncGenerator<unknown, void> {
+    give: (answer: SharedAnswer) => Given,
+  ): AsyncGenerator<Given, void> {
     const reader: Reader = { last: undefined, neededCount: 0, wait: undefined, hasLeft: false };
-    const answers = this.#answers(reader, questionOf, options);
+    const answers = this.#answers(reader, { questionOf, give }, options);
     const finish = answers.return.bind(answers);
     // A generator would end only after the next change, which may never come.
     answers.return = (value) => {
@@ -135,11 +165,17 @@ class LiveQueries {
     return answers;
   }
 
-  async *#answers(
+  async *#answers<Given>(
     reader: Reader,
-    questionOf: (limits: WaitOptions) => Promise<Question>,
+    {
+      questionOf,
+      give,
+    }: {
+      readonly questionOf: (limits: WaitOptions) => Promise<Question>;
+      readonly give: (answer: SharedAnswer) => Given;
+    },
     given: LiveOptions | undefined,
-  ): AsyncGenerator<unknown, void> {
+  ): AsyncGenerator<Given, void> {
     const scope = { owner: 'a live query' };
     const options = settingsOf<LiveOptions>(limitsTable as never, checkedOptions(given), scope);
     const { timeoutMs = defaultTimeoutMs } = options;
@@ -148,7 +184,7 @@ class LiveQueries {
     const shared = this.#join(question, timeoutMs);
     try {
       while (!reader.hasLeft) {
-        const answer = await waited<Answer | undefined>(
+        const answer = await waited<SharedAnswer | undefined>(
           { deadlineMs: Infinity, signal },
           (wait) => {
             reader.wait = wait;
@@ -160,8 +196,7 @@ class LiveQueries {
         );
         if (answer === undefined) return;
         reader.last = answer;
-        // Each reader gets a copy that it may change.
-        yield answer.text === undefined ? answer.value : decodeValue(answer.text);
+        yield give(answer);
       }
     } finally {
       this.#leave(shared, reader);
@@ -276,7 +311,7 @@ function offer({ answer, readCount, waiting }: Shared, reader: Reader): void {
   reader.wait?.succeed(answer);
 }
 
-function answerOf(value: unknown): Answer {
+function answerOf(value: unknown): SharedAnswer {
   try {
     return { text: encodeValue(value) };
   } catch (error) {
@@ -285,6 +320,6 @@ function answerOf(value: unknown): Answer {
   }
 }
 
-function isSame(answer: Answer, other: Answer | undefined): boolean {
+function isSame(answer: SharedAnswer, other: SharedAnswer | undefined): boolean {
   return answer.text === undefined ? isDeepStrictEqual(answer, other) : answer.text === other?.text;
 }

@@ -1,0 +1,50 @@
+// The answers that a mounted handler gives through the server of an application. The `close` of
+// that server waits for all its connections, and a stream, or a client that repeats its waits,
+// would keep one for good. So once the server no longer listens, streams are cut, and every other
+// connection ends with its answer. Their clients go on elsewhere.
+
+import type { IncomingMessage, Server, ServerResponse } from 'node:http';
+import { hangUp } from '../net/index.ts';
+import type { Timer } from '../ports/clock.ts';
+import { systemClock } from '../time/system-clock.ts';
+import { serverOf } from './sockets/upgrades.ts';
+
+/** Milliseconds between two looks at the servers, whose `close` has no event to listen to. */
+const sweepMs = 250;
+
+export class MountedAnswers {
+  /** A server that has never listened gets its connections in another way, and is not closing. */
+  readonly #listened = new WeakSet<Server>();
+  readonly #open = new Map<ServerResponse, Server>();
+  #timer: Timer | undefined;
+
+  note(request: IncomingMessage, response: ServerResponse): void {
+    const { socket } = request;
+    const server = serverOf(socket);
+    if (server?.listening) this.#listened.add(server);
+    if (server === undefined || !this.#listened.has(server) || response.destroyed) return;
+    if (!server.listening) leave(response);
+    this.#open.set(response, server);
+    response.once('close', () => {
+      this.#open.delete(response);
+      if (!server.listening && request.httpVersionMajor === 1) socket.destroySoon();
+    });
+    this.#timer ??= systemClock.setTimer(sweepMs, () => this.#sweep());
+  }
+
+  close(): void {
+    this.#timer?.cancel();
+  }
+
+  #sweep(): void {
+    for (const [response, server] of this.#open) if (!server.listening) leave(response);
+    this.#timer =
+      this.#open.size === 0 ? undefined : systemClock.setTimer(sweepMs, () => this.#sweep());
+  }
+}
+
+function leave(response: ServerResponse): void {
+  const { req: request, headersSent } = response;
+  if (!headersSent && request.httpVersionMajor === 1) response.setHeader('connection', 'close');
+  if (response.getHeader('content-type') === 'text/event-stream') hangUp(request);
+}

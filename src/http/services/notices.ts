@@ -1,0 +1,114 @@
+// The texts that a stream sends. The answer of a live query is encoded once for all its viewers,
+// and one that is far too large is refused before anything has been made of it.
+
+import { hash } from 'node:crypto';
+import { isJson } from '../../base/json-flaws.ts';
+import { harmless } from '../../base/shown-json.ts';
+import { type Notice, type Source, streamLimits } from '../../client/protocol/streams.ts';
+import { packValue } from '../../client/protocol/values.ts';
+import { type SharedAnswer, valueIn } from '../../node/api/events/live.ts';
+import { plainJson } from './plain.ts';
+import { answerText, queryFailed } from './running.ts';
+import type { Parts } from './stream.ts';
+
+const { noticeCharsMax } = streamLimits;
+/** A longer answer is worth a digest, by which a client can say that it has it already. */
+const digestedCharsMin = 1_024;
+/** A longer one is worth bytes that all streams share. */
+const sharedCharsMin = 16_384;
+/** The encoding of what is not JSON has repeated parts only once, and so may be that much shorter. */
+const repetitionsMax = 4;
+
+interface Encoded {
+  readonly json: string | Uint8Array;
+  /** Empty for a short answer. */
+  readonly digest: string;
+}
+
+/** The encoded answers of one port, for as long as the node has them. */
+export class Encodings {
+  readonly #packed = new WeakMap<SharedAnswer, Encoded>();
+  readonly #plain = new WeakMap<SharedAnswer, Encoded['json']>();
+
+  /** For the successive answers of one source. The function throws REQUEST_REFUSED. */
+  noticesOf({ id, after }: Source): (answer: SharedAnswer) => Parts {
+    let known = after;
+    return (answer) => {
+      const { json, digest } = this.#packed.get(answer) ?? this.#pack(answer);
+      const isKnown = digest !== '' && digest === known;
+      known = undefined;
+      if (isKnown) return [noticeText({ id, cursor: digest })];
+      // A client of release 0.4.0 gives no `after`, and would keep a cursor beyond its answer.
+      const cursor = after === undefined || digest === '' ? '' : `,"cursor":"${digest}"`;
+      return [`data: {"id":${id},"value":`, json, `${cursor}}\n\n`];
+    };
+  }
+
+  /** @throws REQUEST_REFUSED */
+  plainEventOf(answer: SharedAnswer): Parts {
+    const json = this.#plain.get(answer) ?? shared(answerText(valueIn(answer), plainJson));
+    this.#plain.set(answer, json);
+    return ['data: ', json, '\n\n'];
+  }
+
+  #pack(answer: SharedAnswer): Encoded {
+    const text = checked(answerText(valueIn(answer), packValue));
+    const digest = text.length < digestedCharsMin ? '' : hash('sha256', text, 'base64url');
+    const encoded = { json: shared(harmless(JSON.stringify(text))), digest };
+    this.#packed.set(answer, encoded);
+    return encoded;
+  }
+}
+
+/** @throws REQUEST_REFUSED */
+export function noticeText(notice: Notice): string {
+  return `data: ${checked(harmless(JSON.stringify(notice)))}\n\n`;
+}
+
+/** Refuses what would certainly be too long as text, and allocates nothing for it. */
+export function checkAnswerSize(answer: unknown): void {
+  const fits = (charsMax: number): boolean => roomAfter(answer, charsMax, new Set()) >= 0;
+  if (!fits(noticeCharsMax) && (!fits(repetitionsMax * noticeCharsMax) || isJson(answer)))
+    throw tooLarge();
+}
+
+/**
+ * What is left of `room` after the fewest characters that the value takes. It stops below zero.
+ * @param around the objects that contain the value, which end a cycle
+ */
+function roomAfter(value: unknown, room: number, around: Set<object>): number {
+  if (typeof value === 'string') return room - value.length - 2;
+  if (ArrayBuffer.isView(value)) return room - value.byteLength;
+  if (typeof value !== 'object' || value === null || around.has(value)) return room - 1;
+  around.add(value);
+  let rest = room - 2;
+  if (Array.isArray(value) || value instanceof Set || value instanceof Map) {
+    for (const item of value) {
+      if (rest < 0) break;
+      rest = roomAfter(item, rest, around);
+    }
+  } else {
+    for (const name in value) {
+      const item: unknown = value[name as keyof object];
+      if (rest < 0) break;
+      if (item !== undefined) rest = roomAfter(item, rest - name.length - 3, around);
+    }
+  }
+  around.delete(value);
+  return rest;
+}
+
+function shared(json: string): Encoded['json'] {
+  return checked(json).length < sharedCharsMin ? json : Buffer.from(json);
+}
+
+function checked(json: string): string {
+  if (json.length <= noticeCharsMax) return json;
+  throw tooLarge();
+}
+
+function tooLarge(): Error {
+  return queryFailed(
+    `a stream takes answers of up to ${noticeCharsMax} characters; follow a part of it, such as one page`,
+  );
+}
