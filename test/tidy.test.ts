@@ -69,7 +69,7 @@ const forPrograms = [
   'http',
   'resizing',
   'recipes',
-  'recipes/http',
+  'recipe-routes',
 ];
 
 /**
@@ -153,8 +153,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'base/shown-json',
     'base/wait-unless',
     'base/wording',
-    'http/option',
-    'recipes/http/group',
+    'recipe-routes/group',
   ],
   // As a user's code, with utilities that know nothing of a node.
   workflows: [
@@ -166,7 +165,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'base/wait-unless',
     'base/wording',
   ],
-  'recipes/http': ['index', 'base', 'net/index', 'http', 'client/protocol/', 'recipes'],
+  'recipe-routes': ['index', 'base', 'net/index', 'http', 'client/protocol/', 'recipes'],
   dashboard: ['index', 'http', 'recipes', 'workflows/index', 'workflows/service/timeline'],
   // As the server, whose options it reads.
   cli: [...forPrograms, 'server', 'frozen/freezing/', 'sqlite/migrations/lost-triggers'],
@@ -247,6 +246,21 @@ test('the server uses the library through its public entries and src/offline alo
   ]);
 });
 
+test('the recipes, the client, the port and the routes of recipes stand on each other', () => {
+  const order = ['recipes', 'client', 'http', 'recipe-routes'];
+  const entry = 'src/recipes/index.ts';
+  const levelOf = (file: string): number =>
+    file === entry ? order.length : order.indexOf(folderOf({ path: file, lines: [] }));
+  const offenders = code
+    .filter((file) => levelOf(file.path) >= 0)
+    .flatMap((file) =>
+      importsOf(file)
+        .filter(({ target }) => levelOf(resolveImport(file, target)) > levelOf(file.path))
+        .map(({ at, target }) => `${at} imports ${target}`),
+    );
+  expectNone(offenders);
+});
+
 test('pure folders import nothing of Node and no package', () => {
   const offenders = code
     .filter((file) => pureFolders.includes(folderOf(file)))
@@ -270,7 +284,7 @@ test('only the server, its dashboard, the recipes and the workflows import index
   const offenders = sources
     .filter(
       (file) =>
-        !['server', 'cli', 'dashboard', 'recipes', 'recipes/http', 'workflows'].includes(
+        !['server', 'cli', 'dashboard', 'recipes', 'recipe-routes', 'workflows'].includes(
           folderOf(file),
         ),
     )
@@ -448,7 +462,6 @@ function isIndex(file: string): boolean {
 
 /** The folder of `src/` that a file belongs to; a file of `src/` itself is its own. */
 function folderOf(file: SourceFile): string {
-  if (file.path.startsWith('src/recipes/http/')) return 'recipes/http';
   const [, folder = '', rest] = file.path.split('/');
   return rest === undefined ? folder.replace(/\.ts$/, '') : folder;
 }

@@ -2,8 +2,8 @@
 
 import type { SharedRecipes } from '../recipes/shared.ts';
 import type { ListMethods } from '../recipes/watching/lists.ts';
-import type { AnyService, RemoteService } from './services/api.ts';
-import type { RemoteSubscriptions } from './services/stream-api.ts';
+import type { AnyService, RemoteService } from './service-api.ts';
+import type { RemoteSubscriptions } from './stream-api.ts';
 
 export interface ClientOptions {
   /**

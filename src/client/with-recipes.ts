@@ -14,9 +14,9 @@ import { servicesOf } from './services/proxy.ts';
 export type * from '../recipes/shared-types.ts';
 export type * from './api.ts';
 export { type ErrorCode, isKommanderError, KommanderError } from './index.ts';
-export type { RemoteService } from './services/api.ts';
-export type { LiveState, LiveStore, RemoteItem } from './services/stream-api.ts';
+export type { RemoteService } from './service-api.ts';
 export { createToken, type TokenOptions } from './services/tokens.ts';
+export type { LiveState, LiveStore, RemoteItem } from './stream-api.ts';
 
 /**
  * A client for a program that runs no node, in Node.js or a browser. `urls` are the HTTP ports of

@@ -18,7 +18,7 @@ import { openBehindPort } from './port.ts';
 import { isSoleListener } from './sockets/upgrades.ts';
 
 /** A machine that brings routes of its own. They are loaded only for a node with a port. */
-export interface MachineWithRoutes {
+interface MachineWithRoutes {
   readonly _routes?: () => Promise<RouteGroup>;
 }
 

@@ -1,6 +1,6 @@
 // The public API of `kommander/recipes`. The recipes use nothing of the library but its public API.
+// This entry alone stands above their routes, which it loads for a node that has a port.
 
-import type { MachineWithRoutes } from '../http/option.ts';
 import { recipeMachine as machine } from './node/machine.ts';
 
 export type { KeepOptions, KeptEntry } from './maps/keeping.ts';
@@ -18,5 +18,5 @@ export type * from './shared-types.ts';
 
 /** Keeps the recipes. Give it to `openNode` in `machines`, and then call `openRecipes`. */
 export const recipeMachine: typeof machine = Object.assign(machine, {
-  _routes: async () => (await import('./http/group.ts')).recipeGroup,
-} satisfies MachineWithRoutes);
+  _routes: async () => (await import('../recipe-routes/group.ts')).recipeGroup,
+});

@@ -5,7 +5,7 @@ import { type HttpApi, type HttpApiOptions, openHttpApi } from '../http/api.ts';
 import type { RouteGroup } from '../http/group.ts';
 import { routesOf } from '../http/option.ts';
 import type { MachineFactory } from '../index.ts';
-import { recipeGroup } from '../recipes/http/group.ts';
+import { recipeGroup } from '../recipe-routes/group.ts';
 import { keyRoutes } from './keys/routes/group.ts';
 import type { KeyStore } from './keys/routes/state.ts';
 

@@ -8,8 +8,8 @@ import { tokenThrew } from '../core/credentials.ts';
 import { alarm } from '../core/runtime.ts';
 import type { Source } from '../protocol/streams.ts';
 import { unpackValue } from '../protocol/values.ts';
+import type { LiveState, LiveStore } from '../stream-api.ts';
 import { type ClientStream, malformedStream, type Reader } from './stream.ts';
-import type { LiveState, LiveStore } from './stream-api.ts';
 
 /**
  * Milliseconds without a node for which an answer still counts as current, so that a page does not

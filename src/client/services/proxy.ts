@@ -11,9 +11,9 @@ import { checkOptions, getRules, transactionRules } from '../core/arguments.ts';
 import { closeSockets } from '../core/servers.ts';
 import type { Writer } from '../core/sessions.ts';
 import { packValue } from '../protocol/values.ts';
-import type { CommandOptions, QueryOptions } from './api.ts';
+import type { CommandOptions, QueryOptions } from '../service-api.ts';
+import type { FollowOptions } from '../stream-api.ts';
 import { callAlone, type Remote } from './calls.ts';
-import type { FollowOptions } from './stream-api.ts';
 import { StreamReaders } from './stream-readers.ts';
 
 type Options = CommandOptions & QueryOptions;

@@ -12,9 +12,9 @@ import { alarm } from '../core/runtime.ts';
 import { aborted } from '../protocol/answers.ts';
 import { type Source, streamLimits } from '../protocol/streams.ts';
 import { unpackValue } from '../protocol/values.ts';
+import type { FollowOptions, LiveStore, RemoteSubscribeOptions } from '../stream-api.ts';
 import { LiveStores } from './live-stores.ts';
 import { ClientStream, malformedStream, type Reader } from './stream.ts';
-import type { FollowOptions, LiveStore, RemoteSubscribeOptions } from './stream-api.ts';
 
 /** A subscription with so many characters untaken leaves the stream. An item counts 256 more. */
 export const untakenCharsMax = 1_048_576;

@@ -9,7 +9,7 @@ import { createClient } from '../../../src/client/with-recipes.ts';
 import { type Keys, limitedCaller } from '../../../src/http/caller.ts';
 import { operatorRoutes } from '../../../src/http/operators/routes.ts';
 import { parseTokens, prefixesMax } from '../../../src/http/token-lines.ts';
-import { recipeRoutes } from '../../../src/recipes/http/routes.ts';
+import { recipeRoutes } from '../../../src/recipe-routes/routes.ts';
 import { serverGroups } from '../../../src/server/api.ts';
 import { openServer, type Server } from '../../../src/server/serve/serve.ts';
 import { freePorts } from '../../support/ports.ts';

@@ -1,22 +1,22 @@
 // The routes of locks, elections, sequences, queues and schedules, for programs that have nothing
 // but HTTP. The contract is docs/reference/http-recipes.md.
 
-import { errorText } from '../../base/error-text.ts';
-import { invalidArgument, isKommanderError } from '../../base/errors.ts';
-import { keyValueLimits } from '../../client/protocol/limits.ts';
-import { waitMsMax } from '../../http/limits.ts';
-import { whileWaiting } from '../../http/waits.ts';
-import { jsonOf, type RouteTable } from '../../net/index.ts';
-import { type LeaseId, leaseLost, release, renew } from '../leases/table.ts';
-import { type ElectedLeader, electionOf, nextLeader } from '../locks/election.ts';
-import { lockOf } from '../locks/lock.ts';
-import type { Operation } from '../operation.ts';
-import { add } from '../queues/adding.ts';
-import * as control from '../queues/control.ts';
-import * as queue from '../queues/operations.ts';
-import { queueOf } from '../queues/queue.ts';
-import type { JobState } from '../queues/types.ts';
-import { reserve, sequenceOf } from '../sequence.ts';
+import { errorText } from '../base/error-text.ts';
+import { invalidArgument, isKommanderError } from '../base/errors.ts';
+import { keyValueLimits } from '../client/protocol/limits.ts';
+import { waitMsMax } from '../http/limits.ts';
+import { whileWaiting } from '../http/waits.ts';
+import { jsonOf, type RouteTable } from '../net/index.ts';
+import { type LeaseId, leaseLost, release, renew } from '../recipes/leases/table.ts';
+import { type ElectedLeader, electionOf, nextLeader } from '../recipes/locks/election.ts';
+import { lockOf } from '../recipes/locks/lock.ts';
+import type { Operation } from '../recipes/operation.ts';
+import { add } from '../recipes/queues/adding.ts';
+import * as control from '../recipes/queues/control.ts';
+import * as queue from '../recipes/queues/operations.ts';
+import { queueOf } from '../recipes/queues/queue.ts';
+import type { JobState } from '../recipes/queues/types.ts';
+import { reserve, sequenceOf } from '../recipes/sequence.ts';
 import { acquireLock, takeJob } from './leases.ts';
 import { listing, showOverview } from './lists.ts';
 import { checkNumbers } from './numbers.ts';

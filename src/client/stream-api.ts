@@ -1,7 +1,7 @@
 // The public types of live queries and subscriptions through the client.
 
-import type { KommanderError } from '../../base/errors.ts';
-import type { AnswerOf, Arguments, PublicNames, Schema } from '../../base/operation-types.ts';
+import type { KommanderError } from '../base/errors.ts';
+import type { AnswerOf, Arguments, PublicNames, Schema } from '../base/operation-types.ts';
 
 export interface FollowOptions {
   /** Ends it with ABORTED. */

@@ -5,14 +5,14 @@
 // nodes. So each renews the lease before it answers, and none gives back what another may have
 // handed out.
 
-import { invalidArgument, isKommanderError, KommanderError } from '../../base/errors.ts';
-import { waitMsMax } from '../../http/limits.ts';
-import { whileWaiting } from '../../http/waits.ts';
-import { ask, ignoreFailure } from '../calls/context.ts';
-import { waitFor } from '../calls/waiting.ts';
-import { expire, type LeaseRequest, release, renew } from '../leases/table.ts';
-import { holder, join, waiting } from '../locks/lock.ts';
-import { size, take } from '../queues/operations.ts';
+import { invalidArgument, isKommanderError, KommanderError } from '../base/errors.ts';
+import { waitMsMax } from '../http/limits.ts';
+import { whileWaiting } from '../http/waits.ts';
+import { ask, ignoreFailure } from '../recipes/calls/context.ts';
+import { waitFor } from '../recipes/calls/waiting.ts';
+import { expire, type LeaseRequest, release, renew } from '../recipes/leases/table.ts';
+import { holder, join, waiting } from '../recipes/locks/lock.ts';
+import { size, take } from '../recipes/queues/operations.ts';
 import { numberIn, type RecipeRequest, write } from './request.ts';
 
 export interface Granted {

@@ -2,13 +2,13 @@
 // counts and times, but no text of an application: no error, and no owner, which may be the value
 // of an election.
 
-import type { Caller } from '../../http/caller.ts';
-import { consistencyNames, parseConsistency } from '../../http/parameters.ts';
-import { jsonAnswer, parseInteger, parseQuery } from '../../net/index.ts';
-import { ask } from '../calls/context.ts';
-import { emptyState } from '../state.ts';
-import { type Listed, pageMax, pageReaders } from '../watching/lists.ts';
-import { overview } from '../watching/overview.ts';
+import type { Caller } from '../http/caller.ts';
+import { consistencyNames, parseConsistency } from '../http/parameters.ts';
+import { jsonAnswer, parseInteger, parseQuery } from '../net/index.ts';
+import { ask } from '../recipes/calls/context.ts';
+import { emptyState } from '../recipes/state.ts';
+import { type Listed, pageMax, pageReaders } from '../recipes/watching/lists.ts';
+import { overview } from '../recipes/watching/overview.ts';
 import type { RecipeRoute } from './request.ts';
 
 export function listing(list: keyof Listed): RecipeRoute {

@@ -7,7 +7,7 @@ import type {
   PublicNames,
   QueryAttempt,
   ResultOf,
-} from '../../base/operation-types.ts';
+} from '../base/operation-types.ts';
 import type { RemoteLive } from './stream-api.ts';
 
 export interface AnyService {

@@ -1,8 +1,8 @@
 // Refuses JSON values of callers that would be stored or handed out with other numbers.
 
-import { utf8Text } from '../../base/bytes.ts';
-import { invalidArgument } from '../../base/errors.ts';
-import { changedNumberIn } from '../../base/json-numbers.ts';
+import { utf8Text } from '../base/bytes.ts';
+import { invalidArgument } from '../base/errors.ts';
+import { changedNumberIn } from '../base/json-numbers.ts';
 
 /** @param json is valid @throws INVALID_ARGUMENT */
 export function checkNumbers(json: Uint8Array | string): void {

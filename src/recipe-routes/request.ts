@@ -1,15 +1,15 @@
 // What the routes of locks, elections, sequences and queues have in common: the name in the path,
 // the permission for it, the idempotency key, and the parameters of a lease.
 
-import { invalidArgument } from '../../base/errors.ts';
-import type { HttpContext, HttpRoute, Served } from '../../http/group.ts';
-import { parseIdempotency, scopedOptions, writeTimeoutMs } from '../../http/idempotency.ts';
-import { consistencyNames, parseConsistency } from '../../http/parameters.ts';
-import type { ReadOptions, WriteOptions } from '../../index.ts';
-import { jsonAnswer, parseInteger, parseQuery, percentDecoded } from '../../net/index.ts';
-import type { NodeContext } from '../node/partition.ts';
-import type { ServedRecipes } from '../node/serving.ts';
-import type { Operation } from '../operation.ts';
+import { invalidArgument } from '../base/errors.ts';
+import type { HttpContext, HttpRoute, Served } from '../http/group.ts';
+import { parseIdempotency, scopedOptions, writeTimeoutMs } from '../http/idempotency.ts';
+import { consistencyNames, parseConsistency } from '../http/parameters.ts';
+import type { ReadOptions, WriteOptions } from '../index.ts';
+import { jsonAnswer, parseInteger, parseQuery, percentDecoded } from '../net/index.ts';
+import type { NodeContext } from '../recipes/node/partition.ts';
+import type { ServedRecipes } from '../recipes/node/serving.ts';
+import type { Operation } from '../recipes/operation.ts';
 
 export interface RecipeService extends Served {
   readonly recipes: ServedRecipes;

@@ -1,7 +1,7 @@
 // The routes with which operators look at a schedule and remove it.
 
-import { scheduleMethods } from '../schedules/schedule.ts';
-import { remove } from '../schedules/table.ts';
+import { scheduleMethods } from '../recipes/schedules/schedule.ts';
+import { remove } from '../recipes/schedules/table.ts';
 import { type RecipeRequest, write } from './request.ts';
 
 export async function showSchedule({ recipes, name, read }: RecipeRequest): Promise<object> {

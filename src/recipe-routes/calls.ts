@@ -2,26 +2,26 @@
 // `POST /v1/recipes`. The client runs the callers' side of the recipes itself, such as the renewal
 // of a lease. The routes for other programs are beside this file.
 
-import { invalidArgument } from '../../base/errors.ts';
-import { type Rule, timerMsMax } from '../../base/option-table.ts';
-import { isObject } from '../../base/plain-object.ts';
-import { harmless } from '../../base/shown-json.ts';
+import { invalidArgument } from '../base/errors.ts';
+import { type Rule, timerMsMax } from '../base/option-table.ts';
+import { isObject } from '../base/plain-object.ts';
+import { harmless } from '../base/shown-json.ts';
 import {
   batchLimits,
   consistencies,
   type RecipeOperation,
   type RecipeOutcome,
-} from '../../client/protocol/batch.ts';
-import { countAs } from '../../http/batch.ts';
-import { checkFields, onceRules } from '../../http/fields.ts';
-import type { BatchOperations, HttpContext } from '../../http/group.ts';
-import { onceOptions, scopedOptions, writeTimeoutMs } from '../../http/idempotency.ts';
-import { whileWaiting } from '../../http/waits.ts';
-import type { ReadOptions } from '../../index.ts';
-import { type Answer, jsonOf, parseInteger, parseQuery } from '../../net/index.ts';
-import { idOf } from '../node/partition.ts';
-import { awaitChange, checkedCall } from '../node/serving.ts';
-import { addAll, type NewJob } from '../queues/adding.ts';
+} from '../client/protocol/batch.ts';
+import { countAs } from '../http/batch.ts';
+import { checkFields, onceRules } from '../http/fields.ts';
+import type { BatchOperations, HttpContext } from '../http/group.ts';
+import { onceOptions, scopedOptions, writeTimeoutMs } from '../http/idempotency.ts';
+import { whileWaiting } from '../http/waits.ts';
+import type { ReadOptions } from '../index.ts';
+import { type Answer, jsonOf, parseInteger, parseQuery } from '../net/index.ts';
+import { idOf } from '../recipes/node/partition.ts';
+import { awaitChange, checkedCall } from '../recipes/node/serving.ts';
+import { addAll, type NewJob } from '../recipes/queues/adding.ts';
 import { checkNumbers } from './numbers.ts';
 import type { RecipeService } from './request.ts';
 
