@@ -53,7 +53,7 @@ declare global {
 /** What the examples in comments presume. */
 const aroundComments = `
 import { command, defineMachine, openNode, query } from 'kommander';
-import { createClient } from 'kommander/client';
+import { createClient, createServiceClient } from 'kommander/client';
 import { openRecipes, type Recipes, recipeMachine } from 'kommander/recipes';
 import { z } from 'zod';
 declare const recipes: Recipes;

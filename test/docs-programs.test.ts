@@ -35,6 +35,8 @@ const fragmentCounts: Readonly<Record<string, number>> = {
 /** Files of the guides that a test of their own runs, or with `needs`, `npm run test:package`. */
 const filesWithTest: readonly string[] = [
   'docs/build/testing.md file=wallet.test.ts needs=vitest',
+  'docs/build/web-pages.md file=api.ts',
+  'docs/build/web-pages.md file=board.ts',
   'docs/operate/services.md file=notes.ts',
 ];
 

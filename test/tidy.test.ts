@@ -235,7 +235,7 @@ test('the server uses the library through its public entries and src/offline alo
     .map((file) => file.path)
     .filter(
       (target) =>
-        !/^src\/(?:server|cli|http|resizing|base|recipes|client\/protocol)\//.test(target),
+        !/^src\/(?:server|cli|http|resizing|base|recipes|recipe-routes|client\/protocol)\//.test(target),
     )
     .filter((target) => mayImport(server, target) && !publicEntries.includes(target.slice(4, -3)));
   assert.deepEqual(reachable, [
@@ -247,18 +247,8 @@ test('the server uses the library through its public entries and src/offline alo
 });
 
 test('the recipes, the client, the port and the routes of recipes stand on each other', () => {
-  const order = ['recipes', 'client', 'http', 'recipe-routes'];
-  const entry = 'src/recipes/index.ts';
-  const levelOf = (file: string): number =>
-    file === entry ? order.length : order.indexOf(folderOf({ path: file, lines: [] }));
-  const offenders = code
-    .filter((file) => levelOf(file.path) >= 0)
-    .flatMap((file) =>
-      importsOf(file)
-        .filter(({ target }) => levelOf(resolveImport(file, target)) > levelOf(file.path))
-        .map(({ at, target }) => `${at} imports ${target}`),
-    );
-  expectNone(offenders);
+  const upward = upwardImports('src', ['recipe-routes', 'http', 'client', 'recipes']);
+  expectOnly(upward, { 'src/recipes/index.ts': 'is the entry, and loads the routes on demand' });
 });
 
 test('pure folders import nothing of Node and no package', () => {

@@ -1,10 +1,10 @@
 // The page draws only what the live query says, also after its own clicks.
 
-import { createClient } from 'kommander/client';
+import { createServiceClient } from 'kommander/client';
 
 const urls = ['http://127.0.0.1:7101', 'http://127.0.0.1:7102', 'http://127.0.0.1:7103'];
 /** @type {import('kommander/client').RemoteService<typeof import('./theatre.ts').theatre>} */
-const theatre = createClient({ urls }).service('theatre');
+const theatre = createServiceClient({ urls }).service('theatre');
 
 const parameters = new URLSearchParams(location.search);
 const show = parameters.get('show') ?? 'hamlet';
@@ -33,17 +33,16 @@ async function choose({ textContent: seat, ariaPressed }) {
   }
 }
 
-try {
-  for await (const taken of theatre.taken.live(show)) {
-    for (const button of buttons) {
-      const owner = taken.get(button.textContent);
-      button.disabled = owner !== undefined && owner !== guest;
-      button.ariaPressed = String(owner === guest);
-      button.title = owner ?? '';
-    }
-    status.textContent = `${buttons.length - taken.size} seats are free. You are ${guest}.`;
+theatre.taken.follow(show).subscribe(({ answer: taken, isCurrent, error }) => {
+  if (!isCurrent) {
+    status.textContent = `The seats are not up to date. ${error?.message ?? 'Connecting…'}`;
+    return;
   }
-} catch (error) {
-  status.textContent = 'The seats are not up to date. Reload the page.';
-  problem.textContent = String(error);
-}
+  for (const button of buttons) {
+    const owner = taken.get(button.textContent);
+    button.disabled = owner !== undefined && owner !== guest;
+    button.ariaPressed = String(owner === guest);
+    button.title = owner ?? '';
+  }
+  status.textContent = `${buttons.length - taken.size} seats are free. You are ${guest}.`;
+});

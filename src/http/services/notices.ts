@@ -16,7 +16,7 @@ const { noticeCharsMax } = streamLimits;
 const digestedCharsMin = 1_024;
 /** A longer one is worth bytes that all streams share. */
 const sharedCharsMin = 16_384;
-/** The encoding of what is not JSON has repeated parts only once, and so may be that much shorter. */
+/** What is not JSON is encoded with each repeated part once, and may get so many times shorter. */
 const repetitionsMax = 4;
 
 interface Encoded {

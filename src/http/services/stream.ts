@@ -155,7 +155,7 @@ export class Stream {
   }
 
   /**
-   * Makes and queues a notice as soon as the reader is ready for it, unless its feeder leaves first.
+   * Makes and queues a notice as soon as the reader is ready, unless its feeder leaves first.
    *
    * @returns a promise if the feeder must wait before it sends more
    * @throws what `make` throws
