@@ -235,7 +235,9 @@ test('the server uses the library through its public entries and src/offline alo
     .map((file) => file.path)
     .filter(
       (target) =>
-        !/^src\/(?:server|cli|http|resizing|base|recipes|recipe-routes|client\/protocol)\//.test(target),
+        !/^src\/(?:server|cli|http|resizing|base|recipes|recipe-routes|client\/protocol)\//.test(
+          target,
+        ),
     )
     .filter((target) => mayImport(server, target) && !publicEntries.includes(target.slice(4, -3)));
   assert.deepEqual(reachable, [
