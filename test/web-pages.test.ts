@@ -28,7 +28,7 @@ const main = `
 import { StrictMode } from 'react';
 import { createRoot } from 'react-dom/client';
 import { createClient, createServiceClient } from 'kommander/client';
-import { Notes } from './Notes.tsx';
+import { Notes } from "./Notes.tsx";
 const root = createRoot(document.querySelector('main'));
 const draw = (room) => root.render(<StrictMode><Notes room={room} /></StrictMode>);
 Object.assign(globalThis, { draw, createClient, createServiceClient });

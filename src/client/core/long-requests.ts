@@ -24,7 +24,7 @@ interface Claim {
 export class LongRequest {
   #own: Claim = { id: randomId(), origin: undefined, rank: 0 };
   readonly #others = new Map<string, Claim>();
-  #channel: BroadcastChannel | undefined;
+  #channel: InstanceType<typeof BroadcastChannel> | undefined;
   #stopListening: (() => void) | undefined;
 
   /** Whether its requests take a connection that tabs share. */
@@ -50,7 +50,7 @@ export class LongRequest {
     this.#own = { ...this.#own, origin };
     if (this.#channel !== undefined) return this.#channel.postMessage(this.#own);
     this.#channel = new BroadcastChannel(channelName);
-    this.#channel.onmessage = ({ data }) => this.#hear(data as Claim);
+    this.#channel.onmessage = (event) => this.#hear((event as { data: Claim }).data);
     this.#stopListening = tab.onChange((isGone) => this.#claim(isGone));
     this.#claim(false);
   }

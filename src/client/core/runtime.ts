@@ -146,9 +146,9 @@ function listen(
 
 /** Whether the browser is known to reach an origin by HTTP/2 or later. */
 export function speaksHttp2(origin: string): boolean {
-  const entries = (performance.getEntries?.() ?? []) as Partial<PerformanceResourceTiming>[];
+  const entries: { name: string; nextHopProtocol?: string }[] = performance.getEntries?.() ?? [];
   return entries.some(
     ({ name, nextHopProtocol = '' }) =>
-      name?.startsWith(`${origin}/`) && /^h[23]/.test(nextHopProtocol),
+      name.startsWith(`${origin}/`) && /^h[23]/.test(nextHopProtocol),
   );
 }
