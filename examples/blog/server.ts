@@ -44,6 +44,11 @@ function once({ req }: Context) {
 const whileWanted = ({ req }: Context) => ({ signal: req.raw.signal, timeoutMs: 60_000 });
 
 const app = new Hono()
+  .use(async (c, next) => {
+    await next();
+    // During a stop, the visitor's next request should go to another process.
+    if (!server.listening) c.header('connection', 'close');
+  })
   .post('/articles', async (c) => c.json(await service.publish(await c.req.json(), once(c)), 201))
   .delete('/articles/:slug', async (c) => {
     await service.remove(c.req.param('slug'), once(c));
@@ -71,10 +76,10 @@ app.onError((error, c) => {
 });
 
 const [hostname, port] = address.split(':') as [string, string];
-const server = serve({ fetch: app.fetch, hostname, port: Number(port) }) as Server;
+const server: Server = serve({ fetch: app.fetch, hostname, port: Number(port) }) as Server;
 stop = () => {
-  server.close();
-  // A visitor who keeps using a connection would otherwise keep the process alive.
-  void node.close().finally(() => server.closeAllConnections());
+  // The node stays open for the requests in progress, but for five seconds at most.
+  server.close(() => void node.close());
+  setTimeout(() => server.closeAllConnections(), 5_000).unref();
 };
 console.log(`${node.nodeId} serves the blog at http://${address}/articles`);

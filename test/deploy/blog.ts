@@ -32,7 +32,7 @@ export interface Deployment {
 
 /** The installed project, which scripts/deployments.ts has made. */
 export const projectFolder = '../project/app';
-/** A visitor repeats a request whose node is stopping. */
+/** A visitor repeats a request that has got no answer, because its process was stopping or away. */
 const attemptsMax = 8;
 
 export async function checkBlog(deployment: Deployment): Promise<void> {
@@ -87,7 +87,7 @@ function visitors(deployment: Deployment): Store & { repeatCount: number } {
         const answer = await fetch(url, request)
           .then(async (response) => ({ status: response.status, text: await response.text() }))
           .catch(() => undefined);
-        if (answer === undefined || answer.status === 503) continue;
+        if (answer === undefined) continue;
         assert.equal(answer.status, 201, answer.text);
         return (JSON.parse(answer.text) as { id: number }).id;
       }
