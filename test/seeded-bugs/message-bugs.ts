@@ -48,4 +48,20 @@ export const messageBugs: readonly SeededBug[] = [
     seed: 1,
     places: [{ function: 'settleWaits', change: { replace: '>', by: '!==' } }],
   },
+  {
+    id: 'recovery-omits-lost-sendings',
+    says: 'The plan of a recovery lacks the messages whose senders are lost.',
+    profile: 'calm',
+    model: 'bank-recovery',
+    seed: 3,
+    places: [{ function: 'received', beside: 'forgotten', change: { returns: '[]' } }],
+  },
+  {
+    id: 'recovery-drops-lost-answers',
+    says: 'A recovery does not give the lost messages to their receivers.',
+    profile: 'calm',
+    model: 'bank-recovery',
+    seed: 3,
+    places: [{ function: 'unreceivedOf', change: { returns: 'new Map()' } }],
+  },
 ];

@@ -16,6 +16,7 @@ const slowNames = [
   'backup-places',
   'backups',
   'bank',
+  'bank-recovery',
   'continuous-backups',
   'databases',
   'given-up',

@@ -5,6 +5,7 @@ import assert from 'node:assert/strict';
 import { prepareRecovery, type Recovery } from '../../src/offline/recovery/recovery.ts';
 import type { OldStore } from '../../src/offline/recovery/survivors.ts';
 import type { StoreItem } from '../../src/ports/store-items.ts';
+import type { Wal } from '../../src/ports/wal.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
 import { copyStore } from '../../src/wal/closed/store-copy.ts';
 import { surveyStore } from '../../src/wal/closed/store-survey.ts';
@@ -26,11 +27,13 @@ export function copyingCounters(): Counters {
 /** Cuts the power of all nodes. @param nodeIds the survivors, one letter each */
 export async function storesOf(cluster: NodeCluster, nodeIds: string): Promise<OldStore[]> {
   await Promise.all(cluster.nodeIds.map((nodeId) => cluster.crash(nodeId)));
-  return Promise.all(nodeIds.split('').map((nodeId) => storeOf(cluster, nodeId)));
+  return Promise.all(
+    nodeIds.split('').map((id) => storeIn(cluster.seat(id).disk.attach(systemClock), id)),
+  );
 }
 
-async function storeOf(cluster: NodeCluster, nodeId: string): Promise<OldStore> {
-  const wal = cluster.seat(nodeId).disk.attach(systemClock);
+/** Opens the store of a node that does not run, reads its logs, and closes it. */
+export async function storeIn(wal: Wal, nodeId: string): Promise<OldStore> {
   const { meta, partitions } = await wal.open();
   const items = [...meta].map(([name, value]): StoreItem => ({ kind: 'metadata', name, value }));
   for (const {

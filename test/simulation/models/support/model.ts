@@ -10,6 +10,7 @@ import type { KommanderError } from '../../../../src/base/errors.ts';
 import type { Random } from '../../../../src/base/random.ts';
 import type { KommanderNode } from '../../../../src/node/shared/api/node.ts';
 import type { NodeOptions } from '../../../../src/node/shared/api/options.ts';
+import type { OldStore } from '../../../../src/offline/recovery/survivors.ts';
 import type {
   CommittedEntry,
   KeyRange,
@@ -83,6 +84,12 @@ export interface ModelParts<Machine extends StateMachine> {
    * after `finish`.
    */
   actor?(process: ModelProcess<Machine>): Promise<void>;
+  /**
+   * When the faults end, these nodes lose their power, and `recover` gets copies of their disks as
+   * if all others were lost. It runs before `finish`, and no time of the simulation passes in it.
+   */
+  readonly survivorIds?: readonly NodeId[];
+  recover?(stores: readonly OldStore[]): Promise<void>;
   /** The last check, in the healed cluster at rest. It may call the nodes and let time pass. */
   finish?(processes: readonly ModelProcess<Machine>[]): Promise<void> | void;
 }

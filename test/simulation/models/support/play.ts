@@ -4,6 +4,7 @@
 import { must } from '../../../../src/base/assert.ts';
 import { isKommanderError } from '../../../../src/base/errors.ts';
 import { sleep } from '../../../../src/base/sleep.ts';
+import type { OldStore } from '../../../../src/offline/recovery/survivors.ts';
 import type { CommittedEntry, StateMachine } from '../../../../src/ports/state-machine.ts';
 import type { NodeId } from '../../../../src/ports/transport.ts';
 import { type Clients, pause, think } from '../../../../src/testing/simulation/clients/clients.ts';
@@ -33,6 +34,7 @@ import {
   type ModelRun,
   within,
 } from './model.ts';
+import { diskOf } from './survivors.ts';
 
 /** The options of one run for `simulate`, and the model's counters, which that run fills. */
 export interface ModelSimulation extends KeyValueSimulation, Played {
@@ -133,6 +135,7 @@ function runOf(world: World, counts: Record<string, number>): ModelRun {
 function playOf(stage: Stage): Play {
   const { world, parts, processes } = stage;
   const actors = { busyCount: 0 };
+  const stores: OldStore[] = [];
   const open = (): ModelProcess[] => openLives(world).flatMap((life) => processes.get(life) ?? []);
   return {
     hasMachine: parts.stateMachine !== undefined,
@@ -149,6 +152,10 @@ function playOf(stage: Stage): Play {
       ((trial) => busy(world, stage.clients, () => parts.examine?.(trial, open()))),
     told: (entry) => tellOnce(stage, entry, undefined),
     start() {
+      for (const nodeId of parts.survivorIds ?? [])
+        world.time.setTimer(world.settings.durationMs - 1, () => {
+          void busy(world, stage.clients, async () => stores.push(await diskOf(world, nodeId)));
+        });
       if (parts.client === undefined) return;
       for (let count = 0; count < world.settings.clients; count++) void keepCalling(stage);
     },
@@ -162,6 +169,7 @@ function playOf(stage: Stage): Play {
         void busy(world, stage.clients, () => parts.client?.(newClient(stage, rush)));
     },
     async finish() {
+      await parts.recover?.(stores);
       void busy(world, actors, () => parts.finish?.(open()));
       await waitFor(world, actors, 'an actor or the last check of the model');
     },
