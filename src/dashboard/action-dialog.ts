@@ -3,13 +3,13 @@
 // itself.
 
 import { html, nothing, type TemplateResult } from 'lit-html';
-import type { Action, Plan } from './actions.ts';
+import type { Action, Outcome, Plan } from './actions.ts';
 import { nodeName, notice, prose, table } from './parts.ts';
-import { refresh } from './polling.ts';
+import { readPage, refresh } from './polling.ts';
 import { Refusal, reasonOf } from './requests.ts';
 import { canAct, state, type Task, update } from './state.ts';
 import type { Tone } from './verdict.ts';
-import { sentence } from './words.ts';
+import { sentence, whole } from './words.ts';
 
 const tones: Partial<Record<Task['phase'], Tone>> = {
   planned: 'warning',
@@ -54,8 +54,9 @@ async function confirm(task: Task): Promise<void> {
     return advance(task, { phase: 'planned', plan, message });
   }
   try {
-    const message = await plan.run(task.stop.signal, (message) => advance(task, { message }));
-    advance(task, { phase: 'done', message });
+    const outcome = await plan.run(task.stop.signal, (message) => advance(task, { message }));
+    if (typeof outcome === 'string') advance(task, { phase: 'done', message: outcome });
+    else advance(task, { phase: 'done', message: outcome.message, outcome });
   } catch (error) {
     const isUnsure = !(error instanceof Refusal) && !task.action.changesNothing;
     const doubt = isUnsure
@@ -66,7 +67,7 @@ async function confirm(task: Task): Promise<void> {
       message: sentence(reasonOf(error), state.cluster?.nodes) + doubt,
     });
   }
-  await refresh();
+  await Promise.all([refresh(), readPage()]);
 }
 
 /** Does nothing for a task that was closed or replaced meanwhile. */
@@ -84,7 +85,7 @@ function dismiss(event: Event): void {
 }
 
 function form(task: Task): TemplateResult {
-  const { action, phase, plan, message } = task;
+  const { action, phase, plan, message, outcome } = task;
   const isOver = phase === 'done' || phase === 'failed';
   const isReady = phase === 'planned' && canAct();
   const submit = (event: Event): void => {
@@ -101,7 +102,8 @@ function form(task: Task): TemplateResult {
     ${plan && phase !== 'done' ? planView(plan) : nothing}
     ${phase === 'planned' && action.typed ? typedField(action.typed) : nothing}
     ${state.staleReason && !isOver ? notice('warning', 'There is no contact with the node.') : nothing}
-    <div id="progress" role="status" tabindex="-1">${message && notice(tones[phase] ?? 'info', message)}</div>
+    <div id="progress" role="status" tabindex="-1">${message && notice(outcome?.tone ?? tones[phase] ?? 'info', message)}</div>
+    ${outcome?.parts.map(partView)}
     <footer>
       <button type="button" @click=${dismiss}>${isOver ? 'Close' : leave}</button>
       <button class="primary ${action.typed ? 'critical' : ''}" ?hidden=${isOver} ?disabled=${!isReady}>${action.verb}</button>
@@ -131,10 +133,22 @@ function planView({ steps, table: rows = [], cautions = [] }: Plan): TemplateRes
     ${cautions.map((caution) => notice('warning', caution))}`;
 }
 
-function typedField(nodeId: string): TemplateResult {
+function partView({ title, count, entries }: Outcome['parts'][number]): TemplateResult {
+  const groups = [...Map.groupBy(entries, ({ reason }) => reason)].map(
+    ([reason, own]) => html`<li>
+      ${own.map(({ name, href }) => html`<a href=${href ?? nothing}>${name}</a> `)}
+      ${reason && html`<p class="muted">${reason}</p>`}
+    </li>`,
+  );
+  const rest =
+    count > entries.length ? html`<li>and ${whole(count - entries.length)} more</li>` : nothing;
+  return html`<div class="account"><h3>${title}</h3><ul class="card" tabindex="0">${groups}${rest}</ul></div>`;
+}
+
+function typedField(text: string): TemplateResult {
   return html`<label>
-    <span>Type <code>${nodeId}</code> to confirm</span>
-    <input required pattern=${nodeId.replaceAll('.', '\\.')} title="The text above"
+    <span>Type <code>${text}</code> to confirm</span>
+    <input required pattern=${text.replaceAll('.', '\\.')} title="The text above"
       autocomplete="off" autocapitalize="off" />
   </label>`;
 }

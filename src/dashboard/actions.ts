@@ -6,6 +6,7 @@ import type { BalanceJson, ChangeJson } from '../http/operators/json/partitions.
 import type { ClusterOverview, Explanation } from '../index.ts';
 import { archiveBytesMax, archiveOf } from './backup-archive.ts';
 import { ask, send } from './requests.ts';
+import type { Tone } from './verdict.ts';
 import { counted, idRuns, size, whole } from './words.ts';
 
 export interface Action {
@@ -18,7 +19,7 @@ export interface Action {
     readonly among: (cluster: ClusterOverview) => readonly string[];
     readonly whenNone: string;
   };
-  /** The node id that has to be typed, for what cannot be undone. */
+  /** The text that has to be typed, for what cannot be undone. */
   readonly typed?: string;
   /** A failure leaves no doubt about the cluster. */
   readonly changesNothing?: true;
@@ -31,7 +32,23 @@ export interface Plan {
   readonly table?: readonly (readonly string[])[];
   readonly cautions?: readonly string[];
   /** @returns what has happened */
-  run(signal: AbortSignal, onProgress: (text: string) => void): Promise<string>;
+  run(signal: AbortSignal, onProgress: (text: string) => void): Promise<string | Outcome>;
+}
+
+/** What has happened, if it has not gone alike for all that the action concerned. */
+export interface Outcome {
+  readonly tone: Tone;
+  readonly message: string;
+  readonly parts: readonly {
+    readonly title: string;
+    readonly count: number;
+    /** The first few. */
+    readonly entries: readonly {
+      readonly name: string;
+      readonly href: string | undefined;
+      readonly reason: string | undefined;
+    }[];
+  }[];
 }
 
 export function moveLeader(partitionId: number): Action {

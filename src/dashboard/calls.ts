@@ -6,6 +6,18 @@ import { quantileIn, sum } from './history.ts';
 
 const recentMs = 60_000;
 
+/** The other calls of the workflows are those of workers, timers, messages and this page. */
+const workflowCalls = [
+  'start',
+  'signal',
+  'signalOnce',
+  'cancel',
+  'retry',
+  'remove',
+  'inspect',
+  'published',
+];
+
 type Meter = NonNullable<NodeReport['meters']['services']>[number];
 
 export interface CallRow extends Readonly<Meter['outcomes']> {
@@ -40,7 +52,9 @@ export function callRows(recent: readonly NodeReport[], { nodes }: ClusterOvervi
     const earlier = new Map(first.meters.services?.map((meter) => [keyOf(meter), meter]));
     const spanMs = report.uptimeMs - first.uptimeMs;
     const { services = [], bucketBoundsMs } = report.meters;
-    return services.map((to) => ({ to, from: earlier.get(keyOf(to)), spanMs, bucketBoundsMs }));
+    return services
+      .filter(isOfApplication)
+      .map((to) => ({ to, from: earlier.get(keyOf(to)), spanMs, bucketBoundsMs }));
   });
   return [...Map.groupBy(parts, ({ to }) => keyOf(to)).values()].map((own) => {
     const [
@@ -72,6 +86,12 @@ export function callRows(recent: readonly NodeReport[], { nodes }: ClusterOvervi
       tailMs: quantileIn(counts, bucketBoundsMs, 0.99),
     };
   });
+}
+
+/** `_OTHER` stands for the application's names beyond those that are counted apart. */
+function isOfApplication({ machine, name }: Meter): boolean {
+  if (machine === 'workflows') return workflowCalls.includes(name);
+  return !name.startsWith('_') || name === '_OTHER';
 }
 
 function countOf(meter: Meter | undefined): number {

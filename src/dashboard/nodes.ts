@@ -4,7 +4,7 @@ import { html, nothing, type TemplateResult } from 'lit-html';
 import { guard } from 'lit-html/directives/guard.js';
 import type { ClusterOverview, NodeOverview, NodeReport } from '../index.ts';
 import { actionButton } from './action-dialog.ts';
-import { addNode, backUp, removeNode } from './actions.ts';
+import { addNode, removeNode } from './actions.ts';
 import { absentNodes, marginsOf } from './margin.ts';
 import { memoryFigures } from './memory.ts';
 import { icon, nodeName } from './parts.ts';
@@ -14,7 +14,7 @@ import { age, counted, latency, size, whole } from './words.ts';
 
 export function nodesView(cluster: ClusterOverview): TemplateResult {
   return html`<section>
-    <header><h2>Nodes</h2>${actionButton('Add a node', addNode(cluster))}${actionButton('Back up', backUp(cluster))}</header>
+    <header><h2>Nodes</h2>${actionButton('Add a node', addNode(cluster))}</header>
     ${cluster.nodes.some(({ zone }) => zone !== undefined) ? guard([cluster, canAct()], () => zonesView(cluster)) : cards(cluster, cluster.nodes)}
   </section>`;
 }

@@ -5,14 +5,15 @@ import { html, nothing, type TemplateResult } from 'lit-html';
 import { guard } from 'lit-html/directives/guard.js';
 import { repeat } from 'lit-html/directives/repeat.js';
 import type { ClusterOverview } from '../index.ts';
+import { go, hrefWith, replaceAddress } from './navigation.ts';
+import { heading } from './page-parts.ts';
 import { mapView } from './partition-map.ts';
 import { columns, judgedRows, type Row, rowsOf } from './partition-rows.ts';
-import { askWhy } from './polling.ts';
-import { type State, state, update } from './state.ts';
+import { state, update } from './state.ts';
 import { whole } from './words.ts';
 
 const rowPx = 38;
-const visibleRows = 12;
+const visibleRows = 14;
 /**
  * Extra rows above and below the visible ones, because the browser scrolls before it sends the
  * event.
@@ -33,9 +34,12 @@ let rows: readonly Row[] = [];
 let sources: readonly unknown[] = [];
 
 export function partitionsView(cluster: ClusterOverview): TemplateResult {
-  const inputs = [cluster, state.filter, state.order];
+  const { order } = state;
+  const { filter = '' } = state.address.query;
+  const inputs = [cluster, filter, order];
   if (cluster !== sources[0]) all = judgedRows(cluster);
-  if (inputs.some((input, at) => input !== sources[at])) rows = rowsOf(cluster, all, state);
+  if (inputs.some((input, at) => input !== sources[at]))
+    rows = rowsOf(cluster, all, { filter, order });
   sources = inputs;
   const first = Math.max(0, Math.floor(state.scrollPx / rowPx) - spareRows);
   const drawn = rows.slice(first, first + visibleRows + 2 * spareRows);
@@ -49,18 +53,16 @@ export function partitionsView(cluster: ClusterOverview): TemplateResult {
     mapView({
       all,
       shown: rows,
-      filter: state.filter,
-      onFilter: (filter) => rearrange({ filter }),
+      filter,
+      onFilter: narrow,
       onOpen: open,
     }),
   );
-  return html`<section>
-    <header>
-      <h2>Partitions <small>${state.filter && `${whole(rows.length)} of `}${whole(cluster.partitions.length)}</small></h2>
-      <input id="filter" type="search" aria-label="Filter" placeholder="Id, leader, state or key"
-        autocapitalize="off" .value=${state.filter} @keydown=${onFilterKey}
-        @input=${({ target }: Event) => rearrange({ filter: (target as HTMLInputElement).value })} />
-    </header>
+  const badge = html`<span class="muted">${filter && `${whole(rows.length)} of `}${whole(cluster.partitions.length)}</span>`;
+  const tools = html`<input id="filter" type="search" aria-label="Filter" placeholder="Id, leader, state or key"
+    autocapitalize="off" .value=${filter} @keydown=${onFilterKey}
+    @input=${({ target }: Event) => narrow((target as HTMLInputElement).value)} />`;
+  return html`${heading({ title: 'Partitions', badge, tools })}<section>
     ${map}
     <div id="list" class="card list" role="grid" tabindex="0" aria-label="Partitions"
       aria-rowcount=${rows.length + 1} aria-activedescendant="row-${cursor}"
@@ -71,7 +73,7 @@ export function partitionsView(cluster: ClusterOverview): TemplateResult {
         ${views}
       </div>
     </div>
-    ${state.filter ? machinesOf(cluster).map(keyButton) : nothing}
+    ${filter ? machinesOf(cluster).map(keyButton) : nothing}
   </section>`;
 }
 
@@ -79,7 +81,7 @@ function titles(): TemplateResult[] {
   return Object.entries(columns).map(([title, { look, isDescending }]) => {
     const direction = isDescending ? 'descending' : 'ascending';
     return html`<div role="columnheader" class=${look} aria-sort=${title === state.order ? direction : nothing}>
-      <button @click=${() => rearrange({ order: title })}>${title}</button>
+      <button @click=${() => rearrange(title)}>${title}</button>
     </div>`;
   });
 }
@@ -122,7 +124,7 @@ function onFilterKey(event: KeyboardEvent): void {
 
 function open({ partitionId }: Row): void {
   update({ cursorId: partitionId });
-  askWhy({ partition: String(partitionId) });
+  go(hrefWith({ partition: String(partitionId) }));
 }
 
 /** Each machine has keys of its own. The option `stateMachine` has the empty name. */
@@ -134,16 +136,21 @@ function machinesOf({ partitions }: ClusterOverview): string[] {
 }
 
 function keyButton(machine: string): TemplateResult {
-  return html`<button class="quiet" @click=${() => findKey(machine)}>Find the partition of the key “${state.filter}”${machine && ` of ${machine}`}</button>`;
+  return html`<button class="quiet" @click=${() => findKey(machine)}>Find the partition of the key “${state.address.query.filter}”${machine && ` of ${machine}`}</button>`;
 }
 
 function findKey(machine: string | undefined): void {
-  askWhy({ key: state.filter, ...(machine && { machine }) });
+  go(hrefWith({ key: state.address.query.filter, machine }));
 }
 
-function rearrange(changes: Partial<State>): void {
+function narrow(filter: string): void {
+  rearrange(state.order);
+  replaceAddress(hrefWith({ filter }));
+}
+
+function rearrange(order: string): void {
   list().scrollTop = 0;
-  update({ ...changes, scrollPx: 0, cursorId: undefined });
+  update({ order, scrollPx: 0, cursorId: undefined });
 }
 
 function cursorAt(): number {

@@ -1,27 +1,30 @@
-// Keeps the state current, one round of requests at a time, and notices when it is not.
+// Keeps the state current, and notices when it is not. The cluster, which the verdict of every page
+// needs, and the page in sight are read apart, so that a slow list does not hold up the verdict.
 //
 // The page polls one node and keeps its history itself, so a cluster that nobody watches pays
 // nothing.
 
 import type { Access } from '../http/token-lines.ts';
-import type { ClusterOverview, Explanation, NodeReport } from '../index.ts';
+import type { ClusterOverview, NodeReport } from '../index.ts';
 import { withReports } from './calls.ts';
 import { withEvents } from './events.ts';
 import { lastReports, withPoint } from './history.ts';
-import { refreshRecipes } from './recipe-polling.ts';
-import { ask, Refusal, reasonOf, tokenKey } from './requests.ts';
-import { refreshRuns } from './run-polling.ts';
-import { type State, state, update } from './state.ts';
+import { answerSignal, ask, Refusal, reasonOf, tokenKey } from './requests.ts';
+import { mayShow, type State, state, update } from './state.ts';
 
-const answerMsMax = 20_000;
 /** Milliseconds by which an answer may be overdue before the page says so. */
 const lateMs = 5_000;
 const pauseMsMax = 10_000;
+/** A list of runs looks at all of them, so a page pauses for ten times as long as it has read. */
+const pagePause = { usualMs: 1_000, factor: 10, msMax: 30_000 } as const;
 
 let reports: readonly NodeReport[] = [];
 let round = new AbortController();
 /** Wall time of the next round; undefined during one. */
 let dueMs: number | undefined;
+let pageRound = new AbortController();
+/** Wall times of the page's next reading, and of the start of the one that is under way. */
+let pageTimes: { readonly dueMs?: number; readonly startMs?: number } = {};
 
 export function startPolling(): void {
   setInterval(tick, 1_000);
@@ -43,6 +46,41 @@ function tick(): void {
   });
   // The clock may have been set back.
   if (dueMs !== undefined && (nowMs >= dueMs || dueMs - nowMs > pauseMsMax)) void refresh();
+  if (!document.hidden) tickPage(nowMs);
+}
+
+function tickPage(nowMs: number): void {
+  const { dueMs, startMs = nowMs } = pageTimes;
+  if (dueMs !== undefined && (nowMs >= dueMs || dueMs - nowMs > pagePause.msMax)) void readPage();
+  else if (nowMs - startMs > lateMs && state.reading.error === undefined)
+    notePageFailure('it is overdue');
+}
+
+/** Reads the page in sight now, instead of the reading that is under way. Never rejects. */
+export async function readPage(): Promise<void> {
+  pageRound.abort();
+  pageRound = new AbortController();
+  pageTimes = {};
+  const { page, cluster } = state;
+  if (!page?.read || !cluster?.partitions.length || !mayShow(page)) return;
+  const replaced = pageRound.signal;
+  const startMs = Date.now();
+  pageTimes = { startMs };
+  try {
+    const answer = await page.read(AbortSignal.any([replaced, answerSignal()]), cluster);
+    if (!replaced.aborted) update({ reading: { answer, answeredMs: Date.now() } });
+  } catch (error) {
+    if (!replaced.aborted) notePageFailure(reasonOf(error));
+  }
+  if (replaced.aborted) return;
+  const { usualMs, factor, msMax } = pagePause;
+  const workMs = state.reading.error === undefined ? Date.now() - startMs : 0;
+  const pauseMs = Math.min(msMax, Math.max(page.pauseMs ?? usualMs, factor * workMs));
+  pageTimes = { dueMs: Date.now() + pauseMs };
+}
+
+function notePageFailure(error: string): void {
+  update({ reading: { ...(!state.reading.isOutdated && state.reading), error } });
 }
 
 /** Every node works for an answer, in proportion to its partitions. */
@@ -56,7 +94,7 @@ export async function refresh(): Promise<void> {
   round = new AbortController();
   dueMs = undefined;
   const replaced = round.signal;
-  const signal = AbortSignal.any([replaced, AbortSignal.timeout(answerMsMax)]);
+  const signal = AbortSignal.any([replaced, answerSignal()]);
   try {
     const { access } = await ask<{ access: Access }>('access', { signal });
     const cluster = withKnownZones(await ask<ClusterOverview>('cluster', { signal }));
@@ -80,9 +118,8 @@ export async function refresh(): Promise<void> {
       staleReason: undefined,
       signIn: undefined,
     });
-    void refreshRecipes();
-    void refreshRuns();
-    if (state.why) await explain(state.why.query);
+    // A page is first read when the cluster and the token's rights are known.
+    if ((pageTimes.dueMs ?? pageTimes.startMs) === undefined) void readPage();
   } catch (error) {
     if (!replaced.aborted) noteFailure(error);
   }
@@ -107,6 +144,8 @@ function noteFailure(error: unknown): void {
 /** Forgets the token, and everything that the page has shown with it. */
 export function signOut(signIn: NonNullable<State['signIn']>): void {
   round.abort();
+  pageRound.abort();
+  pageTimes = {};
   state.task?.stop.abort();
   reports = [];
   sessionStorage.removeItem(tokenKey);
@@ -118,26 +157,8 @@ export function signOut(signIn: NonNullable<State['signIn']>): void {
     reports: [],
     events: [],
     scrollPx: 0,
-    recipes: undefined,
-    workflows: undefined,
-    runs: undefined,
-    why: undefined,
+    reading: {},
+    chosen: new Set(),
     task: undefined,
   });
-}
-
-/** Opens the panel of a partition. */
-export function askWhy(about: Readonly<Record<string, string>>): void {
-  const query = new URLSearchParams(about).toString();
-  update({ why: { query } });
-  void explain(query);
-}
-
-async function explain(query: string): Promise<void> {
-  const signal = AbortSignal.timeout(answerMsMax);
-  const why = await ask<Explanation>(`explain?${query}`, { signal }).then(
-    (explanation) => ({ query, explanation }),
-    (error: unknown) => ({ query, error: reasonOf(error) }),
-  );
-  if (state.why?.query === query) update({ why });
 }

@@ -1,41 +1,63 @@
 // The actions on queues, jobs and schedules. Their plans have no counts, which change all the time.
 
+import type { FoundItem } from '../recipes/jobs/finding.ts';
 import type { Drained } from '../recipes/queues/control.ts';
+import type { JobState } from '../recipes/queues/types.ts';
 import type { Action } from './actions.ts';
-import { callRecipe } from './recipe-polling.ts';
+import { hrefOf } from './address.ts';
+import type { Kind } from './item-actions.ts';
+import { ask } from './requests.ts';
 import { counted } from './words.ts';
-
-const jobActions = {
-  Retry: [
-    'queue.retry',
-    'The job goes to the end of the queue, with all its attempts.',
-    'is ready again',
-  ],
-  Remove: ['queue.remove', 'The job and its error are deleted for good.', 'is removed'],
-  Promote: [
-    'queue.promote',
-    'The job goes to the end of the queue now, without its delay.',
-    'is ready',
-  ],
-  Cancel: [
-    'queue.cancel',
-    'The job is deleted for good, unless a worker has it by now.',
-    'is cancelled',
-  ],
-} as const;
-
-export type JobVerb = keyof typeof jobActions;
 
 const endsWayBack = 'The first such change ends the way back to release 0.3.0.';
 
-export function changeJob(verb: JobVerb, name: string, id: number): Action {
-  const [kind, step, outcome] = jobActions[verb];
-  const steps = verb === 'Retry' || verb === 'Remove' ? [step] : [step, endsWayBack];
-  return actionOf({ title: `${verb} job ${id}`, verb: `${verb} the job` }, steps, async (signal) =>
-    (await callRecipe({ kind, name, id }, signal))
-      ? `Job ${id} ${outcome}.`
-      : `Nothing was changed: job ${id} is no longer where it was.`,
-  );
+/** Sends a call as `kommander/client` does, which suits every name, unlike a path. */
+export async function callRecipe<Result>(call: object, signal: AbortSignal): Promise<Result> {
+  return (await ask<{ result: Result }>('recipes', { body: { op: 'recipe', call }, signal }))
+    .result;
+}
+
+/** The jobs of one queue. */
+export function jobKind(name: string): Kind<FoundItem> {
+  const applying = (kind: string, state: JobState, other?: JobState) => ({
+    suits: (job: FoundItem) => job.state === state || job.state === other,
+    apply: ({ item: { id } }: FoundItem, signal: AbortSignal) =>
+      callRecipe<boolean>({ kind, name, id }, signal),
+  });
+  return {
+    noun: 'job',
+    keyOf: ({ item }) => String(item.id),
+    nameOf: ({ item }) => String(item.id),
+    hrefOf: ({ item }) => hrefOf(['queues', name, item.id]),
+    verbs: [
+      {
+        name: 'Retry',
+        participle: 'retried',
+        effects: ['A job goes to the end of the queue, with all its attempts.'],
+        ...applying('queue.retry', 'failed'),
+      },
+      {
+        name: 'Remove',
+        participle: 'removed',
+        effects: ['A job and its error are deleted for good.'],
+        isFinal: true,
+        ...applying('queue.remove', 'failed'),
+      },
+      {
+        name: 'Promote',
+        participle: 'promoted',
+        effects: ['A job goes to the end of the queue now, without its delay.', endsWayBack],
+        ...applying('queue.promote', 'delayed'),
+      },
+      {
+        name: 'Cancel',
+        participle: 'cancelled',
+        effects: ['A job is deleted for good, unless a worker has it by now.', endsWayBack],
+        isFinal: true,
+        ...applying('queue.cancel', 'ready', 'delayed'),
+      },
+    ],
+  };
 }
 
 export function pauseQueue(name: string, isPaused: boolean): Action {
@@ -86,7 +108,7 @@ export function removeSchedule(name: string): Action {
   );
 }
 
-export function actionOf(
+function actionOf(
   words: Omit<Action, 'plan'>,
   steps: readonly string[],
   run: (signal: AbortSignal) => Promise<string>,

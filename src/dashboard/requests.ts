@@ -5,12 +5,21 @@
 export class Refusal extends Error {
   readonly reason: unknown;
   readonly code: unknown;
+  readonly mayHaveCommitted: boolean;
 
-  constructor(message: string, reason: unknown, code?: unknown) {
+  constructor({ message, code, details, mayHaveCommitted = false }: ErrorJson) {
     super(message);
     this.code = code;
-    this.reason = reason;
+    this.reason = details?.reason;
+    this.mayHaveCommitted = mayHaveCommitted;
   }
+}
+
+interface ErrorJson {
+  readonly code?: string;
+  readonly message: string;
+  readonly mayHaveCommitted?: boolean;
+  readonly details?: { readonly reason?: unknown };
 }
 
 interface RequestOptions {
@@ -20,6 +29,13 @@ interface RequestOptions {
 }
 
 export const tokenKey = 'kommander-token';
+
+const answerMsMax = 20_000;
+
+/** Ends a request whose answer does not come. */
+export function answerSignal(): AbortSignal {
+  return AbortSignal.timeout(answerMsMax);
+}
 
 /** @throws Refusal, or what `fetch` throws */
 export async function send(path: string, { body, signal }: RequestOptions): Promise<Response> {
@@ -32,16 +48,13 @@ export async function send(path: string, { body, signal }: RequestOptions): Prom
   if (response.ok) return response;
   if (response.headers.get('content-type') !== 'application/json')
     throw new Error(`a proxy answered with status ${response.status}`);
-  const error = (await response.json()) as {
-    code?: string;
-    message?: string;
-    details?: { reason?: unknown };
-  };
-  throw new Refusal(
-    error.message ?? `status ${response.status}`,
-    error.details?.reason,
-    error.code,
-  );
+  const error = (await response.json()) as Partial<ErrorJson>;
+  throw new Refusal({ message: `status ${response.status}`, ...error });
+}
+
+/** For answers with values of the application, in which null must stay null. */
+export async function askValues<Json>(path: string, call: RequestOptions): Promise<Json> {
+  return (await (await send(path, call)).json()) as Json;
 }
 
 /** The JSON of an answer. What was undefined on the node, and sent as null, is undefined again. */

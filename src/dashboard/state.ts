@@ -1,16 +1,24 @@
 // Everything that the page shows. Views are functions of it; whoever changes it calls `update`.
 
 import type { Access } from '../http/token-lines.ts';
-import type { Explanation, NodeReport } from '../index.ts';
-import type { Action, Plan } from './actions.ts';
+import type { NodeReport } from '../index.ts';
+import type { Action, Outcome, Plan } from './actions.ts';
+import type { Address } from './address.ts';
 import type { ClusterEvent } from './events.ts';
 import type { Point } from './history.ts';
-import type { RecipesState } from './recipe-state.ts';
-import type { RunPanel, WorkflowsState } from './run-state.ts';
+import type { Page, Reading } from './page.ts';
 import type { Contact } from './verdict.ts';
 
 export interface State extends Contact {
   access?: Access;
+  address: Address;
+  /** That of `address`. */
+  page?: Page;
+  reading: Reading;
+  /** The page has yet to be drawn with its first answer. */
+  isArriving?: boolean;
+  /** The keys of the rows whose boxes are checked. */
+  chosen: ReadonlySet<string>;
   /** Set while the page asks for a token. */
   signIn?: 'no-token' | 'wrong-token' | 'keys-only' | undefined;
   points: readonly Point[];
@@ -19,25 +27,12 @@ export interface State extends Contact {
   events: readonly ClusterEvent[];
   /** The time that the user points at in the plots. */
   pointedMs?: number | undefined;
-  filter: string;
   /** The title of the column that orders the partitions. */
   order: string;
   scrollPx: number;
   /** The partition that the keyboard is on. */
   cursorId?: number | undefined;
-  recipes?: RecipesState | undefined;
-  workflows?: WorkflowsState | undefined;
-  runs?: RunPanel | undefined;
-  why?: Why | undefined;
   task?: Task | undefined;
-}
-
-/** The open panel of one partition. */
-export interface Why {
-  /** The query of the request to `/v1/explain`. */
-  readonly query: string;
-  readonly explanation?: Explanation;
-  readonly error?: string;
 }
 
 /** An action on its way through its dialog. */
@@ -49,6 +44,7 @@ export interface Task {
   readonly choice: string;
   readonly plan?: Plan;
   readonly message?: string | undefined;
+  readonly outcome?: Outcome;
 }
 
 const current: State = {
@@ -57,7 +53,9 @@ const current: State = {
   points: [],
   reports: [],
   events: [],
-  filter: '',
+  address: { path: [], query: {} },
+  reading: {},
+  chosen: new Set(),
   order: 'State',
   scrollPx: 0,
 };
@@ -66,6 +64,18 @@ export const state: Readonly<State> = current;
 export function update(changes: Partial<State>): void {
   Object.assign(current, changes);
   dispatchEvent(new Event('statechange'));
+}
+
+/** The time of the node that serves the page. The browser's clock may be far from it. */
+export function clusterMs(): number {
+  const { cluster, nowMs, answeredMs } = state;
+  const own = cluster?.nodes.find(({ nodeId }) => nodeId === cluster.nodeId)?.report;
+  return own === undefined ? nowMs : own.wallMs + nowMs - answeredMs;
+}
+
+/** Whether the token may read what the page shows. */
+export function mayShow(page: Page): boolean {
+  return state.access === 'full' || !page.needsFullAccess;
 }
 
 /** Whether actions are offered. The server decides whether they are permitted. */

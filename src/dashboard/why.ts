@@ -2,21 +2,26 @@
 // in `kommander explain`.
 
 import { html, nothing, type TemplateResult } from 'lit-html';
-import type { Finding, PartitionExplanation } from '../index.ts';
+import type { Explanation, Finding, PartitionExplanation } from '../index.ts';
 import { actionButton } from './action-dialog.ts';
 import { moveLeader, split } from './actions.ts';
+import { addressOf, hrefOf } from './address.ts';
+import { linkOf } from './links.ts';
+import { hrefWith, replaceAddress } from './navigation.ts';
 import { icon, nodeName, notice, prose, table } from './parts.ts';
-import { state, update, type Why } from './state.ts';
+import { state } from './state.ts';
 import { capitalized, sentence, size, whole } from './words.ts';
 
 /** Root causes come first; further findings are folded, so that the nodes stay in sight. */
 const unfoldedMax = 3;
 
-export function findingsView(findings: readonly Finding[]): TemplateResult {
+export function findingsView(findings: readonly Finding[]): TemplateResult | undefined {
+  if (findings.length === 0) return undefined;
+  const links = findings.map(linkView);
   const views = findings.map(
     ({ cause, severity, summary, evidence, nextStep }, at) => html`
       <details class=${severity} data-cause=${cause} ?open=${cause === 'quorum-lost' || (at < unfoldedMax && severity !== 'info')}>
-        <summary>${icon(severity)}<b>${capitalized(summary, state.cluster?.nodes)}</b><small class="wide">${cause}</small></summary>
+        <summary>${icon(severity)}<b>${capitalized(summary, state.cluster?.nodes)}</b><small class="wide">${cause}</small>${links[at]}</summary>
         <div class="reasons">
           <div><h4>Evidence</h4><ul>${evidence.map((line) => html`<li>${line}</li>`)}</ul></div>
           <div><h4>Next step</h4><p>${prose(nextStep)}</p></div>
@@ -26,20 +31,30 @@ export function findingsView(findings: readonly Finding[]): TemplateResult {
   return html`<div class="card findings">${views}</div>`;
 }
 
-export function whyDialog(): TemplateResult {
+/** A link to the page in sight, or to one that the token may not see, is left out. */
+function linkView(finding: Finding): TemplateResult | undefined {
+  const link = state.cluster && linkOf(finding, state.cluster);
+  if (link === undefined || (link.needsFullAccess && state.access !== 'full')) return undefined;
+  if (hrefOf(addressOf(link.href).path) === hrefOf(state.address.path)) return undefined;
+  return html`<a href=${link.href}>${link.text}</a>`;
+}
+
+/** It is open while the address names a partition or a key. */
+export function whyDialog(explanation: Explanation | undefined): TemplateResult {
+  const { partition, key } = state.address.query;
   return html`<dialog class="panel" aria-labelledby="why-title" closedby="any" @cancel=${close}>
-    ${state.why && panel(state.why)}
+    ${partition || key ? panel(explanation) : nothing}
   </dialog>`;
 }
 
 function close(): void {
-  update({ why: undefined });
+  replaceAddress(hrefWith({ partition: undefined, key: undefined, machine: undefined }));
 }
 
-function panel({ query, explanation, error }: Why): TemplateResult {
+function panel(explanation: Explanation | undefined): TemplateResult {
   const { partition, findings = [] } = explanation ?? {};
-  const key = new URLSearchParams(query).get('key');
-  const problem = state.staleReason ?? error;
+  const { key } = state.address.query;
+  const problem = state.staleReason ?? state.reading.error;
   return html`
     <header>
       <h2 id="why-title">Partition ${partition?.partitionId}</h2>
@@ -49,7 +64,7 @@ function panel({ query, explanation, error }: Why): TemplateResult {
     ${problem && notice('warning', `No current answer: ${problem}.`)}
     ${problem || explanation ? nothing : html`<p class="muted">Asking the nodes…</p>`}
     ${partition && answersView(partition)}
-    ${findings.length > 0 ? findingsView(findings) : nothing}
+    ${findingsView(findings)}
     ${partition && actionsView(partition)}`;
 }
 

@@ -3,11 +3,14 @@
 const exact = new Intl.NumberFormat('en');
 const rounded = new Intl.NumberFormat('en', { notation: 'compact' });
 const time = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' });
+const date = new Intl.DateTimeFormat('en-GB', { dateStyle: 'medium' });
 const runsMax = 8;
 
 export const whole = (value: number): string => exact.format(value);
 export const roughly = (value: number): string => rounded.format(value);
 export const timeOfDay = (wallMs: number): string => time.format(wallMs);
+export const dateAndTime = (wallMs: number): string =>
+  `${date.format(wallMs)}, ${timeOfDay(wallMs)}`;
 
 export function counted(count: number, one: string, many = `${one}s`): string {
   return `${whole(count)} ${count === 1 ? one : many}`;
@@ -19,6 +22,7 @@ export function size(bytes: number): string {
 }
 
 export function latency(ms: number): string {
+  if (ms < 1) return `${Number(ms.toPrecision(1))} ms`;
   return ms < 999.5 ? `${roughly(ms)} ms` : `${roughly(ms / 1_000)} s`;
 }
 
@@ -29,6 +33,11 @@ export function age(ms: number): string {
   return seconds < 172_800
     ? `${Math.floor(seconds / 3_600)} h`
     : `${Math.floor(seconds / 86_400)} days`;
+}
+
+/** As `age`, but exact for what has taken less than a minute. */
+export function duration(ms: number): string {
+  return ms < 60_000 ? latency(Math.max(0, ms)) : age(ms);
 }
 
 type Nodes = readonly { readonly nodeId: string }[];

@@ -14,11 +14,12 @@ import { durableEngines } from '../../src/wal/durable.ts';
 import { singleServer } from '../server/in-process.ts';
 import { eventually } from '../server/support.ts';
 import { openBrowser, skipWithoutBrowser } from '../support/browser.ts';
-import { root } from '../support/pages.ts';
 import { freePorts } from '../support/ports.ts';
 import {
   Cluster,
   desktop,
+  follow,
+  manualPicture,
   phone,
   picture,
   pictureDirectory,
@@ -39,6 +40,13 @@ const node = () => cluster.server('a').node;
 const dialog = (): Locator => page.getByRole('dialog').last();
 const card = (nodeId: string): Locator => page.getByRole('article', { name: `Node ${nodeId}` });
 const actionCount = (): Promise<number> => page.getByRole('button', { name: '…' }).count();
+
+/** Goes to a page by its link in the bar, which a finding may have marked. */
+async function open(section: string): Promise<void> {
+  const bar = page.getByRole('navigation', { name: 'Sections' });
+  await follow(bar, new RegExp(`^${section}`));
+  await bar.locator('[aria-current]', { hasText: section }).waitFor();
+}
 
 async function enter(label: string, text: string): Promise<void> {
   await page.getByLabel(label).fill(text);
@@ -64,7 +72,7 @@ suite('the dashboard', { skip: skipWithoutBrowser, timeout: 600_000 }, () => {
   beforeEach(async (t) => {
     watchPage(t as TestContext, page);
     for (const _ of await page.getByRole('dialog').all()) await press(dialog(), 'Close');
-    for (const filter of await page.getByLabel('Filter').all()) await filter.clear();
+    if ((await page.getByLabel('Token').count()) === 0) await page.evaluate('location.hash = ""');
   });
 
   test('shows nothing without a token, and no action with a read-only one', async () => {
@@ -75,28 +83,27 @@ suite('the dashboard', { skip: skipWithoutBrowser, timeout: 600_000 }, () => {
     await shows(page, 'for keys alone');
     await enter('Token', tokens.readOnly);
     await shows(page, 'Read-only');
+    await open('Partitions');
     await enter('Filter', '1');
     await shows(dialog(), 'Who leads?');
     assert.equal(await actionCount(), 0);
     await page.keyboard.press('Escape');
     await press(page, 'Sign out');
     assert.equal(await page.evaluate('sessionStorage.length + localStorage.length'), 0);
-    assert.equal(await card('a').count(), 0);
+    assert.equal(await page.getByRole('grid').count(), 0);
     await enter('Token', tokens.full);
+    await open('Backup');
     await shows(page, 'Back up…');
+    await shows(page, 'There is no continuous backup');
   });
 
-  test('shows nodes, leaders and the rate of writes, light or dark', async () => {
+  test('shows nodes and the rate of writes, light or dark', async () => {
     await shows(page, '3 of 3 nodes report. 5 of 5 partitions have a leader.');
     await shows(card('b'), /Leads\s+\d of 5\s+Disk free\s+[\d.]+ .iB/);
     await shows(card('b'), /(Heap|Memory) [\d.]+ .iB of [\d.]+ .iB\s+\d+ % full/);
-    await eventually('writes and the leader are shown', async () => {
+    await eventually('writes are shown', async () => {
       await Promise.all([cluster.useKey('k'), pause(300)]);
-      const leader = await page.locator('#row-2 .name').textContent();
-      return (
-        leader === node().leaderOf(2) &&
-        Number(await page.locator('figure dd').first().textContent()) > 0
-      );
+      return Number(await page.locator('figure dd').first().textContent()) > 0;
     });
     await shows(page.locator('.axis'), /^\d\d:\d\d:\d[05]$/);
     await shows(
@@ -122,6 +129,7 @@ suite('the dashboard', { skip: skipWithoutBrowser, timeout: 600_000 }, () => {
 
   test('moves a leader only after its plan, and not if the plan has changed', async () => {
     const [to = '', other = ''] = ['a', 'b', 'c'].filter((id) => id !== node().leaderOf(2));
+    await open('Partitions');
     await page.getByRole('grid').press('/');
     await page.keyboard.type('2\n');
     await shows(dialog(), 'What keeps the log?');
@@ -137,9 +145,11 @@ suite('the dashboard', { skip: skipWithoutBrowser, timeout: 600_000 }, () => {
     await press(dialog(), 'Move the leader');
     await shows(dialog(), `Node ${to} leads partition 2.`);
     assert.equal(node().leaderOf(2), to);
+    await shows(page.locator('#row-0 .name').first(), to);
   });
 
   test('finds the partition of a key, and splits it after its plan', async () => {
+    await open('Partitions');
     await enter('Filter', 'orders/7&8');
     await press(page, 'Split…');
     await shows(dialog(), `hashes of partition ${node().partitionOf('orders/7&8')}.`);
@@ -151,6 +161,7 @@ suite('the dashboard', { skip: skipWithoutBrowser, timeout: 600_000 }, () => {
   });
 
   test('saves a backup that tar unpacks and a node restores', async () => {
+    await open('Backup');
     await press(page, 'Back up…');
     await picture(page, 'backup');
     const [download] = await Promise.all([
@@ -197,7 +208,10 @@ suite('the dashboard', { skip: skipWithoutBrowser, timeout: 600_000 }, () => {
     await shows(page.locator('[data-cause=node-down]'), 'Next step');
     await shows(page.getByRole('group', { name: 'Zone west' }), /0 of 1 up/);
     await shows(card('d'), 'No contact');
+    await open('Partitions');
     await shows(page.getByRole('grid'), 'voter failing');
+    await shows(page.locator('.verdict'), 'Writes work');
+    await follow(page, 'Why?');
     await shows(page.locator('.verdict.warning'), 'Writes work; one more failure stops them');
     await shows(page.getByRole('group', { name: 'Zone north' }), 'Its loss stops 5 partitions');
     await shows(page.getByRole('list', { name: 'Recent events' }), 'Node d is down');
@@ -205,9 +219,7 @@ suite('the dashboard', { skip: skipWithoutBrowser, timeout: 600_000 }, () => {
       await pause(6_000);
       await page.locator('h1').click();
       await picture(page, 'down');
-      const file = path.join(root, 'docs/images/dashboard.png');
-      await page.screenshot({ path: file, fullPage: true });
-      execFileSync('pngquant', ['--force', '--nofs', '--ext=.png', file]);
+      await manualPicture(page, 'dashboard');
     }
     await press(card('d'), 'Remove…');
     await shows(dialog(), 'd leaves');
@@ -243,6 +255,8 @@ suite('the dashboard', { skip: skipWithoutBrowser, timeout: 600_000 }, () => {
     await shows(page.locator('[data-cause] code'), markup);
     await page.setViewportSize(phone);
     assert.equal(await page.evaluate('document.documentElement.scrollWidth'), phone.width);
+    await open('Partitions');
+    assert.equal(await page.evaluate('document.documentElement.scrollWidth'), phone.width);
     await page.setViewportSize(desktop);
     await enter('Filter', `key ${markup}`);
     await shows(dialog(), markup);
@@ -274,6 +288,7 @@ suite('the dashboard', { skip: skipWithoutBrowser, timeout: 600_000 }, () => {
     await shows(page.locator('[data-cause=replicas-differ]'), keyPath);
     assert.equal(await page.locator('[onerror]').count(), 0);
     await picture(page, 'states');
+    await open('Partitions');
     await press(page, 'Size');
     const cells = (column: number): Promise<string[]> =>
       page.locator(`[role=gridcell]:nth-child(${column})`).allInnerTexts();
@@ -304,6 +319,7 @@ suite('the dashboard', { skip: skipWithoutBrowser, timeout: 600_000 }, () => {
       lagEntries: partitionId === 4_242 ? 1_234 : 0,
     }));
     await pretend(t, { ...real, partitions, findings: [] });
+    await open('Partitions');
     await shows(page.locator('#row-0'), '7777');
     await picture(page, 'many');
     await press(page, 'critical 1 no leader');
@@ -325,7 +341,7 @@ suite('the dashboard', { skip: skipWithoutBrowser, timeout: 600_000 }, () => {
     await shows(page.locator('[aria-selected=true]'), '9999');
     await page.evaluate('list.scrollTop = list.scrollHeight / 2');
     await shows(page.getByRole('grid'), '5005');
-    assert.equal(await page.getByRole('row').count(), 37);
+    assert.equal(await page.getByRole('row').count(), 39);
     await press(page, 'Lag');
     await shows(page.locator('#row-0'), '4242');
     await page.getByLabel('Filter').fill('b');
@@ -354,6 +370,7 @@ suite('the dashboard', { skip: skipWithoutBrowser, timeout: 600_000 }, () => {
     await page.locator('[data-cause=quorum-lost]', { hasText: 'kommander recover' }).waitFor();
     await shows(page.locator('.critical h1'), 'The quorum is lost');
     await picture(page, 'quorum');
+    await open('Partitions');
     await page.locator('#row-1').click();
     await dialog().locator('[data-cause=quorum-lost]').waitFor();
     await picture(page, 'quorum-partition');
@@ -387,6 +404,7 @@ suite('the dashboard', { skip: skipWithoutBrowser, timeout: 600_000 }, () => {
     assert.equal(answer.status(), 403);
     await page.goto(url);
     await shows(page, '5 of 5 partitions');
+    await open('Backup');
     await press(page, 'Back up…');
     await press(dialog(), 'Back up');
     await shows(dialog(), 'The backup is complete');

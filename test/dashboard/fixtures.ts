@@ -2,6 +2,7 @@
 // error, and pictures.
 
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
@@ -12,6 +13,7 @@ import { must } from '../../src/base/assert.ts';
 import { readServeOptions } from '../../src/server/options/serve.ts';
 import { openServer, type Server } from '../../src/server/serve/serve.ts';
 import { eventually, isReady } from '../server/support.ts';
+import { root } from '../support/pages.ts';
 import { freePorts } from '../support/ports.ts';
 
 export const tokens = {
@@ -20,9 +22,9 @@ export const tokens = {
   keys: 'the-token-of-a-service',
 };
 const zones: Readonly<Record<string, string>> = { b: 'north', c: 'south', d: 'west' };
-export const desktop = { width: 1_280, height: 900 };
-export const phone = { width: 375, height: 760 };
-/** If set, the tests write pictures of all views there, and that of the README. */
+export const desktop = { width: 1_300, height: 900 };
+export const phone = { width: 400, height: 760 };
+/** If set, the tests write pictures of all views there, and those of the manual. */
 export const pictureDirectory = process.env.DASHBOARD_PICTURES;
 
 export class Cluster {
@@ -110,6 +112,19 @@ export function shows(within: Page | Locator, text: string | RegExp): Promise<vo
 /** By the keyboard, so that every action is shown to work without a pointer. */
 export function press(within: Page | Locator, name: string): Promise<void> {
   return within.getByRole('button', { name, exact: true, disabled: false }).press('Enter');
+}
+
+/** By the keyboard too. */
+export async function follow(within: Page | Locator, name: string | RegExp): Promise<void> {
+  await within.getByRole('link', { name, exact: true }).first().press('Enter');
+}
+
+/** Puts the page into the manual. */
+export async function manualPicture(page: Page, name: string): Promise<void> {
+  if (pictureDirectory === undefined) return;
+  const file = path.join(root, `docs/images/${name}.png`);
+  await page.screenshot({ path: file, fullPage: true });
+  execFileSync('pngquant', ['--force', '--nofs', '--ext=.png', file]);
 }
 
 export async function picture(page: Page, name: string): Promise<void> {

@@ -6,7 +6,6 @@ const ofReplicatedState =
 /** Files that may keep a WeakMap or WeakSet for the whole module. */
 export const weakTableExceptions: Readonly<Record<string, string>> = {
   'src/base/on-abort.ts': "shares one listener among all waits on a user's signal",
-  'src/dashboard/recipe-polling.ts': 'is a page, whose module is the one owner there is',
   'src/recipes/jobs/ages.ts': ofReplicatedState,
   'src/recipes/maps/history.ts': ofReplicatedState,
   'src/recipes/node/health.ts': ofReplicatedState,

@@ -26,7 +26,6 @@ import {
   shardOf,
   type Turn,
 } from './state.ts';
-import { type TimelineQuestion, timelineOf } from './timeline.ts';
 import { firstVersion } from './v1/machine.ts';
 import { publishedOf } from './views.ts';
 import { answer, due, reply } from './waits.ts';
@@ -110,13 +109,7 @@ const machine = defineMachine({
     recovered: command({ key: ({ key }: Recovered) => key }, inShard(recovered)),
     confirmPlace: command(byRun, inShard(confirmPlace)),
   },
-  queries: {
-    ...queries,
-    published: query(inputs.published, ofRun(publishedOf)),
-    timeline: query(byName, (state: State, question: TimelineQuestion) =>
-      ofRun((run, shard) => timelineOf(run, shard, question))(state, question),
-    ),
-  },
+  queries: { ...queries, published: query(inputs.published, ofRun(publishedOf)) },
 });
 
 type Inferred = typeof machine;

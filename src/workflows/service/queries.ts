@@ -6,6 +6,7 @@ import { recalledId } from './ids.ts';
 import { inputs, listing } from './inputs.ts';
 import { runAt } from './shard-runs.ts';
 import { type AnyShard, keyOf, type Run, type RunName, type Shards, shardOf } from './state.ts';
+import { type TimelineQuestion, timelineOf } from './timeline.ts';
 import {
   added,
   type Backlog,
@@ -48,6 +49,11 @@ export const queries = {
   inspect: query(
     inputs.named,
     ofRun((run, shard) => markBuffers(detailsOf(run, shard))),
+  ),
+  timeline: query(
+    { key: (name: RunName) => shardOf(keyOf(name)) },
+    (state: Shards, question: TimelineQuestion) =>
+      viewOf(state, keyOf(question), (run, shard) => timelineOf(run, shard, question)),
   ),
   script: query(
     inputs.named,

@@ -1,0 +1,123 @@
+// The actions on runs, jobs, messages and events: on one, on those that are chosen, or on all of a
+// list. A `Kind` says what differs between them, and everything else is here.
+
+import type { Action, Outcome } from './actions.ts';
+import { type Account, type Batch, runBatch } from './batch.ts';
+import { answerSignal } from './requests.ts';
+import { state, update } from './state.ts';
+import { counted, sentence, whole } from './words.ts';
+
+export interface Kind<Item> {
+  /** Such as `run`. */
+  readonly noun: string;
+  /** Unique within a list. */
+  readonly keyOf: (item: Item) => string;
+  readonly nameOf: (item: Item) => string;
+  readonly hrefOf?: (item: Item) => string;
+  readonly verbs: readonly Verb<Item>[];
+}
+
+export interface Verb<Item> {
+  /** Such as `Retry`, and `retried`. */
+  readonly name: string;
+  readonly participle: string;
+  readonly effects: readonly string[];
+  /** It cannot be taken back, so its name has to be typed for a whole list. */
+  readonly isFinal?: boolean;
+  readonly suits: (item: Item) => boolean;
+  /** @returns whether it has changed anything @throws Refusal */
+  readonly apply: (item: Item, signal: AbortSignal) => Promise<boolean>;
+}
+
+/** All items of a list, also those beyond its page. */
+export interface Whole<Item> {
+  /** Such as `failed runs of checkout`. */
+  readonly text: string;
+  /** Undefined if only some are known. */
+  readonly count: number | undefined;
+  /** Gives no item twice, also if it fails again meanwhile. */
+  readonly groups: () => AsyncIterable<readonly Item[]>;
+}
+
+/** The items that an account names in each of its parts. */
+const namedMax = 100;
+
+export function actionOn<Item>(kind: Kind<Item>, verb: Verb<Item>, items: readonly Item[]): Action {
+  const [first, second] = items;
+  const isOne = first !== undefined && second === undefined;
+  const object = isOne ? `the ${kind.noun}` : counted(items.length, kind.noun);
+  return batchAction(kind, verb, {
+    title: `${verb.name} ${object}${isOne ? ` “${kind.nameOf(first)}”` : ''}`,
+    verb: `${verb.name} ${object}`,
+    count: items.length,
+    groups: () => [items],
+  });
+}
+
+export function actionOnAll<Item>(kind: Kind<Item>, verb: Verb<Item>, all: Whole<Item>): Action {
+  const { text, count, groups } = all;
+  return batchAction(kind, verb, {
+    title: `${verb.name} all ${count === undefined ? '' : `${whole(count)} `}${text}`,
+    verb: `${verb.name} all`,
+    ...(verb.isFinal && { typed: verb.name.toLowerCase() }),
+    count,
+    groups,
+  });
+}
+
+interface Scope<Item> extends Omit<Action, 'plan'> {
+  readonly count: number | undefined;
+  readonly groups: () => Batch<Item>['groups'];
+}
+
+function batchAction<Item>(kind: Kind<Item>, verb: Verb<Item>, scope: Scope<Item>): Action {
+  const { count, groups, ...words } = scope;
+  async function run(signal: AbortSignal, onProgress: (text: string) => void): Promise<Outcome> {
+    let shownMs = 0;
+    const account = await runBatch({
+      groups: groups(),
+      apply: (item) => verb.apply(item, answerSignal()),
+      signal,
+      onProgress(account) {
+        // To draw the page for each item would take longer than the requests do.
+        if (shownMs === state.nowMs) return;
+        shownMs = state.nowMs;
+        const total = count === undefined ? '' : ` of ${whole(count)}`;
+        onProgress(`${whole(triedCount(account))}${total}… Keep this page open.`);
+      },
+    });
+    update({ chosen: new Set() });
+    return outcomeOf(kind, verb, account);
+  }
+  return { ...words, plan: () => Promise.resolve({ steps: verb.effects, run }) };
+}
+
+function triedCount({ doneCount, unchanged, refused, unsure }: Account<unknown>): number {
+  return doneCount + unchanged.length + refused.length + unsure.length;
+}
+
+function outcomeOf<Item>(kind: Kind<Item>, verb: Verb<Item>, account: Account<Item>): Outcome {
+  const { doneCount, unchanged, refused, unsure, stopReason } = account;
+  const were = (count: number): string => counted(count, `${kind.noun} was`, `${kind.noun}s were`);
+  const part = (title: string, entries: readonly { item: Item; reason?: string }[]) => ({
+    title,
+    count: entries.length,
+    entries: entries.slice(0, namedMax).map(({ item, reason }) => ({
+      name: kind.nameOf(item),
+      href: kind.hrefOf?.(item),
+      reason,
+    })),
+  });
+  const bare = (items: readonly Item[]): { item: Item }[] => items.map((item) => ({ item }));
+  const parts = [
+    part(`${were(refused.length)} refused`, refused),
+    part(`${counted(unsure.length, kind.noun)} may have been ${verb.participle}`, bare(unsure)),
+    part(`${were(unchanged.length)} gone or in another state by then`, bare(unchanged)),
+  ].filter(({ count }) => count > 0);
+  const stop = stopReason === undefined ? '' : ` No others were tried. ${sentence(stopReason)}`;
+  return {
+    tone: parts.length === 0 && stopReason === undefined ? 'good' : 'warning',
+    message: `${doneCount === 0 ? `No ${kind.noun} was` : were(doneCount)} ${verb.participle}.${stop}`,
+    parts,
+  };
+}

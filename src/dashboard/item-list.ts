@@ -1,0 +1,78 @@
+// The list of runs, jobs, messages or events: check boxes, the actions on the chosen ones or on
+// all, and the way to further pages.
+
+import { html, nothing, type TemplateResult } from 'lit-html';
+import { actionButton } from './action-dialog.ts';
+import { actionOn, actionOnAll, type Kind, type Whole } from './item-actions.ts';
+import { type Column, listTable } from './list-table.ts';
+import { canAct, state, update } from './state.ts';
+import { capitalized, whole } from './words.ts';
+
+export interface ItemList<Item> {
+  readonly kind: Kind<Item>;
+  readonly columns: readonly Column<Item>[];
+  readonly items: readonly Item[];
+  /** Absent if the items are not all in one state. */
+  readonly all?: Whole<Item> | undefined;
+  /** What stands in place of an empty list. */
+  readonly none: string;
+  readonly footer?: unknown;
+}
+
+export function itemList<Item>(list: ItemList<Item>): TemplateResult {
+  const { kind, columns, items, none, footer } = list;
+  const label = `${capitalized(kind.noun)}s`;
+  const choosable = canAct() ? items.filter((item) => kind.verbs.some((it) => it.suits(item))) : [];
+  const choice = choosable.length > 0 ? choiceOf(kind, choosable) : undefined;
+  return html`<div class="card" ?inert=${state.reading.isOutdated}>
+      ${choice && barView(list)}
+      ${items.length > 0 ? listTable({ label, columns, items, keyOf: kind.keyOf, choice }) : html`<p class="none">${none}</p>`}
+    </div>
+    ${footer}`;
+}
+
+/** The buttons on the page of one item. */
+export function itemButtons<Item>(kind: Kind<Item>, item: Item): unknown {
+  return kind.verbs
+    .filter((verb) => verb.suits(item))
+    .map((verb) => actionButton(verb.name, actionOn(kind, verb, [item])));
+}
+
+function barView<Item>({ kind, items, all }: ItemList<Item>): TemplateResult {
+  // An item that has left the page is no longer chosen, since nobody sees it.
+  const chosen = items.filter((item) => state.chosen.has(kind.keyOf(item)));
+  const buttons = kind.verbs.map((verb) => {
+    if (chosen.length === 0)
+      return all && items.every(verb.suits)
+        ? actionButton(`${verb.name} all`, actionOnAll(kind, verb, all))
+        : nothing;
+    const own = chosen.filter(verb.suits);
+    const label = `${verb.name} ${whole(own.length)}`;
+    return own.length > 0 ? actionButton(label, actionOn(kind, verb, own)) : nothing;
+  });
+  const idle = all?.count === undefined ? 'None selected' : `${whole(all.count)} in all`;
+  return html`<header class="bar">
+    <span class="spacer muted" aria-live="polite">${chosen.length > 0 ? `${whole(chosen.length)} selected` : idle}</span>
+    ${buttons}
+  </header>`;
+}
+
+function choiceOf<Item>(
+  { keyOf, nameOf }: Kind<Item>,
+  choosable: readonly Item[],
+): { all: unknown; one: (item: Item) => unknown } {
+  const box = (label: string, own: readonly Item[]): TemplateResult => {
+    const keys = own.map(keyOf);
+    const count = keys.filter((key) => state.chosen.has(key)).length;
+    const toggle = (): void => {
+      const others = [...state.chosen].filter((key) => !keys.includes(key));
+      update({ chosen: new Set(count === keys.length ? others : [...others, ...keys]) });
+    };
+    return html`<label><input type="checkbox" aria-label=${label} .checked=${count === keys.length}
+      .indeterminate=${count > 0 && count < keys.length} @change=${toggle} /></label>`;
+  };
+  return {
+    all: box('Select all on this page', choosable),
+    one: (item) => (choosable.includes(item) ? box(`Select ${nameOf(item)}`, [item]) : nothing),
+  };
+}

@@ -1,0 +1,65 @@
+// The table of all lists. On a narrow page each row becomes a block, whose cells carry their titles
+// and leave out what is empty.
+
+import { html, nothing, type TemplateResult } from 'lit-html';
+import { repeat } from 'lit-html/directives/repeat.js';
+import type { Tone } from './verdict.ts';
+import { whole } from './words.ts';
+
+export interface Column<Item> {
+  readonly title: string;
+  /** Undefined for an empty cell. */
+  readonly cell: (item: Item) => unknown;
+  /**
+   * A `name` heads its row. A `state` needs no title on a phone, `text` takes the room that is left
+   * and is cut after two lines, and `buttons` stand at the end.
+   */
+  readonly look?: 'name' | 'state' | 'number' | 'text' | 'buttons';
+}
+
+export interface List<Item> {
+  readonly label: string;
+  readonly columns: readonly Column<Item>[];
+  readonly items: readonly Item[];
+  /** A row keeps its elements, and so the focus, while others come and go. */
+  readonly keyOf: (item: Item) => string;
+  /** A first column of check boxes. */
+  readonly choice?: { readonly all: unknown; readonly one: (item: Item) => unknown } | undefined;
+}
+
+export function listTable<Item>(list: List<Item>): TemplateResult {
+  const { label, items, keyOf, choice } = list;
+  const cells = new Map(items.map((item) => [item, list.columns.map(({ cell }) => cell(item))]));
+  const isUsed = ({ look }: Column<Item>, at: number): boolean =>
+    look === 'number' || [...cells.values()].some((own) => own[at] !== undefined);
+  const columns = [...list.columns.entries()].filter(([at, column]) => isUsed(column, at));
+  const titles = columns.map(
+    ([, { title, look = '' }]) => html`<th scope="col" class="is-${look}">${title}</th>`,
+  );
+  const row = (item: Item): TemplateResult => html`<tr>
+    ${choice ? html`<td class="choice">${choice.one(item)}</td>` : nothing}
+    ${columns.map(([at, column]) => cellView(column, cells.get(item)?.[at]))}
+  </tr>`;
+  return html`<table class="rows ${choice ? 'choosable' : ''}" aria-label=${label}>
+    <thead><tr>${choice ? html`<td class="choice">${choice.all}</td>` : nothing}${titles}</tr></thead>
+    <tbody>${repeat(items, keyOf, row)}</tbody>
+  </table>`;
+}
+
+/** A zero is an empty cell, so that the counts which matter stand out. */
+export function countCell(
+  count: number,
+  { href, tone }: { readonly href?: string | undefined; readonly tone?: Tone | undefined } = {},
+): TemplateResult | undefined {
+  if (count === 0) return undefined;
+  const look = tone ? `marked ${tone}` : '';
+  return href === undefined
+    ? html`<span class=${look}>${whole(count)}</span>`
+    : html`<a class=${look} href=${href}>${whole(count)}</a>`;
+}
+
+function cellView<Item>({ title, look }: Column<Item>, content: unknown): TemplateResult {
+  if (look === 'name') return html`<th scope="row" class="is-name"><div>${content}</div></th>`;
+  const classes = `is-${look ?? 'plain'} ${content === undefined ? 'blank' : ''}`;
+  return html`<td class=${classes} data-title=${title}><div>${content}</div></td>`;
+}

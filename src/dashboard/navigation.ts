@@ -1,0 +1,38 @@
+// Moves between the addresses of the pages, and keeps what a browser keeps for whole documents: the
+// place to which each entry of the history was scrolled, and a focus that begins at the heading.
+
+import { hrefOf, type Query } from './address.ts';
+import { state } from './state.ts';
+
+/** The present address with some parameters changed. */
+export function hrefWith(changes: Query): string {
+  return hrefOf(state.address.path, { ...state.address.query, ...changes });
+}
+
+export function go(href: string): void {
+  location.hash = href;
+}
+
+/** For what changes with each key that is typed, and so deserves no entry in the history. */
+export function replaceAddress(href: string): void {
+  history.replaceState(history.state, '', href);
+  dispatchEvent(new Event('hashchange'));
+}
+
+export function keepScrollPlaces(): void {
+  history.scrollRestoration = 'manual';
+  // The page is short until it has been read, and the browser scrolls up by itself then.
+  const note = (): void => {
+    if (!state.isArriving) history.replaceState({ scrollY }, '');
+  };
+  addEventListener('scrollend', note);
+  addEventListener('click', note, { capture: true });
+}
+
+/** Called once, when a page has been drawn with its answer. */
+export function arrive(): void {
+  const { scrollY = 0 } = (history.state ?? {}) as { readonly scrollY?: number };
+  scrollTo(0, scrollY);
+  if (document.activeElement?.closest('main, dialog')) return;
+  document.querySelector<HTMLElement>('main h1')?.focus({ preventScroll: true });
+}

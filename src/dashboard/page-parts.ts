@@ -1,0 +1,107 @@
+// The pieces that pages are made of: the heading, tabs, search, facts, values, and the way through
+// a long list.
+
+import { html, nothing, type TemplateResult } from 'lit-html';
+import { go } from './navigation.ts';
+import { icon } from './parts.ts';
+import { clusterMs, state } from './state.ts';
+import type { Tone } from './verdict.ts';
+import { age, dateAndTime, whole } from './words.ts';
+
+interface Heading {
+  readonly title: string;
+  /** The pages above this one, as their titles and addresses. */
+  readonly above?: readonly (readonly [string, string])[];
+  readonly badge?: unknown;
+  readonly tools?: unknown;
+}
+
+export function heading({ title, above = [], badge, tools }: Heading): TemplateResult {
+  const trail = above.map(([text, href]) => html`<a href=${href}>${text}</a>`);
+  return html`<div class="heading">
+    ${trail.length > 0 ? html`<nav aria-label="Pages above">${trail}</nav>` : nothing}
+    <h1 tabindex="-1">${title}</h1>${badge}
+    <div class="tools">${tools}</div>
+  </div>`;
+}
+
+export function condition(tone: Tone, text: string): TemplateResult {
+  return html`<span class="condition ${tone}">${icon(tone)}<span>${text}</span></span>`;
+}
+
+/** Stands in place of a page's content. */
+export function blank(title: string, text: unknown): TemplateResult {
+  return html`<div class="card none"><h2>${title}</h2><p>${text}</p></div>`;
+}
+
+/** Stands in place of an answer. The frame of the page tells of a failure. */
+export function waiting(): TemplateResult | undefined {
+  return state.reading.error ? undefined : html`<p class="card none">Asking the cluster…</p>`;
+}
+
+export interface Tab {
+  readonly text: string;
+  readonly href: string;
+  readonly isCurrent: boolean;
+  readonly count?: number | undefined;
+  /** Of a count above zero. */
+  readonly tone?: Tone | undefined;
+}
+
+export function tabs(label: string, all: readonly Tab[]): TemplateResult {
+  const links = all.map(
+    ({ text, href, isCurrent, count, tone }) =>
+      html`<a href=${href} aria-current=${isCurrent ? 'true' : nothing}>${text} <small class=${count && tone ? `marked ${tone}` : ''}>${count === undefined ? '' : whole(count)}</small></a>`,
+  );
+  return html`<nav class="tabs" aria-label=${label}>${links}</nav>`;
+}
+
+export function search(label: string, hrefFor: (text: string) => string, text = ''): unknown {
+  const submit = (event: Event): void => {
+    event.preventDefault();
+    go(hrefFor((document.getElementById('filter') as HTMLInputElement).value));
+  };
+  return html`<form role="search" @submit=${submit}>
+    <input id="filter" type="search" maxlength="256" autocapitalize="off" aria-label=${label} placeholder=${label} .value=${text} />
+    <button>Find</button>
+  </form>`;
+}
+
+/** Links without an address are left out, and so is all if none has one. */
+export function pager(text: string, links: Readonly<Record<string, string | false>>): unknown {
+  const given = Object.entries(links);
+  if (given.every(([, href]) => href === false)) return nothing;
+  // The next page is read from its top.
+  const rewind = ({ currentTarget }: Event): void =>
+    (currentTarget as Element).closest('section')?.scrollIntoView();
+  const views = given.map(
+    ([label, href]) =>
+      html`<a class="button" href=${href || nothing} @click=${href ? rewind : nothing}>${label}</a>`,
+  );
+  return html`<nav class="pager" aria-label="Pages of the list"><small class="spacer">${text}</small>${views}</nav>`;
+}
+
+/** Facts that are undefined are left out. */
+export function facts(all: Readonly<Record<string, unknown>>): TemplateResult {
+  const views = Object.entries(all).map(([title, fact]) =>
+    fact === undefined ? nothing : html`<div><dt>${title}</dt><dd>${fact}</dd></div>`,
+  );
+  return html`<dl class="card facts">${views}</dl>`;
+}
+
+/** Such as `5 min ago` or `in 2 h`, by the cluster's clock. */
+export function when(timeMs: number): TemplateResult {
+  const aheadMs = timeMs - clusterMs();
+  const text = aheadMs > 1_000 ? `in ${age(aheadMs)}` : `${age(-aheadMs)} ago`;
+  return html`<time title=${dateAndTime(timeMs)}>${text}</time>`;
+}
+
+/** A text as it is, such as an error with its stack. */
+export function textBlock(title: string, text: string | undefined, tone?: Tone): unknown {
+  if (text === undefined) return nothing;
+  return html`<div class="block ${tone ?? ''}" role="group" aria-label=${title}><h3>${title}</h3><pre tabindex="0">${text}</pre></div>`;
+}
+
+export function valueBlock(title: string, value: unknown): unknown {
+  return textBlock(title, JSON.stringify(value, undefined, 2));
+}

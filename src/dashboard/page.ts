@@ -1,0 +1,31 @@
+// What a page is: what it reads from the node, and how it shows that. `pages/routes.ts` makes one
+// for each address, and only the page in sight is read.
+
+import type { ClusterOverview } from '../index.ts';
+
+export const sections = ['services', 'workflows', 'queues', 'partitions', 'backup'] as const;
+export type Section = (typeof sections)[number];
+
+export interface Page<Answer = unknown> {
+  /** Of the browser's tab. */
+  readonly title: string;
+  /** It shows data of the application, which a read-only token may not read. */
+  readonly needsFullAccess?: boolean;
+  /** The least time between two readings, if not the usual one. */
+  readonly pauseMs?: number;
+  /** Absent if the overview of the cluster has all that the page shows. */
+  read?(signal: AbortSignal, cluster: ClusterOverview): Promise<Answer>;
+  /** @param answer undefined until the first reading has succeeded */
+  view(answer: Answer | undefined, cluster: ClusterOverview): unknown;
+}
+
+/** What the page in sight has read. */
+export interface Reading {
+  readonly answer?: unknown;
+  /** Wall time of `answer`. */
+  readonly answeredMs?: number;
+  /** Why the last reading has failed. */
+  readonly error?: string;
+  /** `answer` is for other parameters of this page, and keeps its place until the next comes. */
+  readonly isOutdated?: boolean;
+}

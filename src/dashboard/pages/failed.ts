@@ -1,0 +1,200 @@
+// The pages of what has failed in a service: its messages, and the events of one consumer. The
+// node lists only the oldest of them, and the later ones move up as these are settled.
+
+import { html, type TemplateResult } from 'lit-html';
+import type { FailedMessage } from '../../index.ts';
+import { countIn, hrefOf, type Query } from '../address.ts';
+import type { Kind, Verb } from '../item-actions.ts';
+import { itemList } from '../item-list.ts';
+import type { Column } from '../list-table.ts';
+import { hrefWith } from '../navigation.ts';
+import type { Page } from '../page.ts';
+import { heading, pager, valueBlock, waiting, when } from '../page-parts.ts';
+import { answerSignal, askValues } from '../requests.ts';
+import { clusterMs } from '../state.ts';
+
+interface Failed {
+  readonly id: string;
+  readonly failedAtMs: number;
+}
+
+interface FailedEvent extends Failed {
+  readonly attempt: number;
+  readonly error: string;
+  readonly event?: { readonly name: string; readonly key: string; readonly data: unknown };
+  readonly refused?: { readonly command: string; readonly key: string; readonly input: unknown };
+}
+
+interface Source<Item> {
+  readonly noun: 'message' | 'event';
+  readonly title: string;
+  /** What every request names. */
+  readonly place: { readonly service: string; readonly consumer?: string };
+  readonly retryEffect: string;
+  readonly nameOf: (item: Item) => string;
+  readonly columns: readonly Column<Item>[];
+}
+
+/** One page of the list. */
+interface Listed<Item> {
+  readonly from: number;
+  readonly items: readonly Item[];
+  readonly hasMore: boolean;
+}
+
+const limits = { shownMax: 20, listedMax: 1_000 } as const;
+
+export function failedMessagesPage(service: string, query: Query): Page<Listed<FailedMessage>> {
+  return failedPage<FailedMessage>(query, {
+    noun: 'message',
+    title: 'Failed messages',
+    place: { service },
+    retryEffect: 'The command of a message runs again. If it fails again, it returns to this list.',
+    nameOf: ({ command, key }) => `${command} ${key}`.trim(),
+    columns: [
+      { title: 'Command', look: 'name', cell: ({ command }) => command },
+      { title: 'Key', cell: ({ key }) => key || undefined },
+      { title: 'From', cell: ({ from }) => html`${from.service} <small>${from.key}</small>` },
+      {
+        title: 'Input',
+        look: 'text',
+        cell: ({ input }) =>
+          input === undefined
+            ? undefined
+            : html`<samp>${JSON.stringify(input).slice(0, 300)}</samp>`,
+      },
+      {
+        title: 'Refusal',
+        look: 'text',
+        cell: ({ id, refusal, input }) =>
+          folded(refusal.code, { Input: input, Details: refusal.details, Id: id }),
+      },
+    ],
+  });
+}
+
+export function failedEventsPage(
+  service: string,
+  consumer: string,
+  query: Query,
+): Page<Listed<FailedEvent>> {
+  const titleOf = ({ event, refused }: FailedEvent): string =>
+    event?.name ?? `refused ${refused?.command}`;
+  const keyOf = ({ event, refused }: FailedEvent): string => (event ?? refused)?.key ?? '';
+  return failedPage<FailedEvent>(query, {
+    noun: 'event',
+    title: `Failed events of ${consumer}`,
+    place: { service, consumer },
+    retryEffect:
+      'The consumer gets an event again, with all attempts, after the events that its key has by now.',
+    nameOf: (item) => `${titleOf(item)} ${keyOf(item)}`.trim(),
+    columns: [
+      { title: 'Event', look: 'name', cell: titleOf },
+      { title: 'Key', cell: (item) => keyOf(item) || undefined },
+      {
+        title: 'Error',
+        look: 'text',
+        cell: ({ id, error, event, refused }) =>
+          folded(error, { Data: event?.data, Input: refused?.input, Id: id }),
+      },
+      { title: 'Attempts', look: 'number', cell: ({ attempt }) => attempt },
+    ],
+  });
+}
+
+function failedPage<Item extends Failed>(query: Query, source: Source<Item>): Page<Listed<Item>> {
+  const { noun, title, place } = source;
+  const { service, consumer } = place;
+  const kind = kindOf(source);
+  const columns: Column<Item>[] = [
+    ...source.columns,
+    { title: 'Failed', look: 'number', cell: ({ failedAtMs }) => when(failedAtMs) },
+  ];
+  return {
+    title,
+    needsFullAccess: true,
+    async read(signal) {
+      const from = Math.min(countIn(query.from), limits.listedMax - limits.shownMax);
+      const end = from + limits.shownMax;
+      const oldest = await oldestOf(source, Math.min(end + 1, limits.listedMax), signal);
+      return { from, items: oldest.slice(from, end), hasMore: oldest.length > end };
+    },
+    view(listed, { services }) {
+      const own = services?.find(({ machine }) => machine === service);
+      const above = [
+        ['Services', hrefOf(['services'])],
+        ...(own ? [[service, hrefOf(['services', service])] as const] : []),
+      ] as const;
+      if (listed === undefined) return html`${heading({ title, above })}${waiting()}`;
+      const { from, items, hasMore } = listed;
+      const count = own?.consumers.find(({ name }) => name === consumer)?.failedCount;
+      const all = { text: `failed ${noun}s`, count, groups: () => groupsOf(source) };
+      const turned = (to: number): string => hrefWith({ from: to > 0 ? String(to) : '' });
+      const footer = pager('The oldest come first, and up to 1,000 are listed.', {
+        First: from > 0 && turned(0),
+        Previous: from > 0 && turned(from - limits.shownMax),
+        Next: hasMore && turned(from + items.length),
+      });
+      const none = `${consumer === undefined ? service : `A consumer named “${consumer}”`} has no ${from > 0 ? 'further ' : ''}failed ${noun}s.`;
+      return html`${heading({ title, above })}<section>${itemList({ kind, columns, items, all, none, footer })}</section>`;
+    },
+  };
+}
+
+function kindOf<Item extends Failed>(source: Source<Item>): Kind<Item> {
+  const { noun, place, nameOf, retryEffect } = source;
+  const settling = (route: string): Pick<Verb<Item>, 'suits' | 'apply'> => ({
+    suits: () => true,
+    async apply({ id }, signal) {
+      const body = { ...place, id };
+      return (await askValues<{ found: boolean }>(`${noun}s/${route}`, { body, signal })).found;
+    },
+  });
+  return {
+    noun,
+    nameOf,
+    keyOf: ({ id }) => id,
+    verbs: [
+      { name: 'Retry', participle: 'retried', effects: [retryEffect], ...settling('retry') },
+      {
+        name: 'Remove',
+        participle: 'removed',
+        effects: [`The ${noun} is deleted for good, and nothing will act on it.`],
+        isFinal: true,
+        ...settling('remove'),
+      },
+    ],
+  };
+}
+
+async function oldestOf<Item>(
+  { noun, place }: Source<Item>,
+  limit: number,
+  signal: AbortSignal,
+): Promise<readonly Item[]> {
+  const body = { ...place, limit };
+  const lists = await askValues<Record<string, Item[]>>(`${noun}s/failed`, { body, signal });
+  return lists[`${noun}s`] ?? [];
+}
+
+/** What fails from now on is left alone, or the retries of a broken command would never end. */
+async function* groupsOf<Item extends Failed>(source: Source<Item>): AsyncGenerator<Item[]> {
+  const seen = new Set<string>();
+  const startMs = clusterMs();
+  let items = await oldestOf(source, limits.listedMax, answerSignal());
+  // The clock of a partition's leader may be ahead.
+  const untilMs = Math.max(startMs, ...items.map(({ failedAtMs }) => failedAtMs));
+  while (items.length > 0) {
+    for (const { id } of items) seen.add(id);
+    yield [...items];
+    const listed = await oldestOf(source, limits.listedMax, answerSignal());
+    items = listed.filter(({ id, failedAtMs }) => !seen.has(id) && failedAtMs <= untilMs);
+  }
+}
+
+function folded(text: string, values: Readonly<Record<string, unknown>>): TemplateResult {
+  return html`<details>
+    <summary>${text}</summary>
+    ${Object.entries(values).map(([title, value]) => valueBlock(title, value))}
+  </details>`;
+}

@@ -1,0 +1,145 @@
+// The page of one queue: its jobs by state, in their order.
+
+import { html, type TemplateResult } from 'lit-html';
+import type { FoundItem } from '../../recipes/jobs/finding.ts';
+import type { JobState } from '../../recipes/queues/types.ts';
+import type { Overview } from '../../recipes/watching/overview.ts';
+import { actionButton } from '../action-dialog.ts';
+import { countIn, hrefOf, type Query } from '../address.ts';
+import { itemList } from '../item-list.ts';
+import { type Column, countCell } from '../list-table.ts';
+import { hrefWith } from '../navigation.ts';
+import type { Page } from '../page.ts';
+import { blank, heading, pager, search, tabs, waiting, when } from '../page-parts.ts';
+import { callRecipe, drainQueue, jobKind, pauseQueue } from '../recipe-actions.ts';
+import { answerSignal, ask } from '../requests.ts';
+import { state } from '../state.ts';
+import { capitalized, whole } from '../words.ts';
+import { jobStates, queueCondition } from './queue-list.ts';
+
+type QueueStatus = Overview['queues']['first'][number];
+
+interface Jobs {
+  readonly queue: QueueStatus;
+  readonly shown: JobState;
+  readonly offset: number;
+  readonly jobs: readonly FoundItem[];
+}
+
+/** The last two are those of the node. */
+const limits = { shownMax: 20, valueLengthMax: 300, listedMax: 1_000, offsetMax: 100_000 } as const;
+
+export function queuePage(name: string, query: Query): Page<Jobs | 'absent'> {
+  const above = [['Queues', hrefOf(['queues'])]] as const;
+  return {
+    title: name,
+    needsFullAccess: true,
+    async read(signal) {
+      const queue = await statusOf(name, signal);
+      if (queue === undefined) return 'absent';
+      // A list that is emptied by a retry must not give way to another under the user's hands.
+      const earlier = (state.reading.answer as Partial<Jobs> | undefined)?.shown;
+      const shown =
+        jobStates.find((each) => each === query.state) ??
+        earlier ??
+        jobStates.find((each) => queue[each] > 0) ??
+        'ready';
+      const offset = Math.min(countIn(query.from), limits.offsetMax);
+      const call = { kind: 'queue.jobs', name, state: shown, offset, limit: limits.shownMax };
+      return { queue, shown, offset, jobs: await callRecipe(call, signal) };
+    },
+    view(answer) {
+      if (typeof answer !== 'object')
+        return html`${heading({ title: name, above })}${answer ? blank('There is no such queue, or it is empty', 'A queue is kept while it has jobs or is paused.') : waiting()}`;
+      const { queue } = answer;
+      const tools = html`${search('Id or unique id', (id) => hrefOf(['queues', name, id]))}
+        ${actionButton(queue.isPaused ? 'Resume' : 'Pause', pauseQueue(name, !queue.isPaused))}
+        ${actionButton('Drain', drainQueue(name))}`;
+      return html`${heading({ title: name, above, badge: queueCondition(queue), tools })}${jobsView(answer)}`;
+    },
+  };
+}
+
+/** The overview may be filled by queues in trouble whose names begin with this one. */
+async function statusOf(name: string, signal: AbortSignal): Promise<QueueStatus | undefined> {
+  const prefix = new URLSearchParams({ prefix: name });
+  const { first, count } = (await ask<Overview>(`recipes?${prefix}`, { signal })).queues;
+  const own = first.find((each) => each.name === name);
+  if (own !== undefined || count === first.length) return own;
+  const { queues } = await ask<{ queues: QueueStatus[] }>(`queues?${prefix}&limit=1`, { signal });
+  return queues.find((each) => each.name === name);
+}
+
+function jobsView({ queue, shown, offset, jobs: items }: Jobs): TemplateResult {
+  const { name } = queue;
+  const count = queue[shown];
+  const end = offset + items.length;
+  const turned = (to: number): string => hrefWith({ state: shown, from: to > 0 ? String(to) : '' });
+  const choices = jobStates.map((each) => ({
+    text: capitalized(each),
+    href: hrefWith({ state: each, from: '' }),
+    isCurrent: each === shown,
+    count: queue[each],
+    tone: each === 'failed' ? ('warning' as const) : undefined,
+  }));
+  // Ready jobs move while they are listed. Draining the queue is what removes all of them.
+  const isStill = shown === 'failed' || shown === 'delayed';
+  const groups = (): AsyncIterable<FoundItem[]> => groupsOf(name, shown);
+  return html`<section>
+    ${tabs('State', choices)}
+    ${itemList({
+      kind: jobKind(name),
+      columns: columnsOf(name),
+      items,
+      all: isStill ? { text: `${shown} jobs of “${name}”`, count, groups } : undefined,
+      none: `No ${offset > 0 ? 'further ' : ''}job is ${shown}.`,
+      footer: pager(
+        items.length > 0 ? `${whole(offset + 1)}–${whole(end)} of ${whole(count)}` : '',
+        {
+          First: offset > 0 && turned(0),
+          Previous: offset > 0 && turned(offset - limits.shownMax),
+          Next: items.length > 0 && end < Math.min(count, limits.offsetMax) && turned(end),
+        },
+      ),
+    })}
+  </section>`;
+}
+
+/** All are listed before any is changed, because a change moves the positions of the others. */
+async function* groupsOf(name: string, shown: JobState): AsyncGenerator<FoundItem[]> {
+  const jobs = new Map<number, FoundItem>();
+  let offset = 0;
+  while (offset < limits.offsetMax) {
+    const call = { kind: 'queue.jobs', name, state: shown, offset, limit: limits.listedMax };
+    const found = await callRecipe<FoundItem[]>(call, answerSignal());
+    if (found.length === 0) break;
+    for (const { item } of found) jobs.set(item.id, { state: shown, item: { ...item, json: '' } });
+    offset += found.length;
+  }
+  yield [...jobs.values()];
+  if (offset >= limits.offsetMax)
+    throw new Error(
+      `one action takes about ${whole(limits.offsetMax)} jobs; repeat it for the rest`,
+    );
+}
+
+function columnsOf(name: string): Column<FoundItem>[] {
+  return [
+    {
+      title: 'Job',
+      look: 'name',
+      cell: ({ item }) => html`<a href=${hrefOf(['queues', name, item.id])}>${item.id}</a>`,
+    },
+    { title: 'Unique id', cell: ({ item }) => item.uniqueId },
+    {
+      title: 'Value',
+      look: 'text',
+      cell: ({ item }) => html`<samp>${item.json.slice(0, limits.valueLengthMax)}</samp>`,
+    },
+    { title: 'Error', look: 'text', cell: ({ error }) => error?.split('\n')[0] },
+    { title: 'Worker', cell: ({ owner }) => owner },
+    { title: 'Attempts', look: 'number', cell: ({ item }) => countCell(item.attempt) },
+    { title: 'Due', cell: ({ dueMs }) => dueMs && when(dueMs) },
+    { title: 'Failed', cell: ({ failedAtMs }) => failedAtMs && when(failedAtMs) },
+  ];
+}

@@ -1,0 +1,202 @@
+// The page of the workflows, or of one: their counts, and their runs by status, newest first.
+
+import { html, nothing, type TemplateResult } from 'lit-html';
+import type { ClusterOverview } from '../../index.ts';
+import type { RunCounts, RunStatus, RunSummary } from '../../workflows/index.ts';
+import { hrefOf, type Query } from '../address.ts';
+import { sum } from '../history.ts';
+import { itemList } from '../item-list.ts';
+import { type Column, countCell, listTable } from '../list-table.ts';
+import { hrefWith } from '../navigation.ts';
+import type { Page } from '../page.ts';
+import { blank, condition, heading, pager, search, tabs, waiting, when } from '../page-parts.ts';
+import { answerSignal } from '../requests.ts';
+import {
+  callWorkflows,
+  hasEnded,
+  runHref,
+  runKind,
+  runStatuses,
+  runTones,
+} from '../run-actions.ts';
+import { capitalized, duration } from '../words.ts';
+
+interface Question {
+  readonly workflow: string | undefined;
+  readonly status: RunStatus | undefined;
+  readonly unsettled: true | undefined;
+  readonly before: string | undefined;
+  /** Runs with this id are shown in place of the list. */
+  readonly id: string | undefined;
+}
+
+interface Answer {
+  readonly counts: readonly RunCounts[];
+  readonly runs: readonly RunSummary[];
+  readonly hasOlder: boolean;
+}
+
+const limits = { shownMax: 20, listedMax: 1_000, workflowsMax: 200 } as const;
+
+export function runsPage(workflow: string | undefined, query: Query): Page<Answer> {
+  const question: Question = {
+    workflow,
+    status: runStatuses.find((each) => each === query.status),
+    unsettled: query.status === 'unsettled' || undefined,
+    before: query.before || undefined,
+    id: query.id || undefined,
+  };
+  const title = workflow ?? 'Workflows';
+  const above = workflow === undefined ? [] : [['Workflows', hrefOf(['workflows'])] as const];
+  const hrefFor = (id: string): string =>
+    workflow && id ? runHref({ workflow, id }) : hrefWith({ id, before: '', status: '' });
+  return {
+    title,
+    needsFullAccess: true,
+    read: (signal, cluster) => answerTo(question, cluster, signal),
+    view: (answer, cluster) =>
+      html`${heading({ title, above, tools: search('Id of a run', hrefFor, question.id) })}
+        ${answer ? answerView(question, answer, cluster) : waiting()}`,
+  };
+}
+
+export function runCondition({ status, isStopping, isUnsettled }: RunSummary): TemplateResult {
+  const words = [status, isStopping && 'undoing', isUnsettled && 'unsettled'];
+  return condition(isUnsettled ? 'warning' : runTones[status], words.filter(Boolean).join(', '));
+}
+
+function hasWorkflows({ services = [] }: ClusterOverview): boolean {
+  return services.some(({ machine }) => machine === 'workflows');
+}
+
+async function answerTo(
+  { id, ...listing }: Question,
+  cluster: ClusterOverview,
+  signal: AbortSignal,
+): Promise<Answer> {
+  const all = hasWorkflows(cluster) ? await callWorkflows<RunCounts[]>('counts', {}, signal) : [];
+  const counts = (all ?? []).filter(({ workflow }) => workflow === (listing.workflow ?? workflow));
+  if (counts.length === 0) return { counts, runs: [], hasOlder: false };
+  if (id !== undefined) {
+    const found = counts
+      .slice(0, limits.workflowsMax)
+      .map(({ workflow }) => callWorkflows<RunSummary>('timeline', { workflow, id }, signal));
+    return { counts, runs: (await Promise.all(found)).flatMap((it) => it ?? []), hasOlder: false };
+  }
+  const limit = limits.shownMax + 1;
+  const runs = (await callWorkflows<RunSummary[]>('list', { ...listing, limit }, signal)) ?? [];
+  return { counts, runs: runs.slice(0, limits.shownMax), hasOlder: runs.length === limit };
+}
+
+/** The cursors descend, so a run that fails again does not come again. */
+async function* groupsOf({ workflow, status }: Question): AsyncGenerator<RunSummary[]> {
+  const limit = limits.listedMax;
+  let runs: RunSummary[] = [];
+  do {
+    const listing = { workflow, status, limit, before: runs.at(-1)?.cursor };
+    runs = (await callWorkflows<RunSummary[]>('list', listing, answerSignal())) ?? [];
+    yield runs;
+  } while (runs.length === limit);
+}
+
+function answerView(question: Question, answer: Answer, cluster: ClusterOverview): unknown {
+  const { workflow, id } = question;
+  if (!hasWorkflows(cluster))
+    return blank('This node has no workflows', 'It has no service that is named workflows.');
+  if (answer.counts.length === 0)
+    return workflow === undefined
+      ? blank('No run is kept', 'A workflow appears here with its first run.')
+      : blank('There is no such workflow', 'No run of a workflow with this name is kept.');
+  const hasCounts = workflow === undefined && id === undefined;
+  return html`${hasCounts ? countsView(answer.counts) : nothing}
+    <section>
+      ${hasCounts ? html`<header><h2>Runs</h2></header>` : nothing}
+      ${tabsView(question, answer)}${runsView(question, answer)}
+    </section>`;
+}
+
+function toneOf(status: RunStatus): 'warning' | undefined {
+  return runTones[status] === 'warning' ? 'warning' : undefined;
+}
+
+function countsView(counts: readonly RunCounts[]): TemplateResult {
+  const columns: Column<RunCounts>[] = [
+    {
+      title: 'Workflow',
+      look: 'name',
+      cell: ({ workflow }) => html`<a href=${hrefOf(['workflows', workflow])}>${workflow}</a>`,
+    },
+    ...runStatuses.map(
+      (status): Column<RunCounts> => ({
+        title: capitalized(status),
+        look: 'number',
+        cell: (each) =>
+          countCell(each[status], {
+            href: hrefOf(['workflows', each.workflow], { status }),
+            tone: toneOf(status),
+          }),
+      }),
+    ),
+  ];
+  const isTroubled = ({ failed, stuck }: RunCounts): number => Number(failed + stuck > 0);
+  const items = counts.toSorted((one, other) => isTroubled(other) - isTroubled(one));
+  return html`<div class="card scrolling">${listTable({ label: 'Workflows', columns, items, keyOf: (it) => it.workflow })}</div>`;
+}
+
+function countOf({ counts }: Answer, statuses: readonly RunStatus[]): number {
+  return sum(counts.flatMap((each) => statuses.map((status) => each[status])));
+}
+
+function tabsView(question: Question, answer: Answer): TemplateResult {
+  const current = question.id ?? (question.unsettled ? 'unsettled' : (question.status ?? ''));
+  const tab = (status: string) => ({
+    text: capitalized(status || 'all'),
+    href: hrefWith({ status, before: '', id: '' }),
+    isCurrent: question.id === undefined && status === current,
+  });
+  return tabs('Status', [
+    { ...tab(''), count: countOf(answer, runStatuses) },
+    ...runStatuses.map((it) => ({ ...tab(it), count: countOf(answer, [it]), tone: toneOf(it) })),
+    tab('unsettled'),
+  ]);
+}
+
+function runsView(question: Question, answer: Answer): TemplateResult {
+  const { workflow, status, unsettled, before, id } = question;
+  const { runs: items, hasOlder } = answer;
+  const columns: Column<RunSummary>[] = [
+    { title: 'Run', look: 'name', cell: (run) => html`<a href=${runHref(run)}>${run.id}</a>` },
+    { title: 'Workflow', cell: (run) => (workflow === undefined ? run.workflow : undefined) },
+    { title: 'Status', look: 'state', cell: runCondition },
+    {
+      title: 'Error or wait',
+      look: 'text',
+      cell: ({ error, waitsFor }) => error ?? (waitsFor && `at “${waitsFor}”`),
+    },
+    { title: 'Started', look: 'number', cell: ({ startedAtMs }) => when(startedAtMs) },
+    {
+      title: 'Took',
+      look: 'number',
+      cell: (run) => (hasEnded(run) ? duration(run.sinceMs - run.startedAtMs) : undefined),
+    },
+  ];
+  const all = status && {
+    text: `${status} runs${workflow === undefined ? '' : ` of ${workflow}`}`,
+    count: countOf(answer, [status]),
+    groups: () => groupsOf(question),
+  };
+  const state = unsettled ? 'unsettled' : (status ?? 'kept');
+  return itemList({
+    kind: runKind,
+    columns,
+    items,
+    all: id === undefined ? all : undefined,
+    none: id
+      ? `No run with the id “${id}” is kept.`
+      : `No ${before ? 'older ' : ''}run is ${state}.`,
+    footer: pager('The newest come first.', {
+      Newest: before !== undefined && hrefWith({ before: '' }),
+      Older: hasOlder && hrefWith({ before: items.at(-1)?.cursor }),
+    }),
+  });
+}

@@ -1,0 +1,95 @@
+// The page of one run: how it stands, why it has failed, what remains of it, its timeline and its
+// values.
+
+import { html, nothing, type TemplateResult } from 'lit-html';
+import type { RemainingEffect } from '../../workflows/index.ts';
+import type { Timeline } from '../../workflows/service/timeline.ts';
+import { actionButton } from '../action-dialog.ts';
+import { countIn, hrefOf, type Query } from '../address.ts';
+import { itemButtons } from '../item-list.ts';
+import { type Column, listTable } from '../list-table.ts';
+import type { Page } from '../page.ts';
+import { blank, facts, heading, textBlock, valueBlock, waiting, when } from '../page-parts.ts';
+import { notice } from '../parts.ts';
+import { callWorkflows, forceRetry, hasEnded, runHref, runKind } from '../run-actions.ts';
+import { clusterMs } from '../state.ts';
+import { dateAndTime, duration, whole } from '../words.ts';
+import { runCondition } from './run-list.ts';
+import { problemLines, timelineView } from './timeline.ts';
+
+const reasons: Readonly<Record<RemainingEffect['reason'], string>> = {
+  'no-undo': 'It has taken effect, and has no undo.',
+  'not-undone': 'It has taken effect, and its undo has failed or has not run.',
+  unknown: 'It may have taken effect. Ask the other system.',
+};
+
+export function runPage(
+  name: Pick<Timeline, 'workflow' | 'id'>,
+  query: Query,
+): Page<{ readonly run: Timeline | undefined }> {
+  const { workflow, id: title } = name;
+  const question = {
+    ...name,
+    from: countIn(query.from),
+    isNarrowed: query.steps === 'notable',
+    opened: query.step,
+  };
+  const above = [
+    ['Workflows', hrefOf(['workflows'])],
+    [workflow, hrefOf(['workflows', workflow])],
+  ] as const;
+  return {
+    title,
+    needsFullAccess: true,
+    read: async (signal) => ({ run: await callWorkflows<Timeline>('timeline', question, signal) }),
+    view(answer) {
+      const { run } = answer ?? {};
+      if (run !== undefined)
+        return html`${heading({ title, above, badge: runCondition(run), tools: buttonsOf(run) })}${runView(run)}`;
+      const reason = `No run of ${workflow} with this id is kept. It was never started, or was removed, or has ended and made room for later ones.`;
+      return html`${heading({ title, above })}${answer ? blank('There is no such run', reason) : waiting()}`;
+    },
+  };
+}
+
+function buttonsOf(run: Timeline): unknown {
+  if (run.obstacle === undefined) return itemButtons(runKind, run);
+  const verbs = runKind.verbs.filter(({ name }) => name !== 'Retry');
+  return html`${actionButton('Retry by force', forceRetry(run, run.obstacle))}${itemButtons({ ...runKind, verbs }, run)}`;
+}
+
+function runView(run: Timeline): TemplateResult {
+  const { startedAtMs, sinceMs, parent, error, problem, obstacle, unreadSignals } = run;
+  const isOver = hasEnded(run);
+  const lines = [error, ...(problem ? problemLines(problem) : [])].filter(Boolean);
+  return html`${facts({
+    Started: html`${when(startedAtMs)} <small>${dateAndTime(startedAtMs)}</small>`,
+    Ended: isOver ? when(sinceMs) : undefined,
+    [isOver ? 'Took' : 'So far']: duration((isOver ? sinceMs : clusterMs()) - startedAtMs),
+    'Waits for': run.waitsFor,
+    Parent:
+      parent && html`<a href=${runHref(parent)}>${parent.id}</a> <small>${parent.workflow}</small>`,
+  })}
+    ${textBlock('Error', lines.join('\n') || undefined, 'warning')}
+    ${obstacle && notice('info', `A retry is unsafe: ${obstacle}.`)}
+    ${run.remaining.length > 0 ? remainingView(run) : nothing}
+    ${timelineView(run)}
+    <div class="blocks">
+      ${valueBlock('Input', run.input)}${valueBlock('Progress', run.progress)}${valueBlock('Result', run.result)}
+      ${textBlock('Unread signals', unreadSignals.join('\n') || undefined)}
+    </div>`;
+}
+
+function remainingView({ remaining: items, remainingCount }: Timeline): TemplateResult {
+  const columns: Column<RemainingEffect>[] = [
+    { title: 'Step', look: 'name', cell: ({ name }) => name ?? 'a step that had just begun' },
+    { title: 'Target', cell: ({ target }) => target },
+    { title: 'Why', look: 'text', cell: ({ reason }) => reasons[reason] },
+  ];
+  const keyOf = (item: RemainingEffect): string => String(items.indexOf(item));
+  const count = remainingCount > items.length ? `the first ${items.length} of ` : '';
+  return html`<section>
+    <header><h2>What remains <small>${count}${whole(remainingCount)}</small></h2></header>
+    <div class="card scrolling">${listTable({ label: 'What remains', columns, items, keyOf })}</div>
+  </section>`;
+}

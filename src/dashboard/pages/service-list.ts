@@ -1,0 +1,70 @@
+// The page of all services, a row for each.
+
+import { html } from 'lit-html';
+import type { ClusterOverview, ServiceOverview } from '../../index.ts';
+import { hrefOf } from '../address.ts';
+import { callRows } from '../calls.ts';
+import { sum } from '../history.ts';
+import { findingsOf, worstOf } from '../links.ts';
+import { type Column, countCell, listTable } from '../list-table.ts';
+import type { Page } from '../page.ts';
+import { blank, condition, heading } from '../page-parts.ts';
+import { state } from '../state.ts';
+import { roughly, size, whole } from '../words.ts';
+
+export const servicesPage: Page = {
+  title: 'Services',
+  view(_, cluster) {
+    const { services: items = [] } = cluster;
+    const columns = columnsOf(cluster);
+    return html`${heading({ title: 'Services' })}
+      ${
+        items.length === 0
+          ? blank('This node has no services', 'They are those of its option machines.')
+          : html`<div class="card">${listTable({ label: 'Services', columns, items, keyOf: ({ machine }) => machine })}</div>`
+      }`;
+  },
+};
+
+export function serviceCondition(cluster: ClusterOverview, service: ServiceOverview): unknown {
+  const { machine, unreportedCount, progress } = service;
+  const problems = [
+    ...findingsOf(cluster, 'services', machine),
+    ...(machine === 'workflows' ? findingsOf(cluster, 'workflows') : []),
+  ].filter(({ severity }) => severity !== 'info');
+  const tone = worstOf(problems);
+  const causes = new Set(problems.map(({ cause }) => cause.replaceAll('-', ' ')));
+  if (tone) return condition(tone, [...causes].join(', '));
+  const own = cluster.partitions.filter((each) => each.machine === machine);
+  if (own.some(({ leader }) => leader === undefined))
+    return condition('warning', 'no known leader');
+  if (unreportedCount > 0) return condition('unknown', 'not all reported');
+  return progress?.running.length ? condition('info', 'migrating') : condition('good', 'in order');
+}
+
+function columnsOf(cluster: ClusterOverview): Column<ServiceOverview>[] {
+  const calls = Map.groupBy(callRows(state.reports, cluster), ({ machine }) => machine);
+  const total = ({ machine }: ServiceOverview, field: 'count' | 'perSecond' | 'bug'): number =>
+    sum((calls.get(machine) ?? []).map((row) => row[field] ?? 0));
+  const look = 'number';
+  return [
+    {
+      title: 'Service',
+      look: 'name',
+      cell: ({ machine }) => html`<a href=${hrefOf(['services', machine])}>${machine}</a>`,
+    },
+    { title: 'State', look: 'state', cell: (service) => serviceCondition(cluster, service) },
+    { title: 'Version', look, cell: ({ versions }) => versions.join(' → ') || undefined },
+    { title: 'Partitions', look, cell: ({ partitionCount }) => whole(partitionCount) },
+    { title: 'Size', look, cell: ({ stateBytes }) => size(stateBytes) },
+    { title: 'Calls', look, cell: (service) => countCell(total(service, 'count')) },
+    {
+      title: 'Per second',
+      look,
+      cell: (each) =>
+        total(each, 'perSecond') > 0 ? roughly(total(each, 'perSecond')) : undefined,
+    },
+    { title: 'Bugs', look, cell: (each) => countCell(total(each, 'bug'), { tone: 'critical' }) },
+    { title: 'Timers', look, cell: ({ timers }) => countCell(timers.count) },
+  ];
+}

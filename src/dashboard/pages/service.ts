@@ -1,0 +1,132 @@
+// The page of one service: its findings, version, size and timers, its consumers, and its calls.
+
+import { html, nothing, type TemplateResult } from 'lit-html';
+import type { ClusterOverview, ServiceOverview } from '../../index.ts';
+import { hrefOf } from '../address.ts';
+import { type CallRow, callRows } from '../calls.ts';
+import { findingsOf } from '../links.ts';
+import { type Column, countCell, listTable } from '../list-table.ts';
+import type { Page } from '../page.ts';
+import { blank, condition, facts, heading } from '../page-parts.ts';
+import { notice } from '../parts.ts';
+import { state } from '../state.ts';
+import { findingsView } from '../why.ts';
+import { age, counted, latency, roughly, size, whole } from '../words.ts';
+import { serviceCondition } from './service-list.ts';
+
+/** The nodes look at their timers about once a second, so a shorter delay means nothing. */
+const lateMs = 5_000;
+
+const troubles = {
+  stuck: ['warning', 'falls behind'],
+  blocking: ['critical', 'blocks commands'],
+  overtaken: ['critical', 'has lost events'],
+} as const;
+
+const above = [['Services', hrefOf(['services'])]] as const;
+
+export function servicePage(title: string): Page {
+  return {
+    title,
+    view(_, cluster) {
+      const service = cluster.services?.find(({ machine }) => machine === title);
+      if (service !== undefined) return serviceView(cluster, service);
+      return html`${heading({ title, above })}${blank('There is no such service', `Node ${cluster.nodeId} has none of this name in its option machines.`)}`;
+    },
+  };
+}
+
+function serviceView(cluster: ClusterOverview, service: ServiceOverview): TemplateResult {
+  const { machine, versions, partitionCount, unreportedCount, stateBytes, consumers } = service;
+  const gap = `Size, timers and consumers lack ${counted(unreportedCount, 'partition')} without a report.`;
+  const tools =
+    state.access === 'full'
+      ? html`<a class="button" href=${hrefOf(['services', machine, 'messages'])}>Failed messages</a>`
+      : nothing;
+  const calls = callRows(state.reports, cluster).filter((row) => row.machine === machine);
+  return html`${heading({ title: machine, above, badge: serviceCondition(cluster, service), tools })}
+    ${service.progress?.running.map((each) => migrationView(each, service))}
+    ${unreportedCount > 0 ? notice('warning', gap) : nothing}
+    ${facts({
+      Version: versions.join(' → ') || '–',
+      Size: size(stateBytes),
+      Partitions: html`<a href=${hrefOf(['partitions'], { filter: machine })}>${whole(partitionCount)}</a>`,
+      Timers: timersView(service.timers),
+    })}
+    ${findingsView([...findingsOf(cluster, 'services', machine), ...(machine === 'workflows' ? findingsOf(cluster, 'workflows') : [])])}
+    ${consumers.length > 0 ? consumersView(service) : nothing}
+    ${callsView(calls)}`;
+}
+
+type Running = NonNullable<ServiceOverview['progress']>['running'][number];
+
+function migrationView(running: Running, { progress }: ServiceOverview): TemplateResult {
+  const { nodeId, partitionId, version, stage, elapsedMs, step } = running;
+  const what = `partition ${partitionId} to version ${version}, for ${age(elapsedMs)} so far${step === undefined ? '' : ` (${step})`}`;
+  if (stage === 'switch')
+    return notice('warning', `Node ${nodeId} migrates ${what}. Calls to that partition wait.`);
+  const passed = `${progress?.passedCount} of ${progress?.trialCount} trials have passed`;
+  return notice('info', `Node ${nodeId} tries the migration of ${what}. ${passed}.`);
+}
+
+function timersView({ count, dueInMs, failedCount }: ServiceOverview['timers']): TemplateResult {
+  const next =
+    dueInMs !== undefined && dueInMs < -lateMs
+      ? html`<small class="marked warning">${age(-dueInMs)} late</small>`
+      : html`<small>${dueInMs === undefined ? '' : `next in ${age(dueInMs)}`}</small>`;
+  const failed = html`<small class="marked warning">· ${whole(failedCount)} failed</small>`;
+  return html`${whole(count)} ${next} ${failedCount > 0 ? failed : nothing}`;
+}
+
+const look = 'number';
+const time = (ms: number | undefined): unknown => (ms === undefined ? undefined : latency(ms));
+const callColumns: readonly Column<CallRow>[] = [
+  { title: 'Command or query', look: 'name', cell: ({ name }) => name },
+  { title: 'Calls', look, cell: ({ count }) => whole(count) },
+  {
+    title: 'Per second',
+    look,
+    cell: (row) => (row.perSecond ? roughly(row.perSecond) : undefined),
+  },
+  { title: 'Refused', look, cell: ({ refused }) => countCell(refused) },
+  { title: 'Bugs', look, cell: ({ bug }) => countCell(bug, { tone: 'critical' }) },
+  { title: 'Failed', look, cell: ({ failed }) => countCell(failed, { tone: 'warning' }) },
+  { title: 'Median', look, cell: ({ medianMs }) => time(medianMs) },
+  { title: '99 %', look, cell: ({ tailMs }) => time(tailMs) },
+];
+
+function callsView(calls: readonly CallRow[]): TemplateResult {
+  const items = calls.filter(({ count }) => count > 0);
+  const idle = calls.filter(({ count }) => count === 0).map(({ name }) => name);
+  const table = listTable({ label: 'Calls', columns: callColumns, items, keyOf: (it) => it.name });
+  return html`<section>
+    <header><h2>Calls</h2></header>
+    <div class="card">${items.length > 0 ? table : html`<p class="none">Nothing was called since the nodes have started.</p>`}</div>
+    ${idle.length > 0 ? html`<p class="muted">Not called: ${idle.join(', ')}</p>` : nothing}
+    <small>Counts are those since the start of each node, rates and times those of the last minute. Commands that run for timers and messages are not counted.</small>
+  </section>`;
+}
+
+function consumersView({ machine, consumers: items }: ServiceOverview): TemplateResult {
+  const hrefFor = (name: string): string | undefined =>
+    state.access === 'full' ? hrefOf(['services', machine, 'events', name]) : undefined;
+  const columns: Column<(typeof items)[number]>[] = [
+    { title: 'Consumer', look: 'name', cell: ({ name }) => name },
+    {
+      title: 'State',
+      look: 'state',
+      cell: ({ trouble }) => trouble && condition(troubles[trouble][0], troubles[trouble][1]),
+    },
+    { title: 'Oldest unread', look, cell: (it) => (it.delayMs > 0 ? age(it.delayMs) : undefined) },
+    { title: 'Journal unread', look, cell: ({ fullness }) => `${Math.round(100 * fullness)} %` },
+    {
+      title: 'Failed events',
+      look,
+      cell: (each) => countCell(each.failedCount, { tone: 'warning', href: hrefFor(each.name) }),
+    },
+  ];
+  return html`<section>
+    <header><h2>Consumers</h2></header>
+    <div class="card">${listTable({ label: 'Consumers', columns, items, keyOf: ({ name }) => name })}</div>
+  </section>`;
+}

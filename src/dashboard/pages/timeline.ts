@@ -1,0 +1,178 @@
+// The steps of a run as bars on one line of time. A row opens to show the attempts of its step, and
+// its values.
+
+import { html, nothing, type TemplateResult } from 'lit-html';
+import { repeat } from 'lit-html/directives/repeat.js';
+import type { Phase, Timeline, TimelineStep } from '../../workflows/service/timeline.ts';
+import { hrefWith, replaceAddress } from '../navigation.ts';
+import { pager, tabs, valueBlock, when } from '../page-parts.ts';
+import { icon } from '../parts.ts';
+import { hasEnded, runHref } from '../run-actions.ts';
+import { clusterMs, state } from '../state.ts';
+import { type TimeScale, timeScaleOf } from '../time-scale.ts';
+import type { Tone } from '../verdict.ts';
+import { counted, dateAndTime, duration, timeOfDay, whole } from '../words.ts';
+
+interface Drawing {
+  readonly scale: TimeScale;
+  /** Where the phases end that still last, or did when the run ended. */
+  readonly endMs: number;
+  readonly isOver: boolean;
+}
+
+const undoPrefix = 'undo:';
+const outcomes: Readonly<Record<Phase['outcome'], string>> = {
+  done: 'succeeded',
+  failed: 'failed',
+  lost: 'lost, and may have taken effect',
+  pause: 'pause before the next attempt',
+  open: 'under way',
+};
+
+export function timelineView(run: Timeline): TemplateResult {
+  const { steps, from, stepsMax, stepCount, narrowedCount } = run;
+  const isNarrowed = state.address.query.steps === 'notable';
+  const count = isNarrowed ? narrowedCount : stepCount;
+  const turned = (to: number): string => hrefWith({ from: to > 0 ? String(to) : '', step: '' });
+  const hasLater = from + steps.length < count;
+  const tab = (text: string, name: string, count: number) => ({
+    text,
+    count,
+    href: hrefWith({ steps: name, from: '', step: '' }),
+    isCurrent: isNarrowed === (name !== ''),
+  });
+  const choices = [
+    tab('All', '', stepCount),
+    tab('Open, failed or undos', 'notable', narrowedCount),
+  ];
+  return html`<section>
+    <header class="wrapping"><h2>Timeline</h2>${stepCount > stepsMax || isNarrowed ? tabs('Steps', choices) : nothing}</header>
+    ${steps.length > 0 ? chartView(run) : html`<p class="card none">There is no ${isNarrowed ? 'such ' : ''}step.</p>`}
+    ${pager(`${whole(from + 1)}–${whole(from + steps.length)} of ${whole(count)}`, {
+      First: from > 0 && turned(0),
+      Earlier: from > 0 && turned(from - stepsMax),
+      Later: hasLater && turned(from + stepsMax),
+      Last: hasLater && turned(Math.floor((count - 1) / stepsMax) * stepsMax),
+    })}
+    <small>
+      ≈ Only the end of a first attempt is stored. Its bar begins where the step before has ended, which is
+      too late for parallel steps. Hatched stretches are not to scale.
+      ${run.hasContinued ? 'The run has continued as new, and its earlier steps are not kept.' : ''}
+    </small>
+  </section>`;
+}
+
+function chartView(run: Timeline): TemplateResult {
+  const isOver = hasEnded(run);
+  const phases = run.steps.flatMap((step) => step.phases);
+  const endMs = Math.max(isOver ? run.sinceMs : clusterMs(), ...phases.map((it) => it.fromMs));
+  const times = phases.flatMap(({ fromMs, untilMs = endMs }) => [fromMs, untilMs]);
+  const [firstMs, lastMs] = [Math.min(endMs, ...times), Math.max(run.startedAtMs, ...times)];
+  const drawing = { scale: timeScaleOf([firstMs, ...times]), endMs, isOver };
+  const folds = drawing.scale.folds.map(
+    (fold) => html`<i class="fold" .style=${placed(drawing, fold)}></i>`,
+  );
+  return html`<div class="card timeline">
+    <div class="ruler">
+      <small>Step</small>
+      <div class="track"><small title=${dateAndTime(firstMs)}>${timeOfDay(firstMs)}</small><small>+ ${duration(lastMs - firstMs)}</small></div>
+      <small class="number">Took</small>
+    </div>
+    ${folds.length > 0 ? html`<div class="folds"><div class="track">${folds}</div></div>` : nothing}
+    <ol aria-label="Steps">${repeat(
+      run.steps,
+      ({ name }) => name,
+      (step) => stepView(step, drawing),
+    )}</ol>
+  </div>`;
+}
+
+function placed({ scale, endMs }: Drawing, phase: Pick<Phase, 'fromMs' | 'untilMs'>): string {
+  const [from, until] = [scale.placeOf(phase.fromMs), scale.placeOf(phase.untilMs ?? endMs)];
+  return `--from: ${(100 * from).toFixed(2)}%; --width: ${(100 * (until - from)).toFixed(2)}%`;
+}
+
+function stepView(step: TimelineStep, drawing: Drawing): TemplateResult {
+  const { name, kind, phases } = step;
+  const isOpen = state.address.query.step === name;
+  const isUndo = name.startsWith(undoPrefix);
+  const isWait = kind === 'sleep' || kind === 'signal' || kind === 'place';
+  const bars = phases.map(
+    (phase) => html`<i class="phase ${phase.outcome} ${phase.isStartUnknown ? 'fading' : ''}"
+      .style=${placed(drawing, phase)} title="${outcomes[phase.outcome]}, ${lengthOf([phase], drawing)}"></i>`,
+  );
+  const toggle = (): void => replaceAddress(hrefWith({ step: isOpen ? '' : name }));
+  return html`<li class="${isUndo ? 'undo' : ''} ${isWait ? 'wait' : ''}">
+    <div class="step">
+      <div class="label">
+        ${icon(toneOf(step, drawing))}
+        <div>
+          <button aria-expanded=${isOpen} @click=${toggle}>${isUndo ? html`<em>undo</em> ${name.slice(undoPrefix.length)}` : name}</button>
+          <small>${notesOf(step, drawing)}</small>
+        </div>
+      </div>
+      <div class="track" @click=${toggle}>${bars}</div>
+      <span class="number">${lengthOf(phases, drawing)}</span>
+    </div>
+    ${isOpen ? detailsView(step, drawing) : nothing}
+  </li>`;
+}
+
+function toneOf({ status }: TimelineStep, { isOver }: Drawing): Tone {
+  if (status === 'done' || status === 'failed') return status === 'done' ? 'good' : 'critical';
+  return isOver ? 'unknown' : 'info';
+}
+
+function lengthOf(phases: readonly Phase[], { endMs }: Drawing): string {
+  const [first, last] = [phases[0], phases.at(-1)];
+  if (first === undefined || last === undefined) return '';
+  return `${first.isStartUnknown ? '≈ ' : ''}${duration((last.untilMs ?? endMs) - first.fromMs)}`;
+}
+
+function notesOf(step: TimelineStep, { isOver }: Drawing): unknown[] {
+  const { kind, status, target, dueMs, failureCount, lostCount } = step;
+  const isOpen = status !== 'done' && status !== 'failed';
+  const [workflow = '', ...id] = target?.split('/') ?? [];
+  const notes = [
+    kind === 'child' && target
+      ? html`<a href=${runHref({ workflow, id: id.join('/') })}>child ${workflow}</a>`
+      : kind !== 'step' && `${kind} ${target ?? ''}`.trim(),
+    kind === 'step' && failureCount > 0 && counted(failureCount, 'failed attempt'),
+    lostCount && counted(lostCount, 'lost attempt'),
+    step.isLate && 'succeeded late',
+    isOpen && (isOver ? 'not finished' : status),
+    isOpen && !isOver && dueMs && html`due ${when(dueMs)}`,
+  ];
+  return notes.filter(Boolean).map((note, at) => html`${at > 0 ? ' · ' : ''}${note}`);
+}
+
+function detailsView(step: TimelineStep, drawing: Drawing): TemplateResult {
+  const { phases, status, error } = step;
+  const attempts = phases
+    .filter(({ outcome }) => outcome !== 'pause')
+    .map(
+      (phase) => html`<li>
+        <time title=${dateAndTime(phase.untilMs ?? phase.fromMs)}>${timeOfDay(phase.untilMs ?? phase.fromMs)}</time>
+        <b>${outcomes[phase.outcome]}</b> <small>${lengthOf([phase], drawing)}</small>
+        ${phase.error && html`<pre>${[`${phase.error.name}: ${phase.error.message}`, ...problemLines(phase.error)].join('\n')}</pre>`}
+      </li>`,
+    );
+  const hiddenCount = step.failureCount - phases.filter((it) => it.error).length;
+  const isHeldUp = status === 'waiting' && step.kind === 'call' && error !== undefined;
+  return html`<div class="opened">
+    ${hiddenCount > 0 ? html`<small>${counted(hiddenCount, 'earlier attempt')} not shown</small>` : nothing}
+    <ol aria-label="Attempts">${attempts}</ol>
+    ${isHeldUp ? html`<pre>${error}</pre>` : nothing}
+    <div class="blocks">${valueBlock('Input', step.input)}${valueBlock('Result', step.result)}</div>
+  </div>`;
+}
+
+/** What a run keeps of an error besides its message. It keeps no stack. */
+export function problemLines(problem: NonNullable<Phase['error']>): string[] {
+  const { code, refusal, fields, causes = [] } = problem;
+  const properties = Object.entries({ code, refusal, ...fields });
+  return [
+    ...properties.flatMap(([name, value]) => (value === undefined ? [] : `  ${name}: ${value}`)),
+    ...causes.map((it) => `  caused by ${it.name}: ${it.message}${it.code ? ` (${it.code})` : ''}`),
+  ];
+}

@@ -1,0 +1,50 @@
+// Divides the time of a continuous backup, up to the present, into what can be restored and what
+// cannot.
+
+import type { BackupTimesJson } from '../http/operators/backup-times.ts';
+import type { BackupStatus } from '../index.ts';
+
+export interface Stretch {
+  /** The backup `lacks` the time since it was last known to have every write. */
+  readonly kind: 'restorable' | 'gap' | 'lacks';
+  readonly fromMs: number;
+  readonly untilMs: number;
+}
+
+/** By their beginnings. They overlap only where the clock was set back. */
+export function stretchesOf(
+  { periods, isDamaged }: BackupTimesJson,
+  { ageMs, newestCutMs }: Pick<BackupStatus, 'ageMs' | 'newestCutMs'>,
+  nowMs: number,
+): Stretch[] {
+  const newest = periods.at(-1);
+  if (newest === undefined) return [];
+  // An idle cluster takes no cuts, so its newest one stands for all the time since. That holds only
+  // if the store has it: a cut that the list lacks may follow a gap.
+  const hasNewest = !isDamaged && newestCutMs !== undefined && newestCutMs <= newest.untilMs;
+  const untilMs = Math.max(newest.untilMs, hasNewest ? nowMs - ageMs : 0);
+  const sorted = periods.with(-1, { ...newest, untilMs }).sort((a, b) => a.fromMs - b.fromMs);
+  const stretches: Stretch[] = [];
+  let endMs = sorted[0]?.fromMs ?? 0;
+  for (const period of sorted) {
+    if (period.fromMs > endMs)
+      stretches.push({ kind: 'gap', fromMs: endMs, untilMs: period.fromMs });
+    stretches.push({ kind: 'restorable', ...period });
+    endMs = Math.max(endMs, period.untilMs);
+  }
+  return endMs < nowMs
+    ? [...stretches, { kind: 'lacks', fromMs: endMs, untilMs: nowMs }]
+    : stretches;
+}
+
+/** The ends of a gap can be restored. Undefined before the first cut, and in the future. */
+export function stretchAt(stretches: readonly Stretch[], timeMs: number): Stretch | undefined {
+  const around = stretches.filter(({ fromMs, untilMs }) => fromMs <= timeMs && timeMs <= untilMs);
+  return around.find(({ kind }) => kind === 'restorable') ?? around[0];
+}
+
+/** The command that makes a read-only copy of a time. */
+export function restoreCommand(to: string, timeMs: number): string {
+  const from = /^[\w@%+=:,./-]+$/.test(to) ? to : `'${to.replaceAll("'", "'\\''")}'`;
+  return `kommander restore --from ${from} --at ${new Date(timeMs).toISOString()} --data ./then --read-only`;
+}

@@ -1,0 +1,96 @@
+// The calls of the service `workflows`, and the actions on runs.
+
+import type { CallJson } from '../http/operators/services/calls.ts';
+import type { RunStatus, RunSummary } from '../workflows/index.ts';
+import type { Action } from './actions.ts';
+import { hrefOf } from './address.ts';
+import { actionOn, type Kind, type Verb } from './item-actions.ts';
+import { askValues, Refusal } from './requests.ts';
+import type { Tone } from './verdict.ts';
+
+/** In the order in which they deserve a look. */
+export const runTones: Readonly<Record<RunStatus, Tone>> = {
+  failed: 'warning',
+  stuck: 'warning',
+  running: 'info',
+  ready: 'info',
+  waiting: 'info',
+  completed: 'good',
+  cancelled: 'unknown',
+};
+export const runStatuses = Object.keys(runTones) as readonly RunStatus[];
+
+/** Undefined for a run that is not kept. @throws Refusal */
+export async function callWorkflows<Result>(
+  name: string,
+  input: object,
+  signal: AbortSignal,
+): Promise<Result | undefined> {
+  const body = { service: 'workflows', name, input: JSON.stringify(input) };
+  const { result, refusal, details } = await askValues<CallJson>('call', { body, signal });
+  if (refusal === undefined || refusal === 'NO_SUCH_RUN') return result as Result | undefined;
+  const message = typeof details === 'string' ? `${refusal}: ${details}` : refusal;
+  throw new Refusal({ code: 'COMMAND_REFUSED', message });
+}
+
+export function hasEnded({ status }: RunSummary): boolean {
+  return status === 'completed' || status === 'failed' || status === 'cancelled';
+}
+
+export function runHref({ workflow, id }: Pick<RunSummary, 'workflow' | 'id'>): string {
+  return hrefOf(['workflows', workflow, id]);
+}
+
+const retry: Verb<RunSummary> = {
+  name: 'Retry',
+  participle: 'retried',
+  effects: [
+    'The step that has failed, and those that were undone, run again. If an undo has failed, only that is repeated.',
+    'A retry that could move a wrong amount is refused, and so is that of a child.',
+    'A run that is unsettled because of a recovery is only marked as right to wait.',
+  ],
+  suits: (run) =>
+    run.status === 'failed' || run.status === 'stuck' || (!!run.isUnsettled && !hasEnded(run)),
+  apply: calling('retry'),
+};
+
+export const runKind: Kind<RunSummary> = {
+  noun: 'run',
+  keyOf: ({ cursor }) => cursor,
+  nameOf: ({ id }) => id,
+  hrefOf: runHref,
+  verbs: [
+    retry,
+    {
+      name: 'Cancel',
+      participle: 'told to stop',
+      effects: ['A run undoes its finished steps, last first, and ends.'],
+      isFinal: true,
+      suits: (run) => !hasEnded(run),
+      apply: calling('cancel'),
+    },
+    {
+      name: 'Remove',
+      participle: 'removed',
+      effects: ['A run is deleted for good, and its id can start another.'],
+      isFinal: true,
+      suits: hasEnded,
+      apply: calling('remove'),
+    },
+  ],
+};
+
+/** For one run only, because somebody has to look at what remains of each. */
+export function forceRetry(run: RunSummary, obstacle: string): Action {
+  const effects = [
+    `A retry is unsafe: ${obstacle}.`,
+    'The step that has failed, and those that were undone, run again all the same.',
+  ];
+  const verb = { ...retry, effects, apply: calling('retry', { force: true }) };
+  return { ...actionOn(runKind, verb, [run]), typed: 'force' };
+}
+
+function calling(name: string, options: object = {}): Verb<RunSummary>['apply'] {
+  return async ({ workflow, id }, signal) =>
+    (await callWorkflows(name, { workflow, id, ...options }, signal)) === true;
+}

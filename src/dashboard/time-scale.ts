@@ -1,0 +1,39 @@
+// Places the times of a run on a line. A wait of days beside steps of milliseconds would leave
+// nothing to see of these, so the stretches that are far longer than all the rest are shortened.
+
+export interface TimeScale {
+  /** 0 … 1, for a time between the first and the last. */
+  readonly placeOf: (timeMs: number) => number;
+  /** The stretches that are not to scale, in their order. */
+  readonly folds: readonly { readonly fromMs: number; readonly untilMs: number }[];
+}
+
+/** A stretch is folded from `msMin` on, if it is `factor` times as long as all shorter ones. */
+const folding = { msMin: 2_000, factor: 5, share: 0.2 } as const;
+
+/** @param times at least one, in any order */
+export function timeScaleOf(times: readonly number[]): TimeScale {
+  const marks = [...new Set(times)].sort((a, b) => a - b);
+  const stretches = marks.slice(1).map((untilMs, at) => ({ fromMs: marks[at] ?? 0, untilMs }));
+  const lengths = stretches.map(({ fromMs, untilMs }) => untilMs - fromMs);
+  let [keptMs, foldedFromMs] = [0, Infinity];
+  for (const ms of lengths.toSorted((a, b) => a - b)) {
+    if (keptMs > 0 && ms >= Math.max(folding.msMin, folding.factor * keptMs)) {
+      foldedFromMs = ms;
+      break;
+    }
+    keptMs += ms;
+  }
+  const folds = stretches.filter(({ fromMs, untilMs }) => untilMs - fromMs >= foldedFromMs);
+  const foldMs = keptMs * Math.min(folding.share, 1 / folds.length);
+  const totalMs = Math.max(1, keptMs + folds.length * foldMs);
+  function placeOf(timeMs: number): number {
+    let ms = timeMs - (marks[0] ?? 0);
+    for (const { fromMs, untilMs } of folds) {
+      const passed = Math.max(0, Math.min(1, (timeMs - fromMs) / (untilMs - fromMs)));
+      ms -= passed * (untilMs - fromMs - foldMs);
+    }
+    return ms / totalMs;
+  }
+  return { placeOf, folds };
+}
