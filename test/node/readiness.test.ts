@@ -32,7 +32,7 @@ function probedCluster(options: NodeClusterOptions = {}) {
   const cluster = nodeCluster(options);
   const calls = new Map<string, NodeCalls | undefined>();
   const newTransport = cluster.network.transport.bind(cluster.network);
-  cluster.network.transport = () => {
+  const capturing = () => {
     const transport = newTransport();
     const open = transport.open.bind(transport);
     transport.open = (context) => {
@@ -41,6 +41,7 @@ function probedCluster(options: NodeClusterOptions = {}) {
     };
     return transport;
   };
+  Object.assign(cluster.network, { transport: capturing });
   const reasons = (nodeId: string): Promise<readonly string[]> =>
     must((cluster.node(nodeId) as OwnNode)._unreadyReasons, 'it is a node of the library')();
   const isHealthy = (nodeId: string): boolean => calls.get(nodeId)?.isReady() === true;
@@ -147,6 +148,38 @@ test('a node that was cut off is ready only when it has what it has missed (slow
   cluster.network.heal();
   await cluster.until(() => !cluster.isServing('c'), 'c hears its leader');
   await expectCatchUp(cluster, /partition 1 is catching up/);
+});
+
+test('a node that reaches its first goal has not caught up while its leader runs away (slow)', async () => {
+  const settings = { entryBytesMax: 4_096, appendBytesMax: 4_200, inflightBytesMax: 4_200 };
+  await using cluster = probedCluster({ settings });
+  await cluster.begun();
+  await cluster.makeLeader('a');
+  const write = () => cluster.drive(cluster.node('a').replicate(1, 'put', new Uint8Array(1_000)));
+  await cluster.crash('c');
+  for (let count = 0; count < 40; count++) await write();
+  // It stores four entries in the time of ten writes.
+  cluster.seat('c').disk.latencyMs = 100;
+  await cluster.open('c');
+  for (let count = 0; count < 200; count++, await cluster.run(10)) {
+    await write();
+    assert.match(String(await cluster.reasons('c')), /partition 1 (is catching up|has no known)/);
+  }
+  await cluster.untilReady(['c']);
+});
+
+test('a node that has stood still is not ready until it knows what it has missed (slow)', async () => {
+  await using cluster = await withSnapshot();
+  const clock = must(cluster.seat('c').clock, 'c runs');
+  cluster.isolate(['c']);
+  clock.pause();
+  await cluster.write('a', 10);
+  await cluster.run(30 * electionMs);
+  clock.resume();
+  await cluster.run(20);
+  assert.match(String(await cluster.reasons('c')), /partition 1 is catching up/);
+  cluster.network.heal();
+  await cluster.untilReady(['c']);
 });
 
 /** Node c has no replica of partition 1, and needs a snapshot for one. */
