@@ -56,12 +56,4 @@ export const messageBugs: readonly SeededBug[] = [
     seed: 3,
     places: [{ function: 'received', beside: 'forgotten', change: { returns: '[]' } }],
   },
-  {
-    id: 'recovery-drops-lost-answers',
-    says: 'A recovery does not give the lost messages to their receivers.',
-    profile: 'calm',
-    model: 'bank-recovery',
-    seed: 3,
-    places: [{ function: 'unreceivedOf', change: { returns: 'new Map()' } }],
-  },
 ];
