@@ -16,7 +16,15 @@ import { fakeError } from '../server/fake-node.ts';
 import { shop } from '../services/shop.ts';
 import { fullToken, openPorts } from '../services/support.ts';
 import { until } from '../support/until.ts';
-import { type CountingProxy, openProxy, openStore, untilOnSocket, wallClock } from './support.ts';
+import {
+  type CountingProxy,
+  endless,
+  openProxy,
+  openRoute,
+  openStore,
+  untilOnSocket,
+  wallClock,
+} from './support.ts';
 
 async function open(
   t: TestContext,
@@ -210,6 +218,27 @@ test('a request that crosses the orderly end of its socket goes over HTTP', asyn
     return server.sockets.shared?.isRetired === true;
   });
   assert.deepEqual([service.calls.length, server.sockets.refusal], [count, undefined]);
+});
+
+test('a request whose socket is closed with any other code is not sent again', async (t) => {
+  const { ask } = await openSender(t, impostor(t, '["hello","calls"]', 1_001));
+  const asking = until(async () => !(await ask('PUT', '/v1/kv/key')).ok);
+  await assert.rejects(asking, /its WebSocket was closed/);
+});
+
+test('a stream gets new credit only as it is read', async (t) => {
+  const { source, answer } = endless();
+  const { proxy, server, ask } = await openSender(t);
+  proxy.target = (await openRoute(t, answer)).url;
+  await untilOnSocket(proxy, ask);
+  const message = { method: 'GET', path: '/v1/test', headers: {}, body: undefined, isStream: true };
+  const reader = (await send(undefined, server, message).reply).body?.getReader();
+  await until(() => source.pieceCount >= 4);
+  for (let count = 0; count < 3; count++) assert.ok((await ask()).isOnSocket);
+  assert.equal(source.pieceCount, 4);
+  for (let count = 0; count < 12; count++) assert.equal((await reader?.read())?.done, false);
+  await reader?.cancel();
+  await until(() => source.hasEnded);
 });
 
 test('a request that the node has not begun goes over HTTP', async (t) => {

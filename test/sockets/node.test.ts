@@ -5,55 +5,21 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import { type TestContext, test } from 'node:test';
+import { test } from 'node:test';
 import { writeCertificates } from '../../src/cli/certificates/certificates.ts';
 import { socketLimits, unbegunCode } from '../../src/client/protocol/socket.ts';
-import { openHttpApi } from '../../src/http/api.ts';
-import type { RouteGroup } from '../../src/http/group.ts';
-import type { HttpLimits } from '../../src/http/limits.ts';
 import { unansweredPingsMax, unsentBytesMax } from '../../src/http/sockets/connection.ts';
 import { lineBytesMax } from '../../src/http/sockets/messages.ts';
-import type { Answer } from '../../src/net/index.ts';
-import type { ObservedEvent } from '../../src/ports/observer.ts';
-import { flagNames } from '../../src/server/api.ts';
-import { fakeService } from '../server/fake-node.ts';
 import { rawClient } from '../server/http/support.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
-import { openStore, type RawSocket, rawSocket } from './support.ts';
+import { endless, openRoute, openStore, type RawSocket, rawSocket } from './support.ts';
 
 const token = 'a-token-with-full-access-0123456789';
 const limited = 'a-token-for-one-prefix-0123456789';
 const tokens = { token: `${token}\n${limited} write=own/` };
 const bearer = (text: string) => ({ authorization: `Bearer ${text}` });
 const { windowBytes } = socketLimits;
-
-/** A port whose route `/v1/test` answers as the test says. */
-async function openRoute(t: TestContext, answer: () => Answer, limits: Partial<HttpLimits> = {}) {
-  const events: ObservedEvent[] = [];
-  const group: RouteGroup = {
-    routes: { 'GET /v1/test': { answer, openTo: 'key-holders' } },
-    open: () => undefined,
-  };
-  const observer = (event: ObservedEvent): void => void events.push(event);
-  const options = { listen: '127.0.0.1:0', optionNames: flagNames, limits, observer };
-  const api = await openHttpApi({ ...options, groups: [group] });
-  t.after(() => api.close());
-  api.attach(fakeService());
-  return { url: api.url ?? '', events };
-}
-
-function endless() {
-  const source = { pieceCount: 0, hasEnded: false };
-  async function* pieces(): AsyncGenerator<Uint8Array> {
-    try {
-      for (; ; source.pieceCount++) yield new Uint8Array(windowBytes / 4);
-    } finally {
-      source.hasEnded = true;
-    }
-  }
-  return { source, answer: (): Answer => ({ status: 200, stream: pieces() }) };
-}
 
 const bytesOf = (socket: RawSocket, id: number): number =>
   socket.of(id).reduce((sum, { body }) => sum + body.length, 0);

@@ -8,9 +8,18 @@ import { type AddressInfo, connect } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { TestContext } from 'node:test';
 import { type ClientOptions, WebSocket } from 'ws';
-import { socketPath, socketProtocol, splitMessage } from '../../src/client/protocol/socket.ts';
+import {
+  socketLimits,
+  socketPath,
+  socketProtocol,
+  splitMessage,
+} from '../../src/client/protocol/socket.ts';
+import { openHttpApi } from '../../src/http/api.ts';
+import type { RouteGroup } from '../../src/http/group.ts';
+import type { HttpLimits } from '../../src/http/limits.ts';
+import type { Answer } from '../../src/net/index.ts';
 import type { ObservedEvent } from '../../src/ports/observer.ts';
-import type { ServerApiOptions } from '../../src/server/api.ts';
+import { flagNames, type ServerApiOptions } from '../../src/server/api.ts';
 import { fakeService, openFakeApi } from '../server/fake-node.ts';
 import { until } from '../support/until.ts';
 
@@ -23,6 +32,38 @@ export async function openStore(t: TestContext, options: Partial<ServerApiOption
   const service = fakeService();
   api.attach(service);
   return { url: api.url ?? '', api, service, events };
+}
+
+/** A port whose route `/v1/test` answers as the test says. */
+export async function openRoute(
+  t: TestContext,
+  answer: () => Answer,
+  limits: Partial<HttpLimits> = {},
+) {
+  const events: ObservedEvent[] = [];
+  const group: RouteGroup = {
+    routes: { 'GET /v1/test': { answer, openTo: 'key-holders' } },
+    open: () => undefined,
+  };
+  const observer = (event: ObservedEvent): void => void events.push(event);
+  const options = { listen: '127.0.0.1:0', optionNames: flagNames, limits, observer };
+  const api = await openHttpApi({ ...options, groups: [group] });
+  t.after(() => api.close());
+  api.attach(fakeService());
+  return { url: api.url ?? '', events };
+}
+
+/** An answer without an end, in pieces of a quarter of the credit. */
+export function endless() {
+  const source = { pieceCount: 0, hasEnded: false };
+  async function* pieces(): AsyncGenerator<Uint8Array> {
+    try {
+      for (; ; source.pieceCount++) yield new Uint8Array(socketLimits.windowBytes / 4);
+    } finally {
+      source.hasEnded = true;
+    }
+  }
+  return { source, answer: (): Answer => ({ status: 200, stream: pieces() }) };
 }
 
 export interface Received {
