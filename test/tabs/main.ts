@@ -1,6 +1,7 @@
 // Chromium keeps ten tabs live on three processes: directly, behind nginx, and behind an nginx that
 // passes no upgrade. The three go through the same troubles at the same time, each with its own
-// connections of the browser. It takes about three minutes: `npm run test:all -- tabs`.
+// connections of the browser. The service, the page and the lines for nginx are those of the
+// manual. It takes about three minutes: `npm run test:all -- tabs`.
 
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
@@ -14,9 +15,8 @@ import { createClient } from '../../src/client/with-recipes.ts';
 import { allReady, type NodeProcess, openProcesses } from '../server/node-process.ts';
 import { openBrowser, skipWithoutBrowser } from '../support/browser.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
-import type { board } from './board.ts';
 import { nginxFile, openNginx } from './nginx.ts';
-import { openSite, signWith } from './site.ts';
+import { openSite, type Site, signWith } from './site.ts';
 
 const tabCount = 10;
 const offlineMs = 120_000;
@@ -27,6 +27,12 @@ const waitMsMax = 240_000;
 /** Tells `scripts/test-all.ts` that this computer lacks something. */
 const cannotRunCode = 77;
 
+/** The service of the manual. */
+interface Board {
+  add(note: { readonly room: string; readonly text: string }): Promise<void>;
+  notes(room: string): Promise<readonly string[]>;
+}
+
 interface Tab {
   readonly page: Page;
   tokenCount: number;
@@ -36,7 +42,7 @@ interface Tab {
 }
 
 interface SetUp {
-  /** Also the room whose counter its tabs show. */
+  /** Also the room whose notes its tabs show. */
   readonly name: string;
   readonly hasSockets: boolean;
   readonly context: BrowserContext;
@@ -53,13 +59,13 @@ test('ten tabs stay live, directly and behind nginx with and without the upgrade
   const browser = await openBrowser(['--process-per-site']);
   t.after(() => browser.close());
   const site = await openSite(t, ttlMs.first);
-  const nodes = await openNodes(t, site.url);
+  const nodes = await openNodes(t, site);
   const nodeUrls = nodes.map(({ url }) => url);
   const backend = createClient({ urls: nodeUrls, token: signWith, timeoutMs: waitMsMax });
   t.after(() => backend.close());
-  const service = backend.service<typeof board>('board');
+  const service = backend.service('board') as object as Board;
   const leaderNow = async (): Promise<NodeProcess> => {
-    await service.count('any room');
+    await service.notes('any room');
     const leader = (await backend.status()).partitions.at(-1)?.leader;
     return nodes.find(({ nodeId }) => nodeId === leader) ?? (await leaderNow());
   };
@@ -82,7 +88,9 @@ test('ten tabs stay live, directly and behind nginx with and without the upgrade
   let count = 0;
   /** Each command takes effect once, and every tab shows that. */
   const addInEveryTab = async (): Promise<void> => {
-    await Promise.all(tabs.map(({ page }) => page.evaluate('add()')));
+    await Promise.all(
+      tabs.map(({ page }) => page.evaluate('document.querySelector("button").click()')),
+    );
     count += tabCount;
     await allShow(setUps, `${count}`);
   };
@@ -118,7 +126,7 @@ test('ten tabs stay live, directly and behind nginx with and without the upgrade
     await Promise.all(setUps.map(({ context }) => context.setOffline(true)));
     const night = sleep(offlineMs);
     await allShow(setUps, `${count} (not current)`);
-    await Promise.all(setUps.map(({ name }) => service.add(name)));
+    await Promise.all(setUps.map(({ name }) => service.add({ room: name, text: 'Missed' })));
     await night;
     await allShow(setUps, `${count} (not current)`);
     count += 1;
@@ -139,11 +147,14 @@ test('ten tabs stay live, directly and behind nginx with and without the upgrade
   });
 });
 
-async function openNodes(t: TestContext, origin: string): Promise<readonly NodeProcess[]> {
+async function openNodes(
+  t: TestContext,
+  { url: origin, serviceFile }: Site,
+): Promise<readonly NodeProcess[]> {
   const tokenFile = path.join(temporaryDirectory(t), 'tokens');
   writeFileSync(tokenFile, signWith, { mode: 0o600 });
   const flags = [
-    path.join(import.meta.dirname, 'board.ts'),
+    serviceFile,
     ...['--partitions', '1', '--http-token-file', tokenFile, '--http-origins', origin],
   ];
   const entry = path.join(import.meta.dirname, '../../dist/server/main.js');
@@ -174,11 +185,11 @@ async function openTabs(
   return { name, hasSockets, context, tabs };
 }
 
-/** Waits until each tab has shown a text. A tab that polls may change it back before the next. */
+/** Waits until each tab has shown so many notes, and whether they are current. */
 async function allShow(setUps: readonly SetUp[], text: string): Promise<void> {
   const waits = setUps.flatMap(({ name, tabs }) =>
     tabs.map(({ page }, at) => {
-      const shown = () => page.evaluate('document.querySelector("main").textContent');
+      const shown = () => page.evaluate('summary()');
       return untilEqual(shown, text, `tab ${at + 1}, ${name}`);
     }),
   );

@@ -113,6 +113,7 @@ export const webClock: Clock = {
 const page = globalThis as {
   readonly location?: { readonly href: string; readonly origin: string };
   readonly document?: EventTarget & { readonly hidden: boolean };
+  readonly navigator?: { readonly onLine?: boolean };
 } & Partial<EventTarget>;
 
 /** The tab of a browser in which the client runs, if it does. */
@@ -131,6 +132,10 @@ export const tab = {
       for (const stop of stops) stop();
     };
   },
+  /** The browser has no network. It may still reach this computer. */
+  isOffline: (): boolean => page.navigator?.onLine === false,
+  /** @returns what ends that */
+  onOnline: (callback: () => void): (() => void) => listen(page, 'online', callback),
   /** @returns what ends that */
   onOffline: (callback: () => void): (() => void) => listen(page, 'offline', callback),
 };

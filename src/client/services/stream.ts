@@ -41,6 +41,8 @@ const moveMs = 1_000;
 const slowMoveMs = 4_000;
 /** Milliseconds of silence after which a node counts as lost. It speaks every five seconds. */
 const silenceMs = 12_000;
+/** Milliseconds between two connections of a browser that has no network, until it has one. */
+const offlineMs = 40_000;
 /** Milliseconds for the answer to a change. */
 const changeMsMax = 2_000;
 /** A load balancer may need several tries to find the node. They pay if there are many readers. */
@@ -115,6 +117,7 @@ export class ClientStream {
     this.#isRunning = true;
     // A browser may keep a connection of the network that it has lost.
     const stopListening = tab.onOffline(() => this.#connection?.ending.abort());
+    const stopWaking = tab.onOnline(() => this.#pausing.abort());
     for (let failedCount = 0; this.#readers.size > 0; ) {
       await new Promise<void>(afterTurn);
       const ageMs = stopwatch();
@@ -137,8 +140,10 @@ export class ClientStream {
       if (!this.#takeFailure(connection, error)) continue;
       if (connection.server !== undefined) noteFailure(connection.server);
       failedCount = ageMs() < healthyMs ? failedCount + 1 : 0;
-      await pause(reopeningMsOf(failedCount, error), this.#pausing.signal);
+      const isCutOff = tab.isOffline() && connection.server === undefined;
+      await pause(isCutOff ? offlineMs : reopeningMsOf(failedCount, error), this.#pausing.signal);
     }
+    stopWaking();
     stopListening();
     this.#request.end();
     this.#isRunning = false;
