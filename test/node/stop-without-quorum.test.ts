@@ -22,6 +22,7 @@ async function attachPort(node: KommanderNode, requestMs: number, onAnswered: ()
   const clock = must(node.clock, 'a node of a test cluster has a clock');
   const api: Partial<HttpApi> = {
     attach() {},
+    followCertificates() {},
     async drain(waitMs) {
       await sleep(clock, Math.min(waitMs, requestMs));
       if (requestMs <= waitMs) onAnswered();
@@ -31,7 +32,7 @@ async function attachPort(node: KommanderNode, requestMs: number, onAnswered: ()
   await openBehindPort({
     api: api as HttpApi,
     start: { nodeId: node.nodeId, waitReason: undefined, isRefused: false },
-    options: { clock, worker: true } as NodeOptions,
+    options: { clock } as NodeOptions,
     open: async () => node,
     givenFor: () => ({}),
   });

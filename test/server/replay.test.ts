@@ -17,6 +17,7 @@ import { rocksdbWal } from '../../src/wal/rocksdb.ts';
 import { entryFile, runCommand, startCommand } from '../support/command-line.ts';
 import { evidenceSample } from '../support/evidence-sample.ts';
 import { freePorts } from '../support/ports.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { eventually, serveOptions } from './support.ts';
 
 const sampleFile = fileURLToPath(new URL('../fixtures/evidence.ndjson', import.meta.url));

@@ -8,6 +8,7 @@ import { test } from 'node:test';
 import { evidenceSample as sample } from '../../../../test/support/evidence-sample.ts';
 import { impostorOf } from '../../../../test/support/impostor.ts';
 import { type NodeCluster, nodeCluster, text } from '../../../../test/support/node-cluster.ts';
+import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
 import { must } from '../../../base/assert.ts';
 import { isKommanderError, type KommanderError } from '../../../base/errors.ts';
 import { staticDiscovery } from '../../../discovery/static.ts';
