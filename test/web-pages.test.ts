@@ -147,7 +147,7 @@ test('streams and waits of two tabs leave connections for commands', { skip }, a
         (async () => {
           for await (const { type } of client.watch()) if (type !== 'progress') seen[type === 'put' ? 'puts' : type]++;
         })();
-        client.lock('door').run(() => seen.turns++);
+        void client.lock('door').run(() => seen.turns++);
       }
     }`);
   const allSee = async (field: string, value: unknown): Promise<void> => {
