@@ -137,6 +137,14 @@ export const workflowBugs: readonly SeededBug[] = [
     places: [{ function: 'listenerOf', change: { condition: 'always' } }],
   },
   {
+    id: 'loser-takes-signal',
+    says: 'A signal goes to a wait whose function has lost a race.',
+    profile: 'calm',
+    model: 'workflows',
+    seed: 1,
+    places: [{ function: 'stanceOfLoser', change: { returns: "'listens'" } }],
+  },
+  {
     id: 'signal-ignores-key',
     says: 'A signal that is sent again with its key is accepted again.',
     profile: 'calm',
