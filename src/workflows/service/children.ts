@@ -59,7 +59,9 @@ function resumeChild(turn: Turn, run: Run, given: ChildStart): void {
   if (hasStopped) resume(turn, run, force);
   setPinned(turn, run, hasUndo);
   if (run.status === 'completed') answerParent(turn, run);
-  else if (run.isStopping) run.isToGoOn = true;
+  if (!run.isStopping) return;
+  run.isToGoOn = true;
+  run.isRetryForced = force;
 }
 
 /**
