@@ -22,7 +22,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'The answer to an earlier history of a run ends a wait of the present one.',
     profile: 'calm',
     model: 'workflows',
-    seed: 2,
+    seed: 15,
     places: [{ function: 'waitAt', change: { only: 'right', of: '&&' } }],
   },
   {
@@ -117,7 +117,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A completed run does not name an effect whose result its function has not got.',
     profile: 'calm',
     model: 'workflows',
-    seed: 4,
+    seed: 6,
     places: [{ function: 'noteUnused', change: { returns: 'undefined' } }],
   },
   {
