@@ -37,6 +37,8 @@ export function enter(scene: Scene, order: Order, given: Omit<Effect, 'serial' |
 /** Checks, as a step or call begins for the first time, that no run above it undoes already. */
 export function checkBeginning(scene: Scene, order: Order, member: Member, name: string): void {
   if (order.isRetried || order.isForced) return;
+  // A completed child that is undone runs a lost step again, because the undo needs its result.
+  if (member.hasReturned) return;
   // A run that has returned does not wait for a child that has lost a race.
   for (let above = member.parent?.member; above && !above.hasReturned; above = above.parent?.member)
     expect(scene, order, 'A run stops its children before it undoes', {
