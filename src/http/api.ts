@@ -6,7 +6,7 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo, Socket } from 'node:net';
 import { formatEndpoint } from '../base/endpoint.ts';
-import { type Carried, offerHeader } from '../client/protocol/socket.ts';
+import type { Carried } from '../client/protocol/socket.ts';
 import {
   listenAt,
   openTlsMaterial,
@@ -179,8 +179,7 @@ async function openApi<Given>(
       return sockets
         .accept(request, response, isBehindMiddleware)
         .catch((error: unknown) => routes.refuse(request, response, error));
-    if (!mounts.isClosing)
-      response.setHeader(offerHeader, sockets.offerFor(request, isBehindMiddleware));
+    if (!mounts.isClosing) sockets.offer(request, response, isBehindMiddleware);
     if (shareWithOrigins(sharing, request, response)) return Promise.resolve();
     return routes.take(request, response, invite);
   };

@@ -11,7 +11,7 @@ import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response';
 import fastify from 'fastify';
 import { Hono } from 'hono';
 import { WebSocket, WebSocketServer } from 'ws';
-import { unbegunCode } from '../../src/client/protocol/socket.ts';
+import { passHeader, unbegunCode } from '../../src/client/protocol/socket.ts';
 import { streamPath } from '../../src/client/protocol/streams.ts';
 import { createClient } from '../../src/client/with-recipes.ts';
 import type { HttpOptions, NodeHttp } from '../../src/node/shared/api/http.ts';
@@ -135,8 +135,34 @@ test('an upgrade opens no way round middleware', async (t) => {
   assert.deepEqual([shared.carried, await shared.ask(...call)], ['streams', 'unbegun']);
   const single = await rawSocket(t, url, { path: streamPath });
   assert.equal(await single.ask(...call), 'unbegun');
-  assert.equal(await single.ask(`POST ${streamPath}`, {}, sources), '200');
   assert.equal(await single.ask(`POST ${streamPath}`, {}, sources), 'unbegun');
+});
+
+test('a socket takes over only a stream that middleware has let through, and only once', async (t) => {
+  const { handler } = await openHandler(t);
+  const server = guarded(handler, () => true);
+  const url = `${await listening(t, server)}/kommander`;
+  const request = `POST ${streamPath}`;
+  async function openStream() {
+    const taken = once(server, 'request');
+    const { headers, body } = await fetch(url + streamPath, { method: 'POST', body: sources });
+    t.after(() => body?.cancel().catch(() => {}));
+    const [, response] = await taken;
+    const end = () => Promise.all([once(response, 'close'), body?.cancel()]);
+    return { pass: { [passHeader]: headers.get(passHeader) }, end };
+  }
+  const single = await rawSocket(t, url, { path: streamPath });
+  const otherToken = { ...(await openStream()).pass, authorization: 'Bearer other' };
+  assert.equal(await single.ask(request, otherToken, sources), 'unbegun');
+  assert.equal(await single.ask(`GET ${streamPath}`, (await openStream()).pass), 'unbegun');
+  const ended = await openStream();
+  await ended.end();
+  assert.equal(await single.ask(request, ended.pass, sources), 'unbegun');
+  const { pass } = await openStream();
+  assert.equal(await single.ask(request, pass, sources), '200');
+  assert.equal(await single.ask(request, (await openStream()).pass, sources), 'unbegun');
+  const second = await rawSocket(t, url, { path: streamPath });
+  assert.equal(await second.ask(request, pass, sources), 'unbegun');
 });
 
 test('other listeners for upgrades keep theirs, and take none of ours', async (t) => {

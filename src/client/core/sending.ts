@@ -4,7 +4,7 @@
 // and tracing stay those that the program has set up for `fetch`.
 
 import type { ClientOptions } from '../api.ts';
-import { offerHeader } from '../protocol/socket.ts';
+import { offerHeader, passHeader } from '../protocol/socket.ts';
 import { type Message, type Reply, type Sending, WholeReply, workingStatus } from './replies.ts';
 import { hasFetchOfNode } from './runtime.ts';
 import type { Server } from './servers.ts';
@@ -41,7 +41,8 @@ function sendByHttp(server: Server, message: Message): Sending {
   // Over HTTP, a stream would hold one of the six connections that a browser has for all its tabs.
   const move = async (reply: Reply, socket: ClientSocket): Promise<Reply> => {
     await socket.settled;
-    if (!isAborted) moved = socket.trySend(message, () => sending);
+    const headers = { ...message.headers, [passHeader]: reply.headers.get(passHeader) ?? '' };
+    if (!isAborted) moved = socket.trySend({ ...message, headers }, () => sending);
     // One that is still opening is left to end by itself, which shows whether it was refused.
     if (moved && socket !== server.sockets.shared) socket.retire();
     // Whatever fails on the socket, the stream over HTTP is still open.

@@ -27,13 +27,15 @@ export const unansweredPingsMax = 6;
 /** The code of RFC 6455 §7.4.1 for a message that breaks the rules. */
 const violationCode = 1_008;
 
+export type RequestLine = ClientLine & { 0: 'request' };
+
 export interface SocketTerms {
   readonly carried: Carried;
   readonly limits: HttpLimits;
   /** Headers of the upgrade, which hold for every request, whatever that says. */
   readonly headers: IncomingHttpHeaders;
   /** Whether the socket may carry a request. @param count of those that it has begun */
-  readonly mayCarry: (target: string, count: number) => boolean;
+  readonly mayCarry: (line: RequestLine, count: number) => boolean;
   /** Never rejects. */
   readonly take: (request: CarriedRequest) => Promise<void>;
   readonly onIdle: (isIdle: boolean) => void;
@@ -156,7 +158,7 @@ export class SocketConnection {
     }
   }
 
-  #begin(line: ClientLine & { 0: 'request' }, body: Uint8Array, lineBytes: number): void {
+  #begin(line: RequestLine, body: Uint8Array, lineBytes: number): void {
     const [, id, method, url, own] = line;
     const terms = this.#terms;
     if (id <= this.#lastId) {
@@ -167,7 +169,7 @@ export class SocketConnection {
     const hasRoom = this.#exchanges.size < socketLimits.requestsMax && lineBytes <= lineBytesMax;
     // Only over HTTP can whoever has added a token to the upgrade decide which of the two counts.
     const hasTwoTokens = 'authorization' in own && 'authorization' in terms.headers;
-    if (this.#isClosing || !hasRoom || hasTwoTokens || !terms.mayCarry(url, this.#begunCount)) {
+    if (this.#isClosing || !hasRoom || hasTwoTokens || !terms.mayCarry(line, this.#begunCount)) {
       this.#send(['unbegun', id]);
       return;
     }

@@ -5,7 +5,7 @@
 import type { IncomingHttpHeaders, IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { WebSocketServer } from 'ws';
 import { invalidArgument, KommanderError } from '../../base/errors.ts';
-import { type Carried, socketPath } from '../../client/protocol/socket.ts';
+import { type Carried, offerHeader, socketPath } from '../../client/protocol/socket.ts';
 import { streamPath } from '../../client/protocol/streams.ts';
 import type { Timer } from '../../ports/clock.ts';
 import { systemClock } from '../../time/system-clock.ts';
@@ -13,6 +13,7 @@ import type { HttpConnections } from '../connections.ts';
 import { pathHeadOf } from '../cors.ts';
 import type { HttpLimits } from '../limits.ts';
 import { SocketConnection, type SocketTerms } from './connection.ts';
+import { Passes } from './passes.ts';
 import { checkUpgrade, openUpgrader, serverOf, upgrade } from './upgrades.ts';
 
 /** Milliseconds between two looks at all sockets. A server's `close` has no event to listen to. */
@@ -47,6 +48,7 @@ export class Sockets {
   readonly #options: SocketsOptions;
   /** With the server that each came through, if that listened then. */
   readonly #open = new Map<SocketConnection, Server | undefined>();
+  readonly #passes = new Passes();
   #upgrader: Promise<WebSocketServer> | undefined;
   #timer: Timer | undefined;
   #isClosing = false;
@@ -55,11 +57,10 @@ export class Sockets {
     this.#options = options;
   }
 
-  /** What a socket would carry for the sender of this request. */
-  offerFor({ headers }: IncomingMessage, isBehindMiddleware: boolean): Carried {
-    const { carried, hasTokens } = this.#options;
-    const mayBeGuarded = isBehindMiddleware || (!hasTokens && mayHavePassedGuard(headers));
-    return carried ?? (mayBeGuarded ? 'streams' : 'calls');
+  /** Tells the sender of a request over HTTP which socket it can have. */
+  offer(request: IncomingMessage, response: ServerResponse, isBehindMiddleware: boolean): void {
+    response.setHeader(offerHeader, this.#carriedFor(request, isBehindMiddleware));
+    if (isOfStream(request)) this.#passes.issue(request, response);
   }
 
   /**
@@ -105,6 +106,13 @@ export class Sockets {
     for (const connection of this.#open.keys()) connection.destroy();
   }
 
+  /** What a socket would carry for the sender of this request. */
+  #carriedFor({ headers }: IncomingMessage, isBehindMiddleware: boolean): Carried {
+    const { carried, hasTokens } = this.#options;
+    const mayBeGuarded = isBehindMiddleware || (!hasTokens && mayHavePassedGuard(headers));
+    return carried ?? (mayBeGuarded ? 'streams' : 'calls');
+  }
+
   /** @throws INVALID_ARGUMENT */
   #scopeOf(
     request: IncomingMessage,
@@ -112,15 +120,18 @@ export class Sockets {
   ): Pick<SocketTerms, 'carried' | 'mayCarry'> {
     const { url = '', headers } = request;
     const { pathHeads, carried: chosen } = this.#options;
-    if (streamPaths.includes(url.replace(/\?.*/s, '')))
-      return { carried: 'streams', mayCarry: (target, count) => target === url && count === 0 };
+    if (isOfStream(request))
+      return {
+        carried: 'streams',
+        mayCarry: (line, count) => line[3] === url && count === 0 && this.#passes.redeem(line),
+      };
     if (url !== socketPath)
       throw invalidArgument('path', `a WebSocket is opened at ${socketPath}, without a query`);
     // A client sends no token with its upgrade, so something in front of the node has added it.
     const isVouchedFor = chosen === undefined && headers.authorization !== undefined;
-    if (isVouchedFor || this.offerFor(request, isBehindMiddleware) === 'streams')
+    if (isVouchedFor || this.#carriedFor(request, isBehindMiddleware) === 'streams')
       return { carried: 'streams', mayCarry: () => false };
-    return { carried: 'calls', mayCarry: (target) => pathHeads.has(pathHeadOf(target)) };
+    return { carried: 'calls', mayCarry: ([, , , target]) => pathHeads.has(pathHeadOf(target)) };
   }
 
   /** @throws SERVER_CLOSING, QUEUE_FULL */
@@ -144,6 +155,10 @@ export class Sockets {
     this.#timer =
       this.#open.size === 0 ? undefined : systemClock.setTimer(sweepMs, () => this.#sweep());
   }
+}
+
+function isOfStream({ url = '' }: IncomingMessage): boolean {
+  return streamPaths.includes(url.replace(/\?.*/s, ''));
 }
 
 /** Whether a request has come through a proxy, or has a cookie that one may have checked. */
