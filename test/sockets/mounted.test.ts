@@ -165,6 +165,19 @@ test('a socket takes over only a stream that middleware has let through, and onl
   assert.equal(await second.ask(request, pass, sources), 'unbegun');
 });
 
+test('a stream causes no warning of a leak if middleware waits for its end', async (t) => {
+  const { handler } = await openHandler(t);
+  const warned = t.mock.method(process, 'emitWarning', () => {});
+  const server = createServer((request, response) => {
+    for (let count = 0; count < 3; count++) response.once('close', () => {});
+    void handler(request, response);
+  });
+  const url = `${await listening(t, server)}/kommander${streamPath}`;
+  const { status, body } = await fetch(url, { method: 'POST', body: sources });
+  await body?.cancel();
+  assert.deepEqual([status, warned.mock.callCount()], [200, 0]);
+});
+
 test('other listeners for upgrades keep theirs, and take none of ours', async (t) => {
   const { handler } = await openHandler(t);
   const server = createServer(handler);

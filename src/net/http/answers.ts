@@ -62,6 +62,8 @@ export async function sendAnswer(
   if ('stream' in answer) {
     const source = Readable.from(answer.stream, { objectMode: false });
     hangUpWhenStalled(request, response, stalledMs);
+    // With the seven of `pipeline`, the listeners of an application's middleware look like a leak.
+    response.setMaxListeners(0);
     try {
       if (!response.destroyed) writeHead(response, answer);
       await pipeline(source, response);
