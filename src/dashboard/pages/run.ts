@@ -11,7 +11,8 @@ import { type Column, listTable } from '../list-table.ts';
 import type { Page } from '../page.ts';
 import { blank, facts, heading, textBlock, valueBlock, waiting, when } from '../page-parts.ts';
 import { notice } from '../parts.ts';
-import { callWorkflows, forceRetry, hasEnded, runHref, runKind } from '../run-actions.ts';
+import { forceRetry, hasEnded, runHref, runKind } from '../run-actions.ts';
+import { askTimeline, type ShownRun } from '../run-timeline.ts';
 import { clusterMs } from '../state.ts';
 import { dateAndTime, duration, whole } from '../words.ts';
 import { runCondition } from './run-list.ts';
@@ -26,7 +27,7 @@ const reasons: Readonly<Record<RemainingEffect['reason'], string>> = {
 export function runPage(
   name: Pick<Timeline, 'workflow' | 'id'>,
   query: Query,
-): Page<{ readonly run: Timeline | undefined }> {
+): Page<{ readonly run: ShownRun | undefined }> {
   const { workflow, id: title } = name;
   const question = {
     ...name,
@@ -41,7 +42,7 @@ export function runPage(
   return {
     title,
     needsFullAccess: true,
-    read: async (signal) => ({ run: await callWorkflows<Timeline>('timeline', question, signal) }),
+    read: async (signal) => ({ run: await askTimeline(question, signal) }),
     view(answer) {
       const { run } = answer ?? {};
       if (run !== undefined)
@@ -58,7 +59,7 @@ function buttonsOf(run: Timeline): unknown {
   return html`${actionButton('Retry by force', forceRetry(run, run.obstacle))}${itemButtons({ ...runKind, verbs }, run)}`;
 }
 
-function runView(run: Timeline): TemplateResult {
+function runView(run: ShownRun): TemplateResult {
   const { startedAtMs, sinceMs, parent, error, problem, obstacle, unreadSignals } = run;
   const isOver = hasEnded(run);
   const lines = [error, ...(problem ? problemLines(problem) : [])].filter(Boolean);
@@ -72,6 +73,7 @@ function runView(run: Timeline): TemplateResult {
   })}
     ${textBlock('Error', lines.join('\n') || undefined, 'warning')}
     ${obstacle && notice('info', `A retry is unsafe: ${obstacle}.`)}
+    ${run.isFromEarlierRelease && notice('info', 'A node of an earlier release has answered. Until it is upgraded, this page lacks the single attempts, the parent, and what remains of the run.')}
     ${run.remaining.length > 0 ? remainingView(run) : nothing}
     ${timelineView(run)}
     <div class="blocks">

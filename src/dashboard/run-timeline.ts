@@ -1,0 +1,66 @@
+// Reads the timeline of a run. During an upgrade, a node without the run's partition may have to
+// ask one of release 0.4.0, which has only `inspect`.
+
+import type { RunDetails, StepSummary } from '../workflows/index.ts';
+import type { Phase, Timeline, TimelineQuestion } from '../workflows/service/timeline.ts';
+import { Refusal } from './requests.ts';
+import { callWorkflows } from './run-actions.ts';
+
+export interface ShownRun extends Timeline {
+  /** It lacks the attempts of steps, the parent, and what remains. */
+  readonly isFromEarlierRelease?: true;
+}
+
+const stepsMax = 50;
+
+/** Undefined for a run that is not kept. @throws Refusal */
+export async function askTimeline(
+  question: TimelineQuestion,
+  signal: AbortSignal,
+): Promise<ShownRun | undefined> {
+  try {
+    return await callWorkflows<Timeline>('timeline', question, signal);
+  } catch (error) {
+    if (!(error instanceof Refusal && error.code === 'MACHINE_VERSION')) throw error;
+    const { workflow, id } = question;
+    const run = await callWorkflows<RunDetails>('inspect', { workflow, id }, signal);
+    return run && timelineFrom(run, question);
+  }
+}
+
+function timelineFrom(run: RunDetails, question: TimelineQuestion): ShownRun {
+  const narrowed = run.steps.filter(
+    ({ name, status, failureCount }) =>
+      status !== 'done' || failureCount > 0 || name.startsWith('undo:'),
+  );
+  const all = question.isNarrowed ? narrowed : run.steps;
+  const lastFrom = Math.max(0, Math.ceil(all.length / stepsMax) - 1) * stepsMax;
+  const from = Math.min(question.from ?? 0, lastFrom);
+  return {
+    ...run,
+    steps: all
+      .slice(from, from + stepsMax)
+      .map((step) => ({ ...step, phases: [phaseOf(step, run)] })),
+    from,
+    stepsMax,
+    stepCount: run.steps.length,
+    narrowedCount: narrowed.length,
+    remaining: [],
+    remainingCount: 0,
+    hasContinued: false,
+    isFromEarlierRelease: true,
+  };
+}
+
+/** All attempts of a step as one, which begins with the last earlier change of any step. */
+function phaseOf({ status, sinceMs, error }: StepSummary, run: RunDetails): Phase {
+  if (status !== 'done' && status !== 'failed') return { outcome: 'open', fromMs: sinceMs };
+  const earlier = run.steps.map((step) => step.sinceMs).filter((atMs) => atMs < sinceMs);
+  return {
+    outcome: status,
+    fromMs: Math.max(run.startedAtMs, ...earlier),
+    untilMs: sinceMs,
+    isStartUnknown: true,
+    error: status === 'failed' && error ? { name: 'Error', message: error } : undefined,
+  };
+}
