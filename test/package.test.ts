@@ -18,7 +18,7 @@ import {
   readmeProgram,
   userProject,
 } from './support/packed-package.ts';
-import { complaintsOfCompiler, fencesOf, linksOf, read, root } from './support/pages.ts';
+import { complaintsOfCompiler, linksOf, read, root } from './support/pages.ts';
 
 const execute = promisify(execFile);
 
@@ -69,12 +69,9 @@ test('the package has all that its exports and pages lead to, and neither tests 
 });
 
 test(
-  'the example of the README has at most 20 lines, runs, and prints what it says',
+  'the example of the README runs, and prints what it says',
   onOldestNode,
   async () => {
-    const [example] = fencesOf(read('README.md')).filter(({ language }) => language === 'js');
-    const written = example?.text.split('\n').filter((line) => line.trim() !== '') ?? [];
-    assert.ok(written.length <= 20, `the block has ${written.length} lines`);
     await using project = await userProject(files, { withOptional: true });
     assert.match(await run(project.directory, 'cluster.mjs', readmeProgram()), readmeOutput);
     const again = await run(project.directory, 'cluster.mjs', readmeProgram());

@@ -26,7 +26,9 @@ const firstPage = 'docs/start/first-service.md';
 /** The pages through which the wallet grows, in the order of the manual's index. */
 export const walletPages: readonly string[] = [
   ...read('docs/README.md').matchAll(/^\| \d\. \[.*?\]\((.*?)\)/gm),
-].map(([, page]) => `docs/${page}`);
+]
+  .map(([, page]) => `docs/${page}`)
+  .filter((page) => page !== 'docs/operate/deploy.md'); // the deployment tests run that page
 
 export interface Fence {
   readonly language: string;
