@@ -68,16 +68,12 @@ test('the package has all that its exports and pages lead to, and neither tests 
   );
 });
 
-test(
-  'the example of the README runs, and prints what it says',
-  onOldestNode,
-  async () => {
-    await using project = await userProject(files, { withOptional: true });
-    assert.match(await run(project.directory, 'cluster.mjs', readmeProgram()), readmeOutput);
-    const again = await run(project.directory, 'cluster.mjs', readmeProgram());
-    assert.equal(again, "{ refusal: 'TAKEN', details: { by: 'Ada' } }\n");
-  },
-);
+test('the example of the README runs, and prints what it says', onOldestNode, async () => {
+  await using project = await userProject(files, { withOptional: true });
+  assert.match(await run(project.directory, 'cluster.mjs', readmeProgram()), readmeOutput);
+  const again = await run(project.directory, 'cluster.mjs', readmeProgram());
+  assert.equal(again, "{ refusal: 'TAKEN', details: { by: 'Ada' } }\n");
+});
 
 test('it serves the dashboard, and every file that this leads to', onOldestNode, async () => {
   const program = String.raw`
