@@ -15,9 +15,10 @@ import {
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import process from 'node:process';
-import { fail, nodePath, note, root, tool } from './bootstrap.mjs';
+import { build, fail, nodePath, note, root, tool } from './bootstrap.mjs';
 import { errorsReference } from './errors-reference.ts';
 import { metricsPage, metricsReference } from './metrics-reference.ts';
+import { namesReference } from './names-reference/pages.ts';
 import { optionTableFiles } from './option-tables.ts';
 import { optionsPage, optionsReference } from './options-reference.ts';
 
@@ -50,6 +51,9 @@ function generatedFiles(): Map<string, string> {
     [optionsPage, optionsReference()],
     ...optionTableFiles(),
   ]);
+  // It is made from the declarations, which the compiler writes.
+  build();
+  for (const [file, text] of namesReference()) files.set(file, text);
   if ('src/transport/generated'.startsWith(prefix) || prefix.startsWith('src/')) {
     for (const [file, text] of wireCode()) files.set(file, text);
   }

@@ -81,7 +81,8 @@ const inComments: readonly Example[] = globSync('src/**/*.ts', { cwd: root }).fl
 );
 
 const pages = ['*.md', '{docs,examples}/**/*.md'].flatMap((pattern) =>
-  globSync(pattern, { cwd: root }).sort(),
+  // The fences of the generated reference are declarations, and examples that are in `inComments`.
+  globSync(pattern, { cwd: root, exclude: ['docs/reference/names/*'] }).sort(),
 );
 
 interface Example {

@@ -84,9 +84,8 @@ Object.defineProperty(KommanderError.prototype, 'toJSON', {
 });
 
 /**
- * `KommanderError` without typed details, for errors from outside this library: from peers,
- * servers, and users' adapters and state machines. Users get this constructor under the name
- * `KommanderError`.
+ * The class of every failure that this library reports, as users get it. Its constructor takes any
+ * details, for errors that come from peers, servers, and users' adapters and state machines.
  */
 export const FreeKommanderError: Omit<typeof KommanderError, 'prototype'> & {
   readonly prototype: KommanderError;
