@@ -53,7 +53,7 @@ function generatedFiles(): Map<string, string> {
   ]);
   // It is made from the declarations, which the compiler writes.
   build();
-  for (const [file, text] of namesReference()) files.set(file, text);
+  for (const [file, text] of namesReference(root)) files.set(file, text);
   if ('src/transport/generated'.startsWith(prefix) || prefix.startsWith('src/')) {
     for (const [file, text] of wireCode()) files.set(file, text);
   }

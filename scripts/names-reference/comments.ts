@@ -3,7 +3,8 @@
 /** The paragraphs, examples and list of tags of a comment, each as a block of Markdown. */
 export function blocksOf(comment: string | undefined): readonly string[] {
   if (comment === undefined) return [];
-  const [first = '', ...rest] = comment.split(/^(?=@\w)/m);
+  // A short comment has its tag on the same line as its text.
+  const [first = '', ...rest] = comment.split(/^(?=@\w)|(?<= )(?=@(?:throws|returns|see) )/m);
   const [prose, tags] = first.startsWith('@') ? ['', [first, ...rest]] : [first, rest];
   const examples = tags.filter((tag) => tag.startsWith('@example'));
   const items = tags.filter((tag) => !examples.includes(tag)).flatMap(itemOf);
@@ -44,17 +45,18 @@ function itemOf(tag: string): readonly string[] {
   }
 }
 
-/** Sets the error codes at the beginning as code, and a colon between them and their reason. */
+/** Sets error codes as code, and a colon between those at the beginning and their reason. */
 function withCodes(text: string): string {
-  const [, codes, reason] = /^((?:[A-Z][A-Z_]+\b(?:, | or )?)+)(.*)$/.exec(text) ?? [];
-  if (codes === undefined || reason === undefined) return text;
-  const asCode = codes.replaceAll(/[A-Z_]{2,}/g, '`$&`');
-  return /^ \S/.test(reason) ? `${asCode}:${reason}` : `${asCode}${reason}`;
+  return text
+    .replace(/^(?:[A-Z][A-Z_]+(?:, | or ))*[A-Z][A-Z_]+(?= (?!or |and )[a-z`])/, '$&:')
+    .replaceAll(/`[^`]*`|\b(?:[A-Z]+(?:_[A-Z]+)+|ABORTED)\b/g, (found) =>
+      found.startsWith('`') ? found : `\`${found}\``,
+    );
 }
 
 /**
- * Outside code, Markdown would take `<` for the beginning of a tag, and hide what follows. A link in
- * a comment begins at the root of the package.
+ * Outside code, Markdown would take `<` for the beginning of a tag, and hide what follows. A link
+ * in a comment begins at the root of the package.
  */
 function escaped(text: string): string {
   return text

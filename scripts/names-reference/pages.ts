@@ -3,9 +3,7 @@
 
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import { root } from '../bootstrap.mjs';
-import { tableOf } from '../options-reference.ts';
-import { type Declared, type Exported, exportsOf } from './declarations.ts';
+import { commentBefore, type Declared, type Exported, exportsOf } from './declarations.ts';
 import { describe, kindOf, usedBy } from './sections.ts';
 
 const namesFolder = 'docs/reference/names';
@@ -28,11 +26,22 @@ const pageNames = [
 
 const mark = '<!-- Written by `npm run docs` from the declarations in src/. -->';
 
+const partsNote = 'The declarations above use these names, which cannot be imported.';
+
 /** What a program imports, such as `kommander/wal/sqlite`, and the page that lists its names. */
 interface Entry {
   readonly specifier: string;
   readonly page: string;
   readonly exported: readonly Exported[];
+  /** Deprecated names that only stand for another. They get a row of a table, and no section. */
+  readonly aliases: readonly Alias[];
+}
+
+interface Alias {
+  readonly name: string;
+  readonly successor: string;
+  /** The entry that exports the successor. */
+  readonly specifier: string;
 }
 
 /** Where a declaration is described. */
@@ -46,10 +55,15 @@ interface Home {
 
 type Homes = Map<Declared, Home>;
 
-/** Path and text of every page. The package must be built. */
-export function namesReference(): readonly (readonly [string, string])[] {
-  const entries = entriesOfPackage();
-  const homes = homesOf(entries);
+/**
+ * Path and text of every page, for the built package in the folder `root`.
+ *
+ * @throws Error an exported name has no comment
+ */
+export function namesReference(root: string): readonly (readonly [string, string])[] {
+  const entries = entriesOfPackage(root);
+  checkComments(root, entries);
+  const homes = homesOf(root, entries);
   return [
     [`${namesFolder}/README.md`, indexPage(entries)],
     ...pageNames.map(
@@ -58,7 +72,7 @@ export function namesReference(): readonly (readonly [string, string])[] {
   ];
 }
 
-function entriesOfPackage(): readonly Entry[] {
+function entriesOfPackage(root: string): readonly Entry[] {
   const { exports } = JSON.parse(readFileSync(path.join(root, 'package.json'), 'utf8')) as {
     exports: Record<string, string>;
   };
@@ -67,49 +81,70 @@ function entriesOfPackage(): readonly Entry[] {
     .map(([key, file]) => {
       const page = key.split('/')[1] ?? 'kommander';
       if (!pageNames.includes(page)) throw new Error(`the entry ${key} needs a page in pageNames`);
-      const exported = exportsOf(path.join(root, file.replace(/\.js$/, '.d.ts'))).toSorted(byName);
-      return { specifier: `kommander${key.slice(1)}`, page, exported };
+      const all = exportsOf(path.join(root, file.replace(/\.js$/, '.d.ts'))).toSorted(byName);
+      const exported = all.filter((each) => aliasOf(each) === undefined);
+      const aliases = all.flatMap((each) => aliasOf(each) ?? []);
+      return { specifier: `kommander${key.slice(1)}`, page, exported, aliases };
     });
   return pageNames.flatMap((page) => entries.filter((entry) => entry.page === page));
 }
 
-function homesOf(entries: readonly Entry[]): Homes {
+function aliasOf({ name, comment = '' }: Exported): Alias | undefined {
+  const [, successor, specifier] = /^@deprecated Use `(\w+)` of `([\w/]+)`\.$/.exec(comment) ?? [];
+  if (successor === undefined || specifier === undefined) return undefined;
+  return { name, successor, specifier };
+}
+
+function checkComments(root: string, entries: readonly Entry[]): void {
+  const all = new Set(entries.flatMap(({ exported }) => exported.map(({ declared }) => declared)));
+  const bare = [...all]
+    .filter(({ module, statements }) => !statements.some((each) => commentBefore(module, each)))
+    .map((declared) => `  ${declared.name} in src/${sourceOf(root, declared)}.ts`);
+  if (bare.length > 0) {
+    throw new Error(`these exported names need a documenting comment:\n${bare.join('\n')}`);
+  }
+}
+
+/** The path of a declaration's file within `src/`, without its extension. */
+function sourceOf(root: string, { module }: Declared): string {
+  const file = path.relative(path.join(root, 'dist'), module.file);
+  return file.replace(/\.d\.ts$/, '').replaceAll(path.sep, '/');
+}
+
+function homesOf(root: string, entries: readonly Entry[]): Homes {
   const homes: Homes = new Map();
+  const settle = (declared: Declared, { page, name, specifier }: Omit<Home, 'heading'>): void => {
+    if (homes.has(declared)) return;
+    const plain = `${kindOf(declared)} ${name}`;
+    const isTaken = [...homes.values()].some(
+      (other) => other.page === page && anchorOf(other.heading) === anchorOf(plain),
+    );
+    const heading = isTaken ? `${plain} of ${sourceOf(root, declared)}` : plain;
+    homes.set(declared, { page, name, heading, specifier });
+  };
   const all = entries.flatMap((entry) => entry.exported.map((each) => ({ ...each, ...entry })));
   // A deprecated name is described under the entry to which it has moved.
   const current = all.filter((each) => !isDeprecated(each));
-  for (const { declared, ...home } of [...current, ...all]) settle(homes, declared, home);
+  for (const { declared, ...home } of [...current, ...all]) settle(declared, home);
   // The loop also visits what it adds, and so finds the parts of parts.
   for (const [declared, { page }] of homes) {
     for (const part of usedBy(declared))
-      settle(homes, part, { page, name: part.name, specifier: undefined });
+      settle(part, { page, name: part.name, specifier: undefined });
   }
   return homes;
 }
 
-function settle(homes: Homes, declared: Declared, home: Omit<Home, 'heading'>): void {
-  if (homes.has(declared)) return;
-  const { page, name, specifier } = home;
-  const plain = `${kindOf(declared)} ${name}`;
-  const namesakes = [...homes.values()].filter(
-    (other) => other.page === page && anchorOf(other.heading) === anchorOf(plain),
-  );
-  const file = path.relative(path.join(root, 'dist'), declared.module.file).replace('.d.ts', '');
-  const heading = namesakes.length === 0 ? plain : `${plain} of ${file.replaceAll(path.sep, '/')}`;
-  homes.set(declared, { page, name, heading, specifier });
-}
-
 function indexPage(entries: readonly Entry[]): string {
-  const rows = entries.map(({ specifier, page, exported }) => [
-    `[\`${specifier}\`](${page}.md#${anchorOf(specifier)})`,
-    String(exported.length),
-  ]);
+  const rows = entries.map(
+    ({ specifier, page, exported }) =>
+      `| [\`${specifier}\`](${page}.md#${anchorOf(specifier)}) | ${exported.length} |`,
+  );
   const introduction = [
     'These pages have every name that the package exports, with its declaration and its comment.',
     '[The API](../api.md) is the shorter map of them. Fields are read-only, which the pages leave out.',
   ].join('\n');
-  const table = tableOf([['import from', 'names'], ...rows]);
-  return `# Public names\n\n${mark}\n\n${introduction}\n\n${table}`;
+  const table = ['| import from | names |', '|---|---|', ...rows].join('\n');
+  return `# Public names\n\n${mark}\n\n${introduction}\n\n${table}\n`;
 }
 
 function pageText(page: string, entries: readonly Entry[], homes: Homes): string {
@@ -123,8 +158,9 @@ function pageText(page: string, entries: readonly Entry[], homes: Homes): string
         `## ${entry.specifier}`,
         ...contentsOf(entry, homes),
         ...sectionsOf(page, entry.specifier, homes),
+        ...aliasesOf(entry, entries, homes),
       ]),
-    ...(parts.length === 0 ? [] : ['## Parts of these', 'These cannot be imported.', ...parts]),
+    ...(parts.length === 0 ? [] : ['## Supporting types', partsNote, ...parts]),
   ];
   return `${blocks.join('\n\n')}\n`;
 }
@@ -142,6 +178,22 @@ function contentsOf({ page, exported }: Entry, homes: Homes): readonly string[] 
     ...(types.length === 0 ? [] : [`**Types:** ${linksTo(types)}`]),
     ...(deprecated.length === 0 ? [] : [`**Deprecated:** ${linksTo(deprecated)}`]),
   ];
+}
+
+function aliasesOf(entry: Entry, entries: readonly Entry[], homes: Homes): readonly string[] {
+  const rows = entry.aliases.map(({ name, successor, specifier }) => {
+    const found = entries
+      .find((other) => other.specifier === specifier)
+      ?.exported.find((each) => each.name === successor);
+    if (found === undefined) {
+      throw new Error(`${name} is deprecated for ${successor}, which ${specifier} does not export`);
+    }
+    const link = linkTo(homes, found.declared, entry.page, successor);
+    return `| \`${name}\` | ${link} of \`${specifier}\` |`;
+  });
+  if (rows.length === 0) return [];
+  const table = ['| still exported | use instead |', '|---|---|', ...rows].join('\n');
+  return [`### Deprecated names of ${entry.specifier}`, table];
 }
 
 function sectionsOf(page: string, specifier: string | undefined, homes: Homes): readonly string[] {

@@ -114,13 +114,15 @@ function signatureOf({ text }: Module, statement: Statement): string {
 function memberItem(module: Module, member: Node): string {
   // The compiler indents all lines of a member but its first, whose spaces are not a part of it.
   const code = tidied(module.text.slice(member.start, member.end).replaceAll('\n    ', '\n'));
-  const isInline = code.length <= inlineLengthMax && !/[\n`]/.test(code);
+  const line = code.replaceAll(/;\n *\}/g, ' }').replaceAll(/\n */g, ' ');
+  const isInline = line.length <= inlineLengthMax && !/`|\/\*/.test(line);
   const [first, ...rest] = blocksOf(commentBefore(module, member));
   const isProse = first !== undefined && !first.startsWith('- ');
+  const signature = isInline ? `\`${line}\`` : fenced(code);
   const blocks =
     isInline && isProse
-      ? [`\`${code}\`\\\n${first}`, ...rest]
-      : [isInline ? `\`${code}\`` : fenced(code), ...(first === undefined ? [] : [first]), ...rest];
+      ? [`${signature}\\\n${first}`, ...rest]
+      : [signature, ...(first === undefined ? [] : [first]), ...rest];
   return `- ${blocks.join('\n\n').replaceAll(/\n(?=.)/g, '\n  ')}`;
 }
 

@@ -17,7 +17,10 @@ export interface Schema<Given = unknown, Output = Given> {
 
 declare const refusalBrand: unique symbol;
 
-/** For the compiler only: whatever returns `context.refuse(…)` has this refusal. */
+/**
+ * The type of `context.refuse(…)`, which tells the compiler how a command can be refused. No such
+ * value exists at run time.
+ */
 export interface Refusal<Code extends string = string, Details = unknown> {
   readonly [refusalBrand]: { readonly code: Code; readonly details: Details };
 }

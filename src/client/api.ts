@@ -5,6 +5,7 @@ import type { ListMethods } from '../recipes/watching/lists.ts';
 import type { AnyService, RemoteService } from './service-api.ts';
 import type { RemoteSubscriptions } from './stream-api.ts';
 
+/** The argument of `createClient`: where the cluster is, and how to call it. */
 export interface ClientOptions {
   /**
    * Nodes or load balancers of one cluster, the nearest first. No request goes elsewhere, and no
@@ -45,6 +46,7 @@ export interface ClientOptions {
   readonly owner?: string | undefined;
 }
 
+/** How long one call of the client may take, over all its attempts. */
 export interface CallOptions {
   /** Ends the call with ABORTED. */
   readonly signal?: AbortSignal | undefined;
@@ -52,6 +54,7 @@ export interface CallOptions {
   readonly timeoutMs?: number | undefined;
 }
 
+/** How current the answer of a read has to be. */
 export interface GetOptions extends CallOptions {
   /** Default: `linearizable`. */
   readonly consistency?: 'linearizable' | 'lease' | 'bounded' | 'local' | undefined;
@@ -61,6 +64,7 @@ export interface GetOptions extends CallOptions {
   readonly maxStalenessMs?: number | undefined;
 }
 
+/** The condition of a write, and the name by which a repetition of it is recognized. */
 export interface WriteOptions extends CallOptions {
   /** Write only if this is the `index` of the key; 0: only if there is no such key. */
   readonly ifIndex?: number | undefined;
@@ -71,7 +75,10 @@ export interface WriteOptions extends CallOptions {
   readonly idempotencyKey?: string | undefined;
 }
 
-/** A put replaces the lifetime of its key: without these two, the key lives until it is deleted. */
+/**
+ * How long the key of a `put` lives. A put replaces the lifetime of its key: without these two, the
+ * key lives until it is deleted.
+ */
 export interface PutOptions extends WriteOptions {
   /**
    * Milliseconds after which the key [expires](docs/server/http-api.md#expiry-and-leases): 1 to
@@ -82,13 +89,16 @@ export interface PutOptions extends WriteOptions {
   readonly lease?: string | undefined;
 }
 
-/** `signal` and `timeoutMs` bound the grant, not the lease. */
+/** How a lease for keys is granted. `signal` and `timeoutMs` bound the grant, not the lease. */
 export interface KeyLeaseOptions extends CallOptions {
   /** Milliseconds that it lasts without a renewal. Range: 1,000 to 86,400,000. Default: 10,000. */
   readonly ttlMs?: number | undefined;
 }
 
-/** The client renews a lease until it is revoked or lost, and so long keeps the process alive. */
+/**
+ * A lifetime that several keys share. The client renews a lease until it is revoked or lost, and so
+ * long keeps the process alive.
+ */
 export interface KeyLease extends AsyncDisposable {
   /** A secret: whoever has it can attach keys to the lease, and end it. */
   readonly id: string;
@@ -111,12 +121,16 @@ export interface KeyBounds {
   readonly before?: string | undefined;
 }
 
+/** Selects the keys that `list` gives. */
 export interface ListOptions extends GetOptions, KeyBounds {
-  /** Begin behind this key. */
+  /** Begin with the first key after this one. */
   readonly after?: string | undefined;
 }
 
-/** `timeoutMs` bounds each request, which deletes up to 32,000 keys. No bound may be empty. */
+/**
+ * Selects the keys to delete. `timeoutMs` bounds each request, which deletes up to 32,000 keys. No
+ * bound may be empty.
+ */
 export interface DeleteRangeOptions extends CallOptions, KeyBounds {
   /** In place of the bounds: deletes every key. */
   readonly all?: boolean | undefined;
@@ -130,18 +144,22 @@ export type ImportSource =
   | Iterable<string | Uint8Array>
   | AsyncIterable<string | Uint8Array>;
 
-/** `timeoutMs` bounds each write. */
+/** How `import` writes, and reports its progress. `timeoutMs` bounds each write. */
 export interface ImportOptions extends CallOptions {
   readonly onProgress?: ((soFar: Imported) => void) | undefined;
 }
 
+/** How many lines an `import` has dealt with, so far or in all. */
 export interface Imported {
   readonly written: number;
   /** Lines of keys that have expired, or had a lease. */
   readonly skipped: number;
 }
 
-/** Each list has up to 128 items, and all keys must be in one partition. */
+/**
+ * Conditions, and the steps that run atomically if all of them hold, or else. Each list has up to
+ * 128 items, and all keys must be in one partition.
+ */
 export interface Transaction {
   readonly conditions?: readonly Condition[] | undefined;
   /** The steps if all conditions hold. A step sees the steps before it. */
@@ -153,12 +171,16 @@ export interface Transaction {
 /** How what the key has compares to what the condition names. Default: `equal`. */
 export type Comparison = 'equal' | 'notEqual' | 'less' | 'greater';
 
-/** An absent key has the index 0, and a comparison with its value is always false. */
+/**
+ * A test of one key that decides which steps of a transaction run. An absent key has the index 0,
+ * and a comparison with its value is always false.
+ */
 export type Condition =
   | { readonly key: string; readonly exists: boolean }
   | { readonly key: string; readonly index: number; readonly is?: Comparison }
   | { readonly key: string; readonly value: string | Uint8Array; readonly is?: Comparison };
 
+/** One operation of a transaction, in its list `success` or `failure`. */
 export type Step =
   | { readonly op: 'get' | 'delete'; readonly key: string }
   | ({ readonly op: 'put'; readonly key: string; readonly value: string | Uint8Array } & Pick<
@@ -166,9 +188,13 @@ export type Step =
       'ttlMs' | 'lease'
     >);
 
+/** As for any write, except `ifIndex`: a transaction has conditions of its own. */
 export type TransactionOptions = Omit<WriteOptions, 'ifIndex'>;
 
-/** `index` is the version of all keys that it has written; 0 if it has changed nothing. */
+/**
+ * The result of `transaction`. `index` is the version of all keys that it has written; 0 if it has
+ * changed nothing.
+ */
 export interface Transacted extends Written {
   /** Whether all conditions held. */
   readonly succeeded: boolean;
@@ -176,7 +202,9 @@ export interface Transacted extends Written {
   readonly results: readonly StepResult[];
 }
 
-/** Only a `get` of a key that exists has a value. */
+/**
+ * What one step of a transaction has found or done. Only a `get` of a key that exists has a value.
+ */
 export interface StepResult extends Partial<Value>, Expiry {
   readonly op: Step['op'];
   readonly key: string;
@@ -184,7 +212,10 @@ export interface StepResult extends Partial<Value>, Expiry {
   readonly index: number;
 }
 
-/** `timeoutMs` bounds each search for a server, not the watch. */
+/**
+ * Which keys `watch` follows, and where it begins. `timeoutMs` bounds each search for a server, not
+ * the watch.
+ */
 export interface WatchOptions extends CallOptions {
   readonly prefix?: string | undefined;
   /**
@@ -207,13 +238,14 @@ export interface Version {
   readonly term: number;
 }
 
+/** The bytes that are stored under a key. */
 export interface Value {
   readonly value: Uint8Array;
   /** The value as UTF-8. */
   text(): string;
 }
 
-/** A key that lives until it is deleted has neither field. */
+/** When a key is deleted by itself. A key that lives until it is deleted has neither field. */
 export interface Expiry {
   /** When the key expires, in milliseconds since 1970. */
   readonly expiresAt?: number;
@@ -221,23 +253,31 @@ export interface Expiry {
   readonly leased?: true;
 }
 
+/** What `get` gives for a key that exists: its value, its last write, and when it expires. */
 export interface Found extends Version, Value, Expiry {}
 
+/**
+ * The place of a committed write in the log. Pass its `index` as `ifIndex` to write the key again
+ * only if nobody else has.
+ */
 export interface Written extends Version {
   /** Hybrid logical time. */
   readonly timestamp: number;
-  /** Whether this is the result of an earlier attempt. */
+  /** True if an earlier attempt had taken effect, so that this one wrote nothing. */
   readonly repeated: boolean;
 }
 
+/** A key as `list` gives it, without its value. */
 export interface ListedKey extends Version {
   readonly key: string;
   /** Length of the value. */
   readonly bytes: number;
 }
 
+/** A key as `list` gives it with `values: true`. */
 export interface ListedValue extends ListedKey, Value, Expiry {}
 
+/** The key and the position of a put or a delete that a watch reports. */
 export interface Change {
   readonly key: string;
   /** As in `Version`. */
@@ -246,6 +286,7 @@ export interface Change {
   readonly revision: string | undefined;
 }
 
+/** What `watch` gives: a change of a key, or news about the watch itself. */
 export type WatchEvent =
   | ({ readonly type: 'put' } & Change & Value)
   /** `expired`: the time or the lease of the key has ended. */
@@ -274,7 +315,10 @@ export interface ServerStatus {
 /** A client for services alone, which is all that most web pages need. */
 export type ServiceClient = Pick<Client, 'service' | 'subscribe' | 'close'>;
 
-/** Every call tries the servers until its time-out, and fails with a `KommanderError`. */
+/**
+ * A connection to a cluster, as `createClient` returns it. Every call tries the servers until its
+ * time-out, and fails with a `KommanderError`.
+ */
 export interface Client extends SharedRecipes, ListMethods, RemoteSubscriptions {
   /**
    * The [public commands and queries](docs/build/client.md) of a service, as methods. Nothing is

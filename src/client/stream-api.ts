@@ -40,6 +40,7 @@ export interface LiveStore<Answer> {
   readonly getSnapshot: () => LiveState<Answer>;
 }
 
+/** What a `LiveStore` holds: the latest answer of a live query, and whether it is current. */
 export type LiveState<Answer> =
   | {
       /** A node serves the query, or did so a moment ago. */

@@ -21,10 +21,11 @@ export const spaceCountMax = 1_024;
 
 export const partitionIdMax = 0x7fff_ffff;
 
+/** A range of key hashes, such as the one that a partition owns. See `hashOfKey`. */
 export interface Hashes {
   /** Inclusive. */
   readonly fromHash: number;
-  /** Exclusive. In the public types, up to 2^32. */
+  /** Exclusive. The ranges that a node reports end at 2^32 at most. */
   readonly endHash: number;
 }
 

@@ -12,6 +12,10 @@ import type { NodeId } from '../ports/node-id.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import { type Site, siblingIds } from './hosts.ts';
 
+/**
+ * A node's part in one partition. A `voter` counts for the quorum, a `learner` gets the log but has
+ * no vote, and `none` is no member of it.
+ */
 export type MemberRole = (typeof memberRoles)[number];
 
 /** The members of a partition. */

@@ -42,6 +42,7 @@ export { checkedMulticastOptions, type MulticastOptions };
 /** Why a datagram was rejected. */
 export type MulticastRefusal = RefusedBytes | Exclude<Heard['outcome'], 'changed' | 'same'>;
 
+/** Counts that help to find out why nodes do not see each other. */
 export interface MulticastStats {
   /** Received datagrams. */
   readonly receivedCount: number;
@@ -51,6 +52,7 @@ export interface MulticastStats {
   readonly socketFailureCount: number;
 }
 
+/** What `multicastDiscovery` returns: a discovery that also counts its datagrams. */
 export interface MulticastDiscovery extends Discovery {
   stats(): MulticastStats;
 }

@@ -3,8 +3,10 @@
 
 /** How recent the state of a read must be, strongest first (docs/build/reads.md). */
 export const consistencies = ['linearizable', 'lease', 'bounded', 'local'] as const;
+/** Which acknowledged writes a read is sure to see. `ReadOptions` explains each level. */
 export type Consistency = (typeof consistencies)[number];
 
+/** How long a call waits before it fails. */
 export interface WaitOptions {
   /** Ends the wait with ABORTED. A write that was already submitted may still commit. */
   readonly signal?: AbortSignal;
@@ -12,6 +14,7 @@ export interface WaitOptions {
   readonly timeoutMs?: number;
 }
 
+/** How current the state has to be that a read sees. */
 export interface ReadOptions extends WaitOptions {
   /**
    * `linearizable` (default): the read sees every write acknowledged before the call (ReadIndex,

@@ -17,6 +17,7 @@ export interface ProposeCall {
   readonly signal?: AbortSignal;
 }
 
+/** What a client is told when its write is committed and applied. */
 export interface ProposeAnswer {
   readonly index: LogIndex;
   readonly term: Term;
@@ -38,6 +39,7 @@ export interface ReadCall {
   readonly signal?: AbortSignal;
 }
 
+/** What the state machine has answered to a client's query, and at which position of the log. */
 export interface ReadAnswer {
   /** Entries up to here, inclusive, were applied when the state machine answered. */
   readonly index: LogIndex;
@@ -73,6 +75,7 @@ export interface MembershipResult {
   readonly learners: readonly NodeId[];
 }
 
+/** A client's request to change the voters and learners of one partition. */
 export interface ChangeMembershipCall {
   readonly partitionId: PartitionId;
   readonly changes: readonly MembershipChange[];

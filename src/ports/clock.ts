@@ -10,6 +10,10 @@ export interface Timer {
   cancel(): void;
 }
 
+/**
+ * The source of a node's time and timers. The default is `systemClock`; a test can pass one that it
+ * advances itself.
+ */
 export interface Clock {
   /** Milliseconds on a clock that never goes back; fractions allowed. */
   monotonicMs(): number;

@@ -27,6 +27,7 @@ export interface DiscoveryContext {
   readonly observer: Observer;
 }
 
+/** Finds the endpoints of other nodes. It does not decide who is a member: the cluster does. */
 export interface Discovery {
   /**
    * A fixed list of all nodes with their ids. The list names the first members when the option

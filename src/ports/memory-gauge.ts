@@ -34,6 +34,9 @@ export interface MemoryNeeds {
   readonly phase: 'writing' | 'restoring' | 'snapshotting' | 'refusing';
 }
 
+/**
+ * Tells a node how much memory its process uses and may use, so that it can refuse writes in time.
+ */
 export interface MemoryGauge {
   /** Only the library's gauges have this: the application has not passed a gauge of its own. */
   readonly _isDefault?: boolean;

@@ -15,6 +15,7 @@ export interface ObservedEvent {
   readonly fields: Readonly<Record<string, unknown>>;
 }
 
+/** Receives a node's log events. It must not block; what it throws is ignored. */
 export type Observer = (event: ObservedEvent) => void;
 
 /** Ignores all events. */

@@ -66,6 +66,7 @@ export type MigrationKind = 'none' | 'concurrent' | 'blocking';
  */
 export type JournalStage = 'earlier' | 'wanted' | 'upgraded';
 
+/** An entry that the leader appends to a service's log by itself, without a call of a command. */
 export type ServiceStep =
   /** Migrates the state, unless it has this version or a later one. */
   | { readonly kind: 'switch'; readonly version: number }

@@ -13,6 +13,7 @@ export interface SnapshotFacts {
 /** Extra room in a buffer for `SnapshotReader.read`, for the store's own data between the bytes. */
 export const readMarginBytes = 64;
 
+/** A snapshot as `SnapshotStore.list` reports it. */
 export interface StoredSnapshot {
   /** 1 to 128 characters of `a-z 0-9 -`. */
   readonly name: string;
@@ -20,6 +21,10 @@ export interface StoredSnapshot {
   readonly isFinished: boolean;
 }
 
+/**
+ * Keeps the snapshots of a node's partitions, as named streams of bytes that it does not interpret.
+ * Every log store has one, as `Wal.snapshots`.
+ */
 export interface SnapshotStore {
   /**
    * Begins a snapshot. Replaces an unfinished one of the same name.

@@ -80,6 +80,11 @@ export interface MemoryUse {
   readonly _isTiny?: boolean;
 }
 
+/**
+ * The low-level form of an application's state, of which every replica has one. It gets committed
+ * entries in log order, and `apply` never runs twice at once. Most programs use `defineMachine`
+ * instead.
+ */
 export interface StateMachine {
   /**
    * Applies entries in order.

@@ -218,6 +218,9 @@ export interface PulseItem {
   readonly bytes: Uint8Array;
 }
 
+/**
+ * One message between two nodes. A frame carries several, which may be for different partitions.
+ */
 export type FrameItem =
   | RaftItem
   | SnapshotPieceItem
@@ -274,6 +277,10 @@ export interface NodeIdentity {
   readonly recoveredFrom?: string | undefined;
 }
 
+/**
+ * What a node gives its transport in `open`: who it is, where to listen, and what to call when
+ * something arrives.
+ */
 export interface TransportContext {
   /**
    * Read the identity at every use, because it changes once when a node joins a cluster, before its
@@ -304,6 +311,10 @@ export interface TransportContext {
   answer?(from: NodeId, question: Uint8Array): Promise<Uint8Array>;
 }
 
+/**
+ * Carries frames between nodes. While a connection lasts, the frames of one peer and lane arrive in
+ * order and at most once. Any frame may be lost.
+ */
 export interface Transport {
   /** Highest encoded size of an item; larger ones are dropped. Absent: no limit. */
   readonly frameBytesMax?: number;

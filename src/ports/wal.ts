@@ -66,6 +66,7 @@ export interface PartitionWrite {
   readonly compactThroughIndex: LogIndex | undefined;
 }
 
+/** All that one call of `Wal.write` stores, for any number of partitions. */
 export interface WalBatch {
   readonly writes: readonly PartitionWrite[];
   /**
@@ -77,12 +78,13 @@ export interface WalBatch {
   readonly sync: boolean;
 }
 
+/** What a store holds when it is opened, without the data of its entries. */
 export interface WalContents {
   readonly partitions: readonly StoredPartition[];
   readonly meta: ReadonlyMap<string, Uint8Array>;
 }
 
-/** Statistics since `open`. */
+/** What a log store has counted since it was opened. */
 export interface WalStats {
   readonly writeCount: number;
   readonly syncCount: number;
@@ -140,6 +142,10 @@ export interface WalEvents {
   cut?(end: UnreadableEnd): void;
 }
 
+/**
+ * The log store of a node (write-ahead log), which all its partitions share. The node has at most
+ * one `write` under way. `walContract` tests an implementation.
+ */
 export interface Wal {
   /** Whether written data survives the end of the process. */
   readonly durable: boolean;
@@ -188,6 +194,7 @@ export interface Wal {
   close(): Promise<void>;
 }
 
+/** The entries that `Wal.read` is asked for. */
 export interface ReadRange {
   readonly partitionId: PartitionId;
   /** Inclusive. */

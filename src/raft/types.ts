@@ -12,6 +12,10 @@ export type Term = number;
 /** A replica within its group: 1 … 2^31 - 1. The node maps node ids to these numbers. */
 export type ReplicaId = number;
 
+/**
+ * What a replica does in its Raft group at present. A `preCandidate` asks whether it could win an
+ * election before it raises its term (dissertation 9.6).
+ */
 export const Role = {
   follower: 'follower',
   preCandidate: 'preCandidate',

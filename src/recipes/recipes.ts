@@ -23,6 +23,7 @@ import { names } from './schedules/table.ts';
 import { type SharedRecipes, sharedRecipes } from './shared.ts';
 import { type ListMethods, listMethods, pageReaders } from './watching/lists.ts';
 
+/** Where `openRecipes` finds its machine, and which clock it uses. */
 export interface RecipesOptions {
   /** The partition that runs `recipeMachine`. Default: the one of its name in `machines`, or 1. */
   readonly partitionId?: PartitionId;

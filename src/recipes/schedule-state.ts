@@ -11,6 +11,7 @@ export interface ScheduleRun {
   readonly startedMs: number;
 }
 
+/** A run of a scheduled task that is over, and how it has ended. */
 export interface EndedRun extends ScheduleRun {
   /** `interrupted`: the run has lost its lease, or has thrown after its signal was aborted. */
   readonly outcome: 'succeeded' | 'failed' | 'interrupted';

@@ -6,6 +6,10 @@ import { KommanderError, type ReadOptions } from './library.ts';
 import { aName, aNumber, type Operation, type Operations, operation } from './operation.ts';
 import { grow, type State, sizeOf } from './state.ts';
 
+/**
+ * Gives the numbers 1, 2, 3, … once each in the whole cluster. It has a gap only where a caller has
+ * died or given up before its answer came.
+ */
 export interface Sequence {
   /**
    * A number above all that were given before the call, on any node.

@@ -10,8 +10,8 @@ import { type ScheduleMethods, scheduleMethods } from './schedules/schedule.ts';
 import { type Sequence, sequenceOf } from './sequence.ts';
 
 /**
- * A name has 1 to 256 characters, and means the same thing to every node and client. Nothing needs
- * to be created first.
+ * The recipes that both a node and a client have. A name has 1 to 256 characters, and means the
+ * same thing to every node and client. Nothing needs to be created first.
  */
 export interface SharedRecipes extends ScheduleMethods {
   /**

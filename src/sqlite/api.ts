@@ -14,7 +14,7 @@ export interface SqliteOptions {
 /** What a column holds. An integer is a `bigint` only after `setReadBigInts`. */
 export type SqlValue = null | number | bigint | string | Uint8Array;
 
-/** Whole numbers and booleans are bound as integers. */
+/** A value for a parameter of a statement. Whole numbers and booleans are bound as integers. */
 export type SqlInput = SqlValue | boolean;
 
 /** Values for `?`, which may follow an object with the values of named parameters. */

@@ -57,6 +57,7 @@ export type NodeMain = (
   position: Position,
 ) => Promise<{ close(): unknown }>;
 
+/** What `startNodes` returns: the nodes of this computer, each in a process of its own. */
 export interface NodeProcesses extends AsyncDisposable {
   readonly nodeIds: readonly NodeId[];
   /**

@@ -37,6 +37,7 @@ import {
  */
 const requestTimeoutMs = 500;
 
+/** Whether a `memoryNetwork` encodes its frames, and how many it holds. */
 export interface MemoryNetworkOptions {
   /** Encode and decode frames (default true). Otherwise they arrive by reference. */
   readonly encode?: boolean;
@@ -62,6 +63,7 @@ export interface MemoryDelivery {
   readonly frame: Frame;
 }
 
+/** A network inside one process, whose links a test can cut and heal. */
 export interface MemoryNetwork {
   /** A transport of this network, connected once it is open. */
   readonly transport: () => Transport;

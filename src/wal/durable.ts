@@ -13,8 +13,10 @@ import { rocksdbWal } from './rocksdb.ts';
 import { segmentFormat, segmentWal } from './segment.ts';
 import { sqliteFormat, sqliteWal } from './sqlite.ts';
 
+/** The log stores that keep their data on disk. A new directory gets `segment`. */
 export type DurableEngineName = 'rocksdb' | 'segment' | 'sqlite';
 
+/** How to recognize the directory of one engine, and how to make a store for it. */
 export interface DurableEngine {
   readonly format: StoreFormat;
   readonly wal: (path: string) => Wal;
@@ -27,6 +29,7 @@ export const durableEngines: Readonly<Record<DurableEngineName, DurableEngine>> 
   sqlite: { format: sqliteFormat, wal: (path) => sqliteWal({ path }) },
 };
 
+/** Which engine `chooseEngine` has found for a directory, and why. */
 export interface EngineChoice {
   readonly engine: DurableEngineName;
   /** Why the engine was chosen, as a text for people. */
@@ -35,6 +38,7 @@ export interface EngineChoice {
   readonly isNotable: boolean;
 }
 
+/** The directory for which `durableWal` chooses an engine. */
 export interface DurableWalOptions {
   /** Directory of the store, created if missing. Only one process can have it open at a time. */
   readonly path: string;

@@ -39,6 +39,7 @@ export type {
   RocksDbScan,
 } from './rocksdb/library.ts';
 
+/** Where `rocksdbWal` keeps its data. Only `path` is required. */
 export interface RocksDbWalOptions {
   /** Directory of the store, created if missing. Only one process can have it open at a time. */
   readonly path: string;
@@ -56,6 +57,7 @@ export interface RocksDbWalOptions {
   readonly snapshotFiles?: Files;
 }
 
+/** The disk space that a store leaves free without the option `reserveBytes`: 128 MiB. */
 export const reserveBytesByDefault = 134_217_728;
 const optionTable: OptionTable<{ reserveBytes: number }> = {
   reserveBytes: { min: 0, max: Number.MAX_SAFE_INTEGER, byDefault: reserveBytesByDefault },

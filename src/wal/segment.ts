@@ -18,6 +18,7 @@ import { closeFile, newStore, type SegmentStore } from './segment/store.ts';
 import { endInOrder, type OpenStore, writeBatch } from './segment/write.ts';
 import { fileSnapshots } from './snapshots/snapshot-files.ts';
 
+/** Where `segmentWal` keeps its files, and how large they are. */
 export interface SegmentWalOptions {
   /** Directory of the store, created if missing. Only one process can have it open at a time. */
   readonly path: string;
@@ -32,6 +33,7 @@ export interface SegmentWalOptions {
 const optionTable: OptionTable<{ segmentBytes: number }> = {
   segmentBytes: { min: 65_536, max: 1_073_741_824, byDefault: 16_777_216 },
 };
+/** The engine and version with which `segmentWal` marks its directory. */
 export const segmentFormat: StoreFormat = { engine: 'segment', version: 1 };
 
 /**

@@ -50,6 +50,7 @@ import { openConnection, type SqliteConnection } from './sqlite/connection.ts';
 import { packOperations, type SqliteOperation } from './sqlite/operations.ts';
 import { databaseName, schemaVersion } from './sqlite/store.ts';
 
+/** Where `sqliteWal` keeps its database. */
 export interface SqliteWalOptions {
   /** Directory of the store, created if missing. Only one process can have it open at a time. */
   readonly path: string;

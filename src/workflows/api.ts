@@ -4,7 +4,7 @@ import type { Workflow } from './definition.ts';
 import type { RunStatus } from './service/state.ts';
 import type { RunCounts, RunDetails, RunSummary } from './service/views.ts';
 
-/** Of the calls that wait for the end of a run. */
+/** How long a call waits for the end of a run. */
 export interface WaitOptions {
   /** Ends the wait with WAIT_TIMEOUT; the run goes on. Default: none. */
   readonly timeoutMs?: number | undefined;
@@ -53,7 +53,7 @@ export interface WorkerOptions {
   ) => void;
 }
 
-/** What `work` returns. */
+/** What `work` returns. It takes runs and executes their steps until it is stopped. */
 export interface Worker {
   /**
    * Begins no further step, waits for those that run, and hands its runs to other workers. After
@@ -71,7 +71,8 @@ type Given<Input, Options> = undefined extends Input
   : [input: Input, options?: Options];
 
 /**
- * A call that names a run fails with COMMAND_REFUSED and the refusal NO_SUCH_RUN if none is kept.
+ * What `openWorkflows` returns: starts, watches and runs workflows. A call that names a run fails
+ * with COMMAND_REFUSED and the refusal NO_SUCH_RUN if none is kept.
  */
 export interface Workflows extends AsyncDisposable {
   /** Starts a worker. Start one in every process that is to share the work. */

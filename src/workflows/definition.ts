@@ -44,7 +44,10 @@ type AnyCommand<Input = never> = (state: never, input: Input, context: never) =>
 type GivenOf<Command> = CallOf<{ only: Command }>['input'];
 type ResultOf<Command extends AnyCommand> = Exclude<ReturnType<Command>, Refusal>;
 
-/** Each call needs a name of its own within the run, of up to 200 characters. */
+/**
+ * What the body of a workflow gets, to run steps and to wait. Each call needs a name of its own
+ * within the run, of up to 200 characters.
+ */
 export interface Flow {
   /** The id of the run. */
   readonly id: string;
@@ -141,7 +144,7 @@ export interface WorkflowOptions<Input = never> {
   readonly removed?: readonly string[];
 }
 
-/** What `defineWorkflow` returns. */
+/** What `defineWorkflow` returns. Pass it to `start` and to `work`. */
 export interface Workflow<Input = never, Result = unknown> extends WorkflowOptions<Input> {
   readonly kind: 'workflow';
   readonly body: (flow: Flow, input: Input) => Promise<Result>;

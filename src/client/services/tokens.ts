@@ -14,6 +14,7 @@ import {
   type TokenKeys,
 } from '../protocol/signed-tokens.ts';
 
+/** The argument of `createToken`: what the token's holder may call, and for how long. */
 export interface TokenOptions {
   /** A token of the port that has at least 32 characters and may write all keys. */
   readonly signWith: string;

@@ -7,6 +7,7 @@ import { type OptionTable, settingsOf, type WithDefaults } from '../../base/opti
 import { messageOf } from '../../base/thrown.ts';
 import { withoutClosingDot } from './search-names.ts';
 
+/** Which name `dnsDiscovery` looks up, where, and how often. */
 export interface DnsDiscoveryOptions {
   /**
    * `_port._tcp.service.example` is looked up as SRV; any other name as A and AAAA, together with

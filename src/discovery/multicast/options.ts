@@ -9,6 +9,7 @@ import {
   type WithDefaults,
 } from '../../base/option-table.ts';
 
+/** Where `multicastDiscovery` announces its node, and whose announcements it accepts. */
 export interface MulticastOptions {
   /** Where nodes announce themselves. Default: `'239.0.0.222'`. */
   readonly group?: string;

@@ -23,6 +23,7 @@ export interface RegistryOptions {
   readonly timeoutMs?: number;
 }
 
+/** The Redis servers at which `redisDiscovery` announces its node and finds the others. */
 export interface RedisDiscoveryOptions extends RegistryOptions {
   /**
    * `redis://[[user]:password@]host:port[/database]`, or a list of the servers of one Redis
@@ -33,6 +34,7 @@ export interface RedisDiscoveryOptions extends RegistryOptions {
   readonly pollMs?: number;
 }
 
+/** The etcd cluster at which `etcdDiscovery` announces its node and finds the others. */
 export interface EtcdDiscoveryOptions extends RegistryOptions {
   /**
    * `http://[user:password@]host:port`, or a list of members of one etcd cluster. When one member
@@ -41,6 +43,7 @@ export interface EtcdDiscoveryOptions extends RegistryOptions {
   readonly url: string | readonly string[];
 }
 
+/** The Consul agent at which `consulDiscovery` registers its node and finds the others. */
 export interface ConsulDiscoveryOptions extends RegistryOptions {
   /**
    * The agent of this computer, or a list of agents. When one agent fails, the next is asked.

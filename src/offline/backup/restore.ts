@@ -14,6 +14,7 @@ import { fillStore } from './filling.ts';
 import type { ChosenSource } from './source.ts';
 import { type NeededVersions, notingVersions } from './versions.ts';
 
+/** Which backup `restoreBackup` reads, and for which member of the new cluster. */
 export interface RestoreOptions extends BackupAccess {
   /** What the option `backup` has as `to`, or a directory that `saveBackup` wrote. */
   readonly from?: BackupLocation;
@@ -51,6 +52,7 @@ export interface RestoreOptions extends BackupAccess {
   readonly onProgress?: (share: number) => void;
 }
 
+/** What the nodes of a restored cluster need in order to start. */
 export interface RestoreResult {
   /** The id of the new cluster. */
   readonly clusterId: string;

@@ -4,6 +4,7 @@ import type { Context } from '../calls/context.ts';
 import { anOption, optionsCheck } from '../operation.ts';
 import { aLeaseRequest, type LeaseRequest } from './table.ts';
 
+/** How soon a lock, a job or a run passes to another process when its holder has died. */
 export interface LeaseOptions {
   /**
    * How long the others wait for a holder that has fallen silent: 100 … 86_400_000 milliseconds

@@ -10,6 +10,7 @@ import type { ReadOptions } from '../library.ts';
 import { aName, optionsCheck } from '../operation.ts';
 import { holder, type Lock, type LockHolder, lockOf } from './lock.ts';
 
+/** The candidate that has won an election, as everybody else sees it. */
 export interface ElectedLeader {
   /** What the leader gave to `campaign`. */
   readonly value: string;

@@ -11,6 +11,7 @@ import { addLease, aLeaseRequest, type LeaseRequest } from '../leases/table.ts';
 import type { ReadOptions, WaitOptions } from '../library.ts';
 import { aName, aNumber, type Operation, type Operations, operation } from '../operation.ts';
 
+/** Who has a lock, and its fencing token, which is higher than that of every earlier holder. */
 export interface LockHolder {
   /** The id of the holder's node, or the `owner` of its client. */
   readonly nodeId: string;

@@ -5,12 +5,13 @@ import { errorText, isKommanderError, onAbort, type WaitOptions } from '../libra
 import { anOption, jsonTextOf, optionsCheck } from '../operation.ts';
 import { type Key, keep, remove } from './table.ts';
 
-/** `signal` and `timeoutMs` apply to the first write. */
+/** The options of a map's `keepAlive`. `signal` and `timeoutMs` apply to the first write. */
 export interface KeepOptions extends WaitOptions {
   /** How long the entry outlives its last renewal: 100 or more milliseconds (default 10_000). */
   readonly ttlMs?: number;
 }
 
+/** What `keepAlive` returns: an entry of a map that lives as long as this process renews it. */
 export interface KeptEntry extends AsyncDisposable {
   /**
    * Ends the renewals and deletes the entry, unless somebody has changed it. Idempotent, and never

@@ -18,6 +18,7 @@ import type { ChangesPage } from './history.ts';
 import { type KeepOptions, type KeptEntry, keepAlive } from './keeping.ts';
 import { get, list, remove, set, setExpiring, since } from './table.ts';
 
+/** A key of a map with its value, and the revision to pass as `ifRevision`. */
 export interface MapEntry<Value> {
   readonly key: string;
   readonly value: Value;
@@ -28,14 +29,16 @@ export interface MapEntry<Value> {
   readonly revision: number;
 }
 
-/** `value` is undefined if the key was deleted. */
+/** A change that `watch` reports. `value` is undefined if the key was deleted. */
 export type MapChange<Value> = MapEntry<Value | undefined>;
 
+/** Makes a change of a map conditional, as in compare-and-set. */
 export interface MapWriteOptions extends RecipeWriteOptions {
   /** Changes nothing unless the key has this revision. 0: unless it is absent. */
   readonly ifRevision?: number;
 }
 
+/** The condition of a `set`, and how long its entry lives. */
 export interface MapSetOptions extends MapWriteOptions {
   /**
    * Deletes the entry after these milliseconds, 1 to ten years, unless it is set again. Its key may
@@ -44,6 +47,7 @@ export interface MapSetOptions extends MapWriteOptions {
   readonly ttlMs?: number;
 }
 
+/** Which keys of a map `watch` follows, and from which revision on. */
 export interface WatchOptions {
   readonly prefix?: string;
   /** Begins with the changes after this revision. Default: with the present entries. */
@@ -52,6 +56,7 @@ export interface WatchOptions {
   readonly signal?: AbortSignal;
 }
 
+/** A map from text to JSON values that all nodes and clients share, and can watch. */
 export interface ReplicatedMap<Value> {
   get(key: string, options?: ReadOptions): Promise<Value | undefined>;
   entry(key: string, options?: ReadOptions): Promise<MapEntry<Value> | undefined>;

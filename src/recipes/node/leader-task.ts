@@ -20,6 +20,7 @@ import type { NodeContext } from './partition.ts';
  */
 export type Task = (run: Pick<Lease, 'token' | 'signal' | 'isHeld'>) => unknown;
 
+/** How soon another node takes a leader's task over, and who learns of its errors. */
 export interface LeaderTaskOptions extends LeaseOptions {
   /**
    * Gets what the task throws; the task is started again a second later. Default: a warning of the
@@ -28,6 +29,10 @@ export interface LeaderTaskOptions extends LeaseOptions {
   readonly onError?: (error: unknown) => void;
 }
 
+/**
+ * This node's part in a task that runs on one node at a time: on the leader of the recipes'
+ * partition.
+ */
 export interface LeaderTask extends AsyncDisposable {
   /** Whether the task runs on this node now. */
   readonly isRunning: boolean;

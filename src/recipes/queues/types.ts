@@ -5,12 +5,13 @@ import type { PatienceOptions } from '../calls/waiting.ts';
 import type { Lease } from '../leases/lease.ts';
 import type { BackoffOptions, ReadOptions, WaitOptions } from '../library.ts';
 
+/** How often a job that fails is tried again, and after which pauses. */
 export interface RetryOptions extends BackoffOptions {
   /** How often a job is tried before it has failed for good: 1 … 1_000_000 (default 10). */
   readonly attempts?: number | undefined;
 }
 
-/** `attempts` and `backoff` go before those of the worker. */
+/** When and how often a job runs. `attempts` and `backoff` override those of the worker. */
 export interface PushOptions extends RecipeWriteOptions, RetryOptions {
   /** The job is ready only after these milliseconds, at most ten years. */
   readonly delayMs?: number | undefined;
@@ -52,6 +53,7 @@ export interface FailedJob<Value> extends Pick<RunningJob<Value>, 'id' | 'value'
   readonly failedAtMs: number;
 }
 
+/** Selects one page of the lists `failed` and `jobs`. */
 export interface FailedOptions extends ReadOptions {
   /** How many jobs are left out at the start (default 0). */
   readonly offset?: number;
@@ -59,6 +61,10 @@ export interface FailedOptions extends ReadOptions {
   readonly limit?: number;
 }
 
+/**
+ * A `ready` job waits for a worker, a `taken` one has one, a `delayed` one waits for its time, and
+ * a `failed` one has no attempt left.
+ */
 export type JobState = 'ready' | 'taken' | 'delayed' | 'failed';
 
 /** A job as it is stored. Times are milliseconds since 1970. */
@@ -73,11 +79,12 @@ export interface JobStatus<Value = unknown> {
   readonly dueMs?: number;
   /** Who has a taken job: the id of a node, or the `owner` of a client. */
   readonly owner?: string;
-  /** These two are those of a `FailedJob`. */
+  /** `error` and `failedAtMs` are as in a `FailedJob`. */
   readonly error?: string;
   readonly failedAtMs?: number;
 }
 
+/** One queue in the list of all queues, with its counts of jobs. */
 export interface QueueStatus extends QueueCounts {
   readonly name: string;
   readonly isPaused: boolean;
@@ -91,6 +98,7 @@ export interface QueueStatus extends QueueCounts {
 /** The job is done when the handler returns or resolves. An error fails the attempt. */
 export type JobHandler<Value> = (job: RunningJob<Value>) => unknown;
 
+/** How many jobs `work` runs at once, and what it does when one fails. */
 export interface WorkOptions<Value = unknown> extends RetryOptions {
   /** How many handlers run at one time: 1 … 10_000 (default 1). */
   readonly concurrency?: number;
@@ -101,6 +109,7 @@ export interface WorkOptions<Value = unknown> extends RetryOptions {
   readonly onError?: (error: unknown, job?: RunningJob<Value>) => void;
 }
 
+/** What `work` returns. It takes jobs and runs their handler until it is stopped. */
 export interface QueueWorker extends AsyncDisposable {
   /**
    * Takes no more jobs, and resolves when those that it has are finished and reported. After
@@ -110,17 +119,23 @@ export interface QueueWorker extends AsyncDisposable {
   stop(options?: PatienceOptions): Promise<void>;
 }
 
+/** How many jobs wait for a worker, and how many have one. */
 export interface QueueSize {
   readonly ready: number;
   readonly taken: number;
 }
 
+/** How many jobs a queue has in each state. */
 export interface QueueCounts extends QueueSize {
   /** Jobs that wait for the end of their delay or back-off. */
   readonly delayed: number;
   readonly failed: number;
 }
 
+/**
+ * Jobs that any node or client can add and work on. A job whose worker dies goes to another, so a
+ * handler may run more than once.
+ */
 export interface Queue<Value> {
   /**
    * Adds a value of JSON at the end, and resolves with its id.

@@ -14,6 +14,7 @@ import { type Caller, isOwn, type ScheduledTask, serve } from './caller.ts';
 import { dueTimesOf, type SchedulePolicy } from './plan.ts';
 import { aScheduleName, look, remove } from './table.ts';
 
+/** How a schedule's times are read, and what happens when a run is late or fails. */
 export interface ScheduleOptions extends LeaseOptions, Partial<SchedulePolicy> {
   /** An IANA name such as `Europe/Berlin`. Default: `UTC`, whatever the machine's zone is. */
   readonly timeZone?: string;
@@ -21,6 +22,7 @@ export interface ScheduleOptions extends LeaseOptions, Partial<SchedulePolicy> {
   readonly onError?: (error: unknown) => void;
 }
 
+/** A schedule as the cluster stores it, with its next, present and last runs. */
 export interface ScheduleStatus extends Definition {
   /**
    * The next due time, which is in the past while a run is late. Undefined for a moment after the
@@ -32,6 +34,7 @@ export interface ScheduleStatus extends Definition {
   readonly last: EndedRun | undefined;
 }
 
+/** This process's part in a schedule: until it is stopped, it may be the one that runs the task. */
 export interface Schedule extends AsyncDisposable {
   /**
    * Waits until this process has written the schedule. Undefined if it was removed since.

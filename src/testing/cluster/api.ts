@@ -28,6 +28,7 @@ export type TestNodeOptions = {
     | undefined;
 };
 
+/** The size of a `testCluster`, and the options that all its nodes get. */
 export interface TestClusterOptions extends TestNodeOptions {
   /** The number of first members, 1 to 26 (default 3). They are called `a`, `b`, `c` and so on. */
   readonly nodes?: number;

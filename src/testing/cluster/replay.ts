@@ -32,6 +32,7 @@ import {
 import { type BackupCheck, commandsIn, openTraffic } from './traffic.ts';
 import { callIn, isMeant, translated } from './translation.ts';
 
+/** The result of `replayBackup`: where the new code behaves otherwise than the deployed code. */
 export interface ReplayReport {
   /** From the first command that was compared to the cut. Some partitions may begin later. */
   readonly since: Date;

@@ -9,6 +9,7 @@ import {
   pictureSubject,
 } from './picture.ts';
 
+/** How much of a history `historyText` draws, and with which verdict. */
 export interface HistoryTextOptions<Input, Output> extends PictureOptions<Input, Output> {
   /**
    * Operations that are shown, 1 or more (default 24): the last ones before the one that cannot be

@@ -11,10 +11,12 @@ import type { SequentialModel, StateMarks } from './history.ts';
 /** The value of a register. A history reveals the most if every write has a unique value. */
 export type RegisterValue = string | number | boolean;
 
+/** An operation of `registerModel`, which holds a single value. */
 export type RegisterInput =
   | { readonly type: 'read' }
   | { readonly type: 'write'; readonly value: RegisterValue };
 
+/** An operation of `casRegisterModel`: a read, a write, or a compare-and-set. */
 export type CasRegisterInput =
   | RegisterInput
   /** Writes `value` if the register holds `expected` (undefined: nothing). */
@@ -24,6 +26,7 @@ export type CasRegisterInput =
       readonly value: RegisterValue;
     };
 
+/** An operation of `keyValueModel` on one key. */
 export type KeyValueInput =
   | { readonly type: 'get'; readonly key: string }
   | { readonly type: 'put'; readonly key: string; readonly value: RegisterValue }
@@ -49,11 +52,14 @@ export interface SwapOutcome {
 /** A write that took effect, of which nothing more is known. */
 export type Acknowledged = Readonly<Record<string, never>>;
 
+/** The answer to a `RegisterInput`: `{ value }` for a read, and `{}` for a write. */
 export type RegisterOutput = FoundValue | Acknowledged;
+/** The answer to a `CasRegisterInput`. That of a compare-and-set says whether it has written. */
 export type CasRegisterOutput = RegisterOutput | SwapOutcome;
 /** Of `get`: the value. Of `compareAndSet`: whether it took effect. Of `put` and `delete`: `{}`. */
 export type KeyValueOutput = CasRegisterOutput;
 
+/** An operation of `appendListModel`: reads a whole list, or adds a value at its end. */
 export type AppendListInput =
   | { readonly type: 'read'; readonly key?: string }
   | { readonly type: 'append'; readonly key?: string; readonly value: RegisterValue };

@@ -25,6 +25,7 @@ export type EventData<Events> = unknown extends Events
         : never;
     };
 
+/** What a query may use besides its state and its input. */
 export interface QueryContext {
   /** Milliseconds since 1970: the time of the asking node, or of the log if that is later. */
   readonly timeMs: number;
@@ -181,6 +182,7 @@ export interface Command<State, Events, Given, Input, Outcome, IsPublic = boolea
   readonly options: CommandOptions<Given, Input> & { readonly public?: IsPublic };
 }
 
+/** What `query` returns: a function that reads the state, with its options. */
 export interface Query<State, Given, Input, Part, Answer, IsPublic = boolean> {
   (state: State, input: Input, context: QueryContext): Part;
   readonly options: QueryOptions<Given, Input, Part, Answer> & { readonly public?: IsPublic };

@@ -21,6 +21,10 @@ import {
 } from './recovery.ts';
 import { fillReserve, makeRoomToOpen } from './reserve.ts';
 
+/**
+ * What the RocksDB engine does with its directory itself, such as locking it. A test can replace it
+ * to simulate the disk.
+ */
 export interface RocksDbDirectory {
   /**
    * Creates the directory, or checks that this engine wrote it. @throws WAL_VERSION, WAL_CORRUPT,

@@ -20,6 +20,7 @@ export interface RocksDbLibrary {
   open(path: string): Promise<RocksDbHandle>;
 }
 
+/** An open database, with the few operations that the log store needs of a binding to RocksDB. */
 export interface RocksDbHandle {
   /**
    * For how long writes have blocked the calling thread, in total. Absent if writes run on another
@@ -44,12 +45,14 @@ export interface RocksDbHandle {
   close(): Promise<void>;
 }
 
+/** One put or delete of an atomic write. */
 export interface RocksDbOperation {
   readonly key: Uint8Array;
   /** `undefined` deletes the key. */
   readonly value: Uint8Array | undefined;
 }
 
+/** The keys that a scan reads. */
 export interface RocksDbRange {
   /** Inclusive. */
   readonly from: Uint8Array;
@@ -59,11 +62,13 @@ export interface RocksDbRange {
   readonly chunkBytes: number;
 }
 
+/** A key with its value, as a scan gives it. */
 export interface RocksDbRow {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
 }
 
+/** Reads a range of keys, some rows at a time. Close it after use. */
 export interface RocksDbScan {
   /**
    * The next rows; none at the end.

@@ -121,7 +121,10 @@ export interface Entry extends Change {
 
 /** Something that a run has done, or may have done, and that an operator should know of. */
 export interface RemainingEffect {
-  /** Of the step, call or child. Absent for any step that a worker may have begun unseen. */
+  /**
+   * The name of the step, call or child. Absent if a worker may have begun a step without recording
+   * which.
+   */
   readonly name?: string | undefined;
   /**
    * - `no-undo`: it has taken effect, and has no undo.

@@ -47,7 +47,7 @@ export interface RunSummary {
    * it waits for something that a recovery may have lost.
    */
   readonly isUnsettled?: true;
-  /** For the option `before`. */
+  /** Pass it as the option `before` to get the runs that follow in the list. */
   readonly cursor: string;
 }
 
@@ -55,7 +55,7 @@ export interface RunSummary {
 export interface StepSummary {
   /** An undo has `undo:` before the name of its step. */
   readonly name: string;
-  /** A `place` is the wait for a limit of concurrency. */
+  /** `place`: the run waits because its workflow has reached the limit `concurrency`. */
   readonly kind: Kind;
   /** A run that has ended shows what it was waiting for at that time. */
   readonly status: 'running' | 'waiting' | 'due' | 'done' | 'failed';
@@ -72,7 +72,7 @@ export interface StepSummary {
   /** An attempt has succeeded after it was given up. `result` is that attempt's. */
   readonly isLate?: true;
   readonly result?: unknown;
-  /** Of the last failed attempt; or why a call waits for its service. */
+  /** The error of the last failed attempt, or why a call waits for its service. */
   readonly error?: string | undefined;
 }
 

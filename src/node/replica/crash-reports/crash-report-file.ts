@@ -30,6 +30,7 @@ export interface CrashReport {
   readonly record: CoreRecord;
 }
 
+/** The error that stopped a replica, as its crash report records it. */
 export interface CrashReportFailure {
   readonly name: string;
   readonly message: string;

@@ -2,6 +2,7 @@
 
 import type { NodeId } from '../../../ports/transport.ts';
 
+/** How far the continuous backup has come, and what holds it up, as one node sees it. */
 export interface BackupStatus {
   readonly to: string;
   /** The node that writes the backup: the leader of partition 0. */

@@ -30,6 +30,7 @@ export interface BalanceStep {
   readonly reason: string;
 }
 
+/** How many replicas, leaderships and writes one node has, as the balancer sees it. */
 export interface NodeLoad {
   readonly nodeId: NodeId;
   readonly zone: string | undefined;
@@ -42,6 +43,10 @@ export interface NodeLoad {
   readonly bytesPerSecond: number;
 }
 
+/**
+ * The result of `explainBalance`: the load of each node, and what the balancer has done and will do
+ * about it.
+ */
 export interface BalanceReport {
   /** `off` if never switched on. `moving` includes waiting for a leader, join, split or merge. */
   readonly state: 'off' | 'paused' | 'moving' | 'balanced';

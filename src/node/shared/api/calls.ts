@@ -4,6 +4,7 @@ import type { ReadOptions, WaitOptions } from '../../../ports/call-options.ts';
 import type { Timestamp } from '../../../ports/clock.ts';
 import type { LogIndex, Term } from '../../../raft/types.ts';
 
+/** The place of a committed write in its partition's log, and what applying it has returned. */
 export interface CommitResult {
   /** Log index of the entry, or of the last one if several were written. */
   readonly index: LogIndex;
@@ -17,12 +18,14 @@ export interface CommitResult {
   readonly ticket?: string;
 }
 
+/** A write with `autoCommit: false` that is in the log, and waits for `commit` or `rollback`. */
 export interface TicketResult extends CommitResult {
   readonly ticket: string;
 }
 
 export type { ReadOptions, WaitOptions };
 
+/** How long a write waits, and whether it may go to another node. */
 export interface ReplicateOptions extends WaitOptions {
   /** Whether a follower forwards the write to the leader (default), or fails with NOT_LEADER. */
   readonly forward?: boolean;
@@ -34,6 +37,7 @@ export interface ReplicateOptions extends WaitOptions {
   readonly key?: string | Uint8Array;
 }
 
+/** How a write is repeated after a failure without taking effect twice. */
 export interface WriteOptions extends ReplicateOptions {
   /**
    * Repeats the write until its outcome is known. The write takes effect at most once, and a list
@@ -95,6 +99,7 @@ export interface WorkOptions extends ReadOptions {
   readonly _work?: QueryWork | undefined;
 }
 
+/** Makes a write take effect only when `commit` is called with its ticket. */
 export interface TicketOptions extends WriteOptions {
   readonly autoCommit: false;
 }

@@ -75,5 +75,5 @@ export const findingCauses = [
   'no-report',
 ] as const;
 
-/** Later releases may add causes. */
+/** The kind of a finding, by which programs can decide. Later releases may add causes. */
 export type FindingCause = (typeof findingCauses)[number];

@@ -26,6 +26,7 @@ export interface ComparisonMethods {
   rebuild(partitionId: PartitionId, options: RebuildOptions): Promise<Comparison>;
 }
 
+/** Which replica `rebuild` replaces, and with whose state. */
 export interface RebuildOptions extends WaitOptions {
   /** The node whose replica is overwritten. */
   readonly nodeId: NodeId;
@@ -40,6 +41,7 @@ export interface RebuildOptions extends WaitOptions {
  */
 export type ComparisonOutcome = 'equal' | 'different' | 'incomplete' | 'notOffered';
 
+/** The result of `verify`: one comparison for each partition, and the worst of their outcomes. */
 export interface Verification {
   /** The first of `different`, `incomplete`, `equal` and `notOffered` that a partition has. */
   readonly outcome: ComparisonOutcome;
@@ -59,6 +61,7 @@ export interface Verdict {
   readonly path: string | undefined;
 }
 
+/** Whether the replicas of one partition have the same state, after `verify` or `rebuild`. */
 export interface Comparison extends Verdict {
   readonly outcome: ComparisonOutcome;
   /** The replicas that were not compared, and why. `nodeId` is undefined if no leader answered. */

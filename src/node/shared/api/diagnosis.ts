@@ -67,6 +67,7 @@ export interface Finding {
   readonly nextStep: string;
 }
 
+/** The result of `explain`: what is wrong with a cluster or a partition, and what to do. */
 export interface Explanation {
   /** The node that was asked. */
   readonly nodeId: NodeId;
@@ -80,6 +81,7 @@ export interface Explanation {
   readonly partition?: PartitionExplanation;
 }
 
+/** What `explain` says about the one partition that it was asked about. */
 export interface PartitionExplanation {
   readonly partitionId: PartitionId;
   /** Its name in the option `machines`; absent if it has none. */
@@ -89,6 +91,7 @@ export interface PartitionExplanation {
   readonly replicas: readonly ReplicaReport[];
 }
 
+/** The result of `overview`: the nodes, partitions and services of a cluster, and its problems. */
 export interface ClusterOverview {
   /** The node that was asked. */
   readonly nodeId: NodeId;
@@ -134,6 +137,7 @@ export interface ServiceOverview {
   }[];
 }
 
+/** A member of the cluster with its own report, or with the reason why it gave none. */
 export interface NodeOverview {
   readonly nodeId: NodeId;
   readonly endpoint: Endpoint | undefined;
@@ -200,7 +204,7 @@ export interface StateReport {
   readonly zone?: string | undefined;
 }
 
-/** The last bug that a typed machine's `apply` has met in one replica, if it was recent. */
+/** The last unexpected error that a service's code has thrown in one replica, if it was recent. */
 export interface BugReport {
   readonly partitionId: PartitionId;
   /** The bugs of this replica since the node's start. */
@@ -210,7 +214,7 @@ export interface BugReport {
   readonly agoMs: number;
 }
 
-/** The facts of one node. An earlier release leaves out the fields of `StateReport`. */
+/** What a node reports of itself. An earlier release leaves out the fields of `StateReport`. */
 export interface NodeReport extends Partial<StateReport> {
   readonly nodeId: NodeId;
   readonly release: string;
@@ -271,7 +275,7 @@ export interface RangeChangeReport {
   readonly problem: string | undefined;
 }
 
-/** The facts of one replica. Its durations are measured once per election timeout. */
+/** What a node reports of one replica. Its durations are measured once per election timeout. */
 export interface ReplicaReport {
   readonly partitionId: PartitionId;
   readonly nodeId: NodeId;

@@ -59,6 +59,10 @@ type Item<Name extends string, Value> = { readonly [Own in Name]: Value } & {
   readonly cursor: string;
 };
 
+/**
+ * What `subscribe` gives: an event, with `refusals` also a refused command, and with a query in
+ * `from` first that query's answers.
+ */
 export type SubscriptionItem<
   Service extends AnyService,
   Refusals extends boolean = false,
@@ -68,6 +72,7 @@ export type SubscriptionItem<
   | (Refusals extends true ? Item<'refused', ServiceRefusal<Service>> : never)
   | (Query extends unknown ? Item<'state', StatePart<Service['queries'][Query]>> : never);
 
+/** Which events `subscribe` gives, and where it begins. */
 export interface SubscribeOptions<Refusals = boolean, Query = string, Input = unknown> {
   /** Gives only the items of this key. A query in `from` must have the same key. */
   readonly key?: string | undefined;
@@ -115,6 +120,7 @@ export type Delivery<Service extends AnyService, Refusals extends boolean = fals
   readonly attempt: number;
 };
 
+/** The name of a consumer, and how `consume` runs and repeats its handler. */
 export interface ConsumeOptions<Refusals = boolean, Given = never>
   extends Pick<SubscribeOptions<Refusals>, 'refusals' | 'whenFull'>,
     BackoffOptions {
@@ -165,7 +171,7 @@ export interface FailedMessage {
   readonly failedAtMs: number;
 }
 
-/** A `consumer` or a `hold`. */
+/** How far a reader has come for which the cluster keeps events: a `consumer` or a `hold`. */
 export interface ConsumerStatus {
   readonly name: string;
   /** The time of the oldest record that it has not acknowledged; undefined if there is none. */

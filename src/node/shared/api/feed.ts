@@ -25,6 +25,7 @@ export interface KeyMove {
   readonly rangeVersion: number;
 }
 
+/** Where `entries` begins to read a partition's log, and what it does when keys move. */
 export interface FeedOptions {
   /** The first index, inclusive; it may lie in the future. Default: 1. */
   readonly from?: LogIndex;

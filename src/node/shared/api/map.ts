@@ -11,6 +11,7 @@ import type { WaitOptions } from './calls.ts';
 
 export type { Hashes, KeyRouting, RangeChange };
 
+/** One partition in the map: the keys that it owns, and how its replicas are placed. */
 export interface PartitionInfo {
   readonly partitionId: PartitionId;
   /** Its name in the option `machines`; absent if it has none. */
@@ -24,6 +25,7 @@ export interface PartitionInfo {
   readonly labels: readonly string[];
 }
 
+/** Which partition owns which keys, by the newest map that a node knows. */
 export interface PartitionMapInfo {
   readonly version: number;
   readonly keyRouting: KeyRouting;
@@ -33,6 +35,7 @@ export interface PartitionMapInfo {
   readonly changes: readonly RangeChange[];
 }
 
+/** For the calls that create, remove, split or merge partitions. */
 export interface PartitionChangeOptions extends WaitOptions {
   /** Milliseconds for the whole call, 1 … 2^31 - 1. Default: 600_000. */
   readonly timeoutMs?: number;
@@ -40,6 +43,7 @@ export interface PartitionChangeOptions extends WaitOptions {
   readonly plan?: boolean;
 }
 
+/** Where a range of hashes is split. For a merge, `at` selects the range. */
 export interface SplitOptions extends PartitionChangeOptions {
   /** The first hash of the new partition, or a key with that hash. Default: the range's middle. */
   readonly at?: number | string | Uint8Array;

@@ -6,6 +6,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 /** V8's heap, the resident memory of the process, or the option `quotaBytes`. */
 export type MemoryLimit = 'heap' | 'resident' | 'quota';
 
+/** How close a node is to the limit of memory at which it refuses writes. */
 export interface MemoryStatus {
   /** Undefined if the node has the option `clock` but no `memoryGauge`, as in a simulation. */
   readonly process: MemoryReading | undefined;
@@ -22,6 +23,7 @@ export interface MemoryStatus {
   readonly isRefusing: boolean;
 }
 
+/** How large one partition's state is on a node. */
 export interface StateSize {
   readonly partitionId: PartitionId;
   /** The approximate size of a snapshot. */

@@ -11,6 +11,7 @@ export interface MetricMethods {
   metrics(): Metric[];
 }
 
+/** One of the [metrics](docs/reference/metrics.md) of a node, with its present values. */
 export interface Metric {
   /** The name in OpenTelemetry, such as `kommander.write.duration`. */
   readonly name: string;
@@ -21,6 +22,7 @@ export interface Metric {
   readonly points: readonly MetricPoint[];
 }
 
+/** The value of a metric for one combination of attributes. */
 export interface MetricPoint {
   readonly attributes: Readonly<Record<string, string>>;
   /** For a histogram, the sum of its values. */

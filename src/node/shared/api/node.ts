@@ -42,7 +42,7 @@ import type { TimeMethods } from './time.ts';
 import type { TypedPartition, TypedRoute } from './typed.ts';
 import type { UpgradeMethods } from './upgrade.ts';
 
-/** The result of a readmission. */
+/** What `readmit` has committed for a member that had lost its disk. */
 export interface ReadmissionResult {
   readonly nodeId: NodeId;
   /** The member's new replica id, which is the same in every group. */
@@ -61,6 +61,7 @@ export interface ClusterMember {
   readonly phase: 'joining' | 'member' | 'leaving';
 }
 
+/** Limits `setMembers` to some partitions, or to a plan. */
 export interface SetMembersOptions extends WaitOptions {
   /** Milliseconds for the whole call, 1 … 2^31 - 1. Default: 600_000. */
   readonly timeoutMs?: number;
@@ -73,6 +74,7 @@ export interface SetMembersOptions extends WaitOptions {
   readonly plan?: boolean;
 }
 
+/** What `setMembers` has done; with `plan`, what it would do. */
 export interface SetMembersResult {
   /** The steps that were made, or with `plan` would be made. Empty if nothing was to be done. */
   readonly steps: readonly MemberStep[];
@@ -134,6 +136,7 @@ export interface LogHold extends Disposable {
   release(): void;
 }
 
+/** One partition as this node sees it. A follower's view may be behind the leader's. */
 export interface PartitionStatus {
   readonly partitionId: PartitionId;
   /** Its name in the option `machines`; absent if it has none. */
@@ -173,6 +176,9 @@ export interface StatusOptions {
   readonly limit?: number;
 }
 
+/**
+ * The result of `status`: what a node knows of itself and its partitions without asking another.
+ */
 export interface NodeStatus {
   readonly nodeId: NodeId;
   readonly clusterId: string;

@@ -13,7 +13,9 @@ import type { Wal } from '../../../ports/wal.ts';
 
 import type { NodeListeners } from './node.ts';
 
-/** Adapters and settings of a node. Ranges and defaults are written here by `npm run generate`. */
+/**
+ * The adapters and settings of a node. See also [the table of options](docs/reference/options.md).
+ */
 export interface NodeOptions {
   /** Unique in the cluster, and the same after every restart. */
   readonly nodeId: NodeId;

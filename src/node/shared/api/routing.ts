@@ -12,15 +12,18 @@ import type {
   WriteOptions,
 } from './calls.ts';
 
+/** A committed write by key, with the partition that owned the key at that time. */
 export interface RoutedCommit extends CommitResult {
   readonly partitionId: PartitionId;
 }
 
+/** How current the answer of `node.query` has to be, and which replica gives it. */
 export interface QueryOptions extends Omit<ReadOptions, 'key'> {
   /** Asks only the replica on the named node, once. Requires `consistency: 'local'`. */
   readonly replica?: NodeId;
 }
 
+/** The answer to a query, with the partition that gave it and its position in the log. */
 export interface RoutedAnswer extends ReadResult {
   readonly partitionId: PartitionId;
   /** What `query` of the state machine returned. */

@@ -11,7 +11,7 @@ import type { ReadOptions, WriteOptions } from './calls.ts';
 
 export type { Attempt };
 
-/** `retry` is on by default. */
+/** The last argument of a command's call. Unlike for `replicate`, `retry` is on by default. */
 export type CallOptions = Pick<
   WriteOptions,
   'timeoutMs' | 'signal' | 'retry' | 'idempotencyKey' | 'sequence'
@@ -41,6 +41,7 @@ export interface CommandMethod<Command> {
   attempt(...given: Arguments<Command, CallOptions>): Promise<Attempt<Command>>;
 }
 
+/** When the iteration over a query's `live` answers ends. */
 export interface LiveOptions {
   /** Milliseconds for an outage, or for one slow answer: 1 … 2^31 - 1. Default: 60,000. */
   readonly timeoutMs?: number;

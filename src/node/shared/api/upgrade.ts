@@ -97,7 +97,9 @@ export interface WayBack {
   readonly waitsFor: readonly NodeId[];
 }
 
-/** The result of `upgradeStatus`. */
+/**
+ * How far a rolling upgrade has come: the members' releases, and the features that wait for them.
+ */
 export interface UpgradeStatus {
   readonly nodes: readonly NodeRelease[];
   readonly features: readonly FeatureStatus[];

@@ -66,6 +66,7 @@ export interface BackupLog extends BackupPlace {
   readonly baseTerm: Term;
 }
 
+/** The file of one partition in a backup: its state, or its log if it has no snapshots. */
 export type BackupPartition = BackupState | BackupLog;
 
 /** The content of `manifest.json`. */

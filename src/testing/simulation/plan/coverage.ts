@@ -138,6 +138,7 @@ const clusterStates = {
   crashAsleep: 'a node crashed while replicas of it slept',
 } as const;
 
+/** A situation in which Raft systems tend to go wrong. A run counts how often it reaches each. */
 export type CoverageState =
   | keyof typeof clusterStates
   | keyof typeof fleetStates

@@ -75,6 +75,7 @@ export const faultKinds = {
     'a leader is cut off while it pauses, is suspended or hands over, or while the others restart',
 } as const;
 
+/** A failure, or a change by an operator, that the simulator can bring about during a run. */
 export type FaultKind =
   | keyof typeof faultKinds
   | FleetFaultKind

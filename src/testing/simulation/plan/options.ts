@@ -56,6 +56,7 @@ export type SimulatedOperation<Input, Output, Machine extends StateMachine> = Si
       }
   );
 
+/** What the clients of a simulated run do. */
 export interface SimulatedWorkload<Input, Output, Machine extends StateMachine = StateMachine> {
   /** Draws the next operation of a client (0 … clients - 1), using no randomness but `random`. */
   next(random: Random, client: number): SimulatedOperation<Input, Output, Machine>;
@@ -93,6 +94,7 @@ export type SimulatedNodeOptions = Partial<
   >
 >;
 
+/** The cluster, workload, faults and seed of a simulated run. Equal options give the same run. */
 export interface SimulationOptions<Input, Output, Machine extends StateMachine = StateMachine> {
   /** Determines all randomness of the run. A whole number, 0 … 2,097,151. */
   readonly seed: number;
@@ -134,6 +136,7 @@ export type AnySimulationOptions = SimulationOptions<unknown, unknown, StateMach
 
 /** What the partitions of a run have (docs/low-level/machines-of-bytes.md). */
 const machineKinds = ['inMemory', 'onDisk', 'mixed', 'none'] as const;
+/** How the state machines of a run keep their state. `SimulationOptions` explains each kind. */
 export type MachineKind = (typeof machineKinds)[number];
 
 /** Options with every default filled in, and what was drawn from the seed. */

@@ -5,6 +5,7 @@
 import { type CoverageState, fleetStates, rangeStates, trialStates } from './coverage.ts';
 import { type FaultKind, fixedPartitionFaults } from './fault-kinds.ts';
 
+/** Which faults a simulated run has, and how often. */
 export interface FaultProfile {
   /** The relative frequency of each kind. A kind that is absent never happens. */
   readonly weights: Readonly<Partial<Record<FaultKind, number>>>;
@@ -150,6 +151,7 @@ function profile(parts: Partial<FaultProfile> & Pick<FaultProfile, 'weights'>): 
   };
 }
 
+/** The name of a `FaultProfile` that comes with the simulator. */
 export type ProfileName =
   | 'quick'
   | 'swarm'

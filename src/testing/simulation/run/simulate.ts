@@ -66,6 +66,7 @@ import { heal, run } from './healing.ts';
 import { violationReport } from './report.ts';
 import { checkTouched } from './step-checks.ts';
 
+/** What has happened in one simulated run. It has passed if `violation` is undefined. */
 export interface SimulationResult {
   readonly seed: number;
   /** Callbacks that were run: timers, deliveries, answers of disks. */
