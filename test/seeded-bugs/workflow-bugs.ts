@@ -125,7 +125,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A run whose function has returned waits for a step that has lost a race.',
     profile: 'calm',
     model: 'workflows',
-    seed: 2,
+    seed: 10,
     places: [{ function: 'planReturn', change: { without: 'giveUp' } }],
   },
   {
@@ -133,8 +133,8 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A signal goes to its wait while the function has not seen the earlier ones.',
     profile: 'calm',
     model: 'workflows',
-    seed: 3,
-    places: [{ function: 'listenerOf', change: { condition: 'always' } }],
+    seed: 1,
+    places: [{ function: 'isAtRest', beside: 'takerOf', change: { returns: 'true' } }],
   },
   {
     id: 'loser-takes-signal',

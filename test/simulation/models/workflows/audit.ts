@@ -39,6 +39,13 @@ export function audit(scene: Scene, order: Order, runs: Runs): void {
       details.status !== 'failed' || expectedFailure.test(details.error ?? ''),
       `${keyOf(details)}: ${details.error}`,
     );
+  // A run that has stopped does wait for its steps, and completes only after a retry.
+  for (const member of order.isRetried ? [] : order.members.values())
+    check(
+      'A step that has lost a race does not hold its run',
+      member.heldBy === undefined || runs.get(keyOf(member))?.status !== 'completed',
+      `${member.path}${member.heldBy} was not aborted`,
+    );
   if (!order.isForced) for (const effect of order.effects) checkNotNamed(runs, effect, check);
   if (root?.status === 'completed')
     checkResult({ scene, order, runs, check }, root.result as Result);

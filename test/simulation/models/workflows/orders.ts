@@ -21,6 +21,8 @@ export interface Member extends RunName {
   readonly parent?: { readonly member: Member; readonly name: string } | undefined;
   /** Its function has returned on some worker. */
   hasReturned?: boolean;
+  /** A step that has gone on after the function had returned without it, and was not aborted. */
+  heldBy?: string;
   /** The function of the next lap has begun. */
   isContinued?: boolean;
   /** When the first of its undos took effect. */

@@ -28,6 +28,9 @@ export interface Place {
 /** Every error that the model causes has this text. */
 export const planted = 'PLANTED';
 
+/** Milliseconds within which a function that has returned has its steps aborted. */
+const abortMsMax = 50;
+
 /** An instance of a class is not data, so a run cannot store it. */
 class Response {}
 
@@ -61,6 +64,9 @@ export async function attemptStep(
     throw error;
   } finally {
     worker.attempts.delete(attempt);
+    const { returnedMs = Infinity } = place;
+    const hasOutlasted = sinceMs < returnedMs && returnedMs + abortMsMax < scene.run.nowMs();
+    if (hasOutlasted && !signal.aborted) member.heldBy = name;
   }
 }
 
