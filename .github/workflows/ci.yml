@@ -34,6 +34,7 @@ jobs:
           - node-22
           - node-26
           - accidents
+          - tabs
           - upgrades
           - package
     steps:
