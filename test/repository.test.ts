@@ -17,7 +17,9 @@ test('the workflow of GitHub has a job for every part of CI', () => {
     encoding: 'utf8',
   });
   const slowParts = /choose (.+)/.exec(stderr)?.[1]?.split(', ') ?? [];
-  const { jobs } = parse(read('.github/workflows/ci.yml'));
+  const { jobs } = parse(read('.github/workflows/ci.yml')) as {
+    jobs: { part: { strategy: { matrix: { part: string[] } } } };
+  };
   assert.deepEqual(
     jobs.part.strategy.matrix.part.toSorted(),
     ['verify', 'test', ...slowParts].toSorted(),
@@ -48,5 +50,6 @@ test('CI fails if a program that tests need cannot be installed (slow)', {
 test('the description of the package is the first sentence of the README', () => {
   const [, paragraph = ''] = read('README.md').split('\n\n');
   const [sentence] = paragraph.replaceAll('\n', ' ').split(/(?<=\.) /);
-  assert.equal(JSON.parse(read('package.json')).description, sentence);
+  const { description } = JSON.parse(read('package.json')) as { description: string };
+  assert.equal(description, sentence);
 });

@@ -14,7 +14,9 @@ const List = v.pipe(
 );
 const Members = v.pipe(
   List,
-  v.transform((list) => Object.fromEntries(list.map((member) => member.split('=')))),
+  v.transform((list) => list.map((member) => member.split('='))),
+  v.array(v.strictTuple([v.string(), v.string()])),
+  v.transform((pairs) => Object.fromEntries(pairs)),
 );
 
 /** Any other setting is refused, because whoever gave it would rely on it. Add what you need. */
@@ -85,7 +87,7 @@ export function deployedOptions(environment = process.env): StartOptions {
 
 function settingsIn(environment: NodeJS.ProcessEnv): v.InferOutput<typeof Settings> {
   const { KOMMANDER_CONFIG: file } = environment;
-  const given: Record<string, unknown> = file ? JSON.parse(readFileSync(file, 'utf8')) : {};
+  const given = JSON.parse(file ? readFileSync(file, 'utf8') : '{}') as Record<string, unknown>;
   for (const [variable, value] of Object.entries(environment)) {
     const [prefix, ...words] = variable.toLowerCase().split('_');
     const name = words.join('_').replace(/_(.)/g, (_, letter: string) => letter.toUpperCase());

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type BackoffOptions, firstPauseMsOf, pauseAfterAttempt } from './backoff.ts';
+import { firstPauseMsOf, pauseAfterAttempt } from './backoff.ts';
 
 test('the pauses after attempts are those that earlier releases have stored', () => {
   const pauses = (firstMs: number): number[] =>
@@ -15,7 +15,7 @@ test('the pauses after attempts are those that earlier releases have stored', ()
 });
 
 const msOf = (options: object): number | undefined =>
-  firstPauseMsOf(options as BackoffOptions, (problem) => new RangeError(problem));
+  firstPauseMsOf(options, (problem) => new RangeError(problem));
 
 test('a first pause is a duration or milliseconds', () => {
   const given = [{}, { backoffMs: 5 }, { backoff: 0.5 }, { backoff: '1h30m' }, { backoff: '1d' }];

@@ -11,11 +11,16 @@ const imageIn = (name: string): Image =>
   JSON.parse(readFileSync(`../${name}.json`, 'utf8')) as Image;
 
 const [name, subject] = (process.argv[2] ?? '').split('-');
-const recipe = { compose, kubernetes, systemd }[name as 'compose' | 'kubernetes' | 'systemd'];
+const recipes = {
+  compose: { check: compose.check, checkWithBlog: compose.checkWithBlog },
+  kubernetes: { check: kubernetes.check, checkWithBlog: kubernetes.checkWithBlog },
+  systemd: { check: systemd.check, checkWithBlog: systemd.checkWithBlog },
+};
+const recipe = recipes[name as keyof typeof recipes];
 const image = imageIn('image');
 process.env.PATH = `${image.root}/usr/local/bin:${process.env.PATH}`;
 if (subject === undefined) await recipe.check(image);
 // Under systemd, the image only stands in for the global installation.
-else await recipe.checkWithBlog(recipe === systemd ? image : imageIn('project'));
+else await recipe.checkWithBlog(name === 'systemd' ? image : imageIn('project'));
 // Servers and containers end with the process namespace.
 process.exit(0);

@@ -76,7 +76,7 @@ async function twoNodes(t: TestContext) {
     logged,
     trust: (nodeId: string, ...all: Signed[]) =>
       change(nodeId, ({ caFile }) => writeFileSync(caFile, pemOf(...all))),
-    async renew(nodeId: string, by: Signed): Promise<void> {
+    async renew(this: void, nodeId: string, by: Signed): Promise<void> {
       const own = await signed(nodeId, { by });
       await change(nodeId, (files) => install(files, own));
     },
@@ -146,7 +146,10 @@ for (const worker of [false, true])
     assert.deepEqual(restDays, [3, 100]);
     install(files, await signed('a', { by: old }));
     install(port, await signed('port', { by: next, days: -1 }));
-    const [expired, untrusted] = await found(node, ...Array(2).fill('certificate-unusable a'));
+    const [expired, untrusted] = await found(
+      node,
+      ...Array<string>(2).fill('certificate-unusable a'),
+    );
     assert.match(String(expired?.summary), /of the HTTP port of node a has expired/);
     assert.equal(expired?.severity, 'critical');
     assert.match(String(untrusted?.evidence), /port\.pem no longer leads to .*a-ca\.pem/);

@@ -53,7 +53,7 @@ function bankWith(
         context.send(bank.commands.take, sent(payment));
       }),
       forward: (_state, payment: Payment, context): void => {
-        context.send(bank.commands.pay, payment as never);
+        context.send(bank.commands.pay, payment);
       },
       later: (_state, payment: Payment, context): void => {
         context.setTimer('', { afterMs: 1 }, 'pay', payment);

@@ -199,7 +199,8 @@ test('a wrong majority overwrites nothing, stays in doubt after a restart, and i
   const doubted = findings.filter(({ cause }) => cause === 'replica-in-doubt');
   assert.deepEqual(doubted.map(({ nodeId }) => String(nodeId)).sort(), ['a', 'b']);
   assert.match(doubted[0]?.evidence[0] ?? '', /entry \d+ failed here, but succeeded on c/);
-  const reasons = (nodeId: string) => (cluster.node(nodeId) as OwnNode)._unreadyReasons?.();
+  const reasons = async (nodeId: string) =>
+    await (cluster.node(nodeId) as OwnNode)._unreadyReasons?.();
   const doubt = ['partition 1 has a damaged or doubted state on this node'];
   assert.deepEqual(await Promise.all(['a', 'b', 'c'].map(reasons)), [doubt, doubt, []]);
   const differing = findings.find(({ cause }) => cause === 'replicas-differ');

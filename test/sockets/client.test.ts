@@ -340,7 +340,7 @@ test('neither an idle socket nor an upgrade that hangs keeps a process alive (sl
     // The last call waits for an answer, so a process that ends too early prints nothing.
     const program = `
       import { subscribe } from 'node:diagnostics_channel';
-      import { createClient } from '${entry}';
+      import { createClient } from '${String(entry)}';
       let hasAsked = false;
       let isClosed = false;
       subscribe('undici:client:sendHeaders', ({ request, socket }) => {

@@ -59,6 +59,11 @@ async function openHandler(t: TestContext, http: HttpOptions = {}) {
   return { ports, handler: ports.nodes[0]?.http?.handler as Handler };
 }
 
+/** A server that has nothing in front of the handler. */
+function serverOf(handler: (...parameters: Parameters<RequestListener>) => unknown): Server {
+  return createServer(handler);
+}
+
 function shopAt(t: TestContext, url: string) {
   const client = createClient({ urls: [`${url}/kommander`], attemptMs: 30_000 });
   t.after(() => client.close());
@@ -89,7 +94,7 @@ for (const [name, serverOf] of Object.entries(servers))
 
 test('a server that has no middleware gives its sockets all calls', async (t) => {
   const { handler } = await openHandler(t);
-  const proxy = await openProxy(t, await listening(t, createServer(handler)));
+  const proxy = await openProxy(t, await listening(t, serverOf(handler)));
   const { free } = shopAt(t, proxy.url);
   await untilOnSocket(proxy, () => free('hamlet'));
 });
@@ -180,7 +185,7 @@ test('a stream causes no warning of a leak if middleware waits for its end', asy
 
 test('other listeners for upgrades keep theirs, and take none of ours', async (t) => {
   const { handler } = await openHandler(t);
-  const server = createServer(handler);
+  const server = serverOf(handler);
   if (!('shouldUpgradeCallback' in server)) return t.skip('it needs Node.js 22.21');
   const other = new WebSocketServer({ server });
   t.after(() => other.close());
@@ -188,13 +193,13 @@ test('other listeners for upgrades keep theirs, and take none of ours', async (t
   const proxy = await openProxy(t, await listening(t, server));
   const { free } = shopAt(t, proxy.url);
   await untilOnSocket(proxy, () => free('hamlet'));
-  const [message] = await once(new WebSocket(`${proxy.url}/chat`), 'message');
-  assert.deepEqual([`${message}`, other.clients.size], ['theirs', 1]);
+  const [message] = (await once(new WebSocket(`${proxy.url}/chat`), 'message')) as [Buffer];
+  assert.deepEqual([String(message), other.clients.size], ['theirs', 1]);
 });
 
 test('the server of an application closes although it has an idle socket and one with a stream', async (t) => {
   const { handler } = await openHandler(t);
-  const server = createServer(handler);
+  const server = serverOf(handler);
   const url = `${await listening(t, server)}/kommander`;
   const [idle, streaming] = [await rawSocket(t, url), await rawSocket(t, url)];
   assert.equal(await idle.ask('GET /v1/status'), '200');
@@ -209,7 +214,7 @@ test('the server of an application closes although it has an idle socket and one
 
 test('a node that closes tells its streams, and closes its sockets in a server that goes on', async (t) => {
   const { ports, handler } = await openHandler(t);
-  const url = `${await listening(t, createServer(handler))}/kommander`;
+  const url = `${await listening(t, serverOf(handler))}/kommander`;
   const socket = await rawSocket(t, url);
   await socket.ask(`POST ${streamPath}`, {}, sources);
   await ports.close();
@@ -226,7 +231,7 @@ test('a node that closes tells its streams, and closes its sockets in a server t
 
 test('the sockets in the server of an application are bounded', async (t) => {
   const { api } = await openStore(t, { limits: { connectionsMax: 1 } });
-  const url = await listening(t, createServer(api.take));
+  const url = await listening(t, serverOf(api.take));
   await rawSocket(t, url);
   await assert.rejects(rawSocket(t, url), /429/);
 });

@@ -32,7 +32,8 @@ test('each request on a socket is checked by its own token', async (t) => {
   assert.equal(await socket.ask('GET /v1/kv/key', bearer(limited)), '403 PERMISSION_DENIED');
   assert.equal(await socket.ask('PUT /v1/kv/own%2Fkey', bearer(limited), 'value'), '200');
   const { line, body } = await socket.first(socket.begin('GET /v1/kv/key', bearer(token)));
-  assert.deepEqual([line[0], `${body}`, Object(line[3]).etag], ['answer', 'value', '"1"']);
+  const { etag } = line[3] as { etag: string };
+  assert.deepEqual([line[0], String(body), etag], ['answer', 'value', '"1"']);
 });
 
 test('a socket carries no route of operators, which a proxy may keep from its callers', async (t) => {

@@ -123,7 +123,9 @@ export async function rawSocket(
     async ask(...request) {
       const { line, body } = await socket.first(socket.begin(...request));
       if (line[2] === undefined) return String(line[0]);
-      return Number(line[2]) < 400 ? `${line[2]}` : `${line[2]} ${JSON.parse(`${body}`).code}`;
+      const status = Number(line[2]);
+      if (status < 400) return `${status}`;
+      return `${status} ${(JSON.parse(String(body)) as { code: string }).code}`;
     },
   };
   return socket;

@@ -59,7 +59,7 @@ function textsOf(file: string, source: string): string[] {
     if (type === 'Literal' && typeof value === 'string') texts.push(value);
     if (type === 'TemplateLiteral')
       texts.push((quasis ?? []).map((part) => part.value.cooked).join(computed));
-    open.push(...Object.values(each));
+    open.push(...(Object.values(each) as unknown[]));
   }
   return texts;
 }

@@ -177,7 +177,9 @@ async function openTabs(
     });
     page.on('websocket', (socket) => {
       tab.upgradeCount += 1;
-      socket.on('framereceived', ({ payload }) => tab.kinds.add(`${payload}`.split('"')[1] ?? ''));
+      socket.on('framereceived', ({ payload }) =>
+        tab.kinds.add(String(payload).split('"')[1] ?? ''),
+      );
     });
     await page.goto(`${url}/#${encodeURIComponent(JSON.stringify({ urls, room: name }))}`);
     tabs.push(tab);
@@ -199,7 +201,10 @@ async function allShow(setUps: readonly SetUp[], text: string): Promise<void> {
 async function untilEqual(valueNow: () => unknown, wanted: unknown, what = ''): Promise<void> {
   const endMs = performance.now() + waitMsMax;
   for (let value = await valueNow(); !isDeepStrictEqual(value, wanted); value = await valueNow()) {
-    assert.ok(performance.now() < endMs, `${what}: still ${value}, and not ${wanted}`);
+    assert.ok(
+      performance.now() < endMs,
+      `${what}: still ${String(value)}, and not ${String(wanted)}`,
+    );
     await sleep(500);
   }
 }

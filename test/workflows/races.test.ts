@@ -58,7 +58,7 @@ const wraps: Record<string, Wrap> = {
   },
   'a function with a race of its own': async (begin) =>
     await Promise.race([begin(), new Promise(() => {})]),
-  'Promise.all': (begin) => Promise.all([begin(), undefined]),
+  'Promise.all': (begin) => Promise.all([begin(), Promise.resolve()]),
   'a promise that is resolved with it': (begin) => new Promise((resolve) => resolve(begin())),
   'flow.map': (begin, flow) => flow.map([begin], (each) => each()),
   'a generator': (begin) => yielding(begin).next(),

@@ -121,7 +121,7 @@ async function sendGroup<Range, Call, Result>(
     if (calls.length > 1) outcomes = await kind.together(writer, range, group);
   } catch (error) {
     if (!isKommanderError(error) || error.mayHaveCommitted || elapsedMs() >= limits.timeoutMs) {
-      for (const resolve of resolvers) resolve(Promise.reject(error));
+      for (const resolve of resolvers) resolve(Promise.reject(error as Error));
       return;
     }
     kind.forget(writer, range);

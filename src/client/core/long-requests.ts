@@ -8,7 +8,7 @@ import { randomId, speaksHttp2, tab, wallMs } from './runtime.ts';
 /** Requests that stay open to one origin. The other connections are for calls, and for polling. */
 export const openRequestsMax = 3;
 /** Milliseconds between two requests that may not stay open. */
-export const pollingMs = { visible: 1_000, hidden: 3_000 } as const;
+const pollingMs = { visible: 1_000, hidden: 3_000 } as const;
 
 const channelName = 'kommander long requests';
 

@@ -60,6 +60,7 @@ export function takeOffer(
     return socket;
   } catch {
     // The policy of the page forbids it.
-    return void onRefused();
+    onRefused();
+    return undefined;
   }
 }

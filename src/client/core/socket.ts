@@ -14,9 +14,9 @@ import { backgroundAlarm, wallMs } from './runtime.ts';
 import { type Handle, openWebSocket } from './web-socket.ts';
 
 /** Milliseconds for which a stream waits for a new socket, before it stays with HTTP. */
-export const openingWaitMs = 1_500;
+const openingWaitMs = 1_500;
 /** Milliseconds until a socket that has not opened counts as refused. */
-export const openingMsMax = 10_000;
+const openingMsMax = 10_000;
 /** A node says something every ten seconds. After a suspension, the socket may be dead. */
 export const socketSilenceMsMax = 15_000;
 

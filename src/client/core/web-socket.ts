@@ -26,7 +26,9 @@ const { process } = globalThis as {
 /** A `fetch` that a test or a framework has put in place of the global one must see every call. */
 export function canUseSockets(): boolean {
   if (typeof WebSocket !== 'function') return false;
-  return hasFetchOfNode() || ('isSecureContext' in globalThis && /\[native code]/.test(`${fetch}`));
+  return (
+    hasFetchOfNode() || ('isSecureContext' in globalThis && /\[native code]/.test(String(fetch)))
+  );
 }
 
 /** @param url with the scheme of HTTP */

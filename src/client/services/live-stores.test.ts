@@ -29,7 +29,7 @@ function scriptedNode(t: TestContext, options: Partial<ClientOptions> = {}) {
     answer: 1 as unknown,
     refusal: undefined as Step | undefined,
     requests: [] as StreamRequest[],
-    tell: (_: Notice): void => {},
+    tell: (_notice: Notice): void => {},
     cut: (): void => {},
   };
   function step(sent: Sent): Response | Promise<Response> {
@@ -171,8 +171,8 @@ test('a store waits for a token without a limit, and a running iterator for a mi
   const answers = notes.live('hall');
   await answers.next();
   let code: unknown;
-  answers.next().catch((error: { code: string }) => {
-    code = error.code;
+  answers.next().catch((error: unknown) => {
+    code = (error as { code: string }).code;
   });
   node.refusal = failing('NOT_AUTHENTICATED');
   node.cut();

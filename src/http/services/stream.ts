@@ -173,7 +173,7 @@ export class Stream {
         try {
           resolve(queue());
         } catch (error) {
-          reject(error);
+          reject(error as Error);
         }
       });
     });

@@ -78,11 +78,11 @@ async function opened(t: TestContext, setting: Setting = {}) {
     clock,
     logged,
     problems,
-    renew(own: Signed, ...intermediates: Signed[]): Promise<string> {
+    renew(this: void, own: Signed, ...intermediates: Signed[]): Promise<string> {
       install(files, own, ...intermediates);
       return problems();
     },
-    trust(authorities: readonly Signed[], file = caFile): Promise<string> {
+    trust(this: void, authorities: readonly Signed[], file = caFile): Promise<string> {
       writeFileSync(file, pemOf(...authorities));
       return problems();
     },
@@ -248,7 +248,10 @@ test("a peer's chain is judged by this node's authorities or pins", async (t) =>
   assert.equal(kindOf(b, intermediate), undefined);
   assert.equal(kindOf(b), 'untrusted');
   assert.equal(kindOf(await signed('b', { by: other }), other), 'untrusted');
-  assert.equal(kindOf(b, ...Array(checkLimits.chainLengthMax).fill(b), intermediate), 'untrusted');
+  assert.equal(
+    kindOf(b, ...Array<Signed>(checkLimits.chainLengthMax).fill(b), intermediate),
+    'untrusted',
+  );
   assert.equal(kindOf(good), 'names');
   assert.equal(kindOf(await signed('b', { by: root, fromDays: 1 })), 'early');
   assert.equal(kindOf(), 'untrusted');

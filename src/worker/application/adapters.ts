@@ -26,7 +26,7 @@ export function redirectAdapters(thread: Thread, { wal, transport }: NodeOptions
 /** Replaces those of the methods that the adapter has. */
 function redirect(adapter: object, methods: object): () => void {
   const replaced = Object.entries(methods).filter(([name]) => name in adapter);
-  const before = replaced.map(([name]) => [name, Reflect.get(adapter, name)]);
+  const before = replaced.map(([name]) => [name, Reflect.get(adapter, name) as unknown]);
   Object.assign(adapter, Object.fromEntries(replaced));
   return () => void Object.assign(adapter, Object.fromEntries(before));
 }

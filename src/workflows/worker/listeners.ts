@@ -98,7 +98,10 @@ export class Listeners {
     const before = this.#newest.get(signal);
     if (before !== undefined) before.isReplaced = true;
     this.#newest.set(signal, listener);
-    this.#waits.set(signal, (this.#waits.get(signal) ?? new Map()).set(asked, listener));
+    this.#waits.set(
+      signal,
+      (this.#waits.get(signal) ?? new Map<Asked, Listener>()).set(asked, listener),
+    );
     const unheeded = this.#unheeded.get(signal);
     this.#unheeded.delete(signal);
     return unheeded && isDropped(unheeded) ? unheeded.outcome : undefined;

@@ -109,12 +109,12 @@ export class Tracer {
   }
 }
 
-const tracedPrototype: object = Object.create(Promise.prototype, {
+const tracedPrototype = Object.create(Promise.prototype, {
   constructor: { get: onConstructorRead },
   // biome-ignore lint/suspicious/noThenProperty: It is the prototype of promises.
   then: { get: onThenRead },
   finally: { value: tracedFinally },
-});
+}) as object;
 
 function onConstructorRead(this: Marked): PromiseConstructor {
   const mark = this[markKey];
