@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { dataNamesIn } from './ignored-names.ts';
-import { claimStoreDirectory } from './store-directory.ts';
+import { claimStoreDirectory, readStoreFormat } from './store-directory.ts';
 
 const format = { engine: 'segment', version: 1 } as const;
 
@@ -60,6 +60,22 @@ test('a directory with other files is refused with their names, and not changed'
     message: /holds other files and no log store \(.+, .+, .+, …\): choose an empty/,
   });
   assert.deepEqual((await readdir(path)).sort(), names);
+});
+
+test('a directory one level above a store is refused with the path of that store', async (t) => {
+  const path = await folder(t);
+  const refused = async (advice: string): Promise<void> => {
+    const error = { code: 'WAL_VERSION', message: `${path} holds no log store, but ${advice}` };
+    await assert.rejects(readStoreFormat(path), error);
+    await assert.rejects(claimStoreDirectory(path, format), error);
+  };
+  await writeFile(join(path, 'plan.json'), '');
+  await claimStoreDirectory(join(path, 'node'), format);
+  await refused(`${join(path, 'node')} does: name that directory`);
+  await claimStoreDirectory(join(path, 'b'), format);
+  await refused(`2 of its folders do: name one, such as ${join(path, 'b')}`);
+  for (let at = 0; at < 64; at++) await writeFile(join(path, `a${at}`), '');
+  await assert.rejects(claimStoreDirectory(path, format), { message: /holds other files/ });
 });
 
 test('a store of another engine is refused with the option that opens it', async (t) => {

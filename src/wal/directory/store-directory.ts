@@ -2,7 +2,7 @@
 // the engine and the version that wrote the store, so that no engine mistakes the files of another
 // one for an empty store.
 
-import { closeSync, fsync, openSync } from 'node:fs';
+import { closeSync, existsSync, fsync, openSync } from 'node:fs';
 import { access, constants, mkdir, open, readdir, readFile, rename } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import process from 'node:process';
@@ -79,7 +79,7 @@ export async function holdsStore(path: string, format: StoreFormat): Promise<boo
     }
     if (names.includes(unfinishedName)) throw unfinished(path);
     const foreign = names.filter((name) => name !== draftName);
-    if (foreign.length > 0) throw notOurs(path, foreign);
+    if (foreign.length > 0) throw (await storesBelow(path)) ?? notOurs(path, foreign);
     return false;
   } catch (cause) {
     throw cause instanceof KommanderError ? cause : unusable(path, cause);
@@ -128,7 +128,7 @@ function unusable(path: string, cause: unknown): KommanderError {
  */
 export async function readStoreFormat(path: string): Promise<StoreFormat> {
   const format = await readMark(path).catch((cause: unknown) => throwUnreadable(path, cause));
-  if (format === undefined) throw wrongVersion(path, 'no log store');
+  if (format === undefined) throw (await storesBelow(path)) ?? wrongVersion(path, 'no log store');
   return format;
 }
 
@@ -200,6 +200,32 @@ function checkMark(
 
 /** Maximum number of file names in a message. */
 const shownNamesMax = 3;
+
+/** Maximum number of folders in which a store is looked for. */
+const searchedNamesMax = 64;
+
+/**
+ * The error for a directory one level above stores, such as the root of a volume. The advice to
+ * choose an empty directory would lead away from the data.
+ */
+async function storesBelow(path: string): Promise<KommanderError | undefined> {
+  // This only improves the message of an error, so what cannot be read counts as no store.
+  const names = await dataNamesIn(path).catch(() => []);
+  const stores = names
+    .toSorted()
+    .slice(0, searchedNamesMax)
+    .map((name) => join(path, name))
+    .filter((folder) => existsSync(join(folder, markName)));
+  if (stores.length === 0) return undefined;
+  const advice =
+    stores.length === 1
+      ? `${stores[0]} does: name that directory`
+      : `${stores.length} of its folders do: name one, such as ${stores[0]}`;
+  return new KommanderError(`${path} holds no log store, but ${advice}`, {
+    code: 'WAL_VERSION',
+    details: { path, found: 'no log store' },
+  });
+}
 
 function notOurs(path: string, names: readonly string[]): KommanderError {
   const shown =
