@@ -70,5 +70,12 @@ function summary(certificates: readonly DirectoryCertificate[], directory: strin
       `  kommander serve --node-id ${node} --security mtls --tls-certificate ${directory}/${node}.pem ` +
       `--tls-key ${directory}/${node}.key --tls-ca ${directory}/ca.pem …`,
   );
+  // Whoever begins anew in order to renew gets another authority, which no node trusts.
+  if (certificates.slice(1).some(({ isKept }) => isKept))
+    lines.push(
+      '',
+      'To renew a certificate or change its hosts, delete its .pem and .key files, and run this again.',
+      'Keep ca.pem and ca.key, because the nodes trust that authority.',
+    );
   return [...lines, '', 'Start the nodes with', ...flags, ''].join('\n');
 }

@@ -96,7 +96,10 @@ for (const isForClients of [false, true]) {
     const { renew, problems, files, logged } = await opened(t, { isForClients });
     const early = await authority('early', { by: root, fromDays: 1 });
     const mistakes: [RegExp, Signed, ...Signed[]][] = [
-      [/^untrusted: .*a\.pem no longer leads to .*ca\.pem/, await signed('a', { by: other })],
+      [
+        /^untrusted: .*a\.pem no longer leads to .*ca\.pem: .* has another key$/,
+        await signed('a', { by: other }),
+      ],
       [/^untrusted: .*"CN=intermediate" is missing$/, await signed('a', { by: intermediate })],
       [/^usage: .* server: INVALID_PURPOSE$/, await signed('a', { by: root, use: 'client' })],
       [/^unread: .* is not valid before/, await signed('a', { by: root, fromDays: 1 })],

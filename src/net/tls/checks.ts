@@ -19,7 +19,7 @@ import type { NodeId } from '../../ports/transport.ts';
 import { belongsTo, fingerprintOf, ownerNames, pinnedKeys } from './certificate-owner.ts';
 import { certificatesOf, clockSlackMs } from './contents.ts';
 import { type Audience, type Inspection, lossesOf } from './inspection.ts';
-import { type Chain, endMsOf, isSame, nameText, signerPath } from './signers.ts';
+import { type Chain, endMsOf, gapText, isSame, nameText, signerPath } from './signers.ts';
 
 const dayMs = 86_400_000;
 const nodeNames = /DNS:|URI:urn:kommander:node:/;
@@ -186,11 +186,10 @@ export class CertificateChecks implements PeerCertificates {
     }
     const owner = nodeId ?? ownerNames(own, undefined)[0];
     const path = signerPath(chain, contents.trusted, this.#context.clock.wallMs());
-    const { issuer } = path.certificates.at(-1) as X509Certificate;
     if (!path.isTrusted)
       return refusal(
         'untrusted',
-        `the certificate of ${owner} leads to no authority in ${files.caFile}: the certificate of its signer ${nameText(issuer)} is missing`,
+        `the certificate of ${owner} leads to no authority in ${files.caFile}: ${gapText(path, contents.trusted)}`,
       );
     if (nodeId !== undefined && !belongsTo(own, nodeId, undefined))
       return refusal('names', `the certificate of ${nodeId} lacks the DNS name ${nodeId}`);

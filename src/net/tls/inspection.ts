@@ -9,7 +9,7 @@ import { listed } from '../../base/wording.ts';
 import type { CertificateProblem } from '../../ports/certificates.ts';
 import { alternativeNames } from './certificate-owner.ts';
 import { certificatesIn, type TlsContents, type WatchedFiles } from './contents.ts';
-import { nameText, type SignerPath, signerPath } from './signers.ts';
+import { gapText, type SignerPath, signerPath } from './signers.ts';
 import { tryHandshake } from './trial.ts';
 
 /** Whom a certificate is shown to. */
@@ -76,10 +76,9 @@ export function lossesOf(
   const losses: CertificateProblem[] = [];
   const isTrusted = (each: Inspection): boolean =>
     each.path?.isTrusted === true || (isForClients && isPublic(each, nowMs));
-  const { issuer } = path.certificates.at(-1) as X509Certificate;
   if (!isTrusted(next) && (isTrusted(former) || hasLostIntermediates(former.path, path))) {
     const authorities = caFile === undefined ? 'a known authority' : `an authority in ${caFile}`;
-    const text = `${files.certificateFile} no longer leads to ${authorities}: the certificate of its signer ${nameText(issuer)} is missing`;
+    const text = `${files.certificateFile} no longer leads to ${authorities}: ${gapText(path, next.contents.trusted)}`;
     losses.push({ kind: 'untrusted', text });
   }
   const names = isForClients ? lostNames(former.contents, next.contents) : [];

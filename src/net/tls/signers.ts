@@ -56,6 +56,20 @@ export function signerPath(
   )[0] as SignerPath;
 }
 
+/** Why a path ends before it reaches one of the authorities. */
+export function gapText(
+  { certificates }: SignerPath,
+  authorities: readonly X509Certificate[],
+): string {
+  const { issuer } = certificates.at(-1) as X509Certificate;
+  const isNamesake = (each: X509Certificate): boolean =>
+    each.subject === issuer && !(certificates.at(-1) as X509Certificate).verify(each.publicKey);
+  const text = `the certificate of its signer ${nameText(issuer)} is missing`;
+  return authorities.some(isNamesake)
+    ? `${text}; the authority of that name in the file has another key`
+    : text;
+}
+
 export function endMsOf(certificate: X509Certificate): number {
   return certificate.validToDate.getTime();
 }
