@@ -28,6 +28,7 @@ const Settings = v.strictObject({
   members: v.optional(Members),
   join: v.optional(List),
   bootstrapExpect: v.optional(v.pipe(v.string(), v.transform(Number))),
+  partitions: v.optional(v.pipe(v.union([v.number(), v.string()]), v.transform(Number))),
   balance: v.optional(v.union([v.boolean(), v.picklist(['true', 'false'])])),
   security: v.picklist(['mtls', 'shared-secret']),
   secret: Text,
@@ -72,6 +73,7 @@ export function deployedOptions(environment = process.env): StartOptions {
     // A new node waits for its cluster for up to a day.
     ...(join && { join, joinTimeoutMs: 86_400_000 }),
     ...(bootstrapExpect !== undefined && { bootstrapExpect }),
+    ...(settings.partitions !== undefined && { partitions: settings.partitions }),
     ...(balance !== undefined && { balance: String(balance) === 'true' }),
     ...(settings.security === 'mtls'
       ? { security: { mode: 'mtls', certificateFile, keyFile, caFile: tlsCa } }

@@ -78,6 +78,8 @@ test('the blog takes the settings of every recipe as serve does, and refuses oth
     assert.ok(own.http?.tokens);
     assert.equal(own.backup?.to, served.backupTo);
   }
+  // A restore or recovery prints this option.
+  assert.equal(deployedOptions({ ...compose, KOMMANDER_PARTITIONS: '3' }).partitions, 3);
   assert.throws(() => deployedOptions({ ...compose, KOMMANDER_BACKUP_KEEP: '1d' }), /backupKeep$/);
   assert.throws(() => deployedOptions({ ...compose, KOMMANDER_TLS_CA: 'ca.pem' }), /security$/);
 });

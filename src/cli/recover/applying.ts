@@ -64,6 +64,7 @@ export async function runApply(command: Command, file: string, flags: ApplyFlags
   const lines = [
     `Made and checked the directories of cluster ${newClusterId}.`,
     ...startLines(nodes, machines),
+    'A continuous backup needs a new place (backup.to, --backup-to): the old one refuses this cluster.',
     `Then: kommander recover verify ${shellWord(file)} --url URLS`,
     ...settlingLines(plan, machines),
   ];
