@@ -65,19 +65,38 @@ export function lossWarnings(prospects: readonly Prospect[], losses: Losses): Wa
     prospects.flatMap(({ partitionId, writtenAt }) => (writtenAt === undefined ? partitionId : [])),
   );
   const count = unsettled.length === 1 ? '1 message is' : `${unsettled.length} messages are`;
+  const chained = chainedIn(unsettled);
   const texts = [
     unsettled.length > 0 && `${count} unsettled; the plan's file has all as unsettledMessages`,
+    chained.size > 0 &&
+      `${chained.size} of them came from a key that has itself lost a message; if that message was the sender, its retry sends again, so undo the first effect instead of doing the sender's part`,
     !isComplete &&
       (hasMessages || hasServices) &&
       'messages may be unsettled that the plan cannot list, because only snapshots have them or they are too many; check what must add up across keys',
   ];
   return [
     ...texts.flatMap((text) => (text === false ? [] : { partitionIds, text })),
-    ...unsettled.slice(0, shownCountMax).map((message) => warningOf(message, emptied)),
+    ...unsettled.slice(0, shownCountMax).map((message) => warningOf(message, emptied, chained)),
   ];
 }
 
-function warningOf(message: UnsettledMessage, emptied: ReadonlySet<PartitionId>): Warning {
+/** The lost sendings whose command may be a lost receipt. No kept entry says whether it is. */
+function chainedIn(unsettled: readonly UnsettledMessage[]): Set<UnsettledMessage> {
+  const receipts = unsettled.filter(({ lost }) => lost === 'receipt');
+  const keys = new Set(receipts.map(({ receiver, to }) => JSON.stringify([receiver, to])));
+  return new Set(
+    unsettled.filter(
+      ({ lost, sender, from }) =>
+        lost === 'sending' && sender !== workflowsName && keys.has(JSON.stringify([sender, from])),
+    ),
+  );
+}
+
+function warningOf(
+  message: UnsettledMessage,
+  emptied: ReadonlySet<PartitionId>,
+  chained: ReadonlySet<UnsettledMessage>,
+): Warning {
   const { partitionId, command, from, to, input, answer, run } = message;
   const [name, sender, receiver] = [command, from, to].map((text) => JSON.stringify(text));
   const said = [
@@ -86,7 +105,8 @@ function warningOf(message: UnsettledMessage, emptied: ReadonlySet<PartitionId>)
     run && `of the run ${JSON.stringify(run)}`,
   ];
   const subject = [`the message ${name} from ${sender} to ${receiver}`, ...said.filter(Boolean)];
-  const text = `${subject.join(' ')} ${fateOf(message, emptied.has(partitionId))}`;
+  const again = chained.has(message) ? `; a retry of a message to ${sender} may send it again` : '';
+  const text = `${subject.join(' ')} ${fateOf(message, emptied.has(partitionId))}${again}`;
   return { partitionIds: [partitionId], text };
 }
 

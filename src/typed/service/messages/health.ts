@@ -52,7 +52,7 @@ export function withMessages(
       severity: 'warning',
       summary: `${name} has messages that have failed without an answer`,
       evidence: [`${failedCount} kept`],
-      nextStep: `\`kommander messages list ${name}\` lists them, and the log event message-failed has the error of a command that threw. Correct the cause and retry them, or remove them. Those with the code ${lostInRecovery} need only the retry.`,
+      nextStep: `\`kommander messages list ${name}\` lists them, and the log event message-failed has the error of a command that threw. Correct the cause and retry them, or remove them. Those with the code ${lostInRecovery} have no cause to correct, but a retry also repeats the messages that they had sent: see the plan of the recovery.`,
     });
   if (isLooping)
     findings.push({
