@@ -108,7 +108,7 @@ test('certs dev writes what mutual TLS needs, and says how a node is started wit
   assert.ok(stdout.includes(`--node-id b --security mtls ${flags}`), stdout);
   assert.doesNotMatch(stdout, /To renew/);
   const again = await runCommand(['certs', 'dev', '--nodes', 'a,b', '--out', out]);
-  assert.match(again.stdout, /^kept .*b\.pem[^]*^To renew a certificate/m);
+  assert.match(again.stdout, /^kept .*b\.pem.*^To renew a certificate/ms);
 });
 
 test('put, get, delete, status, members and transfer speak to a node and print what it says (slow)', async (t) => {
