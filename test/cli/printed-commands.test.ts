@@ -16,6 +16,7 @@ import { defineWorkflow, openWorkflows, workflowMachine } from '../../src/workfl
 import { entryFile, runCommand } from '../support/command-line.ts';
 import { portCluster, portTokens } from '../support/port-cluster.ts';
 import { computed, printedCommands, shellWords } from '../support/printed-commands.ts';
+import { until } from '../support/until.ts';
 import { newFolder } from './support.ts';
 
 interface Case {
@@ -81,6 +82,9 @@ const expansions: Readonly<Record<string, readonly string[]>> = {
   'runs list § §': ['stuck', 'ready', 'running', 'waiting', 'failed']
     .map((status) => `runs list § --status ${status}`)
     .concat('runs list § --unsettled'),
+  'restore --from § --at § --data ./then --read-only': [
+    'restore --from @/continuous --at 0s-ago --data @/then --read-only',
+  ],
   'serve §§': ['serve FILE --node-id § --data §'],
 };
 
@@ -149,7 +153,9 @@ test('the printed commands work in a cluster of services', async (t) => {
     },
   });
   const options = { machines: { shop, recipes: recipeMachine, workflows: workflowMachine } };
-  await using cluster = await portCluster({ a: options });
+  const folder = newFolder(t);
+  const to = join(folder, 'continuous');
+  await using cluster = await portCluster({ a: { ...options, backup: { to } } });
   const node = cluster.node('a');
   await node.service(shop).add('hamlet');
   await openRecipes(node).queue('mails').push('hello');
@@ -160,7 +166,9 @@ test('the printed commands work in a cluster of services', async (t) => {
     { id: 'order-1' },
   );
   await flows.close();
-  const [folder, url] = [newFolder(t), cluster.url('a')];
+  const listing = ['backup', 'list', '--from', to, '--output', 'json'];
+  await until(async () => (await runCommand(listing)).stdout.includes('"until'), 100);
+  const url = cluster.url('a');
   const shopId = String(node.partitionOf('hamlet', shop));
   const env = { KOMMANDER_URL: url, KOMMANDER_HTTP_TOKEN: portTokens.full };
   const problems: string[] = [];

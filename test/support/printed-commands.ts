@@ -22,7 +22,7 @@ const passedOver = /\.test\.ts$|^cli\/completion\//;
 export function printedCommands(names: readonly string[]): PrintedCommand[] {
   // A command is in quotes, or else ends where a sentence goes on.
   const pattern = new RegExp(
-    `\`kommander ([^\`]+)\`|"kommander ([^"]+)"|kommander ((?:${names.join('|')})\\b(?:(?![,.;:)](?: |$)).)*)`,
+    `\`kommander ([^\`]+)\`|"kommander ([^"]+)"|kommander ((?:${names.join('|')})\\b(?:(?![,.;:)](?: |$)|</code>).)*)`,
     'gm',
   );
   const files = readdirSync(sourceFolder, { recursive: true, encoding: 'utf8' });
