@@ -61,6 +61,7 @@ test('an installation from Git fetches no development package that the compiler 
   assert.deepEqual(Object.keys(devDependencies), [
     '@opentelemetry/api',
     '@types/node',
+    '@types/ws',
     'typescript',
   ]);
   assert.match(read('.npmrc'), /^workspaces=false$/m);

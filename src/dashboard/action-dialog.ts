@@ -5,7 +5,7 @@
 import { html, nothing, type TemplateResult } from 'lit-html';
 import type { Action, Outcome, Plan } from './actions.ts';
 import { nodeName, notice, prose, table } from './parts.ts';
-import { readPage, refresh } from './polling.ts';
+import { refresh, refreshPage } from './polling.ts';
 import { Refusal, reasonOf } from './requests.ts';
 import { canAct, state, type Task, update } from './state.ts';
 import type { Tone } from './verdict.ts';
@@ -67,7 +67,7 @@ async function confirm(task: Task): Promise<void> {
       message: sentence(reasonOf(error), state.cluster?.nodes) + doubt,
     });
   }
-  await Promise.all([refresh(), readPage()]);
+  await Promise.all([refresh(), refreshPage()]);
 }
 
 /** Does nothing for a task that was closed or replaced meanwhile. */

@@ -7,7 +7,7 @@ import { addressOf, hrefOf } from './address.ts';
 import { pageView, topBar } from './frame.ts';
 import { arrive, keepScrollPlaces } from './navigation.ts';
 import { pageOf } from './pages/routes.ts';
-import { readPage, startPolling } from './polling.ts';
+import { refreshPage, startPolling } from './polling.ts';
 import { signInForm } from './sign-in.ts';
 import { mayShow, state, update } from './state.ts';
 import { applyTheme } from './theme.ts';
@@ -44,7 +44,7 @@ function followAddress(): void {
     task: task ?? undefined,
     ...(!isSamePage && { isArriving: true, scrollPx: 0, cursorId: undefined }),
   });
-  void readPage();
+  void refreshPage();
 }
 
 function draw(): void {

@@ -51,13 +51,14 @@ function tick(): void {
 
 function tickPage(nowMs: number): void {
   const { dueMs, startMs = nowMs } = pageTimes;
-  if (dueMs !== undefined && (nowMs >= dueMs || dueMs - nowMs > pagePause.msMax)) void readPage();
+  if (dueMs !== undefined && (nowMs >= dueMs || dueMs - nowMs > pagePause.msMax))
+    void refreshPage();
   else if (nowMs - startMs > lateMs && state.reading.error === undefined)
     notePageFailure('it is overdue');
 }
 
 /** Reads the page in sight now, instead of the reading that is under way. Never rejects. */
-export async function readPage(): Promise<void> {
+export async function refreshPage(): Promise<void> {
   pageRound.abort();
   pageRound = new AbortController();
   pageTimes = {};
@@ -119,7 +120,7 @@ export async function refresh(): Promise<void> {
       signIn: undefined,
     });
     // A page is first read when the cluster and the token's rights are known.
-    if ((pageTimes.dueMs ?? pageTimes.startMs) === undefined) void readPage();
+    if ((pageTimes.dueMs ?? pageTimes.startMs) === undefined) void refreshPage();
   } catch (error) {
     if (!replaced.aborted) noteFailure(error);
   }

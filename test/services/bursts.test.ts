@@ -10,11 +10,15 @@ import { openPorts } from './support.ts';
 
 test('a node opens a burst of live queries over many turns', async (t) => {
   let [inTurnCount, mostCount] = [0, 0];
+  const opened = new Set<unknown>();
   const echo = defineMachine({
     initial: () => ({}),
     commands: {},
     queries: { same: query({ input: unchecked<number>(), public: true }, (_, input) => input) },
-    authorize() {
+    authorize({ input }) {
+      // It is asked again before each answer; only its first call is the opening.
+      if (opened.has(input)) return true;
+      opened.add(input);
       mostCount = Math.max(mostCount, ++inTurnCount);
       if (inTurnCount === 1) setImmediate(() => (inTurnCount = 0));
       return true;

@@ -101,11 +101,9 @@ test('a child that was cancelled with force during an undo does not rely on that
   undo.resolve();
   facts.isDown = false;
 
-  // The first retry only finishes the undo.
-  for (const status of ['failed', 'completed'] as const) {
-    await flows.retry(parent, id);
-    await reached(stage, [parent, id], status);
-  }
+  // The retry finishes the undo, and then charges anew.
+  await flows.retry(parent, id);
+  await reached(stage, [parent, id], 'completed');
   assert.deepEqual([facts.chargedCount, refunds.size], [2, 1]);
 });
 
