@@ -147,10 +147,10 @@ suite('the pages of the dashboard', { skip: skipWithoutBrowser, timeout: 600_000
   test('a run is shown without its attempts if a node of release 0.4.0 has it', async (t) => {
     t.after(() => page.unrouteAll({ behavior: 'ignoreErrors' }));
     await page.route('**/v1/call', async (route) => {
-      const { name } = route.request().postDataJSON();
+      const { name } = route.request().postDataJSON() as { name: string };
       const refusal = { code: 'MACHINE_VERSION', message: 'partition 2 runs version 1' };
       if (name === 'timeline') return await route.fulfill({ status: 503, json: refusal });
-      const json = await (await route.fetch()).json();
+      const json = (await (await route.fetch()).json()) as { result?: { remaining?: unknown } };
       delete json.result?.remaining;
       await route.fulfill({ json });
     });

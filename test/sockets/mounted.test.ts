@@ -3,7 +3,13 @@
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { createServer, type IncomingMessage, type RequestListener, type Server } from 'node:http';
+import {
+  createServer,
+  type IncomingMessage,
+  type RequestListener,
+  type Server,
+  type ServerResponse,
+} from 'node:http';
 import { createRequire } from 'node:module';
 import { type TestContext, test } from 'node:test';
 import { createAdaptorServer, type HttpBindings } from '@hono/node-server';
@@ -152,7 +158,7 @@ test('a socket takes over only a stream that middleware has let through, and onl
     const taken = once(server, 'request');
     const { headers, body } = await fetch(url + streamPath, { method: 'POST', body: sources });
     t.after(() => body?.cancel().catch(() => {}));
-    const [, response] = await taken;
+    const [, response] = (await taken) as [IncomingMessage, ServerResponse];
     const end = () => Promise.all([once(response, 'close'), body?.cancel()]);
     return { pass: { [passHeader]: headers.get(passHeader) }, end };
   }

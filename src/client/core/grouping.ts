@@ -5,6 +5,7 @@
 
 import { must } from '../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import { asError } from '../../base/thrown.ts';
 import type { CallOptions } from '../api.ts';
 import { batchLimits } from '../protocol/batch.ts';
 import { beforeBatch } from './batching.ts';
@@ -121,7 +122,7 @@ async function sendGroup<Range, Call, Result>(
     if (calls.length > 1) outcomes = await kind.together(writer, range, group);
   } catch (error) {
     if (!isKommanderError(error) || error.mayHaveCommitted || elapsedMs() >= limits.timeoutMs) {
-      for (const resolve of resolvers) resolve(Promise.reject(error as Error));
+      for (const resolve of resolvers) resolve(Promise.reject(asError(error)));
       return;
     }
     kind.forget(writer, range);

@@ -6,7 +6,7 @@ import { assert } from '../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { clientError, errorBody } from '../../base/http-errors.ts';
 import { nextTurn } from '../../base/sleep.ts';
-import { stackOf } from '../../base/thrown.ts';
+import { asError, stackOf } from '../../base/thrown.ts';
 import { streamLimits } from '../../client/protocol/streams.ts';
 import type { Answer } from '../../net/index.ts';
 import type { Timer } from '../../ports/clock.ts';
@@ -173,7 +173,7 @@ export class Stream {
         try {
           resolve(queue());
         } catch (error) {
-          reject(error as Error);
+          reject(asError(error));
         }
       });
     });

@@ -210,7 +210,7 @@ const searchedNamesMax = 64;
  */
 async function storesBelow(path: string): Promise<KommanderError | undefined> {
   // This only improves the message of an error, so what cannot be read counts as no store.
-  const names = await dataNamesIn(path).catch(() => []);
+  const names = await dataNamesIn(path).catch((): string[] => []);
   const stores = names
     .toSorted()
     .slice(0, searchedNamesMax)
