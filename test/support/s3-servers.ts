@@ -2,6 +2,7 @@
 // not installed, its tests are skipped; KOMMANDER_S3=required makes that a failure.
 
 import { type ChildProcess, spawn } from 'node:child_process';
+import { hash } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -124,6 +125,10 @@ export function simpleS3(
     const key = pathname.slice(s3Bucket.length + 2);
     const body = Buffer.concat(await incoming.toArray());
     if (incoming.method === 'PUT') {
+      // As a real server does, it refuses a body that was spoilt on its way.
+      const md5 = incoming.headers['content-md5'];
+      if (md5 !== undefined && md5 !== hash('md5', body, 'base64'))
+        return [400, '<Code>BadDigest</Code>'];
       const status = answerWrite(incoming, body, objects.has(key));
       if (status === 200) objects.set(key, body);
       return [status];

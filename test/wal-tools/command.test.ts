@@ -161,7 +161,7 @@ test('verify exits with 0 for a whole store, 1 for a damaged one, 2 when it coul
   assert.deepEqual([json.damageCount, json.damages[0]?.index], [2, 3]);
   const inspected = await wal('inspect', path);
   assert.equal(inspected.code, 0);
-  assert.match(inspected.stdout, /2 places are damaged: kommander wal verify/);
+  assert.match(inspected.stdout, /2 places are damaged: `kommander wal verify \S+store` lists/);
   const entries = await wal('inspect', path, '--partition', '1', '--from', '2', '--count', '2');
   assert.match(entries.stdout, /^2 .*\ndamaged: partition 1, index 3: .*\n4 .*\n$/);
   assert.deepEqual(await fingerprint(path), before);
