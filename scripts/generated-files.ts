@@ -26,24 +26,29 @@ const args = process.argv.slice(2);
 const isCheck = args.includes('--check');
 const prefix = args.find((arg) => !arg.startsWith('--')) ?? '';
 
-const stale = [...generatedFiles()].filter(([file, text]) => {
-  const target = path.join(root, file);
-  return !existsSync(target) || readFileSync(target, 'utf8') !== text;
-});
-if (isCheck) {
-  if (stale.length > 0) {
-    fail(`out of date: ${stale.map(([file]) => file).join(', ')}: run "npm run fix"`);
-  }
-  note('generated files are up to date');
-} else {
-  for (const [file, text] of stale) {
+const stale = renew(generatedFiles());
+// These pages are made from what the compiler writes, and it needs the generated sources.
+build();
+stale.push(...renew(namesReference(root)));
+if (isCheck && stale.length > 0) fail(`out of date: ${stale.join(', ')}: run "npm run fix"`);
+if (isCheck) note('generated files are up to date');
+
+/** The files under `prefix` that were out of date. Without `--check`, it writes them. */
+function renew(files: Iterable<readonly [string, string]>): string[] {
+  const outdated = [...files].filter(([file, text]) => {
+    const target = path.join(root, file);
+    if (!file.startsWith(prefix)) return false;
+    return !existsSync(target) || readFileSync(target, 'utf8') !== text;
+  });
+  for (const [file, text] of isCheck ? [] : outdated) {
     mkdirSync(path.dirname(path.join(root, file)), { recursive: true });
     writeFileSync(path.join(root, file), text);
     note(`wrote ${file}`);
   }
+  return outdated.map(([file]) => file);
 }
 
-/** Path and text of every generated file under `prefix`. */
+/** Path and text of the generated files that need no build. */
 function generatedFiles(): Map<string, string> {
   const files = new Map([
     ['docs/reference/errors.md', errorsReference()],
@@ -51,13 +56,10 @@ function generatedFiles(): Map<string, string> {
     [optionsPage, optionsReference()],
     ...optionTableFiles(),
   ]);
-  // It is made from the declarations, which the compiler writes.
-  build();
-  for (const [file, text] of namesReference(root)) files.set(file, text);
   if ('src/transport/generated'.startsWith(prefix) || prefix.startsWith('src/')) {
     for (const [file, text] of wireCode()) files.set(file, text);
   }
-  return new Map([...files].filter(([file]) => file.startsWith(prefix)));
+  return files;
 }
 
 /** TypeScript made of `proto/`, as `buf.gen.yaml` says. */
