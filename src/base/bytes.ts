@@ -335,3 +335,14 @@ export function tryWriteAscii(target: Uint8Array, offset: number, text: string):
   }
   return true;
 }
+
+/** The parts one after the other, in a new buffer that has nothing else. */
+export function joined(parts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {
+  const whole = new Uint8Array(parts.reduce((sum, { length }) => sum + length, 0));
+  let at = 0;
+  for (const part of parts) {
+    whole.set(part, at);
+    at += part.length;
+  }
+  return whole;
+}

@@ -1,6 +1,6 @@
 // A request and its reply, in the form that is the same over HTTP and over a socket.
 
-import { utf8Bytes } from '../../base/bytes.ts';
+import { joined, utf8Bytes } from '../../base/bytes.ts';
 
 export interface Message {
   readonly method: string;
@@ -59,19 +59,12 @@ export class WholeReply implements Reply {
   }
 
   async arrayBuffer(): Promise<ArrayBuffer> {
-    return joined(this.#pieces).buffer;
+    return joinedPieces(this.#pieces).buffer;
   }
 }
 
-export function joined(pieces: readonly (string | Uint8Array)[]): Uint8Array<ArrayBuffer> {
-  const all = pieces.map(bytesOf);
-  const whole = new Uint8Array(all.reduce((sum, { length }) => sum + length, 0));
-  let at = 0;
-  for (const piece of all) {
-    whole.set(piece, at);
-    at += piece.length;
-  }
-  return whole;
+export function joinedPieces(pieces: readonly (string | Uint8Array)[]): Uint8Array<ArrayBuffer> {
+  return joined(pieces.map(bytesOf));
 }
 
 function bytesOf(piece: string | Uint8Array): Uint8Array {

@@ -9,7 +9,7 @@ import {
   splitMessage,
   unbegunCode,
 } from '../protocol/socket.ts';
-import { joined, type Message, type Reply, type Sending, WholeReply } from './replies.ts';
+import { joinedPieces, type Message, type Reply, type Sending, WholeReply } from './replies.ts';
 import { backgroundAlarm, wallMs } from './runtime.ts';
 import { type Handle, openWebSocket } from './web-socket.ts';
 
@@ -222,6 +222,6 @@ function requestData(id: number, { method, path, headers, body = '' }: Message) 
   if (length > messageBytesMax) return undefined;
   // UTF-8 takes at most three bytes for a character.
   if (typeof body === 'string' && 3 * length <= messageBytesMax) return line + body;
-  const bytes = joined([line, body]);
+  const bytes = joinedPieces([line, body]);
   return bytes.length > messageBytesMax ? undefined : bytes;
 }

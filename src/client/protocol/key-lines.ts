@@ -3,7 +3,7 @@
 // A file may have passed through an editor or a shell of any system. The contract is
 // docs/server/ranges.md.
 
-import { MalformedBytesError, utf8Bytes, utf8Text } from '../../base/bytes.ts';
+import { joined, MalformedBytesError, utf8Bytes, utf8Text } from '../../base/bytes.ts';
 import { KommanderError } from '../../base/errors.ts';
 import { isObject } from '../../base/plain-object.ts';
 import { harmless, shownJson } from '../../base/shown-json.ts';
@@ -12,14 +12,7 @@ import { bytesIn, type Fields } from './answers.ts';
 import type { ValueFields } from './batch.ts';
 import { beginsDocument, JsonCutter } from './json-items.ts';
 import { isBase64, keyValueLimits } from './limits.ts';
-import {
-  badLine,
-  joined,
-  LineCutter,
-  type Place,
-  type TextItem,
-  utf8Pieces,
-} from './text-lines.ts';
+import { badLine, LineCutter, type Place, type TextItem, utf8Pieces } from './text-lines.ts';
 
 /** The lines of an import that are written at the same time, and about their characters. */
 export const importBatch = { linesMax: 1_000, charsMax: 4_194_304 } as const;

@@ -2,7 +2,7 @@
 // PowerShell writes it, with the line ends of any system. Bytes that are not valid are never
 // replaced: they would become another key or value.
 
-import { utf8Bytes } from '../../base/bytes.ts';
+import { joined, utf8Bytes } from '../../base/bytes.ts';
 import { invalidArgument, KommanderError } from '../../base/errors.ts';
 import { encodingOf } from '../../base/written-text.ts';
 import type { ImportSource } from '../api.ts';
@@ -153,16 +153,6 @@ function bytesOf(piece: unknown): Uint8Array {
   if (typeof piece === 'string' && piece.isWellFormed()) return utf8Bytes(piece);
   const expected = 'a Uint8Array or a string without lone surrogates, or yield such pieces';
   throw invalidArgument('source', `the source must be ${expected}`);
-}
-
-export function joined(parts: readonly Uint8Array[]): Uint8Array {
-  const whole = new Uint8Array(parts.reduce((sum, { length }) => sum + length, 0));
-  let at = 0;
-  for (const part of parts) {
-    whole.set(part, at);
-    at += part.length;
-  }
-  return whole;
 }
 
 function badEncoding(line: number): KommanderError {
