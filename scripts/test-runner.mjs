@@ -28,6 +28,7 @@ export function prepareRunner(timeoutMs = 120_000) {
     '--test',
     '--import=./test/support/plain-imports.ts',
     '--import=./test/support/property-seed.ts',
+    '--import=./test/support/cluster-seed.ts',
     '--import=./test/support/untracked-promises.ts',
     '--test-reporter=spec',
     `--test-timeout=${timeoutMs}`,

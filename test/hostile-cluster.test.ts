@@ -23,9 +23,8 @@ import { memoryWal } from '../src/wal/memory.ts';
 import type { HostileOptions, HostileReport } from './fixtures/hostile-callers.ts';
 import { freePorts } from './support/ports.ts';
 import { temporaryDirectory } from './support/temporary-directory.ts';
-import { sized } from './support/test-size.ts';
+import { sized, testSeed } from './support/test-size.ts';
 
-const seed = Number(process.env.SEED ?? Math.floor(Math.random() * 0x7fff_ffff));
 /** How often every attacker is thrown out before it is enough. */
 const rounds = Number(process.env.HOSTILE_ROUNDS ?? sized(1, 20));
 const fixture = fileURLToPath(new URL('fixtures/hostile-callers.ts', import.meta.url));
@@ -62,7 +61,7 @@ for (const isEncrypted of sized([true], [false, true])) {
   test(`a cluster ${how} commits while all its nodes are attacked, and throws the attackers out`, {
     timeout: 60_000 + 20_000 * rounds,
   }, async (t) => {
-    t.diagnostic(`SEED=${seed}`);
+    t.diagnostic(`KOMMANDER_SEED=${testSeed}`);
     const directory = temporaryDirectory(t);
     if (isEncrypted) await writeCertificates({ directory, nodes: nodeIds, hosts: [] });
     const securityOf = (nodeId: string): SecurityOptions => ({
@@ -93,7 +92,13 @@ for (const isEncrypted of sized([true], [false, true])) {
     for (let number = 0; number < 100; number++) await write(writer, `before ${number}`);
     const before = heldBytes();
 
-    const options: HostileOptions = { endpoints, isEncrypted, seed, attackersEach: 3, rounds };
+    const options: HostileOptions = {
+      endpoints,
+      isEncrypted,
+      seed: testSeed,
+      attackersEach: 3,
+      rounds,
+    };
     const attackers = fork(fixture, [JSON.stringify(options)]);
     t.after(() => attackers.kill());
     let report: HostileReport | undefined;

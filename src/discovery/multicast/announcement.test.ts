@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { testSeed } from '../../../test/support/test-size.ts';
 import {
   type Announcement,
   type AnnouncementGroup,
@@ -11,9 +12,6 @@ import {
   decodeAnnouncement,
   encodeAnnouncement,
 } from './announcement.ts';
-
-const seed = Number(process.env.SEED ?? Math.floor(Math.random() * 0x7fff_ffff));
-console.log(`# SEED=${seed}`);
 
 const open: AnnouncementGroup = { cluster: 'test', secrets: [] };
 const signed: AnnouncementGroup = { cluster: 'test', secrets: ['sixteen letters!'] };
@@ -62,7 +60,7 @@ test('what one side says the other side reads, signed or not', () => {
         assert.deepEqual(decodeAnnouncement(group, bytes), { ...announcement });
       },
     ),
-    { seed, numRuns: 300 },
+    { seed: testSeed, numRuns: 300 },
   );
 });
 
@@ -146,6 +144,6 @@ test('no bytes whatever make the reader throw', () => {
         decodeAnnouncement(group, tail);
       },
     ),
-    { seed, numRuns: 2_000 },
+    { seed: testSeed, numRuns: 2_000 },
   );
 });

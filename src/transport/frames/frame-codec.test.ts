@@ -1,11 +1,12 @@
 // Compares our codec with the code generated from the .proto: every item and message, in both
-// directions, byte for byte. Also decodes random and damaged bytes. `SEED=n` repeats a run.
+// directions, byte for byte. Also decodes random and damaged bytes.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import fc from 'fast-check';
 import { entries, frame, items, messages } from '../../../test/support/arbitrary-frames.ts';
+import { testSeed } from '../../../test/support/test-size.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import { protocolVersionMax } from '../../base/release.ts';
 import { layOutRun } from '../../ports/run.ts';
@@ -15,9 +16,7 @@ import { FrameItemSchema, FrameSchema } from '../generated/kommander/v1/raft_pb.
 import { FrameDecoder } from './frame-decoder.ts';
 import { FrameEncoder } from './frame-encoder.ts';
 
-const seed = Number(process.env.SEED ?? Math.floor(Math.random() * 0x7fff_ffff));
-console.log(`# SEED=${seed}`);
-const runs = { seed, numRuns: 300 };
+const runs = { seed: testSeed, numRuns: 300 };
 
 /** What tests of entries compare: everything but where the payload lies. */
 function plainEntry({ index, term, kind, ...place }: Entry): object {

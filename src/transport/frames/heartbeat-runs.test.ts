@@ -1,19 +1,17 @@
 // Heartbeats of many partitions in one item: the same messages in the same order, in the bytes of
-// the published format, with memory in proportion to the bytes. `SEED=n` repeats a run.
+// the published format, with memory in proportion to the bytes.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import fc from 'fast-check';
+import { testSeed } from '../../../test/support/test-size.ts';
 import type { Frame, FrameItem } from '../../ports/transport.ts';
 import type { PeerMessage } from '../../raft/types.ts';
 import { FrameSchema, HeartbeatRunSchema } from '../generated/kommander/v1/raft_pb.ts';
 import { FrameDecoder } from './frame-decoder.ts';
 import { FrameEncoder } from './frame-encoder.ts';
 import { runRowsMax } from './heartbeat-runs.ts';
-
-const seed = Number(process.env.SEED ?? Math.floor(Math.random() * 0x7fff_ffff));
-console.log(`# SEED=${seed}`);
 
 function encoded(frame: Frame, version: number, frameBytesMax = 1 << 24): Uint8Array[] {
   const options = { frameBytesMax, frameBytesTarget: frameBytesMax, headroomBytes: 0 };
@@ -92,7 +90,7 @@ test('every mixture of heartbeats arrives as it was sent, in order, in either ve
       const foreign = fromBinary(FrameSchema, bytes);
       assert.deepEqual(Buffer.from(toBinary(FrameSchema, foreign)), Buffer.from(bytes));
     }),
-    { seed, numRuns: 500 },
+    { seed: testSeed, numRuns: 500 },
   );
 });
 

@@ -1,5 +1,5 @@
 // Invalid data from unauthenticated callers: damaged, oversized, random and late bytes. After every
-// attack a valid peer must still be served. `SEED=n` repeats a run.
+// attack a valid peer must still be served.
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
@@ -10,6 +10,7 @@ import {
 } from 'node:http2';
 import { type AddressInfo, connect as connectTcp, createServer, type Socket } from 'node:net';
 import { test } from 'node:test';
+import { testSeed } from '../../../test/support/test-size.ts';
 import { seededRandom } from '../../base/random.ts';
 import { Lane } from '../../ports/transport.ts';
 import {
@@ -22,9 +23,6 @@ import { systemClock } from '../../time/system-clock.ts';
 import { FrameEncoder } from '../frames/frame-encoder.ts';
 import { grpcTransport, type NetworkTransport } from '../grpc.ts';
 import { prefixBytes, sealPrefix } from './grpc-framing.ts';
-
-const seed = Number(process.env.SEED ?? Math.floor(Math.random() * 0x7fff_ffff));
-console.log(`# SEED=${seed}`);
 
 interface Attack {
   readonly node: BenchNode;
@@ -138,7 +136,7 @@ for (const [name, bytes] of Object.entries(attacks)) {
 }
 
 rule('random bytes after a valid handshake do no harm', async ({ node, transport, stream }) => {
-  const random = seededRandom(seed);
+  const random = seededRandom(testSeed);
   for (let round = 0; round < 30; round++) {
     const attacker = stream({ 'kommander-incarnation': String(round) });
     const closed = once(attacker, 'close');

@@ -6,6 +6,7 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { testSeed } from '../../../test/support/test-size.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import { protocolVersionMax } from '../../base/release.ts';
 import {
@@ -31,9 +32,6 @@ import {
   encodeHandshake,
   handshakeRoute,
 } from './handshake-json.ts';
-
-const seed = Number(process.env.SEED ?? Math.floor(Math.random() * 0x7fff_ffff));
-console.log(`# SEED=${seed}`);
 
 const bytesOf = (text: string): Uint8Array => new Uint8Array(Buffer.from(text));
 const timestamp = 891_250_518_396_928;
@@ -342,7 +340,7 @@ test('every payload is restored byte for byte', () => {
         passedOn,
       );
     }),
-    { seed },
+    { seed: testSeed },
   );
 });
 
