@@ -7,11 +7,11 @@ import { test } from 'node:test';
 import { createClient } from '../src/client/with-recipes.ts';
 import { allReady, NodeProcess } from './server/node-process.ts';
 import { freePorts } from './support/ports.ts';
-import { newDirectory } from './support/stored-directory.ts';
+import { temporaryDirectory } from './support/temporary-directory.ts';
 import { checkOut } from './upgrades/releases.ts';
 
 test('a queue cannot be paused while a member has release 0.3.0, even one that is down', async (t) => {
-  const directory = await newDirectory(t);
+  const directory = temporaryDirectory(t);
   const earlier = checkOut(directory, 'e6bd94c');
   const addresses = (await freePorts(6)).map((port) => `127.0.0.1:${port}`);
   const members = ['a', 'b', 'c'].map((id, at) => `${id}=${addresses[at]}`).join();

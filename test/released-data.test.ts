@@ -6,7 +6,7 @@ import { execFileSync } from 'node:child_process';
 import { existsSync, globSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { folder } from './support/backups.ts';
+import { temporaryDirectory } from './support/temporary-directory.ts';
 import { releases } from './upgrades/releases.ts';
 import { assertLeasesWhole } from './upgrades/stored-leases.ts';
 import { assertLibraryWhole } from './upgrades/stored-library.ts';
@@ -53,7 +53,7 @@ test('every release has one archive in the quick tests, and every archive has a 
 for (const [name, check] of Object.entries(checks)) {
   const mark = quickNames.includes(name) ? '' : ' (slow)';
   test(`what a release stored in ${name} opens whole, and takes new writes${mark}`, async (t) => {
-    const directory = await folder(t);
+    const directory = temporaryDirectory(t);
     execFileSync('tar', ['xJf', join(fixtures, `${name}.tar.xz`), '-C', directory]);
     // The later archives have a folder of their own name.
     const inner = join(directory, basename(name));

@@ -11,10 +11,10 @@ import type * as library from '../src/index.ts';
 import { defineMachine, type KommanderNode } from '../src/index.ts';
 import type * as transports from '../src/transport/grpc.ts';
 import type * as stores from '../src/wal/segment.ts';
-import { folder } from './support/backups.ts';
 import { root } from './support/pages.ts';
 import { freePorts } from './support/ports.ts';
 import { unpackCommit } from './support/release-files.ts';
+import { temporaryDirectory } from './support/temporary-directory.ts';
 import { sized } from './support/test-size.ts';
 
 type Exports = typeof library & typeof stores & typeof transports & typeof discoveries;
@@ -42,7 +42,7 @@ test(
   async (t) => {
     const nodes = new Map<string, KommanderNode>();
     t.after(() => Promise.all([...nodes.values()].map((node) => node.close())));
-    const directory = await folder(t);
+    const directory = temporaryDirectory(t);
     const released = join(directory, 'released');
     mkdirSync(released);
     unpackCommit(lastWithoutVersions, released);

@@ -10,10 +10,10 @@ import { createClient } from '../src/client/with-recipes.ts';
 import type { Call } from './power-cuts/sqlite-node.ts';
 import { openProcesses } from './server/node-process.ts';
 import { statusOf } from './server/support.ts';
-import { folder } from './support/backups.ts';
 import { startCommand } from './support/command-line.ts';
 import { freePorts } from './support/ports.ts';
 import { quickStart } from './support/quick-start.ts';
+import { temporaryDirectory } from './support/temporary-directory.ts';
 
 test('three servers whose leader is killed', async (t) => {
   const nodes = await openProcesses(t);
@@ -58,7 +58,7 @@ test('a service in SQLite has its rows and its receipts after a kill', async (t)
   }
   t.after(kill);
   const [port] = await freePorts(1);
-  const given = ['a', await folder(t), JSON.stringify({ a: `127.0.0.1:${port}` })];
+  const given = ['a', temporaryDirectory(t), JSON.stringify({ a: `127.0.0.1:${port}` })];
   const start = (): ChildProcess =>
     fork(join(import.meta.dirname, 'power-cuts/sqlite-node.ts'), given, { execArgv: [quickStart] });
 

@@ -9,9 +9,9 @@ import { storeFailed } from '../../src/backup/objects.ts';
 import { encryptedStore } from '../../src/backup/stores/encryption.ts';
 import { checkBackup, listBackup } from '../../src/offline/backup/checking.ts';
 import { openSource } from '../../src/offline/backup/opening.ts';
-import { folder } from '../support/backups.ts';
 import { memoryStore } from '../support/memory-store.ts';
 import { newScript, restoredCount, scriptedShipper } from '../support/scripted-backup.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const hourMs = 3_600_000;
 
@@ -91,7 +91,7 @@ test('below damaged newest records, a restore names the last sound cut, also wit
 test('a directory that may not be read is not called empty', {
   skip: process.getuid?.() === 0 && 'root may read all',
 }, async (t) => {
-  const from = await folder(t);
+  const from = temporaryDirectory(t);
   await chmod(from, 0);
   const listing = listBackup({ from });
   await Promise.allSettled([listing]);

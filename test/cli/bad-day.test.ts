@@ -14,8 +14,8 @@ import { readServeOptions } from '../../src/server/options/serve.ts';
 import { openServer } from '../../src/server/serve/serve.ts';
 import { entryFile, runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
-import { newFolder } from './support.ts';
 
 const sourceOf = (file: string): string =>
   JSON.stringify(new URL(`../../src/${file}`, import.meta.url).href);
@@ -79,7 +79,7 @@ for (const [kind, { file, write, read }] of Object.entries({
   'a cluster of services': { file: services, write: 'call shop add', read: 'call shop all' },
 }))
   test(`what recover and restore print brings ${kind} back`, async (t) => {
-    const folder = newFolder(t);
+    const folder = temporaryDirectory(t);
     const at = (name: string): string => join(folder, `it's ${name}`);
     await writeFile(at('services.mjs'), file);
     const module = file && shellWord(at('services.mjs'));

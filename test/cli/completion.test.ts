@@ -9,8 +9,8 @@ import { test } from 'node:test';
 import { pathOf, treeOf } from '../../src/cli/command.ts';
 import { buildProgram } from '../../src/cli/program.ts';
 import { entryFile, runCommand } from '../support/command-line.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { sized } from '../support/test-size.ts';
-import { newFolder } from './support.ts';
 
 /** What is typed, and after `|` what Tab adds. */
 const cases = [
@@ -59,7 +59,7 @@ for (const [shell, [program, parameters, input]] of Object.entries(sessions)) {
   test(`${shell} completes commands, options, values, files and profiles (slow)`, {
     skip: missing !== undefined && `needs ${missing}`,
   }, async (t) => {
-    const cwd = newFolder(t);
+    const cwd = temporaryDirectory(t);
     writeFileSync(join(cwd, 'completions'), (await runCommand(['completion', shell])).stdout);
     writeFileSync(join(cwd, 'kommander'), fakeCommand, { mode: 0o755 });
     writeFileSync(join(cwd, 'some-file'), '');

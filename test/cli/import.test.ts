@@ -14,9 +14,9 @@ import { batchLimits } from '../../src/cli/import/batches.ts';
 import { command, defineMachine, query } from '../../src/index.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
 import { importsMax, marksAfter } from '../../src/typed/service/imports.ts';
-import { folder } from '../support/backups.ts';
 import { type Outcome, runCommand } from '../support/command-line.ts';
 import { type PortCluster, portCluster, portTokens } from '../support/port-cluster.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 /** Nothing in this table keeps a row from being there twice. */
 const visits = defineMachine({
@@ -70,7 +70,7 @@ const csvOf = (numbers: readonly number[]): string =>
 
 /** A file of visits, and the words that import it. */
 async function fileOf(t: TestContext, numbers: readonly number[]) {
-  const path = join(await folder(t), 'visits.csv');
+  const path = join(temporaryDirectory(t), 'visits.csv');
   await writeFile(path, csvOf(numbers));
   return { path, words: ['sql', 'visits', '--import', path, '--table', 'visits'] };
 }
@@ -186,7 +186,7 @@ for (const format of ['csv', 'jsonl']) {
     const articles = node().service(blog);
     for (const body of ['-5 °C\r\n\u001b', 'x'.repeat(600_000), '']) await articles.publish(body);
     const all = await articles.all();
-    const path = join(await folder(t), 'export');
+    const path = join(temporaryDirectory(t), 'export');
     const exporting = ['sql', 'blog', 'SELECT * FROM articles', '--format', format];
     await writeFile(path, (await run(exporting)).stdout);
     const deleting = `DELETE FROM articles WHERE id > ${all.length - 2} OR body LIKE '-5%'`;

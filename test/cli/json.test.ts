@@ -11,7 +11,8 @@ import { buildProgram } from '../../src/cli/program.ts';
 import { singleServer } from '../server/in-process.ts';
 import { entryFile, runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
-import { jsonLines, newFolder } from './support.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { jsonLines } from './support.ts';
 
 /**
  * Command lines in their order, with a part of their last line of output, or the code of their
@@ -126,7 +127,7 @@ const elsewhere: Readonly<Record<string, string>> = {
 
 test('every command prints only JSON, and an error only on standard error (slow)', async (t) => {
   const url = await singleServer(t, { partitions: 2 });
-  const folder = newFolder(t);
+  const folder = temporaryDirectory(t);
   await fetch(`${url}/v1/kv/binary`, { method: 'PUT', body: Uint8Array.of(255, 0) });
   for (const [line, expected] of Object.entries(lines)) {
     const words = `${line} --output json`

@@ -11,7 +11,7 @@ import { createClient } from '../../src/client/with-recipes.ts';
 import { singleServer } from '../server/in-process.ts';
 import { eventually } from '../server/support.ts';
 import { entryFile, runCommand } from '../support/command-line.ts';
-import { newFolder } from './support.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const skip = process.platform === 'win32' && 'it needs a shell and process groups';
 
@@ -42,7 +42,7 @@ function endOf(processId: number): Promise<void> {
 test('commands under a lease (slow)', { skip }, async (t) => {
   const url = await singleServer(t, { partitions: 1 });
   const client = createClient({ urls: [url] });
-  const folder = newFolder(t);
+  const folder = temporaryDirectory(t);
   const run = (line: string, ...words: string[]) =>
     runCommand([...line.split(' '), ...words], { KOMMANDER_URL: url });
 
@@ -105,7 +105,7 @@ test('commands under a lease (slow)', { skip }, async (t) => {
 });
 
 test('a program is stopped when its lease runs out without news (slow)', { skip }, async (t) => {
-  const file = join(newFolder(t), 'silent');
+  const file = join(temporaryDirectory(t), 'silent');
   // The holder stands still, so its signal is never aborted.
   const restMs = (): number => (existsSync(file) ? 0 : 60_000);
   const lease = { signal: new AbortController().signal, restMs };

@@ -14,7 +14,8 @@ import { singleServer } from '../server/in-process.ts';
 import { eventually, isReady, serveOptions } from '../server/support.ts';
 import { runCommand, startCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
-import { newFolder, scriptedNode } from './support.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { scriptedNode } from './support.ts';
 
 const mib = 1_048_576;
 
@@ -55,7 +56,7 @@ test('a put that is refused for lack of memory is offered to no other node', asy
 });
 
 test('a server whose state does not fit ends with what it needs and exit code 4, as doctor foretells (slow)', async (t) => {
-  const [data, raft] = [newFolder(t), `127.0.0.1:${(await freePorts(1))[0]}`];
+  const [data, raft] = [temporaryDirectory(t), `127.0.0.1:${(await freePorts(1))[0]}`];
   const changes = { wal: 'segment', data, partitions: 1, memoryBytesMax: 64 * mib } as const;
   const options = serveOptions('a', { a: raft }, { ...changes, memoryGuard: false });
   const server = await openServer(options, () => {});
@@ -102,7 +103,7 @@ test('before a start, the heap and the snapshots are held against the memory', (
 });
 
 test('only the newest finished snapshot of a partition with keys counts', async (t) => {
-  const data = newFolder(t);
+  const data = temporaryDirectory(t);
   assert.deepEqual(await storedStates(data), []);
   mkdirSync(join(data, 'snapshots'));
   for (const [name, bytes] of Object.entries({

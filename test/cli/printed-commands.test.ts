@@ -16,8 +16,8 @@ import { defineWorkflow, openWorkflows, workflowMachine } from '../../src/workfl
 import { entryFile, runCommand } from '../support/command-line.ts';
 import { portCluster, portTokens } from '../support/port-cluster.ts';
 import { computed, printedCommands, shellWords } from '../support/printed-commands.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
-import { newFolder } from './support.ts';
 
 interface Case {
   /** The values of its placeholders, in order. `@` is a folder, and `#` a partition. */
@@ -153,7 +153,7 @@ test('the printed commands work in a cluster of services', async (t) => {
     },
   });
   const options = { machines: { shop, recipes: recipeMachine, workflows: workflowMachine } };
-  const folder = newFolder(t);
+  const folder = temporaryDirectory(t);
   const to = join(folder, 'continuous');
   await using cluster = await portCluster({ a: { ...options, backup: { to } } });
   const node = cluster.node('a');

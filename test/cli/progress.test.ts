@@ -8,7 +8,8 @@ import { ServersInProcess } from '../server/in-process.ts';
 import { eventually, isReady } from '../server/support.ts';
 import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
-import { jsonLines, newFolder, scriptedNode } from './support.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { jsonLines, scriptedNode } from './support.ts';
 
 /** A node whose change takes ten seconds, and ends at the second poll. */
 async function slowNode(t: TestContext, answerOf: (hasBegun: boolean) => object): Promise<string> {
@@ -79,7 +80,7 @@ test('a change of the members counts its steps, also as JSON', async (t) => {
 });
 
 test('backup, restore and the commands for stores say how far they are (slow)', async (t) => {
-  const folder = newFolder(t);
+  const folder = temporaryDirectory(t);
   await using servers = new ServersInProcess();
   const members = `a=127.0.0.1:${(await freePorts(1))[0]}`;
   const { url } = await servers.open('a', {

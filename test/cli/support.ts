@@ -1,15 +1,10 @@
-// What the tests of the command line share: folders, scripted nodes, and lines of JSON.
+// What the tests of the command line share: scripted nodes, and lines of JSON.
 
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import type { TestContext } from 'node:test';
-import { temporaryDirectory } from '../support/temporary-directory.ts';
-
-export function newFolder(t: TestContext): string {
-  return temporaryDirectory(t);
-}
 
 /** @returns its URL */
 export async function scriptedNode(

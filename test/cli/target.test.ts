@@ -16,7 +16,8 @@ import { grpcTransport } from '../../src/transport/grpc.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
-import { jsonLines, newFolder, scriptedNode } from './support.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { jsonLines, scriptedNode } from './support.ts';
 
 /** It answers with its name and the token that it got. */
 function echoingNode(t: TestContext, name: string): Promise<string> {
@@ -33,7 +34,7 @@ test('a flag wins over a variable and the default profile, and no token goes to 
     await echoingNode(t, 'b'),
     await echoingNode(t, 'c'),
   ];
-  const home = newFolder(t);
+  const home = temporaryDirectory(t);
   mkdirSync(join(home, 'kommander'));
   const profiles = { default: { url: [a, b], tokenFile: 'token' }, other: { url: c } };
   writeFileSync(join(home, 'kommander/profiles.json'), JSON.stringify(profiles));
@@ -70,7 +71,7 @@ test('a flag wins over a variable and the default profile, and no token goes to 
 });
 
 test('a profile file may come from any editor', async (t) => {
-  const file = join(newFolder(t), 'my profiles.json');
+  const file = join(temporaryDirectory(t), 'my profiles.json');
   const env = { KOMMANDER_PROFILE_FILE: file };
   const text = '\uFEFF{\r\n\t"büro": { "url": "A:1, https://b:2/,", "ca": "~/ca.pem" }\r\n}';
   for (const encoding of ['utf8', 'utf16le'] as const) {

@@ -6,8 +6,9 @@ import { existsSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { test } from 'node:test';
 import { loadEsbuild } from '../../src/frozen/freezing/esbuild.ts';
 import { migrationsIn } from '../../src/frozen/sql-folder.ts';
-import { newFolder, scriptedNode } from '../cli/support.ts';
+import { scriptedNode } from '../cli/support.ts';
 import { startCommand } from '../support/command-line.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { counter, importOf, Project, tables } from './project.ts';
 
 const withSql = ['--migrations', '@/sql'];
@@ -196,7 +197,7 @@ test('the command ends although the code has set a timer', async (t) => {
 });
 
 test('without esbuild, the error says how to install it', (t) => {
-  const places = [`${newFolder(t)}/shop.ts`];
+  const places = [`${temporaryDirectory(t)}/shop.ts`];
   assert.throws(() => loadEsbuild(places), { code: 'MISSING_DEPENDENCY', message: /npm install/ });
 });
 

@@ -7,8 +7,8 @@ import { type TestContext, test } from 'node:test';
 import type { KommanderNode, StartOptions } from '../../src/index.ts';
 import { readServeOptions } from '../../src/server/options/serve.ts';
 import { openServer } from '../../src/server/serve/serve.ts';
-import { newFolder } from '../cli/support.ts';
 import { freePorts } from '../support/ports.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
 import { type AnyService, counter, importOf, Project, tables } from './project.ts';
 
@@ -37,7 +37,7 @@ function reached(node: KommanderNode, version: number): Promise<void> {
 
 /** Starts the project's service on the same directory each time, for as long as `use` takes. */
 function starter(t: TestContext, options: Partial<StartOptions>) {
-  const data = newFolder(t);
+  const data = temporaryDirectory(t);
   return async <Result>(
     project: Project,
     use: (node: KommanderNode, shop: AnyService, warnings: string[]) => Promise<Result>,
@@ -113,7 +113,7 @@ test('calls and messages pass the frozen schemas, but authorize is that of the s
   project.edit('shop.ts', "'frozen'", "'edited'");
   project.edit('shop.ts', '() => true', '() => false');
   const machines = await project.deployed<'shop' | 'sender'>();
-  const options = { data: newFolder(t), http: { listen: '127.0.0.1:0' }, logger() {} };
+  const options = { data: temporaryDirectory(t), http: { listen: '127.0.0.1:0' }, logger() {} };
   await using node = await openNode({ ...deployedNode, ...options, machines });
   await call(node, machines.shop, 'note', '');
   await call(node, machines.sender, 'relay');
@@ -129,7 +129,7 @@ test('a development node and a test cluster run the source, but a node with a ba
   await project.freeze();
   project.edit('step.ts', '1', '7');
   assert.equal(await starter(t, {})(project, adding(1)), 7);
-  assert.equal(await starter(t, { backup: { to: newFolder(t) } })(project, adding(1)), 1);
+  assert.equal(await starter(t, { backup: { to: temporaryDirectory(t) } })(project, adding(1)), 1);
   const { shop } = await project.deployed();
   await using cluster = await testCluster({ nodes: 1, machines: { shop } });
   assert.equal(await call(cluster.node(), shop, 'add'), 7);
@@ -362,7 +362,12 @@ test('services of one module send each other messages, and a migration of one le
   rmSync(project.path('sql'), { recursive: true });
 
   const machines = await project.deployed<'shop' | 'bank'>();
-  await using node = await openNode({ ...deployedNode, data: newFolder(t), machines, logger() {} });
+  await using node = await openNode({
+    ...deployedNode,
+    data: temporaryDirectory(t),
+    machines,
+    logger() {},
+  });
   await call(node, machines.shop, 'order', 'o1');
   await until(async () => (await call(node, machines.shop, 'state', 'o1')) === 'paid');
 });

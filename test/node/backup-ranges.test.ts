@@ -13,7 +13,6 @@ import { systemClock } from '../../src/time/system-clock.ts';
 import {
   backedUp,
   collected,
-  folder,
   opened,
   piecesOf,
   restored,
@@ -23,6 +22,7 @@ import {
 } from '../support/backups.ts';
 import { type Counters, counterCluster, counters, keys } from '../support/counter-cluster.ts';
 import { electionMs, type NodeCluster, nodeCluster, text } from '../support/node-cluster.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { sized } from '../support/test-size.ts';
 
 type Pieces = readonly Uint8Array[];
@@ -31,7 +31,7 @@ async function saved(
   t: TestContext,
   pieces: Pieces,
 ): Promise<{ directory: string; partitions: number }> {
-  const directory = join(await folder(t), 'backup');
+  const directory = join(temporaryDirectory(t), 'backup');
   const { partitions } = await saveBackup(streamOf(pieces), directory);
   return { directory, partitions: partitions.length - 1 };
 }

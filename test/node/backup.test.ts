@@ -13,7 +13,6 @@ import {
   backedUp,
   collected,
   failureOf,
-  folder,
   opened,
   piecesOf,
   restored,
@@ -22,6 +21,7 @@ import {
   write,
 } from '../support/backups.ts';
 import { codeOf, type NodeCluster, text } from '../support/node-cluster.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 test('a node that cannot hear from a leader gives no backup: it may lack what was acknowledged (slow)', async () => {
   await using cluster = await opened();
@@ -100,7 +100,7 @@ test('a backup outlives snapshots that are taken meanwhile', async (t) => {
   await cluster.time.settle();
   assert.equal((await snapshotFiles(cluster)).length, 2, 'the one that is copied stays');
   while (await take());
-  const directory = join(await folder(t), 'backup');
+  const directory = join(temporaryDirectory(t), 'backup');
   await saveBackup(streamOf(pieces), directory);
   await using fresh = await restored(directory, { nodes: 1 });
   assert.deepEqual(textsOf(fresh, 'a'), ['x']);
@@ -163,7 +163,7 @@ test('the log of a partition without a machine is not compacted while it is copi
     assert.equal(compactedIndex(), 0);
   }
   assert.ok(isCompacting);
-  const directory = join(await folder(t), 'backup');
+  const directory = join(temporaryDirectory(t), 'backup');
   await saveBackup(streamOf(pieces), directory);
   await cluster.drive(node.checkpoint(1));
   await cluster.time.settle();
@@ -226,7 +226,7 @@ test('a stream that is cut off anywhere, changed or lengthened is no backup and 
   await using cluster = await opened({ nodes: 1 });
   await write(cluster, 'some text that can be damaged');
   const bytes = Buffer.concat(await piecesOf(cluster, 'a'));
-  const path = await folder(t);
+  const path = temporaryDirectory(t);
   const refused = async (stream: readonly Uint8Array[], what: string): Promise<void> => {
     const error = await saveBackup(streamOf(stream), join(path, 'backup')).catch(
       (reason: unknown) => reason,
@@ -259,7 +259,7 @@ test('a stream comes in pieces of any length, and what its node tells becomes an
   await using cluster = await opened({ nodes: 1 });
   await write(cluster, 'x');
   const bytes = Buffer.concat(await piecesOf(cluster, 'a'));
-  const directory = join(await folder(t), 'backup');
+  const directory = join(temporaryDirectory(t), 'backup');
   await saveBackup(streamOf([...bytes].map((byte) => Uint8Array.of(byte))), directory);
   assert.deepEqual((await readdir(directory)).sort(), [
     'manifest.json',
@@ -277,7 +277,7 @@ test('a stream comes in pieces of any length, and what its node tells becomes an
 test('until it is whole, a backup has the name of a draft', async (t) => {
   await using cluster = await opened({ nodes: 1 });
   const pieces = await piecesOf(cluster, 'a');
-  const path = await folder(t);
+  const path = temporaryDirectory(t);
   const seen = new Set<string>();
   async function* watched(): AsyncGenerator<Uint8Array, undefined> {
     for (const piece of pieces) {
@@ -293,7 +293,7 @@ test('until it is whole, a backup has the name of a draft', async (t) => {
 test('a place that cannot be written, or has no room, is told with its name', async (t) => {
   await using cluster = await opened({ nodes: 1 });
   const pieces = await piecesOf(cluster, 'a');
-  const path = await folder(t);
+  const path = temporaryDirectory(t);
   await writeFile(join(path, 'letter'), 'dear');
   await assert.rejects(saveBackup(streamOf(pieces), join(path, 'letter', 'backup')), {
     code: 'INVALID_ARGUMENT',

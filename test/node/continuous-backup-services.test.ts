@@ -11,8 +11,8 @@ import { promisify } from 'node:util';
 import { defineMachine, openNode, restoreBackup } from '../../src/index.ts';
 import { type Database, sqlite } from '../../src/sqlite/index.ts';
 import { durableWal } from '../../src/wal/durable.ts';
-import { folder } from '../support/backups.ts';
 import { memoryStore } from '../support/memory-store.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const notes = defineMachine({
   initial: sqlite({ schema: 'CREATE TABLE notes (text TEXT)' }),
@@ -31,7 +31,7 @@ async function kommander(...words: string[]): Promise<string> {
 }
 
 test('a deletion is undone on a single node, whose own backup can be restored again', async (t) => {
-  const path = await folder(t);
+  const path = temporaryDirectory(t);
   const [to, then] = [join(path, 'backup'), join(path, 'then')];
   const live = { ...options, data: join(path, 'live'), worker: true };
   await assert.rejects(openNode({ ...live, backup: { to: memoryStore() } }), {

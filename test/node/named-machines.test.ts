@@ -9,7 +9,6 @@ import { command, defineMachine } from '../../src/index.ts';
 import type { NodeOptions } from '../../src/node/shared/api/options.ts';
 import type { KeyRange } from '../../src/ports/state-machine.ts';
 import { openRecipes, recipeMachine } from '../../src/recipes/index.ts';
-import { folder } from '../support/backups.ts';
 import { journal } from '../support/journal.ts';
 import {
   addToAll,
@@ -22,6 +21,7 @@ import {
   tens,
 } from '../support/named-cluster.ts';
 import { electionMs, type NodeCluster, nodeCluster, text } from '../support/node-cluster.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 async function deploy(cluster: NodeCluster, settings: Partial<NodeOptions>): Promise<void> {
   for (const nodeId of cluster.nodeIds) {
@@ -309,7 +309,7 @@ test('a renamed machine is refused, and an unused name can be removed (slow)', a
   await assert.rejects(remove('tens'), { code: 'PARTITION_REFUSED', message: /still runs/ });
   await assert.rejects(remove('ten'), { code: 'INVALID_ARGUMENT', message: /has ones, tens/ });
   await deploy(cluster, { machines: { ones } });
-  const stateDirectory = await folder(t);
+  const stateDirectory = temporaryDirectory(t);
   for (const name of ['partition-3.sqlite', 'partition-3.sqlite-wal', 'partition-30.sqlite'])
     await writeFile(join(stateDirectory, name), '');
   const a = await cluster.restart('a', { machines: { ones }, stateDirectory });

@@ -5,8 +5,8 @@ import process from 'node:process';
 import { type TestContext, test } from 'node:test';
 import { defineMachine, openNode } from '../../src/index.ts';
 import { instanceOf } from '../../src/typed/machine.ts';
-import { folder } from '../support/backups.ts';
 import { electionMs, type NodeCluster, nodeCluster, text } from '../support/node-cluster.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 /** `factor` stands for what a runtime computes in its own way. */
 function summing(factor: number) {
@@ -158,7 +158,7 @@ test('a snapshot that fails or never ends costs the stop a bounded time, and no 
 });
 
 test('a node in a worker thread leaves nothing to replay, and keeps the outcomes (slow)', async (t) => {
-  const options = { data: await folder(t), worker: true, logger() {} };
+  const options = { data: temporaryDirectory(t), worker: true, logger() {} };
   const before = await openNode({ ...options, stateMachine: once });
   for (const each of [3, -1])
     await before

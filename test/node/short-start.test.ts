@@ -17,7 +17,7 @@ import { memoryWal } from '../../src/wal/memory.ts';
 import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
 import { shows } from '../support/sqlite-shows.ts';
-import { newDirectory } from '../support/stored-directory.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
 
 const counter = defineMachine({
@@ -42,7 +42,7 @@ async function endpoints(count: number): Promise<string[]> {
 
 for (const worker of [false, true]) {
   test(`a directory is enough for a node that finds its data again (worker: ${worker}) (slow)`, async (t) => {
-    const data = await newDirectory(t);
+    const data = temporaryDirectory(t);
     const first = await open(t, { data, worker });
     assert.equal(await add(first, 5), 5);
     await first.close();
@@ -53,13 +53,13 @@ for (const worker of [false, true]) {
 }
 
 test('a development node does not wait for an election timeout', async (t) => {
-  const node = await open(t, { data: await newDirectory(t), electionTicks: 10_000 });
+  const node = await open(t, { data: temporaryDirectory(t), electionTicks: 10_000 });
   assert.equal(await add(node, 1), 1);
   await node.close();
 });
 
 test('two development nodes run side by side, but not in one directory', async (t) => {
-  const [one, other] = [await newDirectory(t), await newDirectory(t)];
+  const [one, other] = [temporaryDirectory(t), temporaryDirectory(t)];
   const nodes = [await open(t, { data: one }), await open(t, { data: other })];
   assert.deepEqual(await Promise.all(nodes.map((node) => add(node, 1))), [1, 1]);
   await assert.rejects(open(t, { data: one }), { code: 'WAL_LOCKED' });
@@ -67,7 +67,7 @@ test('two development nodes run side by side, but not in one directory', async (
 });
 
 test('a development node grows to three, and is found again on other ports (slow)', async (t) => {
-  const root = await newDirectory(t);
+  const root = temporaryDirectory(t);
   const data = join(root, 'local');
   const [b = '', c = '', moved = ''] = await endpoints(3);
   let first = await open(t, { data, secret });
@@ -93,7 +93,7 @@ test('a development node grows to three, and is found again on other ports (slow
 });
 
 test('the offline commands work on the directory, and a backup comes back under any id (slow)', async (t) => {
-  const root = await newDirectory(t);
+  const root = temporaryDirectory(t);
   const [data, backup, converted, restored] = ['data', 'backup', 'converted', 'restored'].map(
     (name) => join(root, name),
   ) as [string, string, string, string];
@@ -124,7 +124,7 @@ test('the offline commands work on the directory, and a backup comes back under 
 });
 
 test('listed members listen where the list says, and tell who is missing (slow)', async (t) => {
-  const root = await newDirectory(t);
+  const root = temporaryDirectory(t);
   const [a = '', b = ''] = await endpoints(2);
   const lines: string[] = [];
   t.mock.method(console, 'error', (line: string) => lines.push(line));
@@ -142,7 +142,7 @@ test('listed members listen where the list says, and tell who is missing (slow)'
 });
 
 test('a node with an id does not form a cluster of one when its members are missing', async (t) => {
-  const options = { data: await newDirectory(t), nodeId: 'a', listen: '127.0.0.1:0' };
+  const options = { data: temporaryDirectory(t), nodeId: 'a', listen: '127.0.0.1:0' };
   await assert.rejects(open(t, options), { details: { option: 'members' } });
   const withIds = { ...options, members: ['a', 'b'] };
   await assert.rejects(open(t, withIds), { details: { option: 'discovery' } });
@@ -150,7 +150,7 @@ test('a node with an id does not form a cluster of one when its members are miss
 
 test('the option security reaches the transport', async (t) => {
   const files = { certificateFile: 'no.pem', keyFile: 'no.key', caFile: 'no-ca.pem' };
-  const options = { data: await newDirectory(t), security: { mode: 'mtls', ...files } } as const;
+  const options = { data: temporaryDirectory(t), security: { mode: 'mtls', ...files } } as const;
   await assert.rejects(open(t, options), { code: 'INVALID_OPTION', message: /no\.(?:pem|key)/ });
 });
 

@@ -8,7 +8,7 @@ import { createClient } from '../../src/client/with-recipes.ts';
 import { openNode } from '../../src/index.ts';
 import { openRecipes, recipeMachine } from '../../src/recipes/index.ts';
 import { runCommand } from '../support/command-line.ts';
-import { newDirectory } from '../support/stored-directory.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { eventually } from './support.ts';
 
 const tokens = {
@@ -20,7 +20,7 @@ const odd = 'other\n\u001b[31m';
 
 async function opened(t: TestContext, worker: boolean) {
   const node = await openNode({
-    data: await newDirectory(t),
+    data: temporaryDirectory(t),
     listen: '127.0.0.1:0',
     machines: { background: recipeMachine },
     http: {

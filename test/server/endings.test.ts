@@ -9,7 +9,7 @@ import { must } from '../../src/base/assert.ts';
 import { type KommanderNode, openNode } from '../../src/index.ts';
 import { lifeOf } from '../../src/node/shared/own-node.ts';
 import { freePorts } from '../support/ports.ts';
-import { newDirectory } from '../support/stored-directory.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
 
 interface Pair {
@@ -25,7 +25,7 @@ async function openPair(t: TestContext, worker: boolean): Promise<Pair> {
   let nodes: KommanderNode[] = [];
   // Hooks run in order, and the nodes must be closed before their directory is removed.
   t.after(() => Promise.all(nodes.map((each) => each.close())));
-  const directory = await newDirectory(t);
+  const directory = temporaryDirectory(t);
   const [a, b] = await freePorts(2);
   const shared = { members: { a: `127.0.0.1:${a}`, b: `127.0.0.1:${b}` }, tickMs: 50, logger() {} };
   const http = { listen: '127.0.0.1:0' };

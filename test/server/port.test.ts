@@ -15,7 +15,7 @@ import { memoryNetwork } from '../../src/transport/memory.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { runCommand } from '../support/command-line.ts';
 import { shows } from '../support/sqlite-shows.ts';
-import { newDirectory } from '../support/stored-directory.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
 import { isReady } from './support.ts';
 
@@ -27,7 +27,7 @@ async function open(t: TestContext, options: Partial<StartOptions>): Promise<Kom
   const opened: KommanderNode[] = [];
   // Hooks run in order, and the node must be closed before its directory is removed.
   t.after(() => opened[0]?.close());
-  const data = await newDirectory(t);
+  const data = temporaryDirectory(t);
   const node = await openNode({ data, machines: { shows }, tickMs: 10, logger() {}, ...options });
   opened.push(node);
   return node;
@@ -71,7 +71,7 @@ for (const worker of [false, true]) {
     assert.equal(log.headers.get('kommander-last-index'), '1');
     assert.ok((await log.bytes()).byteLength > 0);
 
-    const [backup, data] = [join(await newDirectory(t), 'backup'), await newDirectory(t)];
+    const [backup, data] = [join(temporaryDirectory(t), 'backup'), temporaryDirectory(t)];
     await printed('backup', '--out', backup);
     const place = ['--node-id', 'a', '--members', 'a=127.0.0.1:8001', '--data', data];
     const { stdout } = await runCommand(['restore', '--from', backup, ...place]);

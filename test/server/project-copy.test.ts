@@ -11,7 +11,7 @@ import { copyToRun } from '../../src/server/project-copy.ts';
 import { warningsOf } from '../../src/server/serve/services.ts';
 import { root } from '../support/pages.ts';
 import { freePorts } from '../support/ports.ts';
-import { newDirectory } from '../support/stored-directory.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
 import { allReady, NodeProcess } from './node-process.ts';
 
@@ -27,7 +27,7 @@ interface Project {
 
 /** Its copy has only a manifest and a command. */
 async function projectWith(t: TestContext, version: string, command = ''): Promise<Project> {
-  const directory = realpathSync(await newDirectory(t));
+  const directory = realpathSync(temporaryDirectory(t));
   const [module, copy] = [join(directory, 'shop.mjs'), join(directory, 'node_modules/kommander')];
   const entryFile = join(copy, 'dist/server/main.js');
   mkdirSync(join(entryFile, '..'), { recursive: true });

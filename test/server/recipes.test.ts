@@ -12,7 +12,7 @@ import { keyMapOf } from '../../src/server/keys/store/key-partitions.ts';
 import { openServer, type Server } from '../../src/server/serve/serve.ts';
 import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
-import { newDirectory } from '../support/stored-directory.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { eventually, isReady, serveOptions } from './support.ts';
 
 type Json = Readonly<Record<string, unknown>> & { readonly token: number; readonly id?: number };
@@ -104,7 +104,7 @@ test('a cluster that keeps its way back refuses the first use, also to a caller 
 });
 
 test('a server that closes ends its waits, and a recovery keeps the recipes with higher tokens (slow)', async (t) => {
-  const root = await newDirectory(t);
+  const root = temporaryDirectory(t);
   const old = await open({ data: join(root, 'a'), wal: 'segment', partitions: 1 });
   t.after(() => old.close());
   const post = (path: string) => fetch(`http://${old.http}/v1/${path}`, { method: 'POST' });
@@ -345,7 +345,7 @@ test('upgrade status gives no advice about the code of built-in machines', async
 });
 
 test('a restore counts only the partitions of the keys (slow)', async (t) => {
-  const root = await newDirectory(t);
+  const root = temporaryDirectory(t);
   await call('POST sequences/restored/next');
   await runCommand(['backup', '--out', join(root, 'backup')], { KOMMANDER_URL: url });
   const member = ['--node-id', 'x', '--members', 'x=127.0.0.1:1', '--data', join(root, 'x')];

@@ -17,8 +17,8 @@ import {
   entriesFrom,
   fillStore,
   fingerprint,
-  newDirectory,
 } from '../support/stored-directory.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { eventually, isReady, serveOptions } from './support.ts';
 
 async function recover(
@@ -37,7 +37,7 @@ test('a cluster is planned, confirmed, built and verified, and nothing is overwr
   const stop = (): Promise<unknown> =>
     Promise.all(running.splice(0).map((server) => server.close()));
   t.after(stop);
-  const root = await newDirectory(t);
+  const root = temporaryDirectory(t);
   const at = (name: string): string => join(root, name);
   const [a = '', b = '', c = ''] = (await freePorts(3)).map((port) => `127.0.0.1:${port}`);
   const start = async (...given: Parameters<typeof serveOptions>): Promise<Server> => {

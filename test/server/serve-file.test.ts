@@ -12,7 +12,7 @@ import { openServer } from '../../src/server/serve/serve.ts';
 import { importMachines, warningsOf } from '../../src/server/serve/services.ts';
 import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
-import { newDirectory } from '../support/stored-directory.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
 import { allReady, NodeProcess } from './node-process.ts';
 
@@ -24,7 +24,7 @@ const head = `import { defineMachine } from ${library};
   const commands = { add: (state) => (state.total += 1) };\n`;
 
 async function fileWith(t: TestContext, code: string): Promise<string> {
-  const file = join(await newDirectory(t), 'shop.mjs');
+  const file = join(temporaryDirectory(t), 'shop.mjs');
   writeFileSync(file, head + code);
   return file;
 }
@@ -61,7 +61,7 @@ test('a file alone makes a development node, and only such a node may be watched
 
 test('the directory of a key-value server is not served with a file (slow)', async (t) => {
   const [port] = await freePorts(1);
-  const data = await newDirectory(t);
+  const data = temporaryDirectory(t);
   const flags = { nodeId: 'a', members: `a=127.0.0.1:${port}`, data, http: '127.0.0.1:0' };
   const keys = await openServer(optionsOf(flags), () => {});
   await createClient({ urls: [`http://${keys.http}`] }).put('greeting', 'hello');
@@ -81,7 +81,7 @@ test('under --watch an edit keeps the state, unless it changes its shape (slow)'
     export const shop = defineMachine({ initial, commands: ${commands} });`,
   );
   const [port, http] = (await freePorts(2)).map((each) => `127.0.0.1:${each}`) as [string, string];
-  const data = join(await newDirectory(t), 'data');
+  const data = join(temporaryDirectory(t), 'data');
   const flags = ['--watch', '--data', data, '--listen', port, '--http', http];
   const env = Object.entries(process.env).filter(
     ([name]) => !/^(?:KOMMANDER|NODE_TEST)_/.test(name),
@@ -133,7 +133,7 @@ test('--check ends although the module has started a timer (slow)', async (t) =>
 });
 
 test('with a thread, a node counts for the quorum while its service blocks (slow)', async (t) => {
-  const signals = await newDirectory(t);
+  const signals = temporaryDirectory(t);
   const begun = join(signals, 'begun');
   const file = await fileWith(
     t,

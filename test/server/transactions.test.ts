@@ -6,8 +6,8 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { createClient } from '../../src/client/with-recipes.ts';
-import { newFolder } from '../cli/support.ts';
 import { runCommand } from '../support/command-line.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { openProcesses } from './node-process.ts';
 import { eventually } from './support.ts';
 
@@ -50,7 +50,7 @@ test('transfers take effect once through a killed leader, and the command line w
   assert.equal((await run('list', 'bank/', '--values')).stdout, balances);
   const refused = await run('transaction', '{"conditions":[{"key":"bank/to","exists":false}]}');
   assert.deepEqual([refused.code, refused.stdout.startsWith('{"succeeded":false')], [1, true]);
-  const file = join(newFolder(t), 'keys.jsonl');
+  const file = join(temporaryDirectory(t), 'keys.jsonl');
   const { stdout: exported } = await run('export');
   assert.equal((await run('delete', '--prefix', '')).code, 2);
   // Two of the three partitions switch their version only now.

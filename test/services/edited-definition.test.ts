@@ -5,10 +5,10 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { defineMachine, type Observer, openNode } from '../../src/index.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
-import { newFolder } from '../cli/support.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 test('a field that was added to initial is named in the log and by explain, until a version adds it', async (t) => {
-  const data = newFolder(t);
+  const data = temporaryDirectory(t);
   const commands = { sell: (state: { sold: number }) => (state.sold += 1) };
   const before = defineMachine({ initial: () => ({ sold: 0, limits: {} }), commands });
   const initial = () => ({ sold: 0, refunds: 0, limits: { daily: 5 } });
@@ -43,7 +43,7 @@ test('a field that was added to initial is named in the log and by explain, unti
 });
 
 test('an edited schema says how to begin anew', async (t) => {
-  const data = newFolder(t);
+  const data = temporaryDirectory(t);
   const start = async (schema: string): Promise<void> => {
     const shop = defineMachine({ initial: sqlite({ schema }), commands: { touch: () => 0 } });
     await using node = await openNode({ data, machines: { shop }, logger() {} });

@@ -10,7 +10,7 @@ import { untakenCharsMax } from '../../src/client/services/stream-readers.ts';
 import { portLimits, StreamBudget } from '../../src/http/services/stream-limits.ts';
 import { command, defineMachine, query, unchecked } from '../../src/index.ts';
 import { follow } from '../support/counters.ts';
-import { newDirectory } from '../support/stored-directory.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
 import { shop } from './shop.ts';
 import { fullToken, openPorts, type Ports, prefixToken } from './support.ts';
@@ -254,7 +254,7 @@ test('a stream goes on elsewhere without a gap, also behind a load balancer (slo
 });
 
 test('a quiet stream loses a token that is withdrawn, and moves its cursors on (slow)', async (t) => {
-  const file = join(await newDirectory(t), 'tokens');
+  const file = join(temporaryDirectory(t), 'tokens');
   writeFileSync(file, `${fullToken}\n${prefixToken} read=x\n`);
   const guarded = { ...options, http: { listen: '127.0.0.1:0', tokens: { file } } };
   const own = await openPorts(guarded);

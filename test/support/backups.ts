@@ -12,11 +12,6 @@ import { systemClock } from '../../src/time/system-clock.ts';
 import { codeOf, type NodeCluster, nodeCluster, text } from './node-cluster.ts';
 import { temporaryDirectory } from './temporary-directory.ts';
 
-/** A directory of the test's own. */
-export async function folder(t: TestContext): Promise<string> {
-  return temporaryDirectory(t);
-}
-
 /** One acknowledged write. */
 export async function write(cluster: NodeCluster, name: string, partitionId = 1): Promise<void> {
   const leader = await cluster.leader(partitionId);
@@ -69,7 +64,7 @@ export async function backedUp(
   cluster: NodeCluster,
   nodeId: string,
 ): Promise<{ readonly directory: string; readonly manifest: BackupManifest }> {
-  const directory = join(await folder(t), 'backup');
+  const directory = join(temporaryDirectory(t), 'backup');
   const manifest = await saveBackup(streamOf(await piecesOf(cluster, nodeId)), directory);
   return { directory, manifest };
 }

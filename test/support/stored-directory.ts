@@ -20,17 +20,12 @@ import { importRocksDb, type RocksDbOperation } from '../../src/wal/rocksdb/libr
 import { durableEngines } from './durable-engines.ts';
 import { temporaryDirectory } from './temporary-directory.ts';
 
-/** A directory that is gone after the test. */
-export async function newDirectory(t: TestContext): Promise<string> {
-  return temporaryDirectory(t);
-}
-
 /**
  * For the time of the test, `tmpdir()` is a directory in which no other test file makes anything.
  */
 export async function useOwnTemporaryDirectory(t: TestContext): Promise<void> {
   const before = process.env.TMPDIR;
-  process.env.TMPDIR = await newDirectory(t);
+  process.env.TMPDIR = temporaryDirectory(t);
   t.after(() => {
     if (before === undefined) delete process.env.TMPDIR;
     else process.env.TMPDIR = before;

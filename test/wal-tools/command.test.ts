@@ -28,10 +28,10 @@ import {
   fillStore,
   fingerprint,
   flipped,
-  newDirectory,
   openerOf,
   tamper,
 } from '../support/stored-directory.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 function wal(...parameters: readonly string[]): Promise<Outcome> {
   return runCommand(['wal', ...parameters]);
@@ -79,7 +79,7 @@ async function nodeStore(path: string, engine = 'rocksdb', machine?: StateMachin
 }
 
 test('inspect shows whose store it is, every partition, and entries; it writes nothing (slow)', async (t) => {
-  const path = join(await newDirectory(t), 'store');
+  const path = join(temporaryDirectory(t), 'store');
   await nodeStore(path);
   const before = await fingerprint(path);
   const shown = await wal('inspect', path);
@@ -138,7 +138,7 @@ test('inspect shows whose store it is, every partition, and entries; it writes n
 });
 
 test('verify exits with 0 for a whole store, 1 for a damaged one, 2 when it could not look (slow)', async (t) => {
-  const directory = await newDirectory(t);
+  const directory = temporaryDirectory(t);
   const path = join(directory, 'store');
   await nodeStore(path);
   const whole = await startCommand(['wal', 'verify', path]);
@@ -195,7 +195,7 @@ test('verify exits with 0 for a whole store, 1 for a damaged one, 2 when it coul
 
 for (const engine of Object.keys(durableEngines)) {
   test(`a ${engine} store that a node has open is locked for the tools, and one that they read is locked for nodes (slow)`, async (t) => {
-    const path = join(await newDirectory(t), 'store');
+    const path = join(temporaryDirectory(t), 'store');
     await nodeStore(path, engine);
     const module = JSON.stringify(
       fileURLToPath(new URL('../support/durable-engines.ts', import.meta.url)),
@@ -260,7 +260,7 @@ for (const engine of Object.keys(durableEngines)) {
 }
 
 test('a partition that vanished, or whose hard state is older than its log, is damage that no repair takes (slow)', async (t) => {
-  const path = join(await newDirectory(t), 'store');
+  const path = join(temporaryDirectory(t), 'store');
   await nodeStore(path);
   const key = partitionKey(KeyKind.hardState, 1);
   const older = encodeHardState({ term: 0, votedFor: undefined, commitIndex: 0 });
@@ -288,7 +288,7 @@ test('a partition that vanished, or whose hard state is older than its log, is d
 });
 
 test('a store whose restore from a backup was interrupted is not whole: no node opens it (slow)', async (t) => {
-  const path = join(await newDirectory(t), 'store');
+  const path = join(temporaryDirectory(t), 'store');
   const meta = new Map([['restoring', utf8Bytes('a hash')]]);
   await fillStore(path, (store) => store.write({ writes: [], meta, sync: true }));
   const found = await wal('verify', path);
@@ -297,7 +297,7 @@ test('a store whose restore from a backup was interrupted is not whole: no node 
 });
 
 test('verify of a SQLite store names partition, index and table of a damaged row, and says it when it is no database (slow)', async (t) => {
-  const directory = await newDirectory(t);
+  const directory = temporaryDirectory(t);
   const path = join(directory, 'store');
   await nodeStore(path, 'sqlite');
   await flipBlob(
@@ -326,7 +326,7 @@ test('verify of a SQLite store names partition, index and table of a damaged row
 
 for (const engine of Object.keys(durableEngines)) {
   test(`verify of a ${engine} store reads the snapshots, to their last byte; neither repair nor convert takes a damaged one (slow)`, async (t) => {
-    const directory = await newDirectory(t);
+    const directory = temporaryDirectory(t);
     const path = join(directory, 'store');
     const state = new Uint8Array(700_000).fill(7);
     await nodeStore(path, engine, {
@@ -374,7 +374,7 @@ for (const engine of Object.keys(durableEngines)) {
 }
 
 test('convert makes a new store that a node opens, and leaves the old one alone (slow)', async (t) => {
-  const directory = await newDirectory(t);
+  const directory = temporaryDirectory(t);
   const [from, to] = [join(directory, 'from'), join(directory, 'new', 'to')];
   await nodeStore(from);
   const before = await fingerprint(from);
@@ -428,7 +428,7 @@ test('a wrong command line exits with 2 and says what would be right', async () 
 
 for (const signal of ['SIGINT', 'SIGTERM'] as const) {
   test(`a tool that ${signal} ends leaves no copy of a store behind (slow)`, async (t) => {
-    const directory = await newDirectory(t);
+    const directory = temporaryDirectory(t);
     const [path, temporary] = [join(directory, 'store'), join(directory, 'tmp')];
     await mkdir(temporary);
     await nodeStore(path);

@@ -35,10 +35,10 @@ import {
   entriesFrom,
   fillStore,
   fingerprint,
-  newDirectory,
   openerOf,
   withoutNodeWords,
 } from '../support/stored-directory.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { seedsOf } from '../support/test-size.ts';
 
 /** The model of a store that random batches were written to. */
@@ -69,7 +69,7 @@ async function checkEntries(wal: Wal, model: WalModel): Promise<void> {
 for (const engine of Object.keys(durableEngines)) {
   for (const seed of seedsOf(2, 50)) {
     test(`a copy has all that a ${engine} store of random batches has (seed ${seed}) (slow)`, async (t) => {
-      const path = await newDirectory(t);
+      const path = temporaryDirectory(t);
       const model = await fillRandom(path, engine, seed);
       const before = await fingerprint(path);
       const store = await openClosedStore(path);
@@ -86,7 +86,7 @@ for (const engine of Object.keys(durableEngines)) {
 
   for (const target of Object.keys(durableEngines)) {
     test(`convert carries the log and its snapshots from ${engine} to ${target} (slow)`, async (t) => {
-      const directory = await newDirectory(t);
+      const directory = temporaryDirectory(t);
       const [from, to] = [join(directory, 'from'), join(directory, 'to')];
       const model = await fillRandom(from, engine, 7);
       const bytes = new Uint8Array(600_000).map((_, at) => at % 251);
@@ -143,7 +143,7 @@ async function surveyed(path: string): Promise<StoreSurvey> {
 }
 
 test('every difference between two stores is found (slow)', async (t) => {
-  const path = await newDirectory(t);
+  const path = temporaryDirectory(t);
   const hardState = { term: 2, votedFor: 1, commitIndex: 3 };
   const fill =
     (change: { term?: number; votedFor?: number; count?: number; fact?: number }) =>
@@ -166,7 +166,7 @@ test('every difference between two stores is found (slow)', async (t) => {
 });
 
 test('a store is one only when all is written and compared: until then it is refused, and a failure leaves nothing (slow)', async (t) => {
-  const path = await newDirectory(t);
+  const path = temporaryDirectory(t);
   const [source, draft, target] = ['source', 'draft', 'target'].map((name) => join(path, name)) as [
     string,
     string,

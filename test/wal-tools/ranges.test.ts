@@ -13,7 +13,8 @@ import { fileSnapshots, finishedFacts } from '../../src/wal/snapshots/snapshot-f
 import { runCommand } from '../support/command-line.ts';
 import { counterCluster, counters, keys } from '../support/counter-cluster.ts';
 import { electionMs, type Seat, text } from '../support/node-cluster.ts';
-import { newDirectory, openerOf, tamper } from '../support/stored-directory.ts';
+import { openerOf, tamper } from '../support/stored-directory.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 async function wal(...parameters: readonly string[]): Promise<string> {
   const { code, stdout, stderr } = await runCommand(['wal', ...parameters]);
@@ -49,7 +50,7 @@ test('a store with retired, released, sealed and split partitions is shown, veri
   await cluster.check();
   for (const id of ['b', 'c']) cluster.seat(id).disk.snapshotState = 'full';
   await cluster.driveFailure(node.mergePartitions(5, 3, { timeoutMs: 3 * electionMs }));
-  const directory = await newDirectory(t);
+  const directory = temporaryDirectory(t);
   let path = join(directory, 'first');
   await store(cluster.seat('a'), path);
 

@@ -22,11 +22,11 @@ import {
   fillStore,
   fingerprint,
   flipped,
-  newDirectory,
   tamper,
   useOwnTemporaryDirectory,
   writeThreePartitions,
 } from '../support/stored-directory.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 async function survey(path: string): Promise<StoreSurvey> {
   const reader = await readRocksDbStore(path);
@@ -55,7 +55,7 @@ async function reopen(path: string): Promise<void> {
 }
 
 test('a whole store is found as it was written', async (t) => {
-  const path = await newDirectory(t);
+  const path = temporaryDirectory(t);
   await fillThree(path);
   const found = await survey(path);
   assert.deepEqual(found.damages, []);
@@ -189,7 +189,7 @@ async function movedMark(path: string): Promise<Uint8Array> {
 
 for (const { name, places: expected, operations } of rowDamages) {
   test(`damage is found with its place, and the rest is read: ${name} (slow)`, async (t) => {
-    const path = await newDirectory(t);
+    const path = temporaryDirectory(t);
     await fillThree(path);
     await tamper(path, ...(await operations(path)));
     const before = await fingerprint(path);
@@ -204,7 +204,7 @@ for (const { name, places: expected, operations } of rowDamages) {
 }
 
 test('blocks of a table that RocksDB refuses are skipped and reported with their entries and file (slow)', async (t) => {
-  const path = await newDirectory(t);
+  const path = temporaryDirectory(t);
   await fillThree(path);
   await reopen(path);
   const table = await damageFile(path, '.sst', 'entry 100 ');
@@ -232,7 +232,7 @@ test('blocks of a table that RocksDB refuses are skipped and reported with their
 });
 
 test('a block that reaches over the end of a partition may have held its last entries (slow)', async (t) => {
-  const path = await newDirectory(t);
+  const path = temporaryDirectory(t);
   await fillStore(path, async (wal) => {
     for (const partitionId of [1, 2, 3]) {
       for (let index = 1; index <= 200; index += 4)
@@ -255,7 +255,7 @@ test('a block that reaches over the end of a partition may have held its last en
 });
 
 test('a damaged block with records of partitions may have held votes (slow)', async (t) => {
-  const path = await newDirectory(t);
+  const path = temporaryDirectory(t);
   await fillThree(path);
   await reopen(path);
   await damageFile(path, '.sst', 'kommander');
@@ -265,7 +265,7 @@ test('a damaged block with records of partitions may have held votes (slow)', as
 });
 
 test('damage in the middle of a log is reported every time, and a torn write at its end is not (slow)', async (t) => {
-  const directory = await newDirectory(t);
+  const directory = temporaryDirectory(t);
   const path = join(directory, 'killed');
   await fillStore(join(directory, 'alive'), async (wal) => {
     for (let index = 1; index <= 20; index++)
@@ -297,7 +297,7 @@ test('damage in the middle of a log is reported every time, and a torn write at 
 });
 
 test('a store without the file that says which others count is damaged, not empty (slow)', async (t) => {
-  const path = await newDirectory(t);
+  const path = temporaryDirectory(t);
   await fillThree(path);
   await rm(join(path, 'CURRENT'));
   const found = await survey(path);
@@ -305,7 +305,7 @@ test('a store without the file that says which others count is damaged, not empt
 });
 
 test('a store without its log is damaged, and what is in its tables is read', async (t) => {
-  const path = await newDirectory(t);
+  const path = temporaryDirectory(t);
   await fillThree(path);
   await reopen(path);
   const whole = await survey(path);
@@ -316,7 +316,7 @@ test('a store without its log is damaged, and what is in its tables is read', as
 });
 
 test('a store that RocksDB does not open at all is one damage with the file (slow)', async (t) => {
-  const path = await newDirectory(t);
+  const path = temporaryDirectory(t);
   await fillThree(path);
   await reopen(path);
   const [table = ''] = (await readdir(path)).filter((name) => name.endsWith('.sst'));
@@ -327,7 +327,7 @@ test('a store that RocksDB does not open at all is one damage with the file (slo
 });
 
 test('one partition is read without the others', async (t) => {
-  const path = await newDirectory(t);
+  const path = temporaryDirectory(t);
   await fillThree(path);
   const reader = await readRocksDbStore(path);
   const kinds: string[] = [];
@@ -340,7 +340,7 @@ test('one partition is read without the others', async (t) => {
 });
 
 test('a reader leaves nothing behind', async (t) => {
-  const path = await newDirectory(t);
+  const path = temporaryDirectory(t);
   await fillThree(path);
   await useOwnTemporaryDirectory(t);
   const reader = await readRocksDbStore(path);

@@ -31,9 +31,9 @@ import {
   batchOf,
   entriesFrom,
   fingerprint,
-  newDirectory,
   withoutNodeWords,
 } from '../support/stored-directory.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 async function survey(path: string): Promise<StoreSurvey> {
   const reader = await readSegmentStore(path);
@@ -68,7 +68,7 @@ async function hasRecords(file: string): Promise<boolean> {
 
 for (const seed of [1, 2, 3, 4]) {
   test(`all that random batches left in segments is found and copied (seed ${seed}) (slow)`, async (t) => {
-    const path = await newDirectory(t);
+    const path = temporaryDirectory(t);
     const model = await fillRandom(path, seed);
     assert.ok((await segmentsOf(path)).length > 1);
     const before = await fingerprint(path);
@@ -91,7 +91,7 @@ for (const seed of [1, 2, 3, 4]) {
 }
 
 test('a flipped bit anywhere in a segment is reported, or changes nothing of what is read (slow)', async (t) => {
-  const path = await newDirectory(t);
+  const path = temporaryDirectory(t);
   await fillRandom(path, 5);
   const clean = await survey(path);
   assert.deepEqual(clean.damages, []);
@@ -140,7 +140,7 @@ async function flip(path: string, text: string, offset = 0): Promise<string> {
 }
 
 test('damaged payloads are reported with their entries and file, and everything else is read (slow)', async (t) => {
-  const path = await newDirectory(t);
+  const path = temporaryDirectory(t);
   await fillRuns(path);
   const files = [
     await flip(path, 'entry 13 '),
@@ -163,7 +163,7 @@ test('damaged payloads are reported with their entries and file, and everything 
 });
 
 test('a record that is not whole, and a file that is missing, may have held anything (slow)', async (t) => {
-  const path = await newDirectory(t);
+  const path = temporaryDirectory(t);
   await fillRuns(path);
   // 72 bytes before the first payload's text are the record's header, the run's and the first
   // entry's kind and length.
@@ -186,7 +186,7 @@ test('a record that is not whole, and a file that is missing, may have held anyt
 });
 
 test('an oldest file of which nothing is left is damage: it may have held a vote (slow)', async (t) => {
-  const path = await newDirectory(t);
+  const path = temporaryDirectory(t);
   const wal = segmentWal({ path, segmentBytes: 65_536 });
   await wal.open();
   const vote = { term: 7, votedFor: 2, commitIndex: 0 };
@@ -220,7 +220,7 @@ test('an oldest file of which nothing is left is damage: it may have held a vote
 });
 
 test('a torn end is no damage', async (t) => {
-  const path = await newDirectory(t);
+  const path = temporaryDirectory(t);
   const wal = segmentWal({ path, segmentBytes: 65_536 });
   await wal.open();
   for (let index = 1; index <= 50; index += 5)
@@ -234,7 +234,7 @@ test('a torn end is no damage', async (t) => {
 });
 
 test('records that were written over what is left of a footer are found', async (t) => {
-  const path = await newDirectory(t);
+  const path = temporaryDirectory(t);
   const wal = segmentWal({ path, segmentBytes: 65_536 });
   await wal.open();
   await wal.write(batchOf({ entries: entriesFrom(1, 1, 300) }, true));
@@ -255,7 +255,7 @@ test('records that were written over what is left of a footer are found', async 
 });
 
 test('missing files at the end are reported if something proves that they existed (slow)', async (t) => {
-  const path = await newDirectory(t);
+  const path = temporaryDirectory(t);
   await fillRuns(path);
   const names = await segmentsOf(path);
   const [first = '', second = ''] = names;
@@ -274,7 +274,7 @@ test('missing files at the end are reported if something proves that they existe
 });
 
 test('a store goes from engine to engine and back, and is what it was (slow)', async (t) => {
-  const directory = await newDirectory(t);
+  const directory = temporaryDirectory(t);
   const [first, second, third] = ['one', 'two', 'three'].map((name) => join(directory, name)) as [
     string,
     string,

@@ -26,10 +26,10 @@ import {
   entriesFrom,
   fillStore,
   fingerprint,
-  newDirectory,
   useOwnTemporaryDirectory,
   writeThreePartitions,
 } from '../support/stored-directory.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 async function survey(path: string): Promise<StoreSurvey> {
   const reader = await readSqliteStore(path);
@@ -49,7 +49,7 @@ function places({ damages }: StoreSurvey): string[] {
 }
 
 async function threePartitions(t: TestContext): Promise<string> {
-  const path = join(await newDirectory(t), 'store');
+  const path = join(temporaryDirectory(t), 'store');
   await fillStore(path, writeThreePartitions, 'sqlite');
   return path;
 }
@@ -58,7 +58,7 @@ async function threePartitions(t: TestContext): Promise<string> {
  * The files of a store that is open, with all that was written, as they are when its process dies.
  */
 async function killedStore(t: TestContext): Promise<string> {
-  const directory = await newDirectory(t);
+  const directory = temporaryDirectory(t);
   const [open, killed] = [join(directory, 'open'), join(directory, 'killed')];
   const wal = sqliteWal({ path: open });
   await wal.open();

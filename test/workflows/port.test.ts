@@ -8,10 +8,10 @@ import { createClient } from '../../src/client/with-recipes.ts';
 import { readServeOptions } from '../../src/server/options/serve.ts';
 import { openServer } from '../../src/server/serve/serve.ts';
 import { defineWorkflow, openWorkflows } from '../../src/workflows/index.ts';
-import { newFolder } from '../cli/support.ts';
 import { serveOptions } from '../server/support.ts';
 import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const source = `
 import { defineWorkflow } from '${new URL('../../src/workflows/index.ts', import.meta.url).href}';
@@ -21,7 +21,7 @@ export const order = defineWorkflow('order', async (flow, count) => {
 });`;
 
 test('a served file runs its workflows, and a client runs others (slow)', async (t) => {
-  const machines = join(newFolder(t), 'shop.mjs');
+  const machines = join(temporaryDirectory(t), 'shop.mjs');
   await writeFile(machines, source);
   const members = { a: `127.0.0.1:${(await freePorts(1))[0]}` };
   const server = await openServer(
@@ -76,7 +76,7 @@ test('a served file runs its workflows, and a client runs others (slow)', async 
 });
 
 test('a restored copy gets no worker until it is to replace the cluster (slow)', async (t) => {
-  const folder = newFolder(t);
+  const folder = temporaryDirectory(t);
   const [machines, from, data] = [
     join(folder, 'shop.mjs'),
     join(folder, 'b'),
