@@ -11,7 +11,7 @@ export const optionsPage = 'docs/reference/cli.md';
 /** The text of the page, with the present table. */
 export function optionsReference(): string {
   const page = readFileSync(path.join(root, optionsPage), 'utf8');
-  return withTable(page, 'src/server/options/serve.ts', serveTable());
+  return withTable(page, 'src/server/options/serve-table.ts', serveTable());
 }
 
 /** Replaces the table behind the comment that names its source. */

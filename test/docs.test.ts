@@ -14,7 +14,7 @@ import { metaKeys } from '../src/node/shared/formats/meta.ts';
 import { decodePayload } from '../src/node/shared/formats/payload.ts';
 import { decodeRun, readRunHeader } from '../src/ports/run.ts';
 import { Lane } from '../src/ports/transport.ts';
-import { serveOptionTable } from '../src/server/options/serve.ts';
+import { serveOptionTable } from '../src/server/options/serve-table.ts';
 import { flagOf, type OptionTable, variableOf } from '../src/server/options/table.ts';
 import { handshakeHeaders } from '../src/transport/grpc/grpc-framing.ts';
 import { memoryNetwork } from '../src/transport/memory.ts';

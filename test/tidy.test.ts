@@ -34,10 +34,6 @@ const timeExceptions: Readonly<Record<string, string>> = {
   'src/wal/engine/store-shell.ts': 'checks the lock of a real directory while its store is idle',
 };
 
-/** Files that may be longer than `linesMax`, and why they read better so. */
-const lengthExceptions: Readonly<Record<string, string>> = {
-  'src/testing/contracts/wal/contract.ts': 'one list of the rules of one port',
-};
 const linesMax = 600;
 
 interface Manifest {
@@ -371,7 +367,7 @@ test('no file is longer than it can be read', () => {
   const offenders = files
     .filter((file) => file.lines.length > linesMax)
     .map((file) => `${file.path}: ${file.lines.length} lines`);
-  expectOnly(offenders, lengthExceptions);
+  expectNone(offenders);
 });
 
 test('nothing is left to be done in a comment', () => {

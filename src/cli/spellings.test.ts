@@ -4,11 +4,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { nodeUrls } from '../server/input/urls.ts';
-import {
-  readServeOptions,
-  type ServeOptionName,
-  type ServeOptions,
-} from '../server/options/serve.ts';
+import { readServeOptions, type ServeOptions } from '../server/options/serve.ts';
+import type { ServeOptionName } from '../server/options/serve-table.ts';
 import { variableOf } from '../server/options/table.ts';
 import { timeoutMsIn } from './arguments.ts';
 import { readDemoOptions } from './demo/options.ts';

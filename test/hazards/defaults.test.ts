@@ -9,7 +9,7 @@ import { test } from 'node:test';
 import { staticDiscovery } from '../../src/discovery/static.ts';
 import type { NodeOptions } from '../../src/node/shared/api/options.ts';
 import { checkOptions } from '../../src/node/shared/options.ts';
-import { serveOptionTable } from '../../src/server/options/serve.ts';
+import { serveOptionTable } from '../../src/server/options/serve-table.ts';
 import { memoryNetwork } from '../../src/transport/memory.ts';
 import { checkedOptions } from '../../src/transport/shared/transport-options.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
@@ -124,6 +124,7 @@ test('every option of the server is read by it', () => {
   const names = Object.keys(serveOptionTable);
   const source = sourcesOf('src/{server/{serve/*,options/*,keys/opening},cli/commands/serve}.ts', [
     'options/serve.ts',
+    'options/serve-table.ts',
   ]);
   // These go to the node under their own names, and another test shows that it reads them.
   const passedOn = /const passedOnNames = \[([^\]]*)\]/.exec(source)?.[1] ?? '';

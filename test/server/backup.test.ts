@@ -10,7 +10,7 @@ import { must } from '../../src/base/assert.ts';
 import type { HttpLimits } from '../../src/http/limits.ts';
 import { saveBackup } from '../../src/offline/backup/directory.ts';
 import type { ServerApi } from '../../src/server/api.ts';
-import type { WalName } from '../../src/server/options/serve.ts';
+import type { WalName } from '../../src/server/options/serve-table.ts';
 import { openServer, type Server } from '../../src/server/serve/serve.ts';
 import { runCommand, startCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';

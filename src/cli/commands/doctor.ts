@@ -1,7 +1,8 @@
 // `kommander doctor`: its options, which node they name, and its exit code.
 
 import type { Command } from 'commander';
-import { configOption, readServeOptions, serveOptionTable } from '../../server/options/serve.ts';
+import { readServeOptions } from '../../server/options/serve.ts';
+import { configOption, serveOptionTable } from '../../server/options/serve-table.ts';
 import { variableOf } from '../../server/options/table.ts';
 import { addClusterCommand, addOptions } from '../command.ts';
 import { type Examination, examinationText, inOrder } from '../doctor/check.ts';

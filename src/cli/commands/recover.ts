@@ -1,7 +1,7 @@
 // `kommander recover`: the arguments and the help. The work is loaded when a command needs it.
 
 import { type Command, Option } from 'commander';
-import { walNames } from '../../server/options/serve.ts';
+import { walNames } from '../../server/options/serve-table.ts';
 import { addClusterCommand, addCommand, choosing } from '../command.ts';
 import type { ApplyFlags } from '../recover/applying.ts';
 import type { PlanFlags } from '../recover/planning.ts';

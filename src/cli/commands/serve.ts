@@ -4,12 +4,8 @@
 import type { Command } from 'commander';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { ownPosition } from '../../processes/index.ts';
-import {
-  configOption,
-  readServeOptions,
-  type ServeOptions,
-  serveOptionTable,
-} from '../../server/options/serve.ts';
+import { readServeOptions, type ServeOptions } from '../../server/options/serve.ts';
+import { configOption, serveOptionTable } from '../../server/options/serve-table.ts';
 import { backupOf } from '../../server/serve/backup.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { badOption } from '../arguments.ts';

@@ -3,7 +3,7 @@
 
 import { type Command, Option } from 'commander';
 import { usageError } from '../../base/usage-error.ts';
-import { walNames } from '../../server/options/serve.ts';
+import { walNames } from '../../server/options/serve-table.ts';
 import { addClusterCommand, addCommand, jsonOption, suggesting } from '../command.ts';
 import { reportFailure } from '../terminal/failure.ts';
 import type { EntryRange } from './wal-actions.ts';

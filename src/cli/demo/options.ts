@@ -2,7 +2,7 @@
 // anything is started.
 
 import { checkDirectory } from '../../net/index.ts';
-import { walNames } from '../../server/options/serve.ts';
+import { walNames } from '../../server/options/serve-table.ts';
 import {
   badOptions,
   checkOptions,

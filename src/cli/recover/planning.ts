@@ -6,7 +6,7 @@ import { must } from '../../base/assert.ts';
 import { shellWord } from '../../base/shell-word.ts';
 import { usageError } from '../../base/usage-error.ts';
 import { type Plan, withSurvivors } from '../../offline/index.ts';
-import { serveOptionTable } from '../../server/options/serve.ts';
+import { serveOptionTable } from '../../server/options/serve-table.ts';
 import { checkOptions } from '../../server/options/table.ts';
 import { show } from '../terminal/output.ts';
 import { withProgress } from '../terminal/progress.ts';

@@ -8,7 +8,8 @@ import { test } from 'node:test';
 import { inspect } from 'node:util';
 import { KommanderError } from '../../base/errors.ts';
 import { isOfService } from '../input/variables.ts';
-import { readServeOptions, type ServeOptionName, serveOptionTable } from './serve.ts';
+import { readServeOptions } from './serve.ts';
+import { type ServeOptionName, serveOptionTable } from './serve-table.ts';
 import { variableOf } from './table.ts';
 
 const members = 'a=127.0.0.1:8001,b=127.0.0.1:8002,c=127.0.0.1:8003';

@@ -6,7 +6,7 @@ import { write, writeSync } from 'node:fs';
 import { pino, stdSerializers } from 'pino';
 import { limitRepeats, type Observer } from '../../index.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import type { LogLevel } from '../options/serve.ts';
+import type { LogLevel } from '../options/serve-table.ts';
 import { logWriter } from './log-writer.ts';
 
 const standardError = 2;

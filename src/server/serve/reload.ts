@@ -8,13 +8,8 @@ import { statSync } from 'node:fs';
 import { isDeepStrictEqual } from 'node:util';
 import { isKommanderError } from '../../base/errors.ts';
 import { readWrittenText } from '../../net/index.ts';
-import {
-  type OptionSources,
-  readServeOptions,
-  type ServeOptionName,
-  type ServeOptions,
-  serveOptionTable,
-} from '../options/serve.ts';
+import { type OptionSources, readServeOptions, type ServeOptions } from '../options/serve.ts';
+import { type ServeOptionName, serveOptionTable } from '../options/serve-table.ts';
 import type { Log } from './log.ts';
 import { checkSecurity } from './security.ts';
 

@@ -21,7 +21,8 @@ import {
 import { restTransport } from '../../transport/rest.ts';
 import { flagNames, type ServerApi, type ServerApiOptions } from '../api.ts';
 import { parseWrittenObject } from '../input/written-object.ts';
-import type { ServeOptionName, ServeOptions } from '../options/serve.ts';
+import type { ServeOptions } from '../options/serve.ts';
+import type { ServeOptionName } from '../options/serve-table.ts';
 import { flagOf, variableOf } from '../options/table.ts';
 
 /**
