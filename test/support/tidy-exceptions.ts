@@ -33,5 +33,4 @@ export const messageTextExceptions: Readonly<Record<string, string>> = {
   'src/sqlite/store.ts': 'reads a message of SQLite',
   'src/typed/service/commands.ts': 'reads messages of V8',
   'src/wal/rocksdb/': 'reads messages of RocksDB',
-  'src/workflows/worker/tasks.ts': 'drops a prefix that is wrong for a call, and decides nothing',
 };

@@ -6,7 +6,7 @@ import { causeIn, type Kept } from '../commands/kept-cause.ts';
 import type { CommandContext } from '../commands/operations.ts';
 import type { CommandEntry } from '../definition.ts';
 import { decodeValue, encodeValue, isKey, keyLengthMax } from './formats.ts';
-import { addressOf, placeOf } from './messages/addresses.ts';
+import { checkedAddress, placeOf } from './messages/addresses.ts';
 import { messageLimits } from './messages/formats.ts';
 import type { Sent } from './messages/sending.ts';
 import type { Timer } from './store.ts';
@@ -125,7 +125,7 @@ export class Context implements CommandContext {
       // Earlier releases refuse a definition with a name, so none of their replicas gets here.
       if (version.definition.name === undefined)
         throw new TypeError('send: a service that sends messages needs the option name');
-      const { service, command, key } = addressOf(target, given);
+      const { service, command, key } = checkedAddress(target, given, 'send: ');
       const input = encodedArgument('send', given);
       if (input.length > messageLimits.lengthMax)
         throw new RangeError(

@@ -153,7 +153,7 @@ function callOf(name: string, given: unknown, input: unknown): Task {
     const { version } = (Reflect.get(Object(given), commandKey) ?? {}) as { version?: number };
     return { name, kind: 'call', wait: { target, command, version, key, ...message } };
   } catch (error) {
-    throw invalid(`the call "${name}": ${problemOf(error).message.replace(/^send: /, '')}`);
+    throw invalid(`the call "${name}": ${problemOf(error).message}`);
   }
 }
 

@@ -47,17 +47,26 @@ export function addressOf(
   target: unknown,
   input: unknown,
 ): { readonly service: string; readonly command: string; readonly key: string } {
+  return checkedAddress(target, input, '');
+}
+
+/** As `addressOf`. @param prefix begins the message of each TypeError */
+export function checkedAddress(
+  target: unknown,
+  input: unknown,
+  prefix: string,
+): ReturnType<typeof addressOf> {
   const place = placeOf(target);
   const { service, command } = place ?? (Object(target) as Partial<Place>);
   if (place !== undefined && service === undefined)
-    throw new TypeError(`send: the service that has "${command}" needs the option name`);
+    throw new TypeError(`${prefix}the service that has "${command}" needs the option name`);
   if (service === undefined || !isName(service) || !isKey(command))
-    throw new TypeError('send: there is no such command; give one like wallet.commands.receive');
+    throw new TypeError(`${prefix}there is no such command; give one like wallet.commands.receive`);
   const keyOf = place && (target as Operation).options?.key;
   const { key = '' } = target as { readonly key?: unknown };
   const own = keyOf === undefined ? key : keyOf(input);
   if (isKey(own)) return { service, command, key: own };
   throw new TypeError(
-    `send: the key of "${command}" must be a text of at most ${keyLengthMax} characters, and come from the input as it is sent`,
+    `${prefix}the key of "${command}" must be a text of at most ${keyLengthMax} characters, and come from the input as it is sent`,
   );
 }
