@@ -14,7 +14,7 @@ import { indexedRun } from '../../src/workflows/service/shard-runs.ts';
 import { signal, signalOnce } from '../../src/workflows/service/signals.ts';
 import { limits, type Run, shardIn, type Turn } from '../../src/workflows/service/state.ts';
 import { due } from '../../src/workflows/service/waits.ts';
-import { check, review, save, take } from '../../src/workflows/service/working.ts';
+import { check, renew, review, save, take } from '../../src/workflows/service/working.ts';
 import { handIn, handInsMax } from '../../src/workflows/worker/late-results.ts';
 import { Replay, taskLimits } from '../../src/workflows/worker/replay.ts';
 import { quickStart } from '../support/quick-start.ts';
@@ -144,8 +144,8 @@ test('a run remembers a bounded number of keys of signals', () => {
   assert.deepEqual([isAccepted(1), isAccepted(0)], [false, true]);
 });
 
-/** Takes the only ready run, and writes as a worker of release 0.4.0 does. */
-function write(turn: Turn, run: Run, written: Pick<Save, 'changes' | 'status'>): void {
+/** Takes the only ready run, and writes. Without `listening`, that is as release 0.4.0 does. */
+function write(turn: Turn, run: Run, written: Omit<Save, 'run' | 'token'>): void {
   take(turn, { shard: '', workflows: ['w'], count: 1, leaseMs: 2_000 });
   save(turn, { run: run.key, token: turn.shard.lastToken, ...written });
   checkShard(turn.shard);
@@ -161,7 +161,58 @@ test('a worker that names no listening waits gets signals for all its waits', ()
   send('early');
   write(turn, run, { changes, status: 'waiting' });
   send('late');
+  write(turn, run, { changes: [], status: 'waiting' });
   assert.deepEqual([run.waits, run.signals], [undefined, []]);
+});
+
+test('a worker that names no listening waits gets signals and timeouts as they have come', () => {
+  const turn = newTurn();
+  const run = started(turn, 'a');
+  const waitFor = (name: string, target: string, dueMs?: number) =>
+    ({ name, kind: 'signal', state: 'waiting', target, dueMs, size: 0 }) as const;
+  const sendAt = (timeMs: number, name: string): void => {
+    Object.assign(turn.context, { timeMs });
+    signal(turn, run, { workflow: 'w', id: 'a', name });
+  };
+  const changes = [
+    waitFor('last', 'c'),
+    waitFor('removed', 'a'),
+    waitFor('in time', 'a', 20),
+    waitFor('too late', 'b', 20),
+  ];
+  write(turn, run, { changes, status: 'waiting' });
+  sendAt(10, 'a');
+  Object.assign(turn.context, { timeMs: 20 });
+  for (const name of ['in time', 'too late']) due(turn, { run: run.key, name });
+  sendAt(30, 'b');
+  sendAt(40, 'c');
+  take(turn, { shard: '', workflows: ['w'], count: 1, leaseMs: 2_000 });
+  const token = turn.shard.lastToken;
+  // It may be in a long step, and then writes only if it is told to.
+  assert.deepEqual(renew(turn, { shard: '', leases: [[run.key, token]] }), [true]);
+  const saved = save(turn, { run: run.key, token, changes: [], status: 'waiting' });
+  assert.deepEqual(
+    saved?.entries.map(({ name, state }) => `${name}: ${state}`),
+    ['in time: done', 'too late: failed', 'last: done'],
+  );
+  checkShard(turn.shard);
+});
+
+test('a timeout does not overtake a signal while its run pauses after lost workers', () => {
+  const turn = newTurn();
+  const run = started(turn, 'a');
+  const wait = { name: 's', kind: 'signal', state: 'waiting', target: 's', size: 0 } as const;
+  const listening = { waits: ['s'] };
+  write(turn, run, { changes: [{ ...wait, dueMs: 20 }], status: 'ready', listening });
+  while (run.status === 'ready') {
+    take(turn, { shard: '', workflows: ['w'], count: 1, leaseMs: 0 });
+    check(turn);
+  }
+  signal(turn, run, { workflow: 'w', id: 'a', name: 's' });
+  Object.assign(turn.context, { timeMs: 20 });
+  for (const name of ['s', '']) due(turn, { run: run.key, name });
+  write(turn, run, { changes: [], status: 'waiting', listening });
+  assert.equal(run.history.at(-1)?.state, 'done');
 });
 
 test('a child that its parent may undo outlasts the limits, until it is released', () => {

@@ -54,6 +54,35 @@ test('holdGeneration keeps version 1, whose runs go on in version 2 (slow)', asy
   await flows.close();
 });
 
+test('a run that version 1 has left gets its signals in their order (slow)', async () => {
+  await using cluster = await testCluster({ nodes: 1, machines, holdGeneration: 7 });
+  const cart = defineWorkflow('cart', async (flow) => {
+    const end = flow.waitFor('end');
+    const items: unknown[] = [];
+    for (let turn = 0; ; turn++) {
+      const item = await Promise.race([flow.waitFor(`add ${turn}`, { signal: 'add' }), end]);
+      if (item === undefined) return items;
+      items.push(item);
+    }
+  });
+  let flows = openWorkflows(cluster.node());
+  flows.work([cart]);
+  await flows.start(cart, undefined, { id: 'a' });
+  await reached({ cluster, flows }, [cart, 'a'], 'waiting');
+  await flows.close();
+
+  await cluster.restart('a', { holdGeneration: 8 });
+  await cluster.advance(5_000);
+  flows = openWorkflows(cluster.node());
+  for (const item of ['tea', 'milk'])
+    await flows.signal(cart, 'a', 'add', item, { idempotencyKey: item });
+  await flows.signal(cart, 'a', 'end');
+  flows.work([cart]);
+  const { result } = await reached({ cluster, flows }, [cart, 'a'], 'completed');
+  assert.deepEqual(result, ['tea', 'milk']);
+  await flows.close();
+});
+
 test('a call waits for the version of its service, alone and visibly, and can be cancelled (slow)', async () => {
   const bank2 = defineMachine({
     name: 'bank',

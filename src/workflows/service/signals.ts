@@ -6,7 +6,7 @@ import type { Refusal } from '../../index.ts';
 import { ownProblem } from '../problems.ts';
 import { stored } from '../values.ts';
 import type { KeyedSignal, Signal } from './inputs.ts';
-import { endWait } from './runs.ts';
+import { endWait, setStatus } from './runs.ts';
 import {
   type Entry,
   isEnd,
@@ -41,7 +41,10 @@ export function signal(turn: Turn, run: Run, { name, data }: Signal): undefined 
   run.signals ??= [];
   run.signals.push(accepted);
   run.size += accepted.size;
-  if (run.waits?.some((each) => isFor(each, name))) callWorker(turn, run);
+  if (!run.waits?.some((each) => isFor(each, name))) return undefined;
+  // Release 0.4.0 has left the run, so only a worker can tell whether that wait is listening.
+  if (run.listening === undefined && isAtRest(run)) setStatus(turn, run, 'ready');
+  else callWorker(turn, run);
   return undefined;
 }
 
@@ -77,8 +80,6 @@ export function putBack(run: Run, signals: readonly UnreadSignal[]): void {
 
 /** The wait that takes a new signal at once. */
 function takerOf(run: Run, name: string): Entry | undefined {
-  // An earlier wait may be one that a deployment has removed, and whose end nobody awaits.
-  if (run.listening === undefined) return run.waits?.findLast((wait) => isFor(wait, name));
   if (!isAtRest(run)) return undefined;
   return listenerOf(run, name, { isOldest: !run.signals?.length });
 }
@@ -102,7 +103,7 @@ function isFor({ kind, target }: Entry, name: string): boolean {
 }
 
 /** Has the worker that holds a run write soon, and so say which waits are listening. */
-function callWorker({ shard, context }: Turn, run: Run): void {
+export function callWorker({ shard, context }: Turn, run: Run): void {
   const held = shard.leases.get(run.key);
   if (held === undefined || held.hasBacklog) return;
   held.hasBacklog = true;
@@ -111,7 +112,7 @@ function callWorker({ shard, context }: Turn, run: Run): void {
 
 /** Ends a sleep or a timeout, unless a signal that came before it may have to be read first. */
 export function timeOut(turn: Turn, run: Run, wait: Entry): void {
-  const mayWait = run.listening !== undefined && run.status !== 'waiting';
+  const mayWait = !isAtRest(run) && (run.listening !== undefined || hasBacklog(run));
   const hasEarlier = run.hasOverdue || (run.signals?.length ?? 0) > 0;
   if (!mayWait || !hasEarlier) return endTimed(turn, run, wait);
   run.hasOverdue = true;
@@ -131,7 +132,7 @@ export function hasBacklog({ hasOverdue, signals, waits }: Run): boolean {
  * before it. It gets one signal at a time, because each may change what it listens for.
  */
 export function serveBacklog(turn: Turn, run: Run): void {
-  if (run.listening === undefined) return serveAll(turn, run);
+  if (run.listening === undefined) return serveNewWaits(turn, run);
   if (run.arrived !== undefined) return;
   const match = nextMatch(run);
   const signalMs = match === undefined ? Infinity : (match.signal.atMs ?? 0);
@@ -139,14 +140,28 @@ export function serveBacklog(turn: Turn, run: Run): void {
   if (match !== undefined && !hasEndedTimers) give(turn, run, match);
 }
 
-/** A worker of release 0.4.0 does not say which waits are listening. */
-function serveAll(turn: Turn, run: Run): void {
+/**
+ * A worker of release 0.4.0 does not say which waits are listening. So before its changes, the open
+ * waits end as they would have when their signals and timers came.
+ */
+export function serveOpenWaits(turn: Turn, run: Run): void {
+  if (!hasBacklog(run)) return;
+  for (const signal of run.signals?.slice() ?? []) {
+    endOverdue(turn, run, signal.atMs ?? 0);
+    // An earlier wait may be one that a deployment has removed, and whose end nobody awaits.
+    const wait = run.waits?.findLast((each) => isFor(each, signal.name));
+    if (wait !== undefined) give(turn, run, { signal, wait });
+  }
+  endOverdue(turn, run, Infinity);
+}
+
+/** After the changes of such a worker, each new wait takes the oldest signal of its name. */
+function serveNewWaits(turn: Turn, run: Run): void {
   if (!hasBacklog(run)) return;
   for (const wait of run.waits?.slice() ?? []) {
     const signal = run.signals?.find(({ name }) => isFor(wait, name));
     if (signal !== undefined) give(turn, run, { signal, wait });
   }
-  endOverdue(turn, run, Infinity);
 }
 
 function nextMatch(run: Run): Match | undefined {

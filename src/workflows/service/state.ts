@@ -193,7 +193,7 @@ export interface Run {
   signals?: UnreadSignal[] | undefined;
   /** Oldest first. */
   signalKeys?: Set<string>;
-  /** Absent if the run's last worker was of release 0.4.0: then every open wait takes signals. */
+  /** Absent if the last write was of release 0.4.0: then every signal waits for the next write. */
   listening?: Listening | undefined;
   /** A sleep or timeout is due, but a signal that came before it may have to be read first. */
   hasOverdue?: boolean;

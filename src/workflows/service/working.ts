@@ -2,6 +2,7 @@
 // token of its lease. Without one, it can only hand in the result of an attempt.
 
 import { assert } from '../../base/assert.ts';
+import { doubled } from '../../base/backoff.ts';
 import { type Stored, stored } from '../values.ts';
 import { endOrGoOn } from './children.ts';
 import type { Late, Renew, Running, Save, Take } from './inputs.ts';
@@ -21,7 +22,14 @@ import {
   takeArrived,
 } from './runs.ts';
 import { indexedRun, runAt } from './shard-runs.ts';
-import { hasBacklog, putBack, serveBacklog, unreadOf } from './signals.ts';
+import {
+  callWorker,
+  hasBacklog,
+  putBack,
+  serveBacklog,
+  serveOpenWaits,
+  unreadOf,
+} from './signals.ts';
 import {
   hasEffect,
   isEnd,
@@ -62,6 +70,8 @@ export function take(turn: Turn, { workflows, codeMarks, count, leaseMs }: Take)
       return { claims, hasMore: oldest !== undefined };
     const codeMark = codeMarks?.[workflows.indexOf(nameOf(oldest.key).workflow)];
     const token = lease(turn, oldest, leaseMs, codeMark);
+    // A worker of release 0.4.0 does not read `hasBacklog` in a claim.
+    if (oldest.listening === undefined && hasBacklog(oldest)) callWorker(turn, oldest);
     const script = scriptOf(oldest);
     const { lossCount, losses } = oldest;
     const past = { wasLost: lossCount > 0, ...(losses && { losses }) };
@@ -121,6 +131,8 @@ function append(turn: Turn, run: Run, { changes, status, listening }: Save): voi
     forgetLosses(run);
     resetStuckCount(run);
   }
+  const goesOn = status === 'running' || status === 'waiting';
+  if (goesOn && listening === undefined) serveOpenWaits(turn, run);
   for (const change of changes) {
     const entry = entryOf(turn, run, change);
     run.history.push(entry);
@@ -130,7 +142,7 @@ function append(turn: Turn, run: Run, { changes, status, listening }: Save): voi
   if (run.isStopping && status === 'waiting' && !awaitsAnswer(run)) endOrphans(turn, run);
   // The code of a stuck run does not know which waits the run has.
   if (status !== 'stuck' && (listening ?? run.listening) !== undefined) run.listening = listening;
-  if (status === 'running' || status === 'waiting') serveBacklog(turn, run);
+  if (goesOn) serveBacklog(turn, run);
 }
 
 function awaitsAnswer({ waits = [], arrived }: Run): boolean {
@@ -166,7 +178,7 @@ function setStuck(turn: Turn, run: Run, { error, hasLostWork }: Save): void {
   run.stuckCount = (run.stuckCount ?? 0) + 1;
   // During a deployment, the next worker may have other code.
   if (run.stuckCount <= limits.stuckCountMax)
-    setTimer(turn, run, '', turn.context.timeMs + 2 ** run.stuckCount * 500);
+    setTimer(turn, run, '', turn.context.timeMs + doubled(500, run.stuckCount));
 }
 
 function forgetLosses(run: Run): void {
@@ -271,7 +283,7 @@ function lapse(turn: Turn, run: Run, held: Lease): void {
   } else if (count > 1) {
     // One run may kill its workers, and the others must get away from it.
     setStatus(turn, run, 'waiting');
-    setTimer(turn, run, '', context.timeMs + context.random() * 2 ** count * 500);
+    setTimer(turn, run, '', context.timeMs + context.random() * doubled(500, count));
   } else setStatus(turn, run, 'ready');
 }
 
