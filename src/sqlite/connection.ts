@@ -4,6 +4,7 @@
 import type { DatabaseSync, SQLInputValue, SQLOutputValue, StatementSync } from 'node:sqlite';
 import { withNotes } from '../base/error-notes.ts';
 import { FreeKommanderError } from '../base/errors.ts';
+import { asError } from '../base/thrown.ts';
 import { systemClock } from '../time/system-clock.ts';
 import { reasonOf } from '../typed/commands/thrown.ts';
 import { loadSqlite, sqliteCodeOf } from '../wal/directory/node-sqlite.ts';
@@ -47,7 +48,7 @@ export const preparedCountMax = 256;
 /** A search with ORDER BY rank loses the extended code of its error. */
 const rankedSearch = /\brank\b/i;
 
-/** The failure of a connection whose transaction must begin anew (`ranked-search.ts`). */
+/** The failure of a connection whose transaction must begin anew (`transaction.ts`). */
 export class SpoiledTransaction extends FreeKommanderError {
   constructor() {
     super('a ranked search has ended the transaction', { code: 'APPLY_FAILED' });
@@ -66,6 +67,10 @@ export class Connection {
   changeSum = 0;
   /** The first row of another key that the command has changed. A rollback restores it. */
   otherKeyChange: { readonly table: string; readonly error: Error } | undefined;
+  /** About the pages that the transaction has changed, if no two of its rows share one. */
+  changedPageCount = 0;
+  /** Whether SQLite will refuse to commit the transaction, although the file may be sound. */
+  isSpoiled = false;
   /** Set while an entry runs again whose ranked search has spoiled the transaction. */
   refusesRankedSearch = false;
   /** The application's statements that did not fit the tables, or this version of SQLite. */
@@ -208,6 +213,7 @@ export class Connection {
       this.otherKeyChange = otherKeyChange;
       const errcode = sqliteCodeOf(error);
       if (errcode === undefined) throw error;
+      if (errcode === corruptCode) this.isSpoiled = true;
       if (this.#isIndexOutOfStep(errcode, sql)) throw indexOutOfStep(sql);
       const code = sharedCodeOf(errcode);
       if (code === undefined) throw this.fail(error);
@@ -277,6 +283,14 @@ export class Connection {
     this.refuse();
     if (this.raw.isOpen) this.raw.close();
   }
+}
+
+/** Undoes the open transaction. The summary in memory is ahead then, so the connection fails. */
+export function abandon(connection: Connection, error: unknown): unknown {
+  const failure = sqliteCodeOf(error) === undefined ? error : connection.fail(error);
+  connection.failure ??= asError(error);
+  if (connection.raw.isOpen && connection.raw.isTransaction) connection.raw.exec('ROLLBACK');
+  return failure;
 }
 
 /** Iterates over rows. Some versions of Node.js do not keep a statement alive for its iterator. */

@@ -5,7 +5,6 @@
 import { existsSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { nextTurn } from '../base/sleep.ts';
-import { asError } from '../base/thrown.ts';
 import { sizeText } from '../base/wording.ts';
 import type { Clock } from '../ports/clock.ts';
 import { systemClock } from '../time/system-clock.ts';
@@ -13,12 +12,12 @@ import { noOutcomes } from '../typed/commands/recent-outcomes.ts';
 import type { Instance, OwnStore } from '../typed/instance.ts';
 import type { Header } from '../typed/service/header.ts';
 import type { Versions } from '../typed/service/versions.ts';
-import { sqliteCodeOf } from '../wal/directory/node-sqlite.ts';
-import { type Connection, closedError } from './connection.ts';
+import { abandon, type Connection, closedError } from './connection.ts';
 import * as disk from './files.ts';
 import { awaitRoom, rolledBack } from './full-disk.ts';
 import { Health, isDamage, isFull } from './health.ts';
 import * as open from './open-database.ts';
+import { Transaction } from './transaction.ts';
 import { Upkeep } from './upkeep.ts';
 import { type Tables, watchedTables } from './watched-tables.ts';
 
@@ -26,6 +25,7 @@ export interface Opened extends open.OpenDatabase {
   /** Those of `own`, for the code of services. */
   readonly tables: Tables;
   readonly upkeep: Upkeep;
+  readonly transaction: Transaction;
 }
 
 export class DatabaseFile implements OwnStore {
@@ -89,9 +89,18 @@ export class DatabaseFile implements OwnStore {
     disk.makeDirectory(files);
     const database = open.openDatabase(setting);
     const home = this.#instance.home ?? { clock: this.#clock };
-    const opened = this.#use(database, new Upkeep(database, this.#health, home));
+    const upkeep = new Upkeep(database, this.#health, home);
+    const transaction = new Transaction(database, {
+      instance: this.#instance,
+      health: this.#health,
+      clock: this.#clock,
+      onCommit: () => void upkeep.shrink(),
+      onFailure: () => this.noteFailure(database.connection),
+    });
+    const opened = this.#use(database, { upkeep, transaction });
     this.#instance.home?.stores.add(this);
     database.log.listener = {
+      commitWanted: () => transaction.commit(),
       failed: () => this.noteFailure(database.connection),
       deleted: () => this.#beginMending(),
       held: (bytes) =>
@@ -153,10 +162,12 @@ export class DatabaseFile implements OwnStore {
 
   /** Reports the failure of a connection, where no entry would stop the replica. */
   noteFailure(connection: Connection): void {
-    const { failure } = connection;
     const database = this.#database;
-    if (failure === undefined || connection !== database?.connection || this.#isClosed) return;
-    const { files } = database;
+    if (connection !== database?.connection || this.#isClosed) return;
+    const { files, transaction } = database;
+    transaction.mend();
+    const { failure } = connection;
+    if (failure === undefined) return;
     // A query has found no room for a temporary file, which has not harmed the database.
     if (isFull(failure, files) && !connection.raw.isTransaction) connection.failure = undefined;
     else this.#health.begin(isDamage(failure) ? 'unusable' : 'failed', files, failure);
@@ -164,7 +175,10 @@ export class DatabaseFile implements OwnStore {
 
   /** Takes an error of a read of the library's. @returns what to throw */
   noted(connection: Connection, error: unknown): unknown {
-    if (!isDamage(error)) return error;
+    if (!isDamage(error)) {
+      this.#database?.transaction.mend();
+      return error;
+    }
     const failure = connection.fail(error);
     this.noteFailure(connection);
     return failure;
@@ -173,6 +187,7 @@ export class DatabaseFile implements OwnStore {
   /** Takes an error of a snapshot or digest, without which commands and queries can go on. */
   noteIfDamage(error: unknown): void {
     if (isDamage(error)) this.#health.begin('damaged', this.#settled().files, error);
+    this.#database?.transaction.mend();
   }
 
   /** Removes the files, unless they belong to another log. A damaged database is set aside. */
@@ -226,9 +241,12 @@ export class DatabaseFile implements OwnStore {
     return this.#setting;
   }
 
-  #use(database: open.OpenDatabase, upkeep: Upkeep): Opened {
+  #use(
+    database: open.OpenDatabase,
+    { upkeep, transaction }: Pick<Opened, 'upkeep' | 'transaction'>,
+  ): Opened {
     const tables = watchedTables(database, (error) => this.noted(database.connection, error));
-    this.#database = { ...database, tables, upkeep };
+    this.#database = { ...database, tables, upkeep, transaction };
     return this.#database;
   }
 
@@ -249,7 +267,7 @@ export class DatabaseFile implements OwnStore {
     this.#failure = undefined;
     if (database?.connection.failure === undefined) return;
     try {
-      this.#use(rolledBack(database), database.upkeep);
+      database.transaction.resume(this.#use(rolledBack(database), database));
     } catch (failure) {
       throw abandon(database.connection, failure);
     }
@@ -285,17 +303,10 @@ export class DatabaseFile implements OwnStore {
 
   async #closeDatabase(): Promise<void> {
     const database = this.#database;
+    database?.transaction.close();
     this.lastHeader = database?.own.summary.header ?? this.lastHeader;
     this.#database = undefined;
     database?.upkeep.close();
     await database?.log.close();
   }
-}
-
-/** Undoes the open transaction. The summary in memory is ahead then, so the connection fails. */
-export function abandon(connection: Connection, error: unknown): unknown {
-  const failure = sqliteCodeOf(error) === undefined ? error : connection.fail(error);
-  connection.failure ??= asError(error);
-  if (connection.raw.isOpen && connection.raw.isTransaction) connection.raw.exec('ROLLBACK');
-  return failure;
 }

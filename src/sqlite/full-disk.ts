@@ -1,5 +1,5 @@
 // Lets a database outlast a full disk: a transaction that has found no room is undone, in memory
-// too, and runs again when there may be room.
+// too. Its last batch runs again when there may be room; `transaction.ts` sees to earlier ones.
 
 import { doubled } from '../base/backoff.ts';
 import { sleep } from '../base/sleep.ts';

@@ -20,6 +20,11 @@ export function damageError(message: string): Error {
   return Object.assign(new Error(message), { errcode: codes.corrupt });
 }
 
+/** An error that counts as a full disk, also once there is room again. */
+export function fullError(message: string): Error {
+  return Object.assign(new Error(message), { errcode: codes.full });
+}
+
 /** Whether the disk had no room. Ask before anything is deleted, because the disk is tried. */
 export function isFull(error: unknown, files: Files): boolean {
   const root = rootOf(error);

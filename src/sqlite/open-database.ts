@@ -1,5 +1,5 @@
-// A partition's database while it is open, and its transactions: a batch of entries, a migration,
-// and the giving or taking of a range. Each ends with the index of its last entry in the summary.
+// A partition's database while it is open, and its transactions: of entries, of a migration, and
+// of the giving or taking of a range. Each ends with the index of its last entry in the summary.
 
 import { FreeKommanderError, isKommanderError } from '../base/errors.ts';
 import type { KeyRange } from '../ports/state-machine.ts';
@@ -87,6 +87,8 @@ export function tablesOf(versions: Versions, { header: { version } }: Summary): 
 
 export function begin({ connection }: OpenDatabase): void {
   connection.step('BEGIN IMMEDIATE');
+  connection.changedPageCount = 0;
+  connection.isSpoiled = false;
 }
 
 export function commit({ connection, own, log }: OpenDatabase): void {

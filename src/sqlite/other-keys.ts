@@ -7,16 +7,17 @@ import { noteChangeOfAnyKey } from '../typed/service/changes.ts';
 import type { OpenDatabase } from './open-database.ts';
 import type { Summary } from './own-tables.ts';
 
-/** Called when a command has succeeded. */
+/** Called when a command has succeeded. @param instance undefined if it has been told before */
 export function reportOtherKey(
   { connection, own: { summary } }: OpenDatabase,
-  instance: Instance<object>,
+  instance: Instance<object> | undefined,
   { partitionId, index }: CommandEntry,
 ): void {
   const change = connection.otherKeyChange;
   if (change === undefined) return;
   connection.otherKeyChange = undefined;
   summary.otherKeyChange = { version: summary.header.version, table: change.table };
+  if (instance === undefined) return;
   noteChangeOfAnyKey(instance);
   instance.onBug?.({ partitionId, index, error: change.error });
 }

@@ -80,6 +80,11 @@ export class OwnTables {
   readonly summary: Summary;
   readonly timers: TimerTable;
   readonly journal: SqliteJournal;
+  /** The results up to this index are no longer needed. */
+  settledIndex: LogIndex = 0;
+  /** Of the results that `save` has yet to write. */
+  unsavedResultBytes = 0;
+  #unsavedResults: StoredResult[] = [];
   readonly #connection: Connection;
   /** The first timer, if it was looked up since the timers last changed. */
   #first: { readonly timer: Timer | undefined } | undefined;
@@ -100,7 +105,9 @@ export class OwnTables {
     });
   }
 
+  /** Writes what is kept in memory, before a commit. */
   save(): void {
+    this.#saveResults(this.#takeResults());
     this.#connection.own(ownStatements.saveSummary).run(JSON.stringify(this.summary));
   }
 
@@ -116,6 +123,7 @@ export class OwnTables {
     const known = new Map(stored.sums);
     this.#connection.sums = sums.map(([name]) => known.get(name) ?? 0);
     Object.assign(this.summary, stored, { logId, sums });
+    this.#takeResults();
     this.journal.forgetTally();
     this.#timerCount = undefined;
     this.#first = undefined;
@@ -145,9 +153,21 @@ export class OwnTables {
     );
   }
 
-  /** Keeps the results of one batch, and drops some that are not after `settledIndex`. */
-  keepResults(results: readonly StoredResult[], settledIndex: LogIndex): void {
-    const { summary } = this;
+  keepResult(result: StoredResult): void {
+    this.#unsavedResults.push(result);
+    this.unsavedResultBytes += result.bytes.byteLength;
+  }
+
+  #takeResults(): readonly StoredResult[] {
+    const results = this.#unsavedResults;
+    this.#unsavedResults = [];
+    this.unsavedResultBytes = 0;
+    return results;
+  }
+
+  /** Writes the results of one transaction, and drops some that are settled. */
+  #saveResults(results: readonly StoredResult[]): void {
+    const { summary, settledIndex } = this;
     const connection = this.#connection;
     const last = results.at(-1);
     if (last === undefined) return;
@@ -163,7 +183,7 @@ export class OwnTables {
     const oldest = connection.own(
       'SELECT last_index AS last, length(results) AS bytes FROM _kommander_results ORDER BY 1 LIMIT 1',
     );
-    // Dropping a few rows with each batch spares the batch after a checkpoint a long pause.
+    // Dropping a few rows with each commit spares the one after a checkpoint a long pause.
     for (let count = 0; count < 4 || summary.resultBytes > resultLimits.bytesMax; count++) {
       const row = oldest.get() as { readonly last: number; readonly bytes: number } | undefined;
       if (
@@ -177,9 +197,9 @@ export class OwnTables {
     }
   }
 
-  /** The results of some entries, and of others in their batches. `undefined` is not stored. */
+  /** The results of some entries, and of others near them. `undefined` is not stored. */
   results(fromIndex: LogIndex, throughIndex: LogIndex): Map<LogIndex, Uint8Array> {
-    const found = new Map<LogIndex, Uint8Array>();
+    const found = new Map(this.#unsavedResults.map(({ index, bytes }) => [index, bytes]));
     const rows = this.#connection
       .own('SELECT last_index, results FROM _kommander_results WHERE last_index >= ? ORDER BY 1')
       .iterate(fromIndex);

@@ -1,5 +1,5 @@
-// The store of a service whose state is in SQLite. A batch of entries is one transaction, and a
-// command one savepoint. `database-file.ts` opens and closes the file.
+// The store of a service whose state is in SQLite. A command is one savepoint in the transaction of
+// `transaction.ts`. `database-file.ts` opens and closes the file.
 
 import { FreeKommanderError } from '../base/errors.ts';
 import type { MigrationKind } from '../ports/service-steps.ts';
@@ -12,6 +12,7 @@ import type { Instance } from '../typed/instance.ts';
 import type { Header } from '../typed/service/header.ts';
 import type {
   JournalTable,
+  OutcomeOf,
   QueryJob,
   ServiceStore,
   Sources,
@@ -24,10 +25,10 @@ import { decodeFocus } from '../typed/state/outline.ts';
 import { tableStore } from '../typed/state/state-store.ts';
 import { dataCodec } from '../typed/table/data-codec.ts';
 import type { Database } from './api.ts';
-import { Connection, type Scope } from './connection.ts';
+import { abandon, Connection, type Scope } from './connection.ts';
 import { shrinkable } from './copies.ts';
 import { databaseOf } from './database.ts';
-import { abandon, DatabaseFile } from './database-file.ts';
+import { DatabaseFile } from './database-file.ts';
 import { tableHashes } from './digest.ts';
 import { inlineDisk } from './disk.ts';
 import * as disk from './files.ts';
@@ -36,11 +37,11 @@ import { Migrator } from './migrations/migrator.ts';
 import * as open from './open-database.ts';
 import { changeRows } from './operators/changing.ts';
 import { reportOtherKey, splitObstacleOf } from './other-keys.ts';
-import { OwnTables, type StoredResult } from './own-tables.ts';
+import { OwnTables } from './own-tables.ts';
 import { describedStatement } from './plans.ts';
 import { Queries } from './queries/queries.ts';
-import { outlastingSearches } from './ranked-search.ts';
 import { checkStored, migrate, schemaOf } from './schema.ts';
+import type { Run } from './transaction.ts';
 
 /** An empty database in memory, which answers queries until a partition has a version. */
 interface Blank {
@@ -68,6 +69,8 @@ export class SqliteStore implements ServiceStore {
   /** No entry up to this index is given to `applying` again. */
   #settledIndex: LogIndex = 0;
   #areForeignKeysOff = false;
+  /** Whether the entry that is being applied has run before, and was reported then. */
+  #isRepeating = false;
   #isStarting = true;
 
   constructor(versions: Versions, instance: Instance<object>, canSplit: boolean) {
@@ -140,11 +143,14 @@ export class SqliteStore implements ServiceStore {
 
   applying(
     entries: readonly CommittedEntry[],
-    outcomeOf: (entry: CommittedEntry) => unknown,
+    outcomeOf: OutcomeOf,
   ): unknown[] | Promise<unknown[]> {
     const apply = (): unknown[] | Promise<unknown[]> => {
       const database = this.#created();
-      if (database.log.hold !== undefined) return database.log.hold.then(apply);
+      database.transaction.mend();
+      const obstacle = database.log.hold ?? database.transaction.stall;
+      // A failed batch must be undone at once, before a query can meet what it has left.
+      if (obstacle !== undefined) return obstacle.then(() => this.applying(entries, outcomeOf));
       const batch = { entries, outcomeOf, apply: () => this.#applyBatch(entries, outcomeOf) };
       return this.#migrator.applying(database, batch);
     };
@@ -163,7 +169,8 @@ export class SqliteStore implements ServiceStore {
     own.resetCounters();
     const scope: Scope = { role: 'command', sources };
     const result = connection.atomically(() => this.#within(connection, scope, run));
-    reportOtherKey(database, this.#instance, sources.entry);
+    if (connection.otherKeyChange !== undefined)
+      reportOtherKey(database, this.#isRepeating ? undefined : this.#instance, sources.entry);
     return result;
   }
 
@@ -204,13 +211,15 @@ export class SqliteStore implements ServiceStore {
 
   /** One transaction spares each statement the system calls that lock the database. */
   readingAll(run: () => void): void {
-    const connection = this.#found()?.connection;
-    const isIdle = connection?.failure === undefined && connection?.raw.isTransaction === false;
+    const database = this.#found();
+    if (database === undefined || database.transaction.isOpen) return run();
+    const { connection } = database;
+    const isIdle = connection.failure === undefined && !connection.raw.isTransaction;
     if (isIdle) this.#tryStep(connection, 'BEGIN');
     run();
-    // SQLite ends the transaction itself after some errors.
+    // SQLite ends the transaction itself after some errors, and refuses to commit a spoiled one.
     if (isIdle && connection.failure === undefined && connection.raw.isTransaction)
-      this.#tryStep(connection, 'COMMIT');
+      this.#tryStep(connection, 'ROLLBACK');
   }
 
   /** A failure stays with the connection, where the next query or entry meets it. */
@@ -248,38 +257,42 @@ export class SqliteStore implements ServiceStore {
     if (isHistory) open.setForeignKeys(database, 'ON');
   }
 
-  #applyBatch(
-    entries: readonly CommittedEntry[],
-    outcomeOf: (entry: CommittedEntry) => unknown,
-  ): unknown[] {
-    const database = this.#created();
-    const { own, files, connection } = database;
-    const known = files.isKept ? entries.filter(({ index }) => index <= own.summary.index) : [];
-    const results: StoredResult[] = [];
+  #applyBatch(entries: readonly CommittedEntry[], outcomeOf: OutcomeOf): unknown[] {
+    const { own, files, connection, transaction } = this.#created();
+    const run: Run = (database, entry, isRepeated) =>
+      this.#applyEntry(database, entry, outcomeOf, isRepeated);
+    const lastIndex = files.isKept ? own.summary.index : 0;
+    if ((entries[0]?.index ?? 0) > lastIndex) return transaction.apply(entries, run);
+    const known = entries.filter(({ index }) => index <= lastIndex);
+    let recalled: unknown[];
     try {
-      const outcomes = this.#recalled(own, known);
-      if (known.length === entries.length) return outcomes;
-      this.#areForeignKeysOff = false;
-      const apply = outlastingSearches(database, outcomeOf);
-      open.begin(database);
-      for (const entry of entries.slice(known.length)) {
-        const outcome = apply(entry);
-        // SQLite may have ended the transaction, after which a write would be committed alone.
-        connection.check();
-        outcomes.push(outcome);
-        own.summary.index = entry.index;
-        if (files.isKept && outcome !== undefined)
-          results.push({ index: entry.index, bytes: this.#encoded(entry.index, outcome) });
-        if (this.#areForeignKeysOff) open.setForeignKeys(database, 'ON');
-        this.#areForeignKeysOff = false;
-      }
-      own.keepResults(results, this.#settledIndex);
-      open.commit(database);
-      void database.upkeep.shrink();
-      return outcomes;
+      recalled = this.#recalled(own, known);
     } catch (error) {
       throw abandon(connection, error);
     }
+    if (known.length === entries.length) return recalled;
+    return recalled.concat(transaction.apply(entries.slice(known.length), run));
+  }
+
+  #applyEntry(
+    database: open.OpenDatabase,
+    entry: CommittedEntry,
+    outcomeOf: OutcomeOf,
+    isRepeated: boolean,
+  ): unknown {
+    const { own, files, connection } = database;
+    const { index } = entry;
+    this.#isRepeating = isRepeated;
+    this.#areForeignKeysOff = false;
+    own.settledIndex = this.#settledIndex;
+    const outcome = outcomeOf(entry, isRepeated);
+    // SQLite may have ended the transaction, after which a write would be committed alone.
+    connection.check();
+    own.summary.index = index;
+    if (files.isKept && outcome !== undefined)
+      own.keepResult({ index, bytes: this.#encoded(index, outcome) });
+    if (this.#areForeignKeysOff) open.setForeignKeys(database, 'ON');
+    return outcome;
   }
 
   #within<Result>(connection: Connection, scope: Scope, run: () => Result): Result {
@@ -292,8 +305,10 @@ export class SqliteStore implements ServiceStore {
     }
   }
 
+  /** Called before a read. */
   #check(): void {
     this.#file.check();
+    this.#found()?.transaction.checkCurrent();
   }
 
   #found(): ReturnType<DatabaseFile['found']> {
@@ -326,8 +341,11 @@ export class SqliteStore implements ServiceStore {
     for (;;) {
       const database = await this.#file.insist(() => this.#file.attached());
       if (database === undefined) return 0;
-      const { index } = database.own.summary;
+      const { own, transaction } = database;
+      let index: LogIndex;
       try {
+        // On a full disk, the node's log must keep the entries that the file lacks.
+        index = transaction.tryCommit() ? own.summary.index : own.storedIndex();
         await database.log.sync();
       } catch (error) {
         if (database !== this.#found()) continue;
@@ -392,7 +410,7 @@ export class SqliteStore implements ServiceStore {
           summary.logId = logId;
         }),
       );
-      await disk.install(files, () => this.#check());
+      await disk.install(files, () => this.#file.check());
     } catch (cause) {
       if (!reasonOf(cause).includes('file is not a database')) throw cause;
       throw new FreeKommanderError(
@@ -453,6 +471,7 @@ export class SqliteStore implements ServiceStore {
       isDone = await database.log.exclusively(async () => {
         // The database was opened again while this change waited for its turn.
         if (database !== this.#found()) return false;
+        database.transaction.commit();
         await open.changeRange(database, change).catch((error: unknown) => {
           throw abandon(database.connection, error);
         });
@@ -474,6 +493,8 @@ export class SqliteStore implements ServiceStore {
       this.#file.noteIfDamage(error);
       throw error;
     }
+    // The transaction may have been undone between two tables.
+    this.#check();
     const described = { ...Object.fromEntries(hashes), _kommander_summary: own.summary.header };
     const states = tableStore<object>(true);
     yield* focus === undefined

@@ -135,6 +135,7 @@ export class Upkeep {
       await nextTurn(this.#clock);
       while (log.hold !== undefined) await log.hold;
       connection.check();
+      log.commitEntries();
       // A split or merge is under way, whose end begins this work again.
       if (connection.raw.isTransaction || log.pragma('freelist_count') === 0) return;
       connection.raw.exec(`PRAGMA incremental_vacuum(${upkeepLimits.pagesPerTurn})`);

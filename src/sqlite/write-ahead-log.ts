@@ -38,6 +38,8 @@ export const walLimits = {
 
 /** What the log tells its store, because no caller would hear of it. */
 export interface LogListener {
+  /** See `commitEntries`. */
+  commitWanted(): void;
   /** The connection has failed. */
   failed(): void;
   /** The log's file was deleted, so that `detach` is due. */
@@ -141,6 +143,14 @@ export class WriteAheadLog {
     return false;
   }
 
+  /**
+   * Ends the open transaction of entries, whose changes no other connection sees, and whose lock
+   * keeps any other from writing. @throws DISK_FULL, or the failure of the connection
+   */
+  commitEntries(): void {
+    this.listener?.commitWanted();
+  }
+
   /** Begins a checkpoint if one is due. */
   noteCommit(): void {
     this.#commitCount += 1;
@@ -230,6 +240,7 @@ export class WriteAheadLog {
 
   /** Runs `work`, which reads the database on a connection of its own. */
   async reading<Result>(work: () => Promise<Result>): Promise<Result> {
+    this.commitEntries();
     this.#readingCount += 1;
     return await this.#track(work).finally(() => {
       this.#readingCount -= 1;
@@ -313,6 +324,7 @@ export class WriteAheadLog {
     return this.exclusively(async () => {
       while (this.#running.size > 0) await Promise.allSettled(this.#running);
       this.#connection.check();
+      this.commitEntries();
       const row = this.#connection.raw.prepare('PRAGMA main.wal_checkpoint(PASSIVE)').get();
       if (row?.busy !== 0 || row.log !== row.checkpointed) return;
       this.#closeFiles();
@@ -365,13 +377,14 @@ export class WriteAheadLog {
     return freeBytesOf(this.#files) >= 2 * this.usedBytes() + 2 * walLimits.usualBytes;
   }
 
-  #holding(work: () => Promise<void>): Promise<void> {
+  async #holding(work: () => Promise<void>): Promise<void> {
+    this.commitEntries();
     const working = work();
     this.holdUntil(Promise.allSettled([working]));
-    return working;
+    await working;
   }
 
-  /** Makes entries wait until `end`, which must not reject. */
+  /** Makes entries wait until `end`, which must not reject. Earlier ones must be committed. */
   holdUntil(end: Promise<unknown>): void {
     const hold: Promise<unknown> = Promise.all([this.hold, end]).then(() => {
       if (this.hold === hold) this.hold = undefined;
@@ -417,7 +430,10 @@ export class WriteAheadLog {
     try {
       // This write changes nothing, but begins the log anew.
       const write = mayEnd ? ['PRAGMA user_version = 0'] : [];
-      const { busy, log, checkpointed } = await this.#copy(write, () => this.holdUntil(hold));
+      const { busy, log, checkpointed } = await this.#copy(write, () => {
+        this.commitEntries();
+        this.holdUntil(hold);
+      });
       const { size } = fstatSync(this.#log);
       const isWhole = busy === 0 && log === checkpointed;
       this.#dueBytes = size > this.#keptBytes ? size + walLimits.usualBytes : this.#keptBytes;

@@ -25,6 +25,7 @@ import { placedCommands } from './service/messages/addresses.ts';
 import { SchemaRunner } from './service/messages/schema-runner.ts';
 import { lacksRoom } from './service/messages/sending.ts';
 import { OutcomeHasher } from './service/outcome-hashes.ts';
+import { repeatEntry } from './service/repeating.ts';
 import type {
   CallOf,
   ResultOf,
@@ -187,7 +188,8 @@ function stateMachineOf(
     const hasher = instance.hasher && ownHasher;
     replica.hasher = hasher;
     if (hasher !== undefined) hasher.hashes = [];
-    return store.applying(entries, (entry) => {
+    return store.applying(entries, (entry, isRepeated) => {
+      if (isRepeated) return repeatEntry(replica, entry);
       hasher?.begin();
       const outcome = applyEntry(replica, entry);
       if (newest.definition._code !== undefined) noteCode(versions, store.header);

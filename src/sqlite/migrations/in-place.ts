@@ -1,10 +1,9 @@
 // Lets a process write to a partition's database, in one transaction, while the node's own
 // connection only reads. A process that is killed before its commit leaves nothing behind.
 
-import { isFull } from '../health.ts';
+import { fullError, isFull } from '../health.ts';
 import type { OpenDatabase } from '../open-database.ts';
 import { ownStatements } from '../own-tables.ts';
-import { fullCode } from '../result-codes.ts';
 import type { Span } from '../schema.ts';
 import { walSettings } from '../write-ahead-log.ts';
 import type { Moment, RemoteConnection } from './remote.ts';
@@ -45,7 +44,7 @@ export async function inPlace(
       } catch (error) {
         // Once the room is given back, a quota would look like a damaged disk.
         if (!isFull(error, files)) throw error;
-        throw Object.assign(new Error((error as Error).message), { errcode: fullCode });
+        throw fullError((error as Error).message);
       }
       // The work is done, so it does not matter if the process is killed now.
       await remote.close().catch(() => remote.end());

@@ -40,7 +40,7 @@ export interface Batch {
   readonly entries: readonly CommittedEntry[];
   /** Applies one entry within the open transaction. */
   readonly outcomeOf: (entry: CommittedEntry) => unknown;
-  /** Applies and commits all. */
+  /** Applies all. A switch is committed at once. */
   readonly apply: () => unknown[];
 }
 
@@ -134,6 +134,7 @@ export class Migrator {
   }
 
   #switch(span: Span, batch: Batch): unknown[] | Promise<unknown[]> {
+    this.#file.created().transaction.commit();
     if (this.#isInline(span)) return batch.apply();
     const entry = batch.entries[0] as CommittedEntry;
     let outcomes: unknown[] | undefined;
@@ -218,6 +219,7 @@ export class Migrator {
   async #tryInline(database: Opened, to: number): Promise<void> {
     const { connection, log } = database;
     while (log.hold !== undefined) await log.hold;
+    database.transaction.commit();
     // A split or merge is under way.
     if (connection.raw.isTransaction) throw overtaken();
     try {

@@ -48,11 +48,12 @@ export class Session {
    * @param choose is called while the replica is in that state; undefined if it must not be read
    */
   async begin<Chosen>(choose: () => Chosen | undefined): Promise<Chosen> {
-    const { connection: writer, files } = this.#database;
+    const { connection: writer, files, log } = this.#database;
     const { path } = files;
     const temporaryDirectory = temporaryDirectoryOf(path) ?? process.env.SQLITE_TMPDIR;
     let state = await this.#stateAfter({ step: 'open', path, temporaryDirectory });
     for (;;) {
+      log.commitEntries();
       // Outside a transaction, what the replica keeps in memory is what the file has.
       const chosen = writer.raw.isTransaction ? undefined : choose();
       if (chosen !== undefined) {

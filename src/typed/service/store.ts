@@ -89,6 +89,12 @@ export interface QueryJob<Result> extends NamedQuery {
   again(): Promise<Result>;
 }
 
+/**
+ * Applies one entry, and throws only what must stop the replica. A store that has lost the changes
+ * of an entry may repeat it, also after its batch. That changes nothing outside the store.
+ */
+export type OutcomeOf = (entry: CommittedEntry, isRepeated?: boolean) => unknown;
+
 export interface ServiceStore {
   /** What commands and queries get. Before the first version, it is the newest `initial` state. */
   readonly state: object;
@@ -116,10 +122,10 @@ export interface ServiceStore {
   select?(request: SqlRequest): Promise<SqlPage>;
   /** Changes all of these rows or none, during `applying`. Throws why it has changed none. */
   changeRows?(changes: RowChanges, sources: Sources): void;
-  /** Applies one batch. `outcomeOf` throws only what must stop the replica. */
+  /** Applies one batch. */
   applying(
     entries: readonly CommittedEntry[],
-    outcomeOf: (entry: CommittedEntry) => unknown,
+    outcomeOf: OutcomeOf,
   ): unknown[] | Promise<unknown[]>;
   /** Runs the application's code for one command, during `applying`. */
   running<Result>(context: CommandContext, run: () => Result): Result;

@@ -1,0 +1,73 @@
+// Decides when applied entries are committed. The node's log has made them durable, so a commit only
+// shows them to other connections, and shortens a restart. A state that is seldom written commits
+// each batch before it is answered. A busy one commits a few times a second, and at each pause.
+
+import type { Clock, Timer } from '../ports/clock.ts';
+import type { StoreHome } from '../typed/instance.ts';
+
+export const paceLimits = {
+  /** A transaction that is so old ends with its next batch. */
+  openMs: 250,
+  /** After so long without a batch, the transaction is committed. */
+  pauseMs: 20,
+  /** A state is busy after so many batches. Each `pauseMs` of a pause makes up for one of them. */
+  burstCount: 128,
+};
+
+type Home = Pick<StoreHome, 'clock' | 'isRealTime' | 'directory'>;
+
+export class CommitPace {
+  /** Undefined if every batch is committed. */
+  readonly #clock: Clock | undefined;
+  readonly #isRealTime: boolean;
+  readonly #onPause: () => void;
+  /** The batches that may still come before the state counts as busy. */
+  #burstCount: number = paceLimits.burstCount;
+  #lastMs = Number.NEGATIVE_INFINITY;
+  /** When the first batch has ended that waits for its commit. */
+  #openedMs: number | undefined;
+  #timer: Timer | undefined;
+
+  /**
+   * The clock of a test may never reach the pause, and a timer would change the course of the test.
+   * So there, a file that other programs can find is never behind, and a temporary one is always
+   * busy.
+   */
+  constructor(home: Home | undefined, onPause: () => void) {
+    this.#isRealTime = home?.isRealTime === true;
+    this.#clock = this.#isRealTime || home?.directory === undefined ? home?.clock : undefined;
+    this.#onPause = onPause;
+  }
+
+  /** Called after each batch. @returns whether its commit may wait */
+  tryPostpone(): boolean {
+    const clock = this.#clock;
+    if (clock === undefined) return false;
+    const { openMs, pauseMs, burstCount } = paceLimits;
+    const nowMs = clock.monotonicMs();
+    if (this.#isRealTime) {
+      const pauseCount = Math.floor((nowMs - this.#lastMs) / pauseMs);
+      const leftCount = Math.min(burstCount, this.#burstCount + pauseCount);
+      this.#lastMs = nowMs;
+      this.#burstCount = Math.max(0, leftCount - 1);
+      if (leftCount > 0) return false;
+      this.#timer ??= clock.setTimer(pauseMs, () => this.#awaitPause(clock));
+    }
+    this.#openedMs ??= nowMs;
+    return nowMs - this.#openedMs < openMs;
+  }
+
+  /** Called when no batch waits any more. */
+  end(): void {
+    this.#openedMs = undefined;
+    this.#timer?.cancel();
+    this.#timer = undefined;
+  }
+
+  /** Setting the timer anew for each batch would cost more. */
+  #awaitPause(clock: Clock): void {
+    const restMs = this.#lastMs + paceLimits.pauseMs - clock.monotonicMs();
+    this.#timer = restMs > 0 ? clock.setTimer(restMs, () => this.#awaitPause(clock)) : undefined;
+    if (restMs <= 0) this.#onPause();
+  }
+}

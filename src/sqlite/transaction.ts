@@ -1,0 +1,322 @@
+// The transaction in which a database takes its entries. It may outlast their batches, and SQLite
+// may undo it as a whole: on a full disk, even in a query, and after a search that has spoiled it.
+// The entries are answered by then, so they are kept until the commit, and run again before anything
+// reads the state (docs/internals/state-machines.md#commits).
+
+import { assert, must } from '../base/assert.ts';
+import { FreeKommanderError } from '../base/errors.ts';
+import type { Clock } from '../ports/clock.ts';
+import type { CommittedEntry } from '../ports/state-machine.ts';
+import type { LogIndex } from '../raft/types.ts';
+import type { Instance } from '../typed/instance.ts';
+import { sqliteCodeOf } from '../wal/directory/node-sqlite.ts';
+import { CommitPace } from './commit-pace.ts';
+import { abandon, SpoiledTransaction } from './connection.ts';
+import { awaitRoom } from './full-disk.ts';
+import { fullError, type Health, isFull } from './health.ts';
+import * as open from './open-database.ts';
+
+/** A transaction that has reached one of these is committed before its last batch is answered. */
+export const transactionLimits = {
+  /** Half of the cache, so that running the entries again seldom needs the disk. */
+  pagesMax: 512,
+  /** Of the entries and their results. */
+  bytesMax: 4_194_304,
+};
+
+/** What an entry takes in memory beside its data. */
+const entryBytes = 256;
+
+/** Applies one entry. A repeated one must change nothing outside the database. */
+export type Run = (
+  database: open.OpenDatabase,
+  entry: CommittedEntry,
+  isRepeated: boolean,
+) => unknown;
+
+/** What a transaction needs of its file. */
+export interface Host {
+  readonly instance: Instance<object>;
+  readonly health: Health;
+  readonly clock: Clock;
+  readonly onCommit: () => void;
+  /** The connection has failed for good, where no entry would stop the replica. */
+  readonly onFailure: () => void;
+}
+
+export class Transaction {
+  /** Set while answered entries lack the room for their commit. Later ones wait. Never rejects. */
+  stall: Promise<void> | undefined;
+  readonly #host: Host;
+  readonly #pace: CommitPace;
+  #database: open.OpenDatabase;
+  #run: Run | undefined;
+  /** Those since the last commit. Between batches, all of them are answered. */
+  #entries: CommittedEntry[] = [];
+  #byteCount = 0;
+  /** The entries in which ranked searches fail without being run. */
+  readonly #searching = new Set<LogIndex>();
+  #isApplying = false;
+  /** Set while the connection lacks the entries, because even running them has found no room. */
+  #behind: PromiseWithResolvers<void> | undefined;
+
+  constructor(database: open.OpenDatabase, host: Host) {
+    this.#database = database;
+    this.#host = host;
+    this.#pace = new CommitPace(host.instance.home, () => void this.tryCommit());
+  }
+
+  /** Whether there are answered entries that the file lacks. */
+  get isOpen(): boolean {
+    return this.#entries.length > 0 && !this.#isApplying;
+  }
+
+  /**
+   * Applies a batch, after `mend` and while there is no `stall`. If that throws, the connection has
+   * failed, and the batch is undone. @returns the outcomes
+   */
+  apply(entries: readonly CommittedEntry[], run: Run): unknown[] {
+    assert(this.stall === undefined, 'entries wait for the commit of earlier ones');
+    const database = this.#database;
+    const { connection, own, log } = database;
+    const { version } = own.summary.header;
+    const answeredCount = this.#entries.length;
+    const outcomes: unknown[] = [];
+    this.#run = run;
+    this.#isApplying = true;
+    try {
+      if (answeredCount === 0) open.begin(database);
+      for (const entry of entries) {
+        outcomes.push(this.#outlastingSearch(entry, run));
+        this.#entries.push(entry);
+        this.#byteCount += entryBytes + entry.data.byteLength;
+      }
+      // Other connections must see the tables of the version whose code reads them.
+      const isWanted = own.summary.header.version !== version || log.hold !== undefined;
+      if (!this.#pace.tryPostpone() || isWanted || this.#isLarge()) this.#commit();
+      return outcomes;
+    } catch (error) {
+      this.#entries = this.#entries.slice(0, answeredCount);
+      if (connection.failure === undefined && sqliteCodeOf(error) === undefined) this.#salvage();
+      throw abandon(connection, error);
+    } finally {
+      this.#isApplying = false;
+    }
+  }
+
+  /** Gives the file all answered entries. @throws DISK_FULL, or the failure of the connection */
+  commit(): void {
+    if (this.tryCommit()) return;
+    this.#database.connection.check();
+    throw this.#noRoom();
+  }
+
+  /** @returns whether the file has all answered entries */
+  tryCommit(): boolean {
+    this.mend();
+    const { connection } = this.#database;
+    if (!this.isOpen || this.stall !== undefined || connection.failure !== undefined)
+      return !this.isOpen;
+    if (!this.#try(() => this.#commit())) this.#beginStall();
+    return !this.isOpen;
+  }
+
+  /** Runs the entries again if an error of a read has undone or spoiled the transaction. */
+  mend(): void {
+    if (this.#entries.length === 0 || this.#isApplying || this.#behind !== undefined) return;
+    const { connection, files } = this.#database;
+    const { failure, isSpoiled, raw } = connection;
+    if (failure === undefined ? raw.isTransaction && !isSpoiled : !isFull(failure, files)) return;
+    this.#redo();
+  }
+
+  /** Called before a read. @throws DISK_FULL the connection lacks entries that are answered */
+  checkCurrent(): void {
+    this.mend();
+    if (this.#behind !== undefined) throw this.#noRoom();
+  }
+
+  /** Goes on after a full disk has taken the database back to its last commit. */
+  resume(database: open.OpenDatabase): void {
+    this.#database = database;
+    if (this.#entries.length > 0) this.#redo();
+  }
+
+  /** Entries that cannot be committed now are applied from the log by the next start. */
+  close(): void {
+    this.mend();
+    const { connection } = this.#database;
+    try {
+      if (this.isOpen && this.#behind === undefined && connection.failure === undefined)
+        open.commit(this.#database);
+    } catch (error) {
+      abandon(connection, error);
+    }
+    this.#entries = [];
+    this.#pace.end();
+    this.#endBehind();
+  }
+
+  /**
+   * FTS5 reports a search with ORDER BY rank in an index that does not match its content as a
+   * damaged file, and SQLite then refuses to commit. So the transaction begins anew, once for each
+   * such entry.
+   */
+  #outlastingSearch(entry: CommittedEntry, run: Run): unknown {
+    try {
+      return run(this.#database, entry, false);
+    } catch (error) {
+      if (!(this.#database.connection.failure instanceof SpoiledTransaction)) throw error;
+      this.#searching.add(entry.index);
+      this.#runAgain();
+      return this.#runOne(entry, false);
+    }
+  }
+
+  #runOne(entry: CommittedEntry, isRepeated: boolean): unknown {
+    const { connection } = this.#database;
+    connection.refusesRankedSearch = this.#searching.has(entry.index);
+    try {
+      return must(this.#run, 'a batch has been applied')(this.#database, entry, isRepeated);
+    } finally {
+      connection.refusesRankedSearch = false;
+    }
+  }
+
+  /** Makes the transaction anew. */
+  #runAgain(): void {
+    this.#rollBack();
+    const { summary } = this.#database.own;
+    const wasApplying = this.#isApplying;
+    open.begin(this.#database);
+    this.#isApplying = true;
+    try {
+      // A switch commits the entries before it.
+      for (const entry of this.#entries) if (entry.index > summary.index) this.#runOne(entry, true);
+    } finally {
+      this.#isApplying = wasApplying;
+    }
+  }
+
+  #rollBack(): void {
+    const { connection, own, log } = this.#database;
+    connection.failure = undefined;
+    if (connection.raw.isTransaction) connection.step('ROLLBACK');
+    log.dropUncommitted();
+    own.reload();
+  }
+
+  #isLarge(): boolean {
+    const { connection, own, log } = this.#database;
+    const { pagesMax, bytesMax } = transactionLimits;
+    if (this.#byteCount + own.unsavedResultBytes >= bytesMax) return true;
+    if (connection.changedPageCount < pagesMax) return false;
+    // That count takes a page for each row, but a small database has fewer pages to change.
+    connection.changedPageCount = log.pragma('page_count');
+    return connection.changedPageCount >= pagesMax;
+  }
+
+  #commit(): void {
+    open.commit(this.#database);
+    this.#entries = [];
+    this.#byteCount = 0;
+    this.#run = undefined;
+    if (this.#searching.size > 0) this.#searching.clear();
+    this.#pace.end();
+    this.#host.onCommit();
+  }
+
+  /** An entry stops the replica. Whoever looks into the file should find the earlier batches. */
+  #salvage(): void {
+    const { own } = this.#database;
+    const lastIndex = this.#entries.at(-1)?.index;
+    if (lastIndex === undefined) return;
+    try {
+      if (own.storedIndex() >= lastIndex) return;
+      this.#runAgain();
+      this.#commit();
+    } catch {
+      // The log has the entries, and the replica stops for the first error.
+    }
+  }
+
+  /** The commit spares later errors the same work. */
+  #redo(): void {
+    this.#database.connection.failure = undefined;
+    if (this.stall !== undefined) this.#catchUp();
+    else if (!this.#tryRedo()) this.#beginStall();
+  }
+
+  #tryRedo(): boolean {
+    return this.#try(() => {
+      this.#runAgain();
+      this.#commit();
+    });
+  }
+
+  /** @returns false if there was no room, or if the connection has failed for good */
+  #try(work: () => void): boolean {
+    const { connection, files } = this.#database;
+    if (connection.failure !== undefined) return false;
+    try {
+      work();
+      return true;
+    } catch (error) {
+      abandon(connection, error);
+      if (isFull(connection.failure, files)) {
+        this.#host.health.begin('full', files, connection.failure);
+        connection.failure = undefined;
+      } else this.#host.onFailure();
+      return false;
+    }
+  }
+
+  #beginStall(): void {
+    const { connection, log } = this.#database;
+    this.#catchUp();
+    if (connection.failure !== undefined) return;
+    this.stall = this.#awaitCommit();
+    // The next attempt can then use the room that the log has.
+    void log.checkpoint();
+  }
+
+  /** Brings the answered entries back without a commit, or else makes queries wait. */
+  #catchUp(): void {
+    if (this.#try(() => this.#runAgain())) return this.#endBehind();
+    this.#try(() => this.#rollBack());
+    if (this.#database.connection.failure !== undefined) return;
+    this.#behind ??= Promise.withResolvers();
+    this.#host.instance.restoring ??= this.#behind.promise;
+  }
+
+  #endBehind(): void {
+    const { instance } = this.#host;
+    if (this.#behind === undefined) return;
+    if (instance.restoring === this.#behind.promise) instance.restoring = undefined;
+    this.#behind.resolve();
+    this.#behind = undefined;
+  }
+
+  async #awaitCommit(): Promise<void> {
+    const { connection, files } = this.#database;
+    const { clock, health } = this.#host;
+    const check = (): void => connection.check();
+    for (let attempt = 0; connection.failure === undefined; attempt++) {
+      // Whoever uses the connection next gets its failure.
+      await awaitRoom({ files, clock }, attempt, check).catch(() => {});
+      if (this.#tryRedo()) break;
+      this.#catchUp();
+    }
+    this.stall = undefined;
+    this.#endBehind();
+    health.end('full');
+  }
+
+  #noRoom(): Error {
+    const { path } = this.#database.files;
+    return new FreeKommanderError(
+      `the database ${path} has no room for its latest writes, which are safe in the log; make room, and try again`,
+      { code: 'DISK_FULL', cause: fullError('database or disk is full') },
+    );
+  }
+}
