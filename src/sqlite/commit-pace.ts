@@ -1,6 +1,7 @@
-// Decides when applied entries are committed. The node's log has made them durable, so a commit only
-// shows them to other connections, and shortens a restart. A state that is seldom written commits
-// each batch before it is answered. A busy one commits a few times a second, and at each pause.
+// Decides when applied entries are committed. The node's log has made them durable, so a commit
+// only shows them to other connections, and shortens a restart. A state that is seldom written
+// commits each batch before it is answered. A busy one commits a few times a second, and at each
+// pause.
 
 import type { Clock, Timer } from '../ports/clock.ts';
 import type { StoreHome } from '../typed/instance.ts';

@@ -1,7 +1,7 @@
 // The transaction in which a database takes its entries. It may outlast their batches, and SQLite
 // may undo it as a whole: on a full disk, even in a query, and after a search that has spoiled it.
-// The entries are answered by then, so they are kept until the commit, and run again before anything
-// reads the state (docs/internals/state-machines.md#commits).
+// The entries are answered by then, so they are kept until the commit, and run again before
+// anything reads the state (docs/internals/state-machines.md#commits).
 
 import { assert, must } from '../base/assert.ts';
 import { FreeKommanderError } from '../base/errors.ts';

@@ -2,6 +2,7 @@
 
 import { encode } from '../../src/base/codec.ts';
 import { type CommittedEntry, command, query, type StateMachine } from '../../src/index.ts';
+import type { Clock } from '../../src/ports/clock.ts';
 import { serviceStepCodec, serviceStepType } from '../../src/ports/service-steps.ts';
 import type { Database } from '../../src/sqlite/index.ts';
 import { bytesOfSnapshot } from '../../src/testing/snapshot-bytes.ts';
@@ -43,12 +44,16 @@ export interface SqliteReplica extends AsyncDisposable {
 }
 
 /** With a directory, the replica keeps its file, and uses other threads as on a real node. */
-export function sqliteReplica(definition: Definition, directory?: string): SqliteReplica {
+export function sqliteReplica(
+  definition: Definition,
+  directory?: string,
+  clock: Clock = systemClock,
+): SqliteReplica {
   const machine = definition() as Required<StateMachine>;
   const instance = instanceOf(machine) ?? {};
   const home = {
     directory,
-    clock: systemClock,
+    clock,
     isRealTime: true,
     logIds: ['log'],
     stores: new Set(),
