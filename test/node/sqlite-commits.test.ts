@@ -204,14 +204,13 @@ for (const [what, countOf] of Object.entries<(replica: Busy, t: TestContext) => 
 
 test('a slow query sees the entries that were applied while it waited for its reader (slow)', async (t) => {
   const { read, write, stored, clock } = await busy(t);
+  // On a clock that stands, only this makes a statement slow.
+  lowerLimits(t, guardLimits, { sliceMs: -1 });
   lowerLimits(t, paceLimits, { openMs: 2 ** 30, pauseMs: 2 ** 30 });
   const numbers = 'WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 9000)';
   const sql = `${numbers} SELECT max(i) + (SELECT count(*) FROM t) AS n FROM n`;
   let isAnswered = false;
-  const slow = read((db) => {
-    clock.stall(guardLimits.pauseMs + 1);
-    return db.get(sql)?.n;
-  }).finally(() => {
+  const slow = read((db) => db.get(sql)?.n).finally(() => {
     isAnswered = true;
   });
   while (!isAnswered) await Promise.all([write(add), clock.run(100), sleep(1)]);
