@@ -26,7 +26,8 @@ export function handleReadIndex(state: RaftState, request: ReadRequest): boolean
     reads.postponed.push(request);
     return true;
   }
-  if (isSingleVoter(state) || isLeaseValid(state)) respond(state, request, state.log.commitIndex);
+  if (isOwnQuorum(state, request) || isLeaseValid(state))
+    respond(state, request, state.log.commitIndex);
   else beginRound(state, [request]);
   return true;
 }
@@ -132,6 +133,15 @@ export function handleForwardedReadIndex(state: RaftState, message: ReadIndex): 
 export function hasCommittedInTerm(state: RaftState): boolean {
   const term = must(termAt(state.log, state.log.commitIndex), 'the commit index is in the log');
   return term === state.currentTerm;
+}
+
+/**
+ * Whether the leader and the reader's replica are a quorum. The request has shown that its sender
+ * was still in this term after the read began, which is all that its answer to a round would show.
+ */
+function isOwnQuorum(state: RaftState, { from }: ReadRequest): boolean {
+  if (from === state.id) return isSingleVoter(state);
+  return quorumIndex(state.confState, (id) => (id === state.id || id === from ? 1 : 0)) === 1;
 }
 
 function isSingleVoter(state: RaftState): boolean {

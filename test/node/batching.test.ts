@@ -2,60 +2,15 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { must } from '../../src/base/assert.ts';
-import type { NodeOptions } from '../../src/index.ts';
-import type { PeerMessage } from '../../src/raft/types.ts';
-import { type NodeCluster, nodeCluster, text } from '../support/node-cluster.ts';
-
-/** More than begin the batching. */
-const busyCount = 40;
-
-/** `a` leads, and has been writing. A sync takes a millisecond, and two on the last node. */
-async function busyCluster(nodes = 3, settings: Partial<NodeOptions> = {}): Promise<NodeCluster> {
-  const cluster = nodeCluster({ nodes, settings: { tickMs: 500, ...settings } });
-  await cluster.openAll();
-  await cluster.makeLeader('a');
-  for (const { disk, nodeId } of cluster.seats.values())
-    disk.latencyMs = nodeId === cluster.nodeIds.at(-1) ? 2 : 1;
-  await cluster.run(500 - (cluster.time.monotonicMs() % 500) + 1);
-  await write(cluster, busyCount);
-  return cluster;
-}
-
-/** @returns the milliseconds that it took */
-async function timed(cluster: NodeCluster, calls: () => Promise<unknown>): Promise<number> {
-  const startMs = cluster.time.monotonicMs();
-  return await cluster.drive(calls().then(() => cluster.time.monotonicMs() - startMs));
-}
-
-function write(cluster: NodeCluster, count: number, nodeId = 'a', data = 'x'): Promise<number> {
-  return timed(cluster, async () => {
-    for (let i = 0; i < count; i++) await cluster.node(nodeId).replicate(1, 'put', text(data));
-  });
-}
-
-function read(cluster: NodeCluster, count: number, nodeId = 'a'): Promise<number> {
-  return timed(cluster, async () => {
-    for (let i = 0; i < count; i++) await cluster.node(nodeId).read(1);
-  });
-}
-
-/** What `a` sends for partition 1 from now on, by follower. */
-function listen(cluster: NodeCluster, type: PeerMessage['type']): Record<string, PeerMessage[]> {
-  const sent = Object.fromEntries(cluster.followers('a').map((id) => [id, [] as PeerMessage[]]));
-  const transport = must(cluster.seat('a').transport, 'the node runs');
-  const send = transport.send.bind(transport);
-  transport.send = (peer, lane, frame, onSent) => {
-    for (const item of frame.items)
-      if (item.kind === 'raft' && item.partitionId === 1 && item.message.type === type)
-        sent[peer]?.push(item.message);
-    return send(peer, lane, frame, onSent);
-  };
-  return sent;
-}
-
-const countsOf = (sent: Record<string, PeerMessage[]>): number[] =>
-  Object.values(sent).map(({ length }) => length);
+import {
+  busyCluster,
+  busyCount,
+  countsOf,
+  listen,
+  read,
+  timed,
+  write,
+} from '../support/busy-cluster.ts';
 
 test('the slower follower of a busy leader gets batches, and all has arrived soon after the last write', async () => {
   await using cluster = await busyCluster();
@@ -103,16 +58,6 @@ test('a follower that has become the quicker one gets every append after the nex
   cluster.seat('c').disk.latencyMs = 1;
   await write(cluster, 10);
   assert.equal(await write(cluster, 20), 20);
-});
-
-test('a follower whose callers read or write is sent everything at once (slow)', async () => {
-  for (const call of [read, write]) {
-    await using cluster = await busyCluster();
-    assert.ok((await call(cluster, 1, 'c')) <= 2 * 2);
-    const sent = listen(cluster, 'appendEntries');
-    await write(cluster, 60);
-    assert.ok(countsOf(sent).every((count) => count >= 60));
-  }
 });
 
 test('a batch is no larger than an append may be, or than the window (slow)', async () => {

@@ -172,7 +172,8 @@ test('a read is asked again when a message of it is lost', async () => {
           (item) => item.kind === 'raft' && item.partitionId === 1 && item.message.type === type,
         ) && ++lostCount <= 1,
     );
-    await cluster.drive(cluster.node('b').read(1), 2 * electionMs);
+    const reader = type.startsWith('heartbeat') ? 'a' : 'b';
+    await cluster.drive(cluster.node(reader).read(1), 2 * electionMs);
     assert.ok(lostCount >= 1, `${type} was lost`);
   }
 });

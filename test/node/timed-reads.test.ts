@@ -238,13 +238,13 @@ test('a sole voter needs no promise, until a change of the members is proposed',
 });
 
 test('a follower uses the lease of its leader, but not for a linearizable read', async () => {
-  await using cluster = await leased();
+  await using cluster = await leased({ nodes: 5 });
   const follower = cluster.node('b');
   const requests = requestsOf(cluster);
   await cluster.drive(follower.read(1, lease));
   assert.deepEqual(requests.splice(0), ['lease-index']);
   await cluster.drive(Promise.all([follower.read(1), follower.read(1, lease)]));
-  assert.deepEqual(requests, ['round', 'round']);
+  assert.deepEqual(requests, ['round', 'round', 'round', 'round']);
   await assert.rejects(follower.read(1, { ...lease, forward: false }), { code: 'NOT_LEADER' });
 });
 
@@ -295,7 +295,7 @@ test('a follower that hears its leader but lacks entries is not within the bound
 });
 
 test('steady bounded reads never wait, and ask the quorum about twice per bound', async () => {
-  await using cluster = await led();
+  await using cluster = await led({ nodes: 5 });
   await cluster.drive(cluster.node('b').read(1, bounded));
   const requests = requestsOf(cluster);
   for (let ms = 0; ms < 2_000; ms += 100) {
@@ -303,7 +303,7 @@ test('steady bounded reads never wait, and ask the quorum about twice per bound'
     assert.ok(await isAtOnce(cluster, bounded, 'b'));
   }
   await cluster.run(1);
-  assert.equal(requests.length, 2 * 4);
+  assert.equal(requests.length, 4 * 4);
 });
 
 test('bounded reads keep at most one request ahead, and none in a full queue', async () => {

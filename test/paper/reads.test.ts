@@ -70,6 +70,35 @@ describe('§8, thesis 6.4: the read index', () => {
       }
     });
 
+    it(`a voter that makes a quorum with its leader needs no round, with ${name}`, () => {
+      const cases = [
+        { options: {}, reader: 2, answers: [[7, 2]] },
+        { options: { learners: [4] }, reader: 4, answers: [] },
+        { options: { voters: [1, 2, 3, 4] }, reader: 2, answers: [] },
+      ];
+      for (const { options, reader, answers } of cases) {
+        const cluster = ledCluster({ ...mode, ...options });
+        cluster.isLost = ({ type }) => type === 'heartbeat';
+        ask(cluster, reader, 7);
+        settle(cluster);
+        assert.deepEqual(answersOf(cluster, reader), answers);
+      }
+    });
+
+    it(`a deposed leader answers no voter that has helped to depose it, with ${name}`, () => {
+      const cluster = ledCluster(mode);
+      partition(cluster, [1]);
+      elect(cluster, 2);
+      proposeTexts(cluster, 2, 'newer');
+      settle(cluster);
+      assert.equal(stateOf(cluster, 1).role, 'leader');
+      const term = stateOf(cluster, 3).currentTerm;
+      deliver(cluster, { type: 'readIndex', from: 3, to: 1, term, context: 7 });
+      work(cluster, 1);
+      assert.deepEqual(intercept(cluster, 'readIndexResponse'), []);
+      assert.equal(stateOf(cluster, 1).role, 'follower');
+    });
+
     it(`a leader that lost its majority answers no read, with ${name}`, () => {
       const cluster = ledCluster(mode);
       partition(cluster, [1]);

@@ -37,7 +37,7 @@ import type { Replicas } from '../state/context.ts';
 import { isInDoubt, type Partition } from '../state/partition.ts';
 import type { Proposal } from '../state/proposals.ts';
 import { isDiskFull } from '../storage/queue.ts';
-import { noteAppended } from '../ticks/pacing.ts';
+import { noteAppended, noteForwarded } from '../ticks/pacing.ts';
 import { awaitsVersion, holdsWrites } from '../versions/own-version.ts';
 import { awaitsPause } from './pausing.ts';
 import { checkAppendable } from './refusals.ts';
@@ -162,7 +162,7 @@ function appendBatch(replicas: Replicas, partition: Partition, { payloads, fates
   let isAwaited = false;
   for (let at = 0; at < fates.length; at++) {
     const proposal = taken[at] as Proposal;
-    isAwaited ||= proposal.origin.kind === 'peer' || proposal.systemType !== undefined;
+    isAwaited ||= proposal.systemType !== undefined;
     const fate = refusal ?? fates[at];
     if (fate === undefined) uncount(partition, proposal);
     else if (typeof fate !== 'number') refuse(replicas, partition, proposal, fate);
@@ -172,6 +172,7 @@ function appendBatch(replicas: Replicas, partition: Partition, { payloads, fates
       uncount(partition, proposal);
       const appended = { firstIndex: firstIndex + fate, term };
       answerForwarded(replicas, partition, proposal.origin, { appended });
+      noteForwarded(replicas, partition, proposal.origin.peer);
     }
   }
   if (raft.log.lastIndex >= firstIndex)

@@ -19,6 +19,7 @@ import { handleSnapshotPieceRequest } from '../snapshots/serving.ts';
 import type { Replicas } from '../state/context.ts';
 import { isInDoubt, isUnusable, type Partition } from '../state/partition.ts';
 import { isDiskFull, isQueueFull } from '../storage/queue.ts';
+import { noteAcknowledged } from '../ticks/calling-followers.ts';
 import { tryOutbid } from '../ticks/campaigns.ts';
 import { noteCandidate } from '../ticks/sleeping.ts';
 import { markIfWorking, stepPartition } from '../turns.ts';
@@ -87,6 +88,8 @@ function receiveMessage(
     noteCandidate(replicas, partition, message.from);
     if (tryOutbid(replicas, partition, message)) return;
   }
+  if (message.type === 'appendEntriesResponse' && partition.batching?.calling.size)
+    noteAcknowledged(replicas, partition, message);
   if (showsLostLog(replicas, partition, from, message)) replicas.owner.onLostLog(from);
   const taken =
     message.type === 'appendEntries' ? screenAppend(replicas, partition, from, message) : message;

@@ -19,6 +19,7 @@ import {
   proposeAfterWrite,
 } from '../storage/queue.ts';
 import { startWrite } from '../storage/writer.ts';
+import { withoutRepetition } from '../ticks/acknowledging.ts';
 import { noteRoundConfirmed } from '../ticks/batching.ts';
 import { noteCommitted } from '../ticks/distance.ts';
 import { sendNoticesIfIdle, sendPaced } from '../ticks/pacing.ts';
@@ -83,7 +84,8 @@ function handOut(replicas: Replicas, partition: Partition): void {
     if (message.type === 'installSnapshot') startSnapshotSend(replicas, partition, message);
     else sendPaced(replicas, partition, message);
   }
-  if (ready.storageAppend !== undefined) enqueueAppend(replicas, partition, ready.storageAppend);
+  if (ready.storageAppend !== undefined)
+    enqueueAppend(replicas, partition, withoutRepetition(partition, ready.storageAppend));
   if (ready.storageApply !== undefined) {
     replicas.turns.backlog.entryCount += ready.storageApply.entries.length;
     enqueueApply(replicas, partition, ready.storageApply);

@@ -22,7 +22,7 @@ import type { Replicas } from '../state/context.ts';
 import { deliveredIndex } from '../state/ledger.ts';
 import { isInDoubt, isUnusable, type Partition } from '../state/partition.ts';
 import type { ReadRound, Reads } from '../state/reads.ts';
-import { sendHeldNotices } from '../ticks/pacing.ts';
+import { noteReader } from '../ticks/pacing.ts';
 import { guard, markDirty, watch } from '../turns.ts';
 import { tryLease } from './lease.ts';
 
@@ -130,14 +130,15 @@ export const leaseIndexTopic: Topic<PartitionId, LogIndex, Replicas> = {
   request: whole,
   response: whole,
   isReadOnly: true,
-  async answer(replicas, partitionId) {
+  async answer(replicas, partitionId, from) {
     const partition = ledPartition(replicas, partitionId);
     const { index } = tryLease(replicas, partition)
       ? { index: partition.raft.log.commitIndex }
       : await waited<ReadResult>(limitsIn(replicas, replicas.settings.electionMs), (wait) =>
           submitRead(replicas, partition, wait),
         );
-    sendHeldNotices(replicas, partition);
+    const reader = replicas.peers.replicaIds.get(from);
+    if (reader !== undefined) noteReader(replicas, partition, reader);
     return index;
   },
 };

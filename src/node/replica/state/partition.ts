@@ -6,7 +6,7 @@ import type { Random } from '../../../base/random.ts';
 import type { FirstReplicas } from '../../../cluster/partition-map.ts';
 import type { StateMachine } from '../../../ports/state-machine.ts';
 import type { LogBase, PartitionId, StoredPartition } from '../../../ports/wal.ts';
-import { type LogStorage, lastTerm } from '../../../raft/log.ts';
+import { type LogPosition, type LogStorage, lastTerm } from '../../../raft/log.ts';
 import { openRaft, type Raft, reopenRaft } from '../../../raft/raft.ts';
 import type { TraceEvent } from '../../../raft/trace.ts';
 import {
@@ -73,6 +73,8 @@ export interface Partition {
   pace: Pace | undefined;
   /** Undefined until the replica has been busy as a leader. @owner replica/ticks */
   batching: Batching | undefined;
+  /** The core's last acknowledgement of entries. @owner replica/ticks */
+  acknowledged: LogPosition | undefined;
   /** Undefined until a feed has read the partition. @owner replica/feed */
   feeding: Feeding | undefined;
   /** Undefined until a session or ticket needs it. @owner replica/ledger */
@@ -164,6 +166,7 @@ export function openPartition(options: {
     listedIn: 0,
     pace: undefined,
     batching: undefined,
+    acknowledged: undefined,
     pages: options.log.pages,
     gaps: options.gaps,
     machine: options.machine,

@@ -1,12 +1,14 @@
 // A busy leader sends each append, and each round of a read, only to the quickest followers that
 // make a quorum. The others get the entries in batches, and all learn the commit index with those
 // batches. So they sync, answer and apply once for many writes. If a quorum is late, a timer sends
-// what was held, and whoever answers first counts as quickest from then on. To Raft these messages
-// are late or lost, so safety does not depend on anything here.
+// what was held, and whoever answers first counts as quickest from then on. Followers with callers
+// of their own come first (`calling-followers.ts`). To Raft these messages are late or lost, so
+// safety does not depend on anything here.
 
 import type { RaftState } from '../../../raft/state.ts';
 import {
   type AppendEntries,
+  type Entry,
   type Heartbeat,
   payloadBytesOf,
   type ReplicaId,
@@ -17,6 +19,12 @@ import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { type Batching, newBatching } from '../state/ticks/batching.ts';
 import { sendMessage } from '../turns.ts';
+import {
+  distrustCallingFollowers,
+  lateBatchesMax,
+  noteCalling,
+  timeCallingFollowers,
+} from './calling-followers.ts';
 
 /** What is unanswered at two checks in a row goes to all followers. */
 const checkMs = 5;
@@ -33,8 +41,6 @@ const batchEntriesMax = 256;
 const batchBytesMax = 65_536;
 /** With a shorter election timeout, a follower that waits for a batch could count as lagging. */
 const electionMsMin = 200;
-/** After a follower's caller has waited for the log, nothing is held for so many ticks. */
-const awaitedTicks = 20;
 
 /** Notes that the leader has appended one of a streak of short batches of proposals. */
 export function noteBusyAppend(replicas: Replicas, partition: Partition): void {
@@ -46,8 +52,7 @@ export function noteBusyAppend(replicas: Replicas, partition: Partition): void {
   batching.appendedAtMs = atMs;
   const { closeCount } = batching;
   batching.closeCount = isClose ? Math.min(closeCount + 1, closeAppendsMax) : closeCount >> 1;
-  const isAwaited = replicas.node.tickCount - batching.awaitedAtTick < awaitedTicks;
-  if (batching.closeCount < closeAppendsMin || isAwaited) {
+  if (batching.closeCount < closeAppendsMin || raft.log.appliedIndex < batching.awaitedIndex) {
     endBatching(replicas, partition);
     return;
   }
@@ -61,14 +66,26 @@ export function noteBusyAppend(replicas: Replicas, partition: Partition): void {
   batching.dueAtMs = atMs;
   batching.dueCommitIndex = raft.log.commitIndex;
   batching.appendCount = 0;
+  timeCallingFollowers(replicas, batching);
   watchHolder(replicas, partition);
 }
 
-/** Notes that a caller on a follower waits for entries, or for the commit index. */
-export function noteAwaited(replicas: Replicas, partition: Partition): void {
+/** Notes that all nodes may wait for the log as it is now. */
+export function noteAwaitedByAll(replicas: Replicas, partition: Partition): void {
   if (partition.batching === undefined) return;
-  partition.batching.awaitedAtTick = replicas.node.tickCount;
+  partition.batching.awaitedIndex = partition.raft.log.lastIndex;
   endBatching(replicas, partition);
+}
+
+/** Notes that a caller on a follower waits for the log, and sends what is held for it. */
+export function noteAwaitedBy(replicas: Replicas, partition: Partition, id: ReplicaId): void {
+  const { batching } = partition;
+  if (batching === undefined) return;
+  noteCalling(replicas, batching, id);
+  const held = batching.appends.get(id);
+  if (held === undefined) return;
+  batching.appends.delete(id);
+  sendHeld(replicas, partition, held.message);
 }
 
 /** Sends the held appends of a partition, and holds no more until it is busy again. */
@@ -90,7 +107,10 @@ export function tryBatch(replicas: Replicas, partition: Partition, next: AppendE
     endBatching(replicas, partition);
     return false;
   }
+  if (next.leaderCommit >= batching.dueIndex)
+    batching.dueTookMs ??= nowMs(replicas) - batching.dueAtMs;
   rank(raft, batching, batching.byMatch, matchOf);
+  if (batching.calling.has(next.to)) return false;
   const bytesMax = Math.min(batchBytesMax, replicas.settings.appendBytesMax);
   const held = batching.appends.get(next.to);
   let message = next;
@@ -99,7 +119,7 @@ export function tryBatch(replicas: Replicas, partition: Partition, next: AppendE
     if (held.message.entries.length > 0) message = joined(held.message, next);
     bytes += held.bytes;
   } else if (held !== undefined) sendMessage(replicas, partition, held.message);
-  const { prevLogIndex, entries, leaderCommit } = message;
+  const { entries, leaderCommit } = message;
   const isDue = next.entries.length > 0 && next.prevLogIndex < batching.dueIndex;
   const isWaiting = progress.state !== 'replicate' || progress.isPaused;
   if (!isDue && !isWaiting && bytes < bytesMax) {
@@ -107,9 +127,11 @@ export function tryBatch(replicas: Replicas, partition: Partition, next: AppendE
       batching.appends.set(next.to, { message, bytes });
       return true;
     }
-    // Only if the commit of these entries is still to come, since its notice makes up for this.
-    if (prevLogIndex + entries.length > leaderCommit && leaderCommit > batching.dueCommitIndex)
-      message = { ...message, leaderCommit: batching.dueCommitIndex };
+    if (leaderCommit > batching.dueCommitIndex) {
+      sendMessage(replicas, partition, { ...message, leaderCommit: batching.dueCommitIndex });
+      batching.appends.set(next.to, { message: noticeAfter(message), bytes: 0 });
+      return true;
+    }
   }
   batching.appends.delete(next.to);
   sendMessage(replicas, partition, message);
@@ -171,7 +193,10 @@ function checkHolders(replicas: Replicas): void {
     const { log, reads } = partition.raft;
     const batching = partition.batching as Batching;
     if (nowMs(replicas) - batching.appendedAtMs > gapMsMax) endBatching(replicas, partition);
-    else if (log.commitIndex < batching.checkedIndex) sendAppends(replicas, partition, batching);
+    else if (log.commitIndex < batching.checkedIndex) {
+      sendAppends(replicas, partition, batching);
+      distrustCallingFollowers(batching);
+    }
     const oldest = reads.rounds[0];
     if (oldest === undefined) batching.heartbeats.clear();
     else if (oldest.round <= batching.checkedRound) sendHeartbeats(replicas, partition, batching);
@@ -203,6 +228,12 @@ function follows(next: AppendEntries, { term, prevLogIndex, entries }: AppendEnt
   return next.term === term && next.prevLogIndex === prevLogIndex + entries.length;
 }
 
+/** The commit notice of an append that has entries. */
+function noticeAfter(message: AppendEntries): AppendEntries {
+  const { index, term } = message.entries.at(-1) as Entry;
+  return { ...message, prevLogIndex: index, prevLogTerm: term, entries: [] };
+}
+
 function joined(held: AppendEntries, { entries, leaderCommit }: AppendEntries): AppendEntries {
   return { ...held, entries: held.entries.concat(entries), leaderCommit };
 }
@@ -212,13 +243,14 @@ function rank(
   raft: RaftState,
   batching: Batching,
   order: ReplicaId[],
-  scoreOf: (raft: RaftState, id: ReplicaId) => number,
+  scoreOf: (raft: RaftState, id: ReplicaId, batching: Batching) => number,
 ): void {
   if (batching.confState !== raft.confState) noteMembers(raft, batching);
   for (let end = 1; end < order.length; end++) {
     const id = order[end] as ReplicaId;
+    const score = scoreOf(raft, id, batching);
     let at = end;
-    for (; at > 0 && scoreOf(raft, order[at - 1] as ReplicaId) < scoreOf(raft, id); at--)
+    for (; at > 0 && scoreOf(raft, order[at - 1] as ReplicaId, batching) < score; at--)
       order[at] = order[at - 1] as ReplicaId;
     order[at] = id;
   }
@@ -233,9 +265,12 @@ function noteMembers({ id, confState }: RaftState, batching: Batching): void {
   for (const order of [batching.byMatch, batching.byRound]) order.splice(0, Infinity, ...others);
 }
 
-function matchOf(raft: RaftState, id: ReplicaId): number {
+/** A calling follower gets every entry anyway, so it comes first unless it is late. */
+function matchOf(raft: RaftState, id: ReplicaId, { calling }: Batching): number {
   const progress = raft.progress.get(id);
-  return progress?.state === 'replicate' ? progress.matchIndex : 0;
+  if (progress?.state !== 'replicate') return 0;
+  const isPrompt = (calling.get(id)?.lateCount ?? Infinity) <= lateBatchesMax;
+  return isPrompt && !progress.isPaused ? Infinity : progress.matchIndex;
 }
 
 function roundOf(raft: RaftState, id: ReplicaId): number {

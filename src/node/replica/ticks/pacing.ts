@@ -3,12 +3,21 @@
 // node with many partitions awake sends fewer heartbeats. To Raft these messages are late or lost,
 // so safety does not depend on anything here.
 
-import type { AppendEntries, Heartbeat, PeerMessage } from '../../../raft/types.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { AppendEntries, Heartbeat, PeerMessage, ReplicaId } from '../../../raft/types.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { newPace, type Pace } from '../state/ticks/pacing.ts';
 import { scheduleTurn, sendMessage } from '../turns.ts';
-import { endBatching, noteAwaited, noteBusyAppend, tryBatch, tryHoldRound } from './batching.ts';
+import {
+  endBatching,
+  noteAwaitedBy,
+  noteAwaitedByAll,
+  noteBusyAppend,
+  noteRoundConfirmed,
+  tryBatch,
+  tryHoldRound,
+} from './batching.ts';
 import { timeAppend } from './distance.ts';
 
 /**
@@ -28,7 +37,7 @@ const sparseHeartbeats = 5;
 
 /**
  * Notes that the leader has appended proposals.
- * @param isAwaited whether another node waits for one of the proposals
+ * @param isAwaited whether all nodes may wait for one of the proposals
  */
 export function noteAppended(
   replicas: Replicas,
@@ -45,7 +54,7 @@ export function noteAppended(
   pace.appendedAtTick = replicas.node.tickCount;
   if (isAwaited) {
     pace.awaitedIndex = partition.raft.log.lastIndex;
-    noteAwaited(replicas, partition);
+    noteAwaitedByAll(replicas, partition);
   } else if (pace.streak < streakMin) endBatching(replicas, partition);
   else {
     noteBusyAppend(replicas, partition);
@@ -54,22 +63,38 @@ export function noteAppended(
   }
 }
 
+/** Notes that the log ends with a proposal whose caller waits on `peer`. */
+export function noteForwarded(replicas: Replicas, partition: Partition, peer: NodeId): void {
+  partition.pace ??= newPace();
+  partition.pace.awaitedIndex = partition.raft.log.lastIndex;
+  const id = replicas.peers.replicaIds.get(peer);
+  if (id !== undefined) noteAwaitedBy(replicas, partition, id);
+}
+
 /** Sends a message of a core now, later, or not at all. */
 export function sendPaced(replicas: Replicas, partition: Partition, message: PeerMessage): void {
   if (message.type === 'appendEntries') {
+    const { pace } = partition;
+    if (pace?.held.length === 0) pace.heldAtTick = replicas.node.tickCount;
+    else if (pace !== undefined) dropSuperseded(pace, message);
     if (tryBatch(replicas, partition, message) || tryHold(replicas, partition, message)) return;
   } else if (message.type === 'heartbeat') {
     if (isSpared(replicas, partition, message)) return;
     if (message.readRound !== undefined && tryHoldRound(replicas, partition, message)) return;
-  } else sendHeldNotices(replicas, partition);
+  } else if (message.type === 'readIndexResponse') {
+    const { reads } = partition.raft;
+    if (reads.leaseFromTick === reads.leaderTicks) noteRoundConfirmed(replicas, partition);
+    noteReader(replicas, partition, message.to);
+  } else if (message.type !== 'heartbeatResponse' && message.type !== 'readIndex') {
+    endBatching(replicas, partition);
+    sendNotices(replicas, partition);
+  }
   sendMessage(replicas, partition, message);
 }
 
 function tryHold(replicas: Replicas, partition: Partition, message: AppendEntries): boolean {
   const { pace, raft } = partition;
   if (pace === undefined) return false;
-  if (pace.held.length === 0) pace.heldAtTick = replicas.node.tickCount;
-  dropSuperseded(pace, message);
   if (message.entries.length > 0 || pace.streak < streakMin || replicas.node.state !== 'running')
     return false;
   if (raft.log.appliedIndex < pace.awaitedIndex || !isFollowing(partition, message)) return false;
@@ -126,9 +151,9 @@ function isFollowing({ raft }: Partition, { to }: PeerMessage): boolean {
   return raft.progress.get(to)?.state === 'replicate';
 }
 
-/** Sends the held appends and notices of a partition, for example because a follower reads. */
-export function sendHeldNotices(replicas: Replicas, partition: Partition): void {
-  noteAwaited(replicas, partition);
+/** Notes that a follower is told a read index, and sends it the entries and notices for that. */
+export function noteReader(replicas: Replicas, partition: Partition, id: ReplicaId): void {
+  noteAwaitedBy(replicas, partition, id);
   sendNotices(replicas, partition);
 }
 

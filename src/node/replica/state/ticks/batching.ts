@@ -13,13 +13,15 @@ import type {
 export interface Batching {
   /** The members that the next three fields were made for. */
   confState: ConfState | undefined;
-  /** The other voters; first those that have stored most, or have confirmed the latest round. */
+  /** The other voters, in the order in which they are asked to store, or to confirm a round. */
   readonly byMatch: ReplicaId[];
   readonly byRound: ReplicaId[];
   /** How many of them a quorum needs. */
   neededCount: number;
-  /** When a follower last had a caller that waited for the log. */
-  awaitedAtTick: number;
+  /** The followers on which callers have lately waited for the log. */
+  readonly calling: Map<ReplicaId, CallingFollower>;
+  /** Nothing is held until this entry is applied, because all nodes may wait for it. */
+  awaitedIndex: LogIndex;
   /** The last append, and how many have followed each other closely. */
   appendedAtMs: number;
   closeCount: number;
@@ -28,6 +30,8 @@ export interface Batching {
   /** The end of the last batch: entries up to this index are never held. */
   dueIndex: LogIndex;
   dueAtMs: number;
+  /** How long that batch took to commit; undefined until it has. */
+  dueTookMs: number | undefined;
   /** The commit index at that time, which followers keep until the next batch. */
   dueCommitIndex: LogIndex;
   /** Appends since then. */
@@ -38,6 +42,14 @@ export interface Batching {
   /** The end of the log and the latest read round at the last check. */
   checkedIndex: LogIndex;
   checkedRound: number;
+}
+
+export interface CallingFollower {
+  calledAtTick: number;
+  /** The batches since the last one that it has acknowledged in time. */
+  lateCount: number;
+  /** Whether its acknowledgement of the last batch is still to come. */
+  isTimed: boolean;
 }
 
 export interface HeldAppend {
@@ -52,12 +64,14 @@ export function newBatching(): Batching {
     byMatch: [],
     byRound: [],
     neededCount: 0,
-    awaitedAtTick: Number.NEGATIVE_INFINITY,
+    calling: new Map(),
+    awaitedIndex: 0,
     appendedAtMs: Number.NEGATIVE_INFINITY,
     closeCount: 0,
     isOn: false,
     dueIndex: 0,
     dueAtMs: 0,
+    dueTookMs: undefined,
     dueCommitIndex: 0,
     appendCount: 0,
     appends: new Map(),

@@ -1,0 +1,23 @@
+// A follower does not answer the notice that commits all it has acknowledged: it would only repeat
+// itself. To Raft that answer is lost. A leader that needs it asks again after its next heartbeat,
+// and that append is answered, because its commit index is no news.
+
+import type { StorageAppend } from '../../../raft/ready.ts';
+import type { Partition } from '../state/partition.ts';
+
+/** The storage request of a `Ready`, without a response that would tell the leader nothing. */
+export function withoutRepetition(partition: Partition, request: StorageAppend): StorageAppend {
+  const { responses, hardState, mustSync } = request;
+  const former = partition.acknowledged;
+  let repeatedAt: number | undefined;
+  for (let at = 0; at < responses.length; at++) {
+    const response = responses[at];
+    if (response?.type !== 'appendEntriesResponse' || response.rejected) continue;
+    partition.acknowledged = response;
+    if (response.term === former?.term && response.index === former.index) repeatedAt = at;
+  }
+  // A hard state that needs no sync has a new commit index.
+  if (repeatedAt === undefined || mustSync || hardState?.commitIndex !== former?.index)
+    return request;
+  return { ...request, responses: responses.toSpliced(repeatedAt, 1) };
+}
