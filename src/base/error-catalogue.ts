@@ -26,27 +26,29 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   INVALID_OPTION: final,
   /** Correct the argument that `details.argument` names. */
   INVALID_ARGUMENT: final,
-  /** Split the data, or raise the limit. */
+  /** The write is larger than the limit. Split the data, or raise the limit. */
   ENTRY_TOO_LARGE: final,
-  /** Choose an entry type that does not begin with "_". */
+  /** Entry types that begin with "_" belong to the library. Choose another type. */
   RESERVED_TYPE: final,
-  /** See `status().partitions`. */
+  /** No partition has this id. See `status().partitions`. */
   UNKNOWN_PARTITION: final,
   /** No member has this id. See `status().roster`. */
   UNKNOWN_NODE: final,
-  /** The call was not to be forwarded. Ask `details.leader`. */
+  /**
+   * This node does not lead the partition, and the call forbade forwarding. Ask `details.leader`.
+   */
   NOT_LEADER: passing,
   /** No leader is known, or the cluster has not formed yet. Try again. */
   NO_LEADER: passing,
   /** Too many calls are waiting. Try again after a pause. */
   QUEUE_FULL: passing,
-  /** Release a hold of the partition's log. `status()` lists them. */
+  /** The partition's log has too many holds from `retain`. Release one; `status()` lists them. */
   TOO_MANY_HOLDS: passing,
   /** Leadership is moving. Try again. */
   PROPOSAL_DROPPED: passing,
   /** Another leader replaced the entry. Try again. */
   PROPOSAL_LOST: passing,
-  /** No quorum answered in time. Repeat only a write that may take effect twice. */
+  /** No quorum answered in time. Repeat the write only if it can safely take effect twice. */
   PROPOSAL_TIMEOUT: passingInDoubt,
   /** The connection or the leader was lost after the write was handed over. */
   OUTCOME_UNKNOWN: passingInDoubt,
@@ -60,7 +62,10 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
    * drop it. Otherwise use a new key or a higher sequence.
    */
   IDEMPOTENCY_KEY_REUSED: final,
-  /** Wait until sessions expire, use fewer keys with sequences, or raise `sessionsMax`. */
+  /**
+   * The partition cannot remember another idempotency key. Wait until keys expire, reuse fewer keys
+   * with rising sequences, or raise `sessionsMax`.
+   */
   TOO_MANY_SESSIONS: passing,
   /**
    * The write was applied once, but this node lacks its result, which may have been a refusal. Read
@@ -71,7 +76,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   TICKET_DECIDED: final,
   /** The ticket is not open, and no decision is remembered. Read the state. */
   UNKNOWN_TICKET: finalInDoubt,
-  /** Commit or roll back some of the partition's tickets. */
+  /** The partition has too many open tickets. Commit or roll back some of them. */
   TOO_MANY_TICKETS: passing,
   /** A member may run a release without this feature. Upgrade, start or remove `details.peer`. */
   UPGRADE_NEEDED: passing,
@@ -112,7 +117,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   PEER_UNAVAILABLE: passingInDoubt,
   /** This node has no replica. Ask one of `details.members`. */
   NO_REPLICA: passing,
-  /** The node is closing or closed. */
+  /** The node is closing or closed. Call another node, or open this one again. */
   NODE_CLOSED: finalInDoubt,
   /**
    * The replica stopped to protect its data, and an operator must act. `details.evidence` names any
@@ -166,8 +171,8 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   /** Another node answered at the endpoint. Check the member list. */
   WRONG_NODE: final,
   /**
-   * The other side showed no certificate of the expected node. Give each node one with its id as
-   * DNS name, or pin its key.
+   * The other side showed no certificate of the expected node. Give each node a certificate with
+   * its id as DNS name, or pin its key.
    */
   WRONG_CERTIFICATE: final,
   /** The peer supports no common protocol version. Upgrade the older node. */
@@ -226,7 +231,9 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   MISSING_DEPENDENCY: final,
   /** A peer sent an invalid message, and the connection was closed. */
   MALFORMED_MESSAGE: final,
-  /** An entry is no command of this state machine. Another program or a newer version wrote it. */
+  /**
+   * An entry is not a command of this state machine. Another program or a newer version wrote it.
+   */
   MALFORMED_COMMAND: final,
   /**
    * The snapshot is damaged, or of another state machine. If it is damaged, readmit the node with
@@ -251,13 +258,14 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   REPAIR_REFUSED: final,
   /**
    * The command threw, or its result cannot be encoded; `cause` has what was thrown. `details.bug`
-   * marks a mistake in the program, unless a majority of replicas is found not to share it. What
-   * the command had changed stays in memory, and is undone in SQLite.
+   * marks a mistake in the program, unless a majority of replicas turns out to have had another
+   * outcome. In a state in memory, the changes that the command had made stay; in SQLite they are
+   * undone.
    */
   COMMAND_FAILED: finalInDoubt,
   /**
-   * The command stopped the replicas, and an operator skipped it. The others of its batch took
-   * effect. Do not send it again unchanged.
+   * The command stopped the replicas, and an operator skipped it. The other commands of its batch
+   * took effect. Do not send it again unchanged.
    */
   COMMAND_SKIPPED: final,
   /**
@@ -267,17 +275,18 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   COMMAND_REFUSED: final,
   /**
    * The partition's version of the service does not take this call. If the switch is blocked,
-   * `details.reason` says by what, such as `olderCode` or `down`. Try again when the deployment has
-   * reached all nodes; see `kommander upgrade status`.
+   * `details.reason` names the obstacle, such as `olderCode` or `down`. Try again when the
+   * deployment has reached all nodes; see `kommander upgrade status`.
    */
   MACHINE_VERSION: passing,
   /**
-   * The next records are `dropped`, the cursor is `foreign` (of another machine or cluster) or
-   * `lost` in a restore or recovery, or the consumer is `removed`. Forget the cursor or remove the
-   * consumer, and subscribe with `from`.
+   * The subscription cannot continue. `details.reason` says why: `dropped` (the next records are no
+   * longer kept), `foreign` (the cursor is of another machine or cluster), `lost` (its position was
+   * lost in a restore or recovery) or `removed` (the consumer was removed). Forget the cursor or
+   * remove the consumer, and subscribe with `from`.
    */
   CURSOR_GONE: final,
-  /** Remove one of the service's consumers or holds with `removeConsumer`. */
+  /** The service has too many consumers and holds. Remove one with `removeConsumer`. */
   TOO_MANY_CONSUMERS: final,
   /** The lease of a lock, a job or keys has ended. Stop the work that it protected. */
   LEASE_LOST: final,
@@ -287,18 +296,19 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
    */
   WORKFLOW_FAILED: final,
   /**
-   * The lock was not free, the queue had no item, or a workflow's step, signal or result has not
-   * come, within `timeoutMs`. Try again, or wait longer.
+   * `timeoutMs` has passed without what the call waited for: a free lock, a job, or a workflow's
+   * step, signal or result. Try again, or wait longer.
    */
   WAIT_TIMEOUT: passing,
   /**
    * The partition's recipes are at a limit, or its journal is full for a consumer with `whenFull:
-   * "refuse"`. Free some, use another partition, or let the consumer catch up.
+   * "refuse"`. Remove jobs or other data of the recipes, use another partition, or let the consumer
+   * catch up.
    */
   STATE_FULL: passing,
   /**
-   * The state machine takes no such calls from clients. Add `details.method` to it, or call the
-   * application itself.
+   * The state machine takes no such calls from clients. Give it the method that `details.method`
+   * names, or call the application itself.
    */
   NOT_OFFERED: final,
   /**
@@ -312,15 +322,18 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
    */
   CONDITION_FAILED: final,
   /**
-   * A transaction's keys are in different partitions. Routing by prefix keeps keys together that
-   * are equal up to their last `/`.
+   * A transaction's keys are in different partitions. With routing by prefix, keys that are equal
+   * up to their last `/` share a partition.
    */
   CROSS_PARTITION: final,
-  /** A transaction reads more than 1 MiB. Read the keys before it, and compare their indexes. */
+  /**
+   * A transaction reads more than 1 MiB. Read the keys beforehand, and let the transaction compare
+   * their indexes.
+   */
   READS_TOO_LARGE: final,
   /**
-   * A line is not a key with its value, or not a row that its table takes. Correct it, and import
-   * the file again.
+   * A line of an import is not a valid key with its value, or not a valid row of the table. Correct
+   * it, and import the file again.
    */
   INVALID_LINE: final,
   /** The key does not exist. */
@@ -336,7 +349,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   ROUTE_NOT_FOUND: final,
   /** Use a method from the header `allow`. */
   METHOD_NOT_ALLOWED: final,
-  /** Send a smaller body. */
+  /** The body of the request is larger than the limit. Send a smaller one. */
   BODY_TOO_LARGE: final,
   /** The server is restoring its data, or waits to join. Try again, or ask another node. */
   SERVER_STARTING: passing,

@@ -40,7 +40,7 @@ export interface ClientOptions {
    */
   readonly batch?: boolean | undefined;
   /**
-   * What `holder` of a lock tells about this client, such as its host and process: 1 to 256
+   * The name that `holder` of a lock shows for this client, such as its host and process: 1 to 256
    * characters. Default: a random name.
    */
   readonly owner?: string | undefined;

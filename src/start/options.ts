@@ -30,7 +30,10 @@ export interface ServingOptions {
    * whose state is larger, and merges small ones. The same on every node. Range: 64 KiB to 1 TiB.
    */
   readonly splitBytes?: number | undefined;
-  /** Likewise for a partition that has more commands in a second. Range: 10 to 10,000,000. */
+  /**
+   * Splits a partition of a keyed service that gets more commands in a second than this. Range: 10
+   * to 10,000,000.
+   */
   readonly splitWritesPerSecond?: number | undefined;
   /**
    * Automatic merges leave each service this many partitions. Range: 1 to 65,535. Default:

@@ -58,7 +58,7 @@ export const healthRows: readonly HealthRow[] = [
   }),
   rowOf('schedule.delay', Math.max, {
     unit: 's',
-    description: 'The longest time for which a run has been due.',
+    description: 'The longest time for which a schedule has been due.',
     labels: [],
   }),
   rowOf('lock.leases', sum, {

@@ -73,7 +73,7 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     kind: 'counter',
     unit: '{call}',
     description:
-      'Calls of replicate on this node that have ended, including failed ones. A batch, or a write with all its attempts, is one.',
+      'Calls of replicate on this node that have ended, including failed ones. A batch counts once, and so does a write with all its attempts.',
     measure: ({ api }) => api.meters.writes.count,
   },
   {
@@ -95,7 +95,7 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     name: 'kommander.write.duration',
     kind: 'histogram',
     unit: 's',
-    description: 'Time from the call of a successful write to its result. Under load, of a sample.',
+    description: 'Time from the call of a successful write to its result. Sampled under load.',
     duration: 'write',
   },
   {
@@ -117,7 +117,7 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     name: 'kommander.read.duration',
     kind: 'histogram',
     unit: 's',
-    description: 'Time until the replica was current enough for a read. Under load, of a sample.',
+    description: 'Time until the replica was current enough for a read. Sampled under load.',
     duration: 'read',
   },
   {
@@ -339,7 +339,7 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     kind: 'counter',
     unit: '{call}',
     description:
-      'Commands and queries that were called on this node, by outcome: succeeded, refused, bug or failed. Beyond 128 names, a machine has the name _OTHER.',
+      'Commands and queries that were called on this node, by outcome: succeeded, refused, bug or failed. If a machine has more than 128 names, the rest share the name _OTHER.',
     labels: ['machine', 'name', 'outcome'],
     measure: ({ api }) => callSeries(api),
   },
@@ -347,7 +347,8 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     name: 'kommander.service.call.duration',
     kind: 'histogram',
     unit: 's',
-    description: 'Time from such a call to its result or refusal. Under load, of a sample.',
+    description:
+      'Time from the call of a command or query to its result or refusal. Sampled under load.',
     labels: ['machine', 'name'],
     duration: 'call',
   },
@@ -355,7 +356,7 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     name: 'kommander.service.version',
     kind: 'gauge',
     unit: '{version}',
-    description: 'The earliest version among the replicas on this node.',
+    description: 'The earliest version of a service among its replicas on this node.',
     labels: ['machine'],
     measure: ({ api }) => serviceSeries(api, 'min', (it) => it.version),
   },
@@ -363,7 +364,7 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     name: 'kommander.service.size',
     kind: 'gauge',
     unit: 'By',
-    description: 'Size of those replicas, in memory or in SQLite.',
+    description: 'Size of the replicas of a service on this node, in memory or in SQLite.',
     labels: ['machine'],
     measure: ({ api }) => serviceSeries(api, 'sum', (it) => it.stateBytes ?? 0),
   },
@@ -371,7 +372,7 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     name: 'kommander.service.timers',
     kind: 'gauge',
     unit: '{timer}',
-    description: 'Timers that are set in those replicas.',
+    description: 'Timers that are set in the replicas of a service on this node.',
     labels: ['machine'],
     measure: ({ api }) => serviceSeries(api, 'sum', (it) => it.timerCount),
   },
@@ -379,7 +380,8 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     name: 'kommander.service.timer.delay',
     kind: 'gauge',
     unit: 's',
-    description: 'For how long the first of them has been due.',
+    description:
+      'How long the earliest timer of a service has been due, in the replicas on this node.',
     labels: ['machine'],
     measure: ({ api, report: { wallMs } }) =>
       serviceSeries(api, 'max', ({ dueMs = wallMs }) => Math.max(0, wallMs - dueMs) / 1_000),
@@ -388,7 +390,8 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     name: 'kommander.service.failed_timers',
     kind: 'gauge',
     unit: '{timer}',
-    description: "Timers whose commands have thrown in those replicas since the node's start.",
+    description:
+      "Timers whose commands have thrown since the node's start, in the replicas on this node.",
     labels: ['machine'],
     measure: ({ api }) => serviceSeries(api, 'sum', (it) => it.failedTimer?.count ?? 0),
   },
@@ -449,7 +452,8 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     name: 'kommander.certificate.http_expiry_timestamp',
     kind: 'gauge',
     unit: 's',
-    description: 'The same for the certificate of the HTTP port.',
+    description:
+      'Unix time at which the certificate of the HTTP port, an intermediate or their authority expires. Absent without TLS.',
     measure({ api }) {
       const { end } = api.certificates.http ?? {};
       return end && end.endsAtMs / 1_000;

@@ -34,8 +34,8 @@ export interface NodeOptions {
   readonly members?: Readonly<Record<NodeId, Endpoint>> | readonly NodeId[];
   /**
    * Instead of `members`: an empty node [joins](docs/operate/members.md) the cluster at these
-   * endpoints, or with `true` by `discovery` alone. Later starts use them only to find members that
-   * have moved.
+   * endpoints, or with `true` by `discovery` alone. Later starts use the endpoints only to find
+   * members that have moved.
    */
   readonly join?: readonly Endpoint[] | true;
   /** A joining node's role in every partition. Default: `'voter'`. */
@@ -79,7 +79,10 @@ export interface NodeOptions {
    * partition.
    */
   readonly host?: string;
-  /** What the placement of a partition may ask of this node. */
+  /**
+   * The labels of this node. The placement of a partition may require its nodes to have certain
+   * labels.
+   */
   readonly labels?: readonly string[];
   /** The log store; a new one for each `openNode`. */
   readonly wal: Wal;
@@ -98,8 +101,8 @@ export interface NodeOptions {
    */
   readonly machines?: Readonly<Record<string, MachineFactory>>;
   /**
-   * Each of the `machines` gets its partitions only at its first call. Until then the cluster keeps
-   * its way back. Default: `false`.
+   * Each of the `machines` gets its partitions only at its first call. Until then, the cluster can
+   * still be downgraded to a release without named machines. Default: `false`.
    */
   readonly machinesOnDemand?: boolean;
   /**
@@ -116,13 +119,15 @@ export interface NodeOptions {
   /** [Event](docs/reference/api.md#events) listeners that are active from the start. */
   readonly listeners?: NodeListeners;
   /**
-   * Keeps the 16 newest [crash reports](docs/reference/api.md#crash-reports), and names the entry
-   * in which a node [hangs](docs/operate/troubleshooting.md#skip-an-entry).
+   * The directory for the 16 newest [crash reports](docs/reference/api.md#crash-reports), and for
+   * the file that names the entry in which a node
+   * [hangs](docs/operate/troubleshooting.md#skip-an-entry).
    */
   readonly evidenceDirectory?: string;
   /**
-   * Keeps the [states in SQLite](docs/build/large-state.md), which belong to this node's log. With
-   * a log in memory and no directory, they are temporary.
+   * The directory for the [states in SQLite](docs/build/large-state.md), which belong to this
+   * node's log. If the log is in memory and this option is missing, they go to a temporary
+   * directory.
    */
   readonly stateDirectory?: string;
 
@@ -131,13 +136,13 @@ export interface NodeOptions {
   /** Ticks between heartbeats. Range: 1 to 1,000. Default: 1. */
   readonly heartbeatTicks?: number;
   /**
-   * Ticks without a leader before an election, and at random up to twice as many. Range: 3 to
-   * 10,000, and at least 3 × `heartbeatTicks`. Default: 20.
+   * Ticks without a leader before an election. Each wait is random, between this number and twice
+   * as many. Range: 3 to 10,000, and at least 3 × `heartbeatTicks`. Default: 20.
    */
   readonly electionTicks?: number;
   /**
-   * How soon this node campaigns. Each step below 3 waits one `electionTicks` longer; with 0 the
-   * node leads only after a transfer. Range: 0 to 3. Default: 3.
+   * How soon this node campaigns. With 2 it waits one `electionTicks` longer than with 3, and with
+   * 1 two longer. With 0 the node leads only after a transfer. Range: 0 to 3. Default: 3.
    */
   readonly electionPriority?: number;
   /**
@@ -163,8 +168,9 @@ export interface NodeOptions {
    */
   readonly uncommittedBytesMax?: number;
   /**
-   * Entries of unfinished writes in one partition; also waiting reads, and calls that wait for a
-   * leader. Beyond it: `QUEUE_FULL`. Range: 1 to 10,000,000. Default: 65,536.
+   * Entries of unfinished writes in one partition. The same limit applies to waiting reads, and to
+   * calls that wait for a leader. Further calls fail with `QUEUE_FULL`. Range: 1 to 10,000,000.
+   * Default: 65,536.
    */
   readonly queuedEntriesMax?: number;
   /**
@@ -212,27 +218,30 @@ export interface NodeOptions {
   /** For all snapshots that this node sends. Range: 64 KiB to 1 TiB. Default: 64 MiB. */
   readonly snapshotBytesPerSecond?: number;
   /**
-   * Whether this node, as a leader, sends snapshots itself or asks a member with the same bytes.
-   * Default: `'leader'`.
+   * Whether this node, as a leader, sends snapshots itself or asks a member that has the same
+   * snapshot to send it. Default: `'leader'`.
    */
   readonly snapshotsFrom?: 'leader' | 'followers';
   /**
    * Bytes of log since the last checkpoint after which the leader [creates
-   * one](docs/low-level/machines-of-bytes.md#how-long-the-log-gets), if its last snapshot is not
-   * larger; 0 means no limit in bytes. Range: 0 to 1 TiB. Default: 64 MiB.
+   * one](docs/low-level/machines-of-bytes.md#how-long-the-log-gets), provided that this part of the
+   * log is at least as large as the last snapshot; 0 means no limit in bytes. Range: 0 to 1 TiB.
+   * Default: 64 MiB.
    */
   readonly checkpointBytes?: number;
   /** As `checkpointBytes`, in entries. Range: 0 to 1,000,000,000. Default: 250,000. */
   readonly checkpointEntries?: number;
   /**
-   * Whether a partition without a state machine keeps the log that its slowest member lacks, or is
-   * compacted at each checkpoint, so that such a member loses entries. Default: `'slowest'`.
+   * How a partition without a state machine is compacted. `slowest` keeps the entries that any
+   * member still lacks. `checkpoint` compacts at each checkpoint, so a member that is far behind
+   * misses entries. Default: `'slowest'`.
    */
   readonly logOnlyCompaction?: 'slowest' | 'checkpoint';
   /**
    * Refuses to add data, or to restore a state, when
-   * [memory](docs/operate/disks-and-memory.md#memory) is nearly full. Unless `true` is given, it
-   * tolerates a steady level that writes have not caused. Default: `true`.
+   * [memory](docs/operate/disks-and-memory.md#memory) is nearly full. If the option is left out,
+   * the guard tolerates a high but steady use of memory that writes have not caused; an explicit
+   * `true` does not. Default: `true`.
    */
   readonly memoryGuard?: boolean;
   /**
@@ -262,7 +271,8 @@ export interface NodeOptions {
   readonly compareReplicas?: boolean;
   /**
    * Whether a [replica in doubt](docs/operate/troubleshooting.md#a-replica-is-in-doubt) on this
-   * node takes the state of a majority that has what callers were given. Default: `true`.
+   * node is rebuilt automatically, from a majority of replicas whose results agree with what
+   * callers were told. Default: `true`.
    */
   readonly rebuildReplicas?: boolean;
 }
