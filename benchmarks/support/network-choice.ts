@@ -8,8 +8,9 @@ import type { NetworkTransport } from '../../src/transport/network-transport.ts'
 import { restTransport } from '../../src/transport/rest.ts';
 import type { SecurityOptions } from '../../src/transport/security/security-options.ts';
 import type { NetworkTransportOptions } from '../../src/transport/shared/transport-options.ts';
+import { socketTransport } from '../../src/transport/socket.ts';
 
-export const transportKinds = ['grpc', 'rest'] as const;
+export const transportKinds = ['socket', 'grpc', 'rest'] as const;
 export type TransportKind = (typeof transportKinds)[number];
 
 export const securityKinds = ['none', 'tls', 'mtls', 'shared-secret', 'shared-secret+tls'] as const;
@@ -29,7 +30,7 @@ export function transportOf(
   options: Omit<NetworkTransportOptions, 'security'> = {},
 ): NetworkTransport {
   const all = { ...options, ...(security && { security }) };
-  return transport === 'rest' ? restTransport(all) : grpcTransport(all);
+  return { socket: socketTransport, grpc: grpcTransport, rest: restTransport }[transport](all);
 }
 
 /**

@@ -97,8 +97,8 @@ async function transportOf(options: StartOptions, listen: Endpoint): Promise<Tra
       `is missing, and other computers can reach ${listen}: give every node the same secret (openssl rand -base64 32), or set the option security to use TLS`,
     );
   }
-  const { grpcTransport } = await import('../transport/grpc.ts');
-  return grpcTransport({ ...(security && { security }), ...(authenticate && { authenticate }) });
+  const { socketTransport } = await import('../transport/socket.ts');
+  return socketTransport({ ...(security && { security }), ...(authenticate && { authenticate }) });
 }
 
 /** Writes warnings and errors, one per line, and the reason why a join keeps `openNode` waiting. */

@@ -1,5 +1,5 @@
-// The default transport: standard gRPC on the wire. The stream of frames uses node:http2 directly,
-// for speed.
+// A transport that keeps to standard gRPC on the wire. The stream of frames uses node:http2
+// directly, for speed.
 
 import { portable } from '../ports/portable.ts';
 import { connectGrpc } from './grpc/grpc-connection.ts';
@@ -11,11 +11,12 @@ export type { TransportStats } from './shared/network-node.ts';
 export type { NetworkTransportOptions } from './shared/transport-options.ts';
 
 /**
- * Makes a transport that sends over gRPC, and receives over gRPC and REST.
+ * Makes a transport that sends over gRPC, and receives over gRPC and REST. It takes no plain
+ * sockets, so its peers send to it over gRPC too.
  *
  * @throws INVALID_OPTION an option is unknown or out of range
  */
 export function grpcTransport(options: NetworkTransportOptions = {}): NetworkTransport {
-  const transport = networkTransport(checkedOptions(options), connectGrpc);
+  const transport = networkTransport(checkedOptions(options), { connector: () => connectGrpc });
   return portable(transport, { module: import.meta.url, factory: 'grpcTransport', options });
 }

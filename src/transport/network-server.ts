@@ -1,8 +1,9 @@
 // The listening side of a node: hands each request to the part that answers it. Frames of peers
-// come over gRPC (grpc/grpc-stream.ts) or REST (rest/rest-handler.ts), direct requests of other
-// nodes go to direct/request-handler.ts; every other path is a call of a client, which
-// calls/caller-gate.ts admits.
+// come over a plain socket (socket/socket-stream.ts), gRPC (grpc/grpc-stream.ts) or REST
+// (rest/rest-handler.ts), direct requests of other nodes go to direct/request-handler.ts; every
+// other path is a call of a client, which calls/caller-gate.ts admits.
 
+import { randomUUID } from 'node:crypto';
 import {
   Http2ServerRequest,
   Http2ServerResponse,
@@ -25,12 +26,20 @@ import { type Listener, openListener } from './inbound/listener.ts';
 import { PeerGate } from './inbound/peer-gate.ts';
 import { isPeerRoute, RestHandler } from './rest/rest-handler.ts';
 import type { NetworkNode } from './shared/network-node.ts';
+import type { SocketRequest } from './socket/socket-stream.ts';
 
 /** Codes with which Node.js ends a session that violates HTTP/2, once or too often. */
 const brokenRuleCodes: ReadonlySet<string> = new Set([
   'ERR_HTTP2_ERROR',
   'ERR_HTTP2_TOO_MANY_INVALID_FRAMES',
 ]);
+
+export interface NetworkServerOptions {
+  /** Called when the handshake of a peer was accepted. */
+  readonly onHandshake: (peer: NodeId) => void;
+  /** Without it, Node.js closes the connection of a request for a plain socket. */
+  readonly takeSocket: ((gate: PeerGate, request: SocketRequest) => void) | undefined;
+}
 
 /** Listens for peers and clients. */
 export class NetworkServer {
@@ -40,15 +49,19 @@ export class NetworkServer {
   readonly #admit: Admit;
   readonly #calls: LoadedCalls;
 
-  /** @param onHandshake called when the handshake of a peer was accepted */
-  constructor(node: NetworkNode, onHandshake: (peer: NodeId) => void) {
+  constructor(node: NetworkNode, { onHandshake, takeSocket }: NetworkServerOptions) {
     this.#node = node;
     const listener = openListener(node);
     this.#listener = listener;
     this.#gate = new PeerGate(node, {
       onHandshake,
-      keep: (session) => listener.keep(session),
+      keep: (link) => listener.keep(link),
+      socketOffer: takeSocket && randomUUID(),
     });
+    if (takeSocket !== undefined)
+      listener.http1.on('connect', ({ headers, socket }, _socket, head) =>
+        takeSocket(this.#gate, { headers, socket, head }),
+      );
     this.#admit = callerGate(node);
     this.#calls = loadedCalls(node.context, { admit: this.#admit });
   }

@@ -1,8 +1,7 @@
-// What the gRPC and the REST transport share: the peers with their lanes, and one port for
-// everything that peers and clients send. A node opens one connection per lane to each peer, since
-// TCP and HTTP/2 deliver in order: heartbeats would wait behind bulk data. The connection for
-// snapshots is opened when the first one is sent. Nodes receive on the connections that their peers
-// opened.
+// What the network transports share: the peers with their lanes, and one port for everything that
+// peers and clients send. A node opens one connection per lane to each peer, since TCP and HTTP/2
+// deliver in order: heartbeats would wait behind bulk data. The connection for snapshots is opened
+// when the first one is sent. Nodes receive on the connections that their peers opened.
 
 import { assert } from '../base/assert.ts';
 import { parseEndpoint } from '../base/endpoint.ts';
@@ -21,7 +20,7 @@ import { notOpen } from './direct/pending-requests.ts';
 import { DirectClient } from './direct/request-client.ts';
 import { FrameEncoder } from './frames/frame-encoder.ts';
 import { prefixBytes } from './grpc/grpc-framing.ts';
-import { NetworkServer } from './network-server.ts';
+import { NetworkServer, type NetworkServerOptions } from './network-server.ts';
 import { PeerAddresses } from './outbound/peer-addresses.ts';
 import { type OpenConnection, PeerLane } from './outbound/peer-lane.ts';
 import { cannotListen } from './protocol/errors.ts';
@@ -58,12 +57,15 @@ export interface NetworkTransport extends Transport {
   stats(): TransportStats;
 }
 
-/** A transport that opens its outbound connections with `openConnection`. */
-export function networkTransport(
-  settings: NetworkSettings,
-  openConnection: OpenConnection,
-): NetworkTransport {
-  return new OpenableTransport(settings, openConnection);
+/** What differs between the network transports. */
+export interface Protocol extends Partial<Pick<NetworkServerOptions, 'takeSocket'>> {
+  /** Makes the function that opens the connections of one lane. */
+  readonly connector: () => OpenConnection;
+}
+
+/** A transport that speaks `protocol`, and receives over gRPC and REST in any case. */
+export function networkTransport(settings: NetworkSettings, protocol: Protocol): NetworkTransport {
+  return new OpenableTransport(settings, protocol);
 }
 
 /** What network.ts needs of a transport beyond its public interface. */
@@ -88,7 +90,7 @@ export function caFileOf(transport: Transport): string | undefined {
 class OpenableTransport implements NetworkTransport {
   readonly frameBytesMax: number;
   readonly #settings: NetworkSettings;
-  readonly #openConnection: OpenConnection;
+  readonly #protocol: Protocol;
   readonly #counters: TransportCounters = zeroCounters();
   readonly #peers: Map<NodeId, Peer> = new Map();
   #node: NetworkNode | undefined;
@@ -98,9 +100,9 @@ class OpenableTransport implements NetworkTransport {
   /** Set by the first call of `open`. */
   #opening: Promise<Endpoint> | undefined;
 
-  constructor(settings: NetworkSettings, openConnection: OpenConnection) {
+  constructor(settings: NetworkSettings, protocol: Protocol) {
     this.#settings = settings;
-    this.#openConnection = openConnection;
+    this.#protocol = protocol;
     this.frameBytesMax = settings.frameBytesMax;
   }
 
@@ -169,7 +171,10 @@ class OpenableTransport implements NetworkTransport {
     };
     this.#requests = new DirectClient(this.#node);
     this.#renewOnChange(security);
-    return new NetworkServer(this.#node, (peer) => this.#wake(peer));
+    return new NetworkServer(this.#node, {
+      onHandshake: (peer) => this.#wake(peer),
+      takeSocket: this.#protocol.takeSocket,
+    });
   }
 
   /** Reconnects with the new credentials, before peers stop accepting the old ones. */
@@ -199,14 +204,15 @@ class OpenableTransport implements NetworkTransport {
       closePeer(node, present);
     }
     if (endpoint === undefined) return;
-    const peer = openPeer(node, this.#openConnection, { nodeId, endpoint });
+    const peer = openPeer(node, this.#protocol, { nodeId, endpoint });
     this.#peers.set(nodeId, peer);
     wake(peer);
   }
 
   send(nodeId: NodeId, lane: Lane, frame: Frame, sent?: () => void): boolean {
     const peer = this.#peers.get(nodeId);
-    return peer !== undefined && laneFor(peer, lane).trySend(frame, sent);
+    if (peer === undefined) return false;
+    return (lane === Lane.snapshot ? snapshotLaneOf(peer) : peer[lane]).trySend(frame, sent);
   }
 
   async ask(endpoint: Endpoint, request: Uint8Array): Promise<NodeAnswer> {
@@ -289,8 +295,7 @@ function wake(peer: Peer): void {
   for (const lane of lanesOf(peer)) lane.wake();
 }
 
-function laneFor(peer: Peer, lane: Lane): PeerLane {
-  if (lane !== Lane.snapshot) return peer[lane];
+function snapshotLaneOf(peer: Peer): PeerLane {
   const { protocolVersion = 0 } = peer.control;
   if (protocolVersion < snapshotLaneVersion) return peer.bulk;
   if (peer.snapshot === undefined) {
@@ -310,14 +315,14 @@ function closeUnknownLane(peer: Peer): void {
 
 function openPeer(
   node: NetworkNode,
-  openConnection: OpenConnection,
+  { connector }: Protocol,
   { nodeId, endpoint }: { readonly nodeId: NodeId; readonly endpoint: Endpoint },
 ): Peer {
   const readyLanes = new Set<Lane>();
   const openLane = (lane: Lane): PeerLane =>
     new PeerLane(node, {
       target: { peer: nodeId, endpoint, lane, addresses: new PeerAddresses() },
-      openConnection,
+      openConnection: connector(),
       onChange: ({ isReady, reason }) => {
         if (reason !== undefined) reportUnreachable(node, peer, { lane, reason });
         if (!readyLanes.delete(lane)) peer.failure = reason;

@@ -1,4 +1,4 @@
-// `kommander/transport`: what a server does with a gRPC or REST transport beside giving it to its
+// `kommander/transport`: what a server does with a network transport beside giving it to its
 // node. It checks the security before a start, replaces credentials while the node runs, and asks
 // whether the peers reach the node.
 

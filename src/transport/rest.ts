@@ -11,11 +11,12 @@ export type { TransportStats } from './shared/network-node.ts';
 export type { NetworkTransportOptions } from './shared/transport-options.ts';
 
 /**
- * Makes a transport that sends over REST, and receives over REST and gRPC.
+ * Makes a transport that sends over REST, and receives over REST and gRPC. It takes no plain
+ * sockets.
  *
  * @throws INVALID_OPTION an option is unknown or out of range
  */
 export function restTransport(options: NetworkTransportOptions = {}): NetworkTransport {
-  const transport = networkTransport(checkedOptions(options), connectRest);
+  const transport = networkTransport(checkedOptions(options), { connector: () => connectRest });
   return portable(transport, { module: import.meta.url, factory: 'restTransport', options });
 }

@@ -34,6 +34,7 @@ import { handshakeWith } from './protocol/handshake.ts';
 import { encodeHandshake, handshakeRoute } from './rest/handshake-json.ts';
 import { restTransport } from './rest.ts';
 import type { SecurityOptions } from './security/security-options.ts';
+import { socketTransport } from './socket.ts';
 
 const timeout = 20_000;
 const firstSecret = 'the first secret of this cluster, long';
@@ -43,6 +44,7 @@ type MakeTransport = (security: SecurityOptions | undefined) => NetworkTransport
 
 const quick = { backoffMsMin: 5, backoffMsMax: 20, seed: 1 };
 const transports: Readonly<Record<string, MakeTransport>> = {
+  socket: (security) => socketTransport({ ...quick, ...(security && { security }) }),
   gRPC: (security) => grpcTransport({ ...quick, ...(security && { security }) }),
   REST: (security) => restTransport({ ...quick, ...(security && { security }) }),
 };

@@ -13,7 +13,7 @@ test('without flags the demo runs until it is stopped, with a durable log and wi
     data: '.kommander',
     clients: 512,
     discovery: 'static',
-    transport: 'grpc',
+    transport: 'socket',
     wal: 'segment',
   });
   const given = { seconds: '30', killLeaderEvery: '5', json: true, partitions: '16' };

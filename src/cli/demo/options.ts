@@ -73,9 +73,9 @@ export const demoOptionTable = {
     byDefault: 'static',
   },
   transport: {
-    value: choice('HOW', ['grpc', 'rest']),
+    value: choice('HOW', ['socket', 'grpc', 'rest']),
     help: 'how the nodes send to each other',
-    byDefault: 'grpc',
+    byDefault: 'socket',
   },
   security: {
     value: choice('HOW', ['mtls', 'shared-secret']),

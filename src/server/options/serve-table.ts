@@ -101,10 +101,10 @@ export const serveOptionTable = {
   },
   discovery: { value: discovery, help: 'how nodes find each other', byDefault: 'static' },
   transport: {
-    value: choice('HOW', ['grpc', 'rest']),
+    value: choice('HOW', ['socket', 'grpc', 'rest']),
     help: 'how this node sends to other nodes',
-    note: 'every node accepts both',
-    byDefault: 'grpc',
+    note: 'socket falls back to grpc; every node accepts grpc and rest',
+    byDefault: 'socket',
   },
   security: {
     value: choice('HOW', ['mtls', 'shared-secret', 'tls']),

@@ -34,7 +34,7 @@ test('three options are enough, the others have stated defaults', () => {
     listen: '127.0.0.1:8001',
     advertise: '127.0.0.1:8001',
     discovery: 'static',
-    transport: 'grpc',
+    transport: 'socket',
     insecure: false,
     http: '127.0.0.1:7101',
     httpKeepAliveMs: 60_000,

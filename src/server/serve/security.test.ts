@@ -58,7 +58,8 @@ test('each --security becomes the options of the transport', () => {
   ];
   for (const [flags, expected] of cases) {
     assert.deepEqual(nodeSecurityOf(optionsOf(flags)), expected, JSON.stringify(flags));
-    for (const transport of ['grpc', 'rest']) openTransport(optionsOf({ ...flags, transport }));
+    for (const transport of ['socket', 'grpc', 'rest'])
+      openTransport(optionsOf({ ...flags, transport }));
   }
 });
 

@@ -19,11 +19,14 @@ import {
   type SecurityOptions,
 } from '../../transport/network.ts';
 import { restTransport } from '../../transport/rest.ts';
+import { socketTransport } from '../../transport/socket.ts';
 import { flagNames, type ServerApi, type ServerApiOptions } from '../api.ts';
 import { parseWrittenObject } from '../input/written-object.ts';
 import type { ServeOptions } from '../options/serve.ts';
 import type { ServeOptionName } from '../options/serve-table.ts';
 import { flagOf, variableOf } from '../options/table.ts';
+
+const transports = { socket: socketTransport, grpc: grpcTransport, rest: restTransport } as const;
 
 /**
  * The transport that the options name, not opened.
@@ -37,7 +40,7 @@ export function openTransport(
   const security = nodeSecurityOf(options);
   const { protocolVersionMax } = options;
   const settings = { protocolVersionMax, ...limits, ...(security && { security }) };
-  return options.transport === 'rest' ? restTransport(settings) : grpcTransport(settings);
+  return transports[options.transport](settings);
 }
 
 /**

@@ -1,6 +1,6 @@
 // What gRPC puts around messages: the five-byte prefix, the metadata with the handshake, and the
 // events of the response. Written by hand over node:http2, and compatible with any implementation
-// of gRPC.
+// of gRPC. A plain socket carries the same (socket/socket-wire.ts).
 
 import type { IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2';
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
@@ -27,6 +27,11 @@ import type { ReadBuffer } from './read-buffer.ts';
 
 export const streamPath = '/kommander.v1.Raft/Stream';
 export const grpcContentType = 'application/grpc+proto';
+/**
+ * In the response of a node that takes plain sockets too. Its value is random for every start of
+ * the node, so that a caller can tell whether it has tried this offer already.
+ */
+export const offerHeader = 'kommander-socket-offer';
 /** In front of every message: one byte of flags, and four bytes of length, big-endian. */
 export const prefixBytes = 5;
 /**
@@ -51,17 +56,24 @@ export const grpcStatus = {
 } as const;
 
 /** Fills in the prefix of a frame that was encoded with `prefixBytes` of headroom. */
-export function sealPrefix(frame: EncodedFrame): void {
-  const first = must(frame.chunks[0], 'a frame has a chunk for its headroom');
-  writePrefix(first, frame.byteLength - prefixBytes);
+export function sealPrefix({ chunks, byteLength }: EncodedFrame): void {
+  const first = chunks[0] as Uint8Array;
+  const messageBytes = byteLength - prefixBytes;
+  first[0] = 0;
+  first[1] = messageBytes >>> 24;
+  first[2] = messageBytes >>> 16;
+  first[3] = messageBytes >>> 8;
+  first[4] = messageBytes;
 }
 
-function writePrefix(target: Uint8Array, messageBytes: number): void {
-  target[0] = 0;
-  target[1] = messageBytes >>> 24;
-  target[2] = messageBytes >>> 16;
-  target[3] = messageBytes >>> 8;
-  target[4] = messageBytes;
+export interface SplitterOptions {
+  /** Frees the chunks of large messages; the caller must not keep chunks then. */
+  readonly read?: ReadBuffer;
+  /**
+   * Gets the flags of each empty message that has some, and may throw MALFORMED_MESSAGE. Without
+   * it, no message may have flags.
+   */
+  readonly takeSignal?: ((flags: number) => void) | undefined;
 }
 
 /** Splits a stream of bytes into messages. */
@@ -69,6 +81,7 @@ export class MessageSplitter {
   readonly #messageBytesMax: number;
   readonly #onMessage: (message: Uint8Array) => void;
   readonly #read: ReadBuffer | undefined;
+  readonly #takeSignal: SplitterOptions['takeSignal'];
   readonly #prefix: Uint8Array = new Uint8Array(prefixBytes);
   #prefixLength = 0;
   /** Buffer of an incomplete message, the bytes that have arrived, and the message's length. */
@@ -77,15 +90,13 @@ export class MessageSplitter {
   #messageLength = 0;
   #isStopped = false;
 
-  /**
-   * @param onMessage gets views of bytes that never change afterwards
-   * @param read frees the chunks of large messages; the caller must not keep chunks then
-   */
+  /** @param onMessage gets views of bytes that never change afterwards */
   constructor(
     messageBytesMax: number,
     onMessage: (message: Uint8Array) => void,
-    read?: ReadBuffer,
+    { read, takeSignal }: SplitterOptions = {},
   ) {
+    this.#takeSignal = takeSignal;
     this.#read = read;
     this.#messageBytesMax = messageBytesMax;
     this.#onMessage = onMessage;
@@ -103,12 +114,22 @@ export class MessageSplitter {
    * @throws MALFORMED_MESSAGE a message is compressed, or too large
    */
   push(chunk: Uint8Array): void {
+    const length = chunk.byteLength - prefixBytes;
+    const isBetween = this.#partial === undefined && this.#prefixLength === 0 && !this.#isStopped;
+    // The usual chunk is exactly one message. `ReadBuffer` takes a chunk that it was not shown for
+    // one that somebody keeps.
+    if (isBetween && length >= 0 && chunk[0] === 0 && this.#lengthAt(chunk, 0) === length)
+      this.#onMessage(new Uint8Array(chunk.buffer, chunk.byteOffset + prefixBytes, length));
+    else this.#split(chunk);
+  }
+
+  #split(chunk: Uint8Array): void {
     this.#read?.note(chunk, this.#partial !== undefined && this.#messageLength >= freeingBytesMin);
     let at = 0;
     while (at < chunk.byteLength && !this.#isStopped) {
       if (this.#partial !== undefined) at = this.#fill(chunk, at);
       else if (this.#prefixLength === 0 && chunk.byteLength - at >= prefixBytes)
-        at = this.#begin(chunk, this.#bodyLength(chunk, at), at + prefixBytes);
+        at = this.#begin(chunk, this.#takePrefix(chunk, at), at + prefixBytes);
       else at = this.#gatherPrefix(chunk, at);
     }
   }
@@ -118,11 +139,20 @@ export class MessageSplitter {
     this.#prefix[this.#prefixLength++] = chunk[at] as number;
     if (this.#prefixLength < prefixBytes) return at + 1;
     this.#prefixLength = 0;
-    return this.#begin(chunk, this.#bodyLength(this.#prefix, 0), at + 1);
+    return this.#begin(chunk, this.#takePrefix(this.#prefix, 0), at + 1);
   }
 
-  #bodyLength(bytes: Uint8Array, at: number): number {
-    if (bytes[at] !== 0) throw malformed(`a message has flags ${bytes[at]}; none are supported`);
+  /** The length of the message that follows; undefined if the prefix is a signal. */
+  #takePrefix(bytes: Uint8Array, at: number): number | undefined {
+    const flags = bytes[at] as number;
+    if (flags === 0) return this.#lengthAt(bytes, at);
+    if (this.#takeSignal === undefined || this.#lengthAt(bytes, at) > 0)
+      throw malformed(`a message has flags ${flags}; none are supported`);
+    this.#takeSignal(flags);
+    return undefined;
+  }
+
+  #lengthAt(bytes: Uint8Array, at: number): number {
     const length =
       (bytes[at + 1] as number) * 0x100_0000 +
       (((bytes[at + 2] as number) << 16) |
@@ -133,7 +163,8 @@ export class MessageSplitter {
     return length;
   }
 
-  #begin(chunk: Uint8Array, length: number, at: number): number {
+  #begin(chunk: Uint8Array, length: number | undefined, at: number): number {
+    if (length === undefined) return at;
     const end = at + length;
     if (end <= chunk.byteLength) {
       this.#read?.keep();
@@ -317,7 +348,7 @@ function eventBytes(
 
 function withPrefix(message: Uint8Array): Uint8Array {
   const bytes = new Uint8Array(prefixBytes + message.byteLength);
-  writePrefix(bytes, message.byteLength);
+  sealPrefix({ chunks: [bytes], byteLength: bytes.byteLength });
   bytes.set(message, prefixBytes);
   return bytes;
 }

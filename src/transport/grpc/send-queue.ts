@@ -1,10 +1,15 @@
-// Frames that wait to be sent to one peer in one lane, with a limit of frames and bytes. Frames
-// beyond the limit are dropped, and Raft sends their content again. Bytes that the stream has
-// buffered count too.
+// Sends the frames of one stream: encodes and signs them, and writes them or lets them wait, with a
+// limit of frames and bytes. Frames beyond the limit are dropped, and Raft sends their content
+// again. Bytes that the stream has buffered count too.
 
 import type { Writable } from 'node:stream';
 import { must } from '../../base/assert.ts';
+import type { Frame } from '../../ports/transport.ts';
 import type { EncodedFrame } from '../frames/frame-encoder.ts';
+import { type FrameSender, type LaneTarget, reportOversized } from '../outbound/peer-lane.ts';
+import type { NetworkNode } from '../shared/network-node.ts';
+import { FrameSigner } from './frame-signature.ts';
+import { sealPrefix } from './grpc-framing.ts';
 
 /**
  * Bytes that the stream may buffer. Further frames wait in this queue, where each one is counted.
@@ -17,89 +22,108 @@ interface WaitingFrame {
   readonly sent: (() => void) | undefined;
 }
 
-export interface SendQueueLimits {
-  readonly outboxFramesMax: number;
-  readonly outboxBytesMax: number;
+export interface SendQueueOptions {
+  readonly target: LaneTarget;
+  readonly stream: Writable;
+  /** Chosen by the peer. */
+  readonly protocolVersion: number;
+  /** Signs frames; undefined without a shared secret. */
+  readonly key: Uint8Array | undefined;
 }
 
 /** The queue of one stream. */
-export class SendQueue {
-  readonly #limits: SendQueueLimits;
+export class SendQueue implements FrameSender {
+  readonly #node: NetworkNode;
+  readonly #target: LaneTarget;
   readonly #stream: Writable;
-  readonly #seal: (frame: EncodedFrame) => EncodedFrame;
+  readonly #protocolVersion: number;
+  readonly #signer: FrameSigner | undefined;
   #frames: WaitingFrame[] = [];
   /** Index of the next frame to write. */
   #head = 0;
+  /** Bytes of the frames from the head on. Invariant: 0 exactly if there is none. */
   #bytes = 0;
   /** `end` was called. */
   #isEnding = false;
 
-  /**
-   * @param seal finishes a frame before it is sent. Called in the order of the frames, and not for
-   *   dropped ones
-   */
-  constructor(
-    limits: SendQueueLimits,
-    stream: Writable,
-    seal: (frame: EncodedFrame) => EncodedFrame,
-  ) {
-    this.#limits = limits;
+  constructor(node: NetworkNode, { target, stream, protocolVersion, key }: SendQueueOptions) {
+    this.#node = node;
+    this.#target = target;
     this.#stream = stream;
-    this.#seal = seal;
+    this.#protocolVersion = protocolVersion;
+    this.#signer = key && new FrameSigner(key);
     stream.on('drain', () => this.#flush());
   }
 
-  get frameCount(): number {
+  get waitingCount(): number {
     return this.#frames.length - this.#head;
   }
 
-  get isFull(): boolean {
-    const { outboxFramesMax, outboxBytesMax } = this.#limits;
-    return this.frameCount >= outboxFramesMax || this.#waitingBytes >= outboxBytesMax;
-  }
-
-  get #waitingBytes(): number {
-    return this.#bytes + this.#stream.writableLength;
-  }
-
-  /** @returns false if there is no room */
-  tryPush(encoded: EncodedFrame, sent?: () => void): boolean {
-    if (this.isFull) return false;
-    const waitingBytes = this.#waitingBytes;
-    // A frame that is larger than the limit is sent alone.
-    if (waitingBytes > 0 && waitingBytes + encoded.byteLength > this.#limits.outboxBytesMax)
+  trySend(frame: Frame, sent: (() => void) | undefined): boolean {
+    const { counters, encoder } = this.#node;
+    // Checked first, so that nothing is encoded for a peer that does not read.
+    if (this.#bytes + this.#stream.writableLength > 0 && !this.#hasRoom(1)) {
+      counters.framesDropped += 1;
       return false;
-    const frame = this.#seal(encoded);
-    if (this.frameCount === 0 && this.#stream.writableLength < streamBytesMax) {
-      this.#write({ frame, sent });
-      return true;
     }
-    this.#frames.push({ frame, sent });
-    this.#bytes += frame.byteLength;
-    return true;
+    const { frames, oversizedCount } = encoder.encode(frame, this.#protocolVersion);
+    let droppedCount = oversizedCount;
+    for (let at = 0; at < frames.length; at++) {
+      const encoded = frames[at] as EncodedFrame;
+      const bufferedBytes = this.#stream.writableLength;
+      // A frame that is larger than the limit is sent alone.
+      if (this.#bytes + bufferedBytes > 0 && !this.#hasRoom(encoded.byteLength)) {
+        droppedCount += 1;
+        continue;
+      }
+      const signed = this.#signer === undefined ? encoded : this.#signer.sign(encoded);
+      sealPrefix(signed);
+      const isLast = at === frames.length - 1 && droppedCount === 0;
+      if (this.#bytes === 0 && bufferedBytes < streamBytesMax) {
+        this.#write(signed, isLast ? sent : undefined);
+      } else {
+        this.#frames.push({ frame: signed, sent: isLast ? sent : undefined });
+        this.#bytes += signed.byteLength;
+      }
+      counters.framesSent += 1;
+      counters.bytesSent += encoded.byteLength;
+    }
+    counters.framesDropped += droppedCount;
+    if (oversizedCount > 0) reportOversized(this.#node, this.#target, oversizedCount);
+    return droppedCount === 0;
   }
 
   /** Ends the stream when everything is written. No frame may be added afterwards. */
   end(): void {
     this.#isEnding = true;
+    // The peer may close the stream before it has taken everything.
+    this.#stream.on('close', () => {
+      this.#node.counters.framesDropped += this.waitingCount;
+    });
     this.#flush();
   }
 
+  #hasRoom(byteLength: number): boolean {
+    const { outboxFramesMax, outboxBytesMax } = this.#node.settings;
+    const waitingBytes = this.#bytes + this.#stream.writableLength;
+    return this.waitingCount < outboxFramesMax && waitingBytes + byteLength <= outboxBytesMax;
+  }
+
   #flush(): void {
-    while (this.frameCount > 0 && this.#stream.writableLength < streamBytesMax) {
+    while (this.#bytes > 0 && this.#stream.writableLength < streamBytesMax) {
       const next = must(this.#frames[this.#head++], 'the queue has frames from its head on');
       this.#bytes -= next.frame.byteLength;
-      this.#write(next);
+      this.#write(next.frame, next.sent);
     }
     if (this.#head * 2 >= this.#frames.length) {
       this.#frames = this.#frames.slice(this.#head);
       this.#head = 0;
     }
-    if (this.#isEnding && this.frameCount === 0) this.#stream.end();
+    if (this.#isEnding && this.#bytes === 0) this.#stream.end();
   }
 
   /** Writes a frame with one system call. */
-  #write({ frame: { chunks }, sent }: WaitingFrame): void {
+  #write({ chunks }: EncodedFrame, sent: (() => void) | undefined): void {
     if (chunks.length > 1) this.#stream.cork();
     for (let i = 0; i < chunks.length; i++) {
       const isLast = i === chunks.length - 1;

@@ -1,11 +1,11 @@
 // Which of a peer's connections is used, and how long a replaced one stays open.
 
 import assert from 'node:assert/strict';
-import type { Http2Session } from 'node:http2';
 import { test } from 'node:test';
 import { Lane } from '../../ports/transport.ts';
 import { virtualClock } from '../../testing/virtual-clock.ts';
 import { handshakeWith } from '../protocol/handshake.ts';
+import type { Link } from '../shared/link.ts';
 import { type InboundLane, InboundLanes } from './inbound-lanes.ts';
 
 function openLanes() {
@@ -20,10 +20,9 @@ function openLanes() {
     kind?: Lane,
     ping = (answered: (error: null) => void) => answered(null),
   ): InboundLane => {
-    const session = { ping };
     const lane: InboundLane = {
       handshake: handshakeOf('one', kind),
-      session: session as unknown as Http2Session,
+      link: { ping } as Link,
       secret: undefined,
       end() {
         ended.push(name);

@@ -2,7 +2,6 @@
 // replaces the older one, which may still deliver what is in flight. When a second process connects
 // with the identity of a connected one, the older one is asked whether it is alive.
 
-import type { Http2Session } from 'node:http2';
 import { assert } from '../../base/assert.ts';
 import type { KommanderError } from '../../base/errors.ts';
 import type { Clock, Timer } from '../../ports/clock.ts';
@@ -10,6 +9,7 @@ import { Lane, type NodeId } from '../../ports/transport.ts';
 import { setDeadline } from '../protocol/deadline.ts';
 import { copiedNode, type Handshake } from '../protocol/handshake.ts';
 import type { Secret } from '../security/secret-ring.ts';
+import type { Link } from '../shared/link.ts';
 
 /** Milliseconds that a replaced lane has to deliver what is in flight. */
 const finishMsMax = 2_000;
@@ -21,7 +21,7 @@ const challengeMsMax = 1_000;
 /** An inbound lane whose handshake was accepted. */
 export interface InboundLane {
   readonly handshake: Handshake;
-  readonly session: Http2Session;
+  readonly link: Link;
   /** The secret that the peer authenticated with; undefined without a shared secret. */
   readonly secret: Secret | undefined;
   /**
@@ -106,13 +106,14 @@ export class InboundLanes {
     for (const lane of lanes) if (isUnwanted(lane)) lane.end();
   }
 
-  /** A lane of another process with the same identity. */
+  /**
+   * A lane of another process with the same identity. The control lane is preferred, because there
+   * the answer to a PING does not wait behind bulk data.
+   */
   #rivalOf({ nodeId, startId }: Handshake): InboundLane | undefined {
-    for (const lane of this.#lanes.values()) {
-      const { handshake } = lane;
-      if (handshake.nodeId === nodeId && handshake.startId !== startId) return lane;
-    }
-    return undefined;
+    return [Lane.control, Lane.bulk, Lane.snapshot]
+      .map((lane) => this.#lanes.get(keyOf({ lane, nodeId })))
+      .find((lane) => lane !== undefined && lane.handshake.startId !== startId);
   }
 
   /**
@@ -130,7 +131,7 @@ export class InboundLanes {
     const timer = setDeadline(this.#clock, challengeMsMax, () => this.#settle(rival, false));
     this.#challenges.set(rival, { asking: [tell], timer });
     // A failed PING means nothing: the lane closes, or the time runs out.
-    rival.session.ping((error) => {
+    rival.link.ping((error) => {
       if (error === null) this.#settle(rival, true);
     });
   }

@@ -16,6 +16,7 @@ import { KommanderError } from '../../base/errors.ts';
 import { listenAt, type TlsMaterial } from '../../net/index.ts';
 import type { Endpoint } from '../../ports/transport.ts';
 import { setDeadline } from '../protocol/deadline.ts';
+import type { Link } from '../shared/link.ts';
 import { firstHttp2Settings, type NetworkNode, sessionMemory } from '../shared/network-node.ts';
 import { idleTurnsMax } from '../shared/session-monitor.ts';
 import { AcceptLimiter, type WaitingConnection } from './accept-limiter.ts';
@@ -33,14 +34,14 @@ const requestTimeouts = 15;
 export interface Listener {
   /** Emits HTTP/2 sessions and streams. */
   readonly http2: Http2Server;
-  /** Emits HTTP/1.1 requests. */
+  /** Emits HTTP/1.1 requests, among them those for a plain socket. */
   readonly http1: HttpServer;
   /** @throws TRANSPORT_FAILED */
   listen(): Promise<Endpoint>;
   /** The TCP connection of a new session. */
   connectionOf(session: Http2Session): Socket | undefined;
-  /** The session belongs to an authenticated peer: it is never closed to make room for others. */
-  keep(session: Http2Session): void;
+  /** The connection is an authenticated peer's: it is never closed to make room for others. */
+  keep(link: Link): void;
   /** Accepts no more connections; resolves when the present ones have closed. */
   close(): Promise<void>;
 }
@@ -83,7 +84,7 @@ export function openListener(node: NetworkNode): Listener {
       return formatEndpoint({ host: address, port });
     },
     connectionOf: (session) => connections.of(session.socket),
-    keep: (session) => connections.keep(session.socket),
+    keep: (link) => connections.keep(link.socket),
     async close() {
       http1.close();
       connections.endUnauthenticated();
@@ -96,7 +97,7 @@ export function openListener(node: NetworkNode): Listener {
 }
 
 /** The other end of a connection; undefined once the connection is closed. */
-export function remoteEndpoint(socket: Http2Session['socket'] | undefined): Endpoint | undefined {
+export function remoteEndpoint(socket: Socket | undefined): Endpoint | undefined {
   const { remoteAddress: host, remotePort: port } = socket ?? {};
   return host === undefined || port === undefined ? undefined : formatEndpoint({ host, port });
 }
@@ -108,7 +109,7 @@ type HttpServers = Pick<Listener, 'http1' | 'http2'>;
  */
 type ConnectionKey = string;
 
-function keyOf({ remoteAddress, remotePort, localAddress }: Http2Session['socket']): ConnectionKey {
+function keyOf({ remoteAddress, remotePort, localAddress }: Socket): ConnectionKey {
   return `${remoteAddress} ${remotePort} ${localAddress}`;
 }
 
@@ -151,11 +152,11 @@ class Connections {
   }
 
   /** The TCP connection below `socket`, unless it is a peer's. */
-  of(socket: Http2Session['socket']): Socket | undefined {
+  of(socket: Socket): Socket | undefined {
     return this.#unauthenticated.get(keyOf(socket));
   }
 
-  keep(socket: Http2Session['socket']): void {
+  keep(socket: Socket): void {
     const key = keyOf(socket);
     const stranger = this.#unauthenticated.get(key);
     if (stranger === undefined) return;

@@ -1,5 +1,5 @@
-// Decides which peers are admitted, over gRPC and REST, passes on what they send, and closes the
-// connections of callers that are refused or send malformed data.
+// Decides which peers are admitted, passes on what they send, and closes the connections of callers
+// that are refused or send malformed data.
 
 import type { Http2Session, ServerHttp2Stream } from 'node:http2';
 import type { KommanderError } from '../../base/errors.ts';
@@ -9,6 +9,7 @@ import { type Handshake, handshakeProblem, isPostponed } from '../protocol/hands
 import { notProven } from '../security/challenge.ts';
 import type { Secret } from '../security/secret-ring.ts';
 import { tlsSocketOf } from '../security/security.ts';
+import type { Link } from '../shared/link.ts';
 import { type NetworkNode, widen } from '../shared/network-node.ts';
 import { type InboundLane, InboundLanes } from './inbound-lanes.ts';
 import { remoteEndpoint } from './listener.ts';
@@ -16,8 +17,10 @@ import { remoteEndpoint } from './listener.ts';
 export interface PeerGateOptions {
   /** Called when a peer's handshake was accepted. */
   readonly onHandshake: (peer: NodeId) => void;
-  /** Called when a session turns out to be a peer's. */
-  readonly keep: (session: Http2Session) => void;
+  /** Called when a connection turns out to be a peer's. */
+  readonly keep: (link: Link) => void;
+  /** See `offerHeader`; undefined if the node takes no plain sockets. */
+  readonly socketOffer: string | undefined;
 }
 
 /** The inbound side of one node. */
@@ -25,6 +28,7 @@ export class PeerGate {
   readonly node: NetworkNode;
   readonly decoder: FrameDecoder = new FrameDecoder();
   readonly lanes: InboundLanes;
+  readonly socketOffer: string | undefined;
   /** Open gRPC streams of frames, by connection. */
   readonly streamCounts: WeakMap<Http2Session, number> = new WeakMap();
   readonly #options: PeerGateOptions;
@@ -35,6 +39,7 @@ export class PeerGate {
   constructor(node: NetworkNode, options: PeerGateOptions) {
     this.node = node;
     this.#options = options;
+    this.socketOffer = options.socketOffer;
     const lanes = new InboundLanes(node.context.clock);
     this.lanes = lanes;
     // When a secret is removed, peers that authenticated with it have to use another one.
@@ -57,12 +62,12 @@ export class PeerGate {
    * @param caller with the secret that it authenticated with, if there is a shared secret
    */
   judge(
-    session: Http2Session,
+    link: Link,
     { handshake, secret }: Pick<InboundLane, 'handshake' | 'secret'>,
     decide: (error: KommanderError | undefined) => void,
   ): void {
     const { context, security, settings } = this.node;
-    const socket = tlsSocketOf(session.socket);
+    const socket = tlsSocketOf(link.socket);
     const error =
       (socket && security.tls?.peerProblem(socket, handshake.nodeId)) ??
       handshakeProblem(context.identity, handshake, settings.protocolVersionMax);
@@ -80,11 +85,14 @@ export class PeerGate {
   /** Registers the lane of an admitted peer. */
   addLane(lane: InboundLane): void {
     this.lanes.add(lane);
-    const { session, handshake } = lane;
+    this.#options.keep(lane.link);
+    this.#options.onHandshake(lane.handshake.nodeId);
+  }
+
+  /** Prepares the session of an admitted peer for its frames, and for pauses of any length. */
+  keepSession(session: Http2Session): void {
     widen(session, this.node.settings);
     this.node.sessions.keep(session);
-    this.#options.keep(session);
-    this.#options.onHandshake(handshake.nodeId);
   }
 
   /** Passes a peer's frame on to the node. */
@@ -108,15 +116,11 @@ export class PeerGate {
   }
 
   /** Counts and reports a refused caller. */
-  countRefused(
-    session: Http2Session | undefined,
-    peer: NodeId | undefined,
-    error: KommanderError,
-  ): void {
+  countRefused(link: Link | undefined, peer: NodeId | undefined, error: KommanderError): void {
     if (isPostponed(error.code)) return;
     const { counters, refusals } = this.node;
     counters.peersRefused += 1;
-    const endpoint = remoteEndpoint(session?.socket);
+    const endpoint = remoteEndpoint(link?.socket);
     refusals.report({ direction: 'inbound', peer: peer?.slice(0, 64), endpoint }, error);
   }
 
@@ -153,10 +157,10 @@ export class PeerGate {
     return session !== undefined && this.#closing.has(session);
   }
 
-  /** Closes a session after a timeout. */
-  drop(session: Http2Session): void {
-    if (session.destroyed) return;
+  /** Closes a connection after a timeout. */
+  drop(link: Link): void {
+    if (link.destroyed) return;
     this.node.counters.connectionsDropped += 1;
-    session.destroy();
+    link.destroy();
   }
 }

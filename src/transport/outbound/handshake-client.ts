@@ -1,8 +1,7 @@
-// The calling side of a handshake, over gRPC or REST: what it proves when there is a shared secret,
-// and which answers it accepts. Without a secret the peer's identity is as good as its certificate,
-// or not checked at all.
+// The calling side of a handshake: what it proves when there is a shared secret, and which answers
+// it accepts. Without a secret the peer's identity is as good as its certificate, or not checked at
+// all.
 
-import type { Http2Session } from 'node:http2';
 import { assert } from '../../base/assert.ts';
 import { FreeKommanderError, isErrorCode, KommanderError } from '../../base/errors.ts';
 import { malformed } from '../protocol/errors.ts';
@@ -17,6 +16,7 @@ import {
 } from '../security/secret-proof.ts';
 import type { Secret } from '../security/secret-ring.ts';
 import { channelBindingOf } from '../security/security.ts';
+import type { Link } from '../shared/link.ts';
 import type { NetworkNode } from '../shared/network-node.ts';
 import type { LaneTarget } from './peer-lane.ts';
 
@@ -41,13 +41,13 @@ export class HandshakeClient {
    * @throws NOT_AUTHENTICATED this node has no secret
    * @throws MALFORMED_MESSAGE the challenge is invalid, or the second one
    */
-  prove(session: Http2Session, serverNonce: Uint8Array): Uint8Array {
+  prove(link: Link, serverNonce: Uint8Array): Uint8Array {
     const { handshake, nonce: clientNonce } = this;
     if (this.#secret === undefined || clientNonce === undefined)
       throw this.#notShared('asks for a shared secret, and this node has none');
     if (this.#transcript !== undefined || serverNonce.byteLength !== nonceBytes)
       throw malformed('the challenge is invalid, or the second one');
-    const channelBinding = channelBindingOf(session);
+    const channelBinding = channelBindingOf(link);
     this.#transcript = { handshake, clientNonce, serverNonce, channelBinding };
     return clientProof(this.#secret, this.#transcript);
   }

@@ -35,6 +35,7 @@ import { checkedOptions } from '../shared/transport-options.ts';
 import { PeerAddresses } from './peer-addresses.ts';
 import {
   type ConnectionEvents,
+  type FrameSender,
   type LaneTarget,
   type OpenConnection,
   PeerLane,
@@ -88,6 +89,7 @@ interface FakeConnection {
   readonly events: ConnectionEvents;
   state: 'open' | 'finishing' | 'closed';
   sentCount: number;
+  accept(answer: AcceptedHandshake): void;
 }
 
 /** A lane over connections that do what the test says. */
@@ -98,14 +100,21 @@ function openLane() {
   const lane = new PeerLane(nodeWith(clock), {
     target: targetAt('127.0.0.1:1'),
     openConnection(_node, _target, events) {
-      const connection: FakeConnection = { events, state: 'open', sentCount: 0 };
-      connections.push(connection);
-      return {
+      const sender: FrameSender = {
         trySend() {
           connection.sentCount += 1;
           return true;
         },
         waitingCount: 0,
+      };
+      const connection: FakeConnection = {
+        events,
+        state: 'open',
+        sentCount: 0,
+        accept: (accepted) => events.accepted(accepted, sender),
+      };
+      connections.push(connection);
+      return {
         finish() {
           connection.state = 'finishing';
         },
@@ -125,15 +134,15 @@ test('a lane that is renewed during a handshake does another one, since the firs
   const { lane, connections, connection, told } = openLane();
   lane.wake();
   lane.renew();
-  connection(0).events.accepted(answer);
+  connection(0).accept(answer);
   assert.equal(connections.length, 2);
   lane.renew();
-  connection(1).events.accepted(answer);
+  connection(1).accept(answer);
   assert.equal(connections.length, 3);
   lane.renew();
   connection(2).events.refused(new KommanderError('an old secret', { code: 'NOT_AUTHENTICATED' }));
   assert.equal(connections.length, 4);
-  connection(3).events.accepted(answer);
+  connection(3).accept(answer);
   assert.equal(connections.length, 4);
   assert.equal(lane.trySend(numberedFrame(1)), true);
   assert.equal(connection(3).sentCount, 1);
@@ -147,11 +156,11 @@ test('a lane that is renewed during a handshake does another one, since the firs
 test('the loss of a connection is reported even if it was about to be replaced', () => {
   const { clock, lane, connections, connection, told } = openLane();
   lane.wake();
-  connection(0).events.accepted(answer);
+  connection(0).accept(answer);
   lane.renew();
   connection(0).events.lost('gone');
   assert.equal(lane.trySend(numberedFrame(1)), false);
-  connection(1).events.accepted(answer);
+  connection(1).accept(answer);
   assert.deepEqual(told, [true, false, true]);
   lane.close();
   assert.deepEqual(
@@ -164,21 +173,21 @@ test('the loss of a connection is reported even if it was about to be replaced',
 test('when the peer was restarted, the loss of the old connection is reported before the new one is used', () => {
   const { lane, connection, told } = openLane();
   lane.wake();
-  connection(0).events.accepted(answer);
+  connection(0).accept(answer);
   lane.renew();
-  connection(1).events.accepted({ ...answer, incarnation: 2 });
+  connection(1).accept({ ...answer, incarnation: 2 });
   assert.deepEqual(told, [true, false, true]);
 });
 
 test('a lane that is closed while it is renewed leaves no connection and no timer', () => {
   const { clock, lane, connections, connection, told } = openLane();
   lane.wake();
-  connection(0).events.accepted(answer);
+  connection(0).accept(answer);
   lane.renew();
   lane.close();
   lane.renew();
   lane.wake();
-  connection(1).events.accepted(answer);
+  connection(1).accept(answer);
   connection(0).events.lost('late');
   assert.deepEqual(
     connections.map(({ state }) => state),
@@ -191,7 +200,7 @@ test('a lane that is closed while it is renewed leaves no connection and no time
 test('a connection that is going away is used until a new one has replaced it, and is not replaced while it is new', () => {
   const { clock, lane, connections, connection, told } = openLane();
   lane.wake();
-  connection(0).events.accepted(answer);
+  connection(0).accept(answer);
   connection(0).events.retiring();
   assert.equal(connections.length, 1);
   clock.advance(1_000);
@@ -200,7 +209,7 @@ test('a connection that is going away is used until a new one has replaced it, a
   assert.equal(connections.length, 2);
   assert.equal(lane.trySend(numberedFrame(1)), true);
   assert.equal(connection(0).sentCount, 1);
-  connection(1).events.accepted(answer);
+  connection(1).accept(answer);
   connection(0).events.lost('its end');
   assert.deepEqual([connection(0).state, connection(1).state], ['finishing', 'open']);
   assert.deepEqual(told, [true]);
@@ -229,17 +238,17 @@ async function connectTo(
     node.sessions.close();
     server.close();
   });
-  const accepted = Promise.withResolvers<void>();
+  const accepted = Promise.withResolvers<FrameSender>();
   const retiring = Promise.withResolvers<void>();
   const target = targetAt(`127.0.0.1:${(server.address() as AddressInfo).port}`);
   const connection = openConnection(node, target, {
-    accepted: () => accepted.resolve(),
+    accepted: (_answer, sender) => accepted.resolve(sender),
     refused: accepted.reject,
     retiring: () => retiring.resolve(),
     lost: (reason) => accepted.reject(new Error(reason)),
   });
-  await accepted.promise;
   return {
+    sender: await accepted.promise,
     node,
     connection,
     retiring: retiring.promise,
@@ -253,14 +262,14 @@ test('a gRPC connection that finishes closes its session even if the peer does n
   timeout,
 }, async (t) => {
   const streams: ServerHttp2Stream[] = [];
-  const { node, connection, ended } = await connectTo(t, connectGrpc, (stream) => {
+  const { node, connection, sender, ended } = await connectTo(t, connectGrpc, (stream) => {
     streams.push(stream);
     stream.respond({ ':status': 200, 'content-type': 'application/grpc' });
     stream.write(acceptedEvent({ clusterId: 'cluster', nodeId: 'b', incarnation: 1 }, 2));
   });
   for (let count = 0; count < 4; count++)
-    assert.equal(connection.trySend(appendFrame(1, 1_000_000), undefined), true);
-  const { waitingCount } = connection;
+    assert.equal(sender.trySend(appendFrame(1, 1_000_000), undefined), true);
+  const { waitingCount } = sender;
   assert.ok(waitingCount > 0);
   connection.finish();
   must(streams[0], 'the connection has a stream').close();
@@ -271,20 +280,20 @@ test('a gRPC connection that finishes closes its session even if the peer does n
 test('a REST connection that finishes closes its session even if the peer does not answer a request', {
   timeout,
 }, async (t) => {
-  const { connection, ended } = await connectTo(t, connectRest, (stream, headers) => {
+  const { connection, sender, ended } = await connectTo(t, connectRest, (stream, headers) => {
     const isGreeting = headers[':path'] === handshakeRoute;
     const accepted = { clusterId: 'cluster', nodeId: 'b', incarnation: 1, protocolVersion: 2 };
     if (isGreeting) answerJson(stream, 200, encodeAnswer({ accepted }));
     else answerJson(stream, 503, '{}');
   });
-  assert.equal(connection.trySend(numberedFrame(1), undefined), true);
+  assert.equal(sender.trySend(numberedFrame(1), undefined), true);
   connection.finish();
   await ended;
 });
 
 test('a gRPC connection keeps sending while its session is going away', { timeout }, async (t) => {
   const arrived = Promise.withResolvers<void>();
-  const { connection, retiring, ended } = await connectTo(t, connectGrpc, (stream) => {
+  const { connection, sender, retiring, ended } = await connectTo(t, connectGrpc, (stream) => {
     stream.respond({ ':status': 200, 'content-type': 'application/grpc' });
     stream.write(acceptedEvent({ clusterId: 'cluster', nodeId: 'b', incarnation: 1 }, 2));
     stream.session?.goaway();
@@ -292,7 +301,7 @@ test('a gRPC connection keeps sending while its session is going away', { timeou
     stream.on('end', () => stream.end());
   });
   await retiring;
-  assert.equal(connection.trySend(numberedFrame(1), undefined), true);
+  assert.equal(sender.trySend(numberedFrame(1), undefined), true);
   await arrived.promise;
   connection.finish();
   await ended;

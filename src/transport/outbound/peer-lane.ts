@@ -1,6 +1,6 @@
-// One lane to one peer, over gRPC or REST. It connects, does the handshake, and reconnects with
-// growing pauses until it is closed. When the node's credentials change, a new connection replaces
-// the present one without a gap. A connection sends the frames (grpc/grpc-connection.ts,
+// One lane to one peer. It connects, does the handshake, and reconnects with growing pauses until
+// it is closed. When the node's credentials change, a new connection replaces the present one
+// without a gap. A connection sends the frames (socket/socket-connection.ts, grpc/grpc-connection.ts,
 // rest/rest-connection.ts).
 
 import { KommanderError } from '../../base/errors.ts';
@@ -30,8 +30,8 @@ export interface LaneTarget {
  * first `refused` or `lost`: a connection can report its end several times.
  */
 export interface ConnectionEvents {
-  /** The peer accepted the handshake, and the connection takes frames. */
-  accepted(answer: AcceptedHandshake): void;
+  /** The peer accepted the handshake, and `sender` takes frames. */
+  accepted(answer: AcceptedHandshake, sender: FrameSender): void;
   refused(error: KommanderError): void;
   /** The peer, or a proxy, asks to close this connection soon. Data in flight still arrives. */
   retiring(): void;
@@ -39,12 +39,16 @@ export interface ConnectionEvents {
   lost(reason: string): void;
 }
 
-/** One connection of a lane, or an attempt to connect. */
-export interface Connection {
+/** Takes the frames of a connection whose handshake was accepted. */
+export interface FrameSender {
   /** Sends a frame, or queues it, and counts what is sent and dropped. See `Transport.send`. */
   trySend(frame: Frame, sent: (() => void) | undefined): boolean;
   /** Queued frames. */
   readonly waitingCount: number;
+}
+
+/** One connection of a lane, or an attempt to connect. */
+export interface Connection {
   /** Takes no more frames, sends those that are queued, and closes. */
   finish(): void;
   /** Closes without calling back. */
@@ -122,8 +126,8 @@ export class PeerLane {
   }
 
   trySend(frame: Frame, sent?: () => void): boolean {
-    const attempt = this.#present;
-    if (attempt?.accepted !== undefined) return attempt.connection.trySend(frame, sent);
+    const sender = this.#present?.accepted?.sender;
+    if (sender !== undefined) return sender.trySend(frame, sent);
     this.#node.counters.framesDropped += 1;
     return false;
   }
@@ -145,7 +149,7 @@ export class PeerLane {
       this.#lose(attempt, `no answer within ${settings.connectTimeoutMs} ms`),
     );
     const connection = this.#options.openConnection(this.#node, this.#options.target, {
-      accepted: (answer) => this.#accept(attempt, answer),
+      accepted: (answer, sender) => this.#accept(attempt, answer, sender),
       refused: (error) => this.#refuse(attempt, error),
       retiring: () => this.#replace(attempt),
       lost: (reason) => this.#lose(attempt, reason),
@@ -159,7 +163,7 @@ export class PeerLane {
     return attempt;
   }
 
-  #accept(attempt: ConnectAttempt, answer: AcceptedHandshake): void {
+  #accept(attempt: ConnectAttempt, answer: AcceptedHandshake, sender: FrameSender): void {
     if (!this.#isCurrent(attempt)) return;
     const { context, counters } = this.#node;
     const error = this.#mismatch(answer);
@@ -170,7 +174,7 @@ export class PeerLane {
       if (!this.#isCurrent(attempt)) return;
     }
     attempt.deadline.cancel();
-    attempt.accepted = { ...answer, atMs: context.clock.monotonicMs() };
+    attempt.accepted = { ...answer, sender, atMs: context.clock.monotonicMs() };
     counters.connectsSucceeded += 1;
     if (attempt === this.#successor) {
       this.#present?.connection.finish();
@@ -258,7 +262,7 @@ export class PeerLane {
 
   #forget(attempt: ConnectAttempt): void {
     attempt.deadline.cancel();
-    this.#node.counters.framesDropped += attempt.connection.waitingCount;
+    this.#node.counters.framesDropped += attempt.accepted?.sender.waitingCount ?? 0;
     attempt.connection.close();
   }
 }
@@ -270,8 +274,10 @@ interface ConnectAttempt {
   readonly deadline: Timer;
   /** The node's credentials have changed since the attempt began. */
   isOutdated: boolean;
-  /** The peer's answer to the handshake, and when it arrived. */
-  accepted: (AcceptedHandshake & { readonly atMs: number }) | undefined;
+  /** The peer's answer to the handshake, when it arrived, and what takes the frames since. */
+  accepted:
+    | (AcceptedHandshake & { readonly atMs: number; readonly sender: FrameSender })
+    | undefined;
 }
 
 /** Reports items that are too large for a frame: an option has to be changed. */

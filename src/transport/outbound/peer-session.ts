@@ -1,13 +1,7 @@
-// Opens the HTTP/2 session of a connection: over TCP, or over TLS if the certificate belongs to the
-// peer. All addresses of a host name are tried (peer-addresses.ts).
+// Opens the HTTP/2 session of a connection to another node, on a socket of peer-socket.ts.
 
 import { type ClientHttp2Session, connect as connectHttp2, constants } from 'node:http2';
-import { connect as connectTcp, isIP, type Socket } from 'node:net';
-import { connect as connectTls } from 'node:tls';
-import { parseEndpoint } from '../../base/endpoint.ts';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
-import type { NodeId } from '../../ports/transport.ts';
-import { tlsSocketOf } from '../security/security.ts';
 import {
   bodyBytesMax,
   firstHttp2Settings,
@@ -15,7 +9,13 @@ import {
   sessionMemory,
   widen,
 } from '../shared/network-node.ts';
-import type { LaneTarget } from './peer-lane.ts';
+import {
+  certificateProblem,
+  destroyWithSecret,
+  openPeerSocket,
+  reasonOf,
+  type SocketTarget,
+} from './peer-socket.ts';
 
 /** Callbacks of a session. Its end can be reported several times. */
 export interface SessionEvents {
@@ -28,42 +28,15 @@ export interface SessionEvents {
   lost(reason: string, cause?: Error): void;
 }
 
-/** Where a session goes. */
-export interface SessionTarget extends Pick<LaneTarget, 'endpoint' | 'addresses'> {
-  /**
-   * Undefined if the peer is not known yet. The caller then checks the owner of the certificate
-   * later.
-   */
-  readonly peer: NodeId | undefined;
-}
-
-/**
- * The part of `connectTimeoutMs` after which the next address is tried. So one attempt reaches four
- * addresses, and the next one begins with another.
- */
-const silentPart = 1 / 4;
-
 /** Opens a session; no callback is called before this has returned. */
 export function openPeerSession(
   node: Pick<NetworkNode, 'settings' | 'security' | 'sessions'>,
-  { peer, endpoint, addresses }: SessionTarget,
+  target: SocketTarget,
   events: SessionEvents,
 ): ClientHttp2Session {
-  const { tls, secrets } = node.security;
-  const { host, port } = parseEndpoint(endpoint, { option: 'endpoint' });
-  const where = {
-    ...{ host, port, lookup: addresses.lookup, autoSelectFamily: true },
-    autoSelectFamilyAttemptTimeout: Math.ceil(node.settings.connectTimeoutMs * silentPart),
-  };
-  const connect = (): Socket => {
-    if (tls === undefined) return connectTcp({ ...where, noDelay: true });
-    // For proxies that choose the node by the name in the TLS handshake.
-    const name = isIP(host) === 0 ? { servername: host } : {};
-    const options = { ...tls.clientOptions(peer), ...name, ALPNProtocols: ['h2'] };
-    return connectTls({ ...options, ...where }).setNoDelay(true);
-  };
+  const { tls } = node.security;
   const { outboxBytesMax, frameBytesMax } = node.settings;
-  const connection = connect();
+  const connection = openPeerSocket(node, target, 'h2');
   const session = connectHttp2(tls === undefined ? 'http://kommander' : 'https://kommander', {
     createConnection: () => connection,
     settings: firstHttp2Settings,
@@ -74,8 +47,7 @@ export function openPeerSession(
   session.on('connect', () => {
     // The peer may have closed the connection in the same packet.
     if (session.destroyed || session.closed) return;
-    const socket = tlsSocketOf(session.socket);
-    const problem = socket && tls?.peerProblem(socket, peer);
+    const problem = certificateProblem(node, session.socket, target.peer);
     if (problem !== undefined) return events.refused(problem);
     widen(session, node.settings);
     events.connected();
@@ -88,21 +60,7 @@ export function openPeerSession(
     if (code === constants.NGHTTP2_NO_ERROR) events.retiring();
     else events.lost('the peer is going away');
   });
-  // A removed secret may have been stolen, and this peer may be the thief.
-  const [secret] = secrets?.current() ?? [];
-  const unfollow = secrets?.onChange(() => {
-    if (secret !== undefined && !secrets.current().includes(secret))
-      session.destroy(new Error('the secret that it was authenticated with was removed'));
-  });
-  session.on('close', () => {
-    unfollow?.();
-    events.lost('the connection was closed');
-  });
+  destroyWithSecret(node, session);
+  session.on('close', () => events.lost('the connection was closed'));
   return session;
-}
-
-/** The error for several addresses has no message of its own. */
-function reasonOf(error: Error): string {
-  const errors = error instanceof AggregateError ? (error.errors as Error[]) : [error];
-  return errors.map(({ message }) => message).join(', ');
 }

@@ -11,6 +11,7 @@ import { HandshakeClient } from '../outbound/handshake-client.ts';
 import {
   type Connection,
   type ConnectionEvents,
+  type FrameSender,
   type LaneTarget,
   reportOversized,
 } from '../outbound/peer-lane.ts';
@@ -50,10 +51,6 @@ export function connectRest(
   });
 
   return {
-    trySend: (frame, sent) => requests?.trySend(frame, sent) ?? false,
-    get waitingCount() {
-      return requests?.waitingCount ?? 0;
-    },
     finish() {
       isOver = true;
       if (requests === undefined) session.destroy();
@@ -97,7 +94,7 @@ export function connectRest(
     client.checkAccepted(acceptedAnswer(accepted), proof);
     const lose = (reason: string): void => events.lost(reason);
     requests = new RequestQueue({ node, target, session, key: client.frameKey(), lose });
-    events.accepted(accepted);
+    events.accepted(accepted, requests);
   }
 }
 
@@ -116,7 +113,7 @@ interface QueuedRequest {
 }
 
 /** The requests of one connection, sent and queued, with limits for both. */
-class RequestQueue {
+class RequestQueue implements FrameSender {
   readonly #options: RequestQueueOptions;
   #waiting: QueuedRequest[] = [];
   #waitingBytes = 0;

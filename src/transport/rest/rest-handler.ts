@@ -141,6 +141,7 @@ export class RestHandler {
     answerJson(stream, 200, encodeAnswer({ accepted, proof }));
     const lane = new RestLane(this.#gate, { handshake, session, proven });
     this.#lanes.set(session, lane);
+    this.#gate.keepSession(session);
     this.#gate.addLane(lane);
   }
 

@@ -36,7 +36,7 @@ interface Arrived {
 /** An inbound lane over REST. */
 export class RestLane implements InboundLane {
   readonly handshake: Handshake;
-  readonly session: Http2Session;
+  readonly link: Http2Session;
   readonly secret: Secret | undefined;
   readonly #gate: PeerGate;
   readonly #key: Uint8Array | undefined;
@@ -59,7 +59,7 @@ export class RestLane implements InboundLane {
     const { handshake, session, proven } = options;
     this.#gate = gate;
     this.handshake = handshake;
-    this.session = session;
+    this.link = session;
     this.secret = proven?.secret;
     this.#key = proven && frameKey(proven.secret, proven.transcript);
     session.on('close', () => this.end());
@@ -68,7 +68,7 @@ export class RestLane implements InboundLane {
   end(): void {
     this.#isStopped = true;
     this.#early.clear();
-    this.session.destroy();
+    this.link.destroy();
     this.#gate.lanes.remove(this);
   }
 

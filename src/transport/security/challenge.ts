@@ -3,11 +3,11 @@
 // every answer of the node carries a proof too.
 
 import { randomBytes } from 'node:crypto';
-import type { Http2Session } from 'node:http2';
 import { KommanderError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { notAuthenticated } from '../protocol/errors.ts';
 import type { Handshake } from '../protocol/handshake.ts';
+import type { Link } from '../shared/link.ts';
 import { findSecret, type Transcript } from './secret-proof.ts';
 import type { Secret, SecretRing } from './secret-ring.ts';
 import { channelBindingOf } from './security.ts';
@@ -31,8 +31,8 @@ export class Challenge {
   readonly nonce: Uint8Array = drawProofNonce();
   readonly #transcript: Transcript;
 
-  constructor(session: Http2Session, handshake: Handshake, clientNonce: Uint8Array) {
-    const channelBinding = channelBindingOf(session);
+  constructor(link: Link, handshake: Handshake, clientNonce: Uint8Array) {
+    const channelBinding = channelBindingOf(link);
     this.#transcript = { handshake, clientNonce, serverNonce: this.nonce, channelBinding };
   }
 

@@ -1,7 +1,6 @@
 // Authentication and encryption of a node: which of certificates, shared secret or nothing it uses,
 // and at which addresses it may listen with them.
 
-import type { Http2Session } from 'node:http2';
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
 import { isLoopbackHost, parseEndpoint } from '../../base/endpoint.ts';
@@ -10,6 +9,7 @@ import { openTlsMaterial, type TlsFiles, type TlsMaterial } from '../../net/inde
 import type { Clock } from '../../ports/clock.ts';
 import type { Observer } from '../../ports/observer.ts';
 import type { Endpoint, NodeId } from '../../ports/transport.ts';
+import type { Link } from '../shared/link.ts';
 import { openSecretRing, type SecretRing } from './secret-ring.ts';
 import type { SecurityOptions } from './security-options.ts';
 import { RequestChecker } from './signed-request.ts';
@@ -112,17 +112,13 @@ function mayBeReached(options: SecurityOptions | undefined): boolean {
 }
 
 /** The TLS socket of a connection; undefined if it is not encrypted. */
-export function tlsSocketOf(socket: Http2Session['socket'] | Socket): TLSSocket | undefined {
+export function tlsSocketOf(socket: Socket): TLSSocket | undefined {
   return socket instanceof TLSSocket ? socket : undefined;
 }
 
 /** A value that only the two ends of a TLS connection know (RFC 9266); undefined without TLS. */
-export function channelBindingOf(session: Http2Session): Uint8Array | undefined {
-  return tlsSocketOf(session.socket)?.exportKeyingMaterial(
-    32,
-    'EXPORTER-Channel-Binding',
-    noContext,
-  );
+export function channelBindingOf({ socket }: Pick<Link, 'socket'>): Uint8Array | undefined {
+  return tlsSocketOf(socket)?.exportKeyingMaterial(32, 'EXPORTER-Channel-Binding', noContext);
 }
 
 const noContext: Buffer = Buffer.alloc(0);

@@ -1,4 +1,4 @@
-// What the parts of an open gRPC or REST transport share.
+// What the parts of an open network transport share.
 
 import type { Http2Session, Settings } from 'node:http2';
 import type { Random } from '../../base/random.ts';

@@ -1,13 +1,15 @@
-// Keep-alive for HTTP/2 sessions, with one timer for all: it sends PINGs, and closes sessions whose
-// PINGs are not answered and inbound sessions without a stream. It counts its own turns, not time,
-// so that a process that was suspended reads what arrived before it closes a session. A destroyed
-// session first sends GOAWAY, and over TLS it can wait forever for a peer that is gone: then the
-// TCP connection is closed.
+// Keep-alive for HTTP/2 sessions and plain sockets, with one timer for all: it sends PINGs, and
+// closes connections whose PINGs are not answered and inbound sessions without a stream. It counts
+// its own turns, not time, so that a process that was suspended reads what arrived before it closes
+// a connection. A destroyed session first sends GOAWAY, and over TLS it can wait forever for a peer
+// that is gone: then the TCP connection is closed.
 
+import type { EventEmitter } from 'node:events';
 import type { Http2Session, Http2Stream } from 'node:http2';
 import type { Socket } from 'node:net';
 import { withNotes } from '../../base/error-notes.ts';
 import type { Clock, Timer } from '../../ports/clock.ts';
+import type { Link } from './link.ts';
 
 /** Unanswered PINGs after which a session is closed. */
 const unansweredMax = 3;
@@ -21,11 +23,16 @@ export const idleTurnsMax = 60;
 /** Milliseconds that sessions have to close when the transport closes. */
 const farewellMsMax = 1_000;
 
-/** The sessions of one transport. */
+/** A plain socket. Whatever arrives on it counts as an answer, so its PINGs need no callback. */
+interface WatchedSocket extends Link {
+  ping(): void;
+}
+
+/** The sessions and plain sockets of one transport. */
 export class SessionMonitor {
   readonly #clock: Clock;
   readonly #intervalMs: number;
-  readonly #sessions: Map<Http2Session, Watched> = new Map();
+  readonly #sessions: Map<Link, Watched> = new Map();
   #timer: Timer | undefined;
   #isClosed = false;
 
@@ -40,21 +47,9 @@ export class SessionMonitor {
    * @param connection its TCP connection
    */
   add(session: Http2Session, connection: Socket | undefined): void {
-    if (this.#isClosed) {
-      session.destroy();
-      return;
-    }
-    const watched: Watched = {
+    const watched: Watched = this.#watch(session, session, {
       connection,
-      isLeaving: false,
-      unansweredCount: 0,
-      streamCount: 0,
-      idleTurns: 0,
-    };
-    this.#sessions.set(session, watched);
-    session.once('close', () => {
-      this.#sessions.delete(session);
-      if (this.#isClosed && this.#sessions.size === 0) this.#timer?.cancel();
+      probe: () => probeSession(session, watched),
     });
     session.on('stream', (stream: Http2Stream) => {
       watched.streamCount += 1;
@@ -62,7 +57,27 @@ export class SessionMonitor {
         watched.streamCount -= 1;
       });
     });
-    this.#timer ??= this.#nextTurn();
+  }
+
+  /**
+   * Watches a plain socket until it closes. Its PINGs and their answers wait behind frames, on a
+   * slow network for seconds. So any bytes are a sign of life: the frames for their receiver, and
+   * the receiver's own PINGs for their sender.
+   */
+  addSocket(link: WatchedSocket): void {
+    const { socket } = link;
+    let { bytesRead } = socket;
+    const watched: Watched = this.#watch(link, socket, {
+      connection: undefined,
+      listen() {
+        if (socket.bytesRead > bytesRead) watched.unansweredCount = 0;
+        bytesRead = socket.bytesRead;
+      },
+      probe() {
+        watched.unansweredCount += 1;
+        link.ping();
+      },
+    });
   }
 
   /** Marks the inbound session of a peer, which may be idle for any time. */
@@ -82,6 +97,22 @@ export class SessionMonitor {
     });
   }
 
+  /** @param closing emits `close` when the link has closed */
+  #watch(link: Link, closing: EventEmitter, kind: WatchedKind): Watched {
+    const watched = { ...kind, isLeaving: false, unansweredCount: 0, streamCount: 0, idleTurns: 0 };
+    if (this.#isClosed) {
+      link.destroy();
+      return watched;
+    }
+    this.#sessions.set(link, watched);
+    closing.once('close', () => {
+      this.#sessions.delete(link);
+      if (this.#isClosed && this.#sessions.size === 0) this.#timer?.cancel();
+    });
+    this.#timer ??= this.#nextTurn();
+    return watched;
+  }
+
   #nextTurn(): Timer {
     const dueMs = this.#clock.monotonicMs() + this.#intervalMs;
     return this.#clock.setTimer(this.#intervalMs, () =>
@@ -95,34 +126,49 @@ export class SessionMonitor {
     if (this.#sessions.size > 0) this.#timer = this.#nextTurn();
   }
 
-  #check(session: Http2Session, watched: Watched, isLate: boolean): void {
+  #check(session: Link, watched: Watched, isLate: boolean): void {
     if (session.destroyed) {
       if (watched.isLeaving) watched.connection?.destroy();
       watched.isLeaving = true;
       return;
     }
+    watched.listen?.();
     // After a pause, timers run before input is read: the answers may be there, and get one more
     // turn.
     if (watched.unansweredCount >= unansweredMax + Number(isLate)) {
       session.destroy(withNotes(new Error(unansweredMessage), { isUnanswered: true }));
       return;
     }
-    if (watched.streamCount === 0) watched.idleTurns += 1;
-    else watched.idleTurns = Math.min(watched.idleTurns, 0);
-    if (isInbound(session) && watched.idleTurns > idleTurnsMax) {
-      session.close();
-      return;
-    }
-    if (session.connecting) return;
-    watched.unansweredCount += 1;
-    session.ping((error) => {
-      if (error === null) watched.unansweredCount = 0;
-    });
+    watched.probe();
   }
 }
 
-interface Watched {
+/** Sends a PING, or closes an inbound session that was idle for too long. */
+function probeSession(session: Http2Session, watched: Watched): void {
+  if (watched.streamCount === 0) watched.idleTurns += 1;
+  else watched.idleTurns = Math.min(watched.idleTurns, 0);
+  if (isInbound(session) && watched.idleTurns > idleTurnsMax) {
+    session.close();
+    return;
+  }
+  if (session.connecting) return;
+  watched.unansweredCount += 1;
+  session.ping((error) => {
+    if (error === null) watched.unansweredCount = 0;
+  });
+}
+
+/** What differs between a session and a plain socket. */
+interface WatchedKind {
+  /** The TCP connection of a session. */
   readonly connection: Socket | undefined;
+  /** Looks for signs of life, in every turn. */
+  listen?(): void;
+  /** Asks for a sign of life, in every turn that the connection survives. */
+  probe(): void;
+}
+
+interface Watched extends WatchedKind {
   /** The session was destroyed a turn ago, and has not closed yet. */
   isLeaving: boolean;
   /** PINGs sent since the last answer. */

@@ -1,4 +1,4 @@
-// Options of the gRPC and the REST transport: ranges and defaults.
+// Options of the network transports: ranges and defaults.
 
 import { randomInt } from 'node:crypto';
 import {
@@ -11,7 +11,7 @@ import { protocolVersionMax, protocolVersionMin } from '../../base/release.ts';
 import type { Authenticate } from '../../ports/authenticate.ts';
 import { checkedSecurity, type SecurityOptions } from '../security/security-options.ts';
 
-/** Options of the gRPC and the REST transport. All have defaults. */
+/** Options of the network transports. All have defaults. */
 export interface NetworkTransportOptions {
   /**
    * How nodes and clients authenticate, and whether connections are encrypted: see
@@ -38,7 +38,7 @@ export interface NetworkTransportOptions {
    * Bytes that wait per peer and lane; more are dropped. Range: 64 KiB to 1 GiB. Default: 32 MiB.
    */
   readonly outboxBytesMax?: number;
-  /** HTTP/2 flow-control window. Range: 64 KiB to 1 GiB. Default: 16 MiB. */
+  /** Flow-control window of gRPC and REST. Range: 64 KiB to 1 GiB. Default: 16 MiB. */
   readonly windowBytes?: number;
   /** Milliseconds for connecting, and for the handshake. Range: 10 to 60,000. Default: 2,000. */
   readonly connectTimeoutMs?: number;

@@ -12,7 +12,7 @@ import { systemClock } from '../../time/system-clock.ts';
 import type { AdapterName, ChannelToThread, SentBlueprint, SentOptions } from '../protocol.ts';
 import { sentAuthenticate } from './authenticate.ts';
 
-const builtIn = { wal: 'durableWal()', transport: 'grpcTransport()' } as const;
+const builtIn = { wal: 'durableWal()', transport: 'socketTransport()' } as const;
 const depthMax = 16;
 
 /** @throws INVALID_OPTION */

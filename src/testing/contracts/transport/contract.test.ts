@@ -14,6 +14,7 @@ import { grpcTransport } from '../../../transport/grpc.ts';
 import { memoryNetwork } from '../../../transport/memory.ts';
 import { restTransport } from '../../../transport/rest.ts';
 import type { SecurityOptions } from '../../../transport/security/security-options.ts';
+import { socketTransport } from '../../../transport/socket.ts';
 import { transportContract } from './contract.ts';
 
 const outboxBytesMax = 4_194_304;
@@ -47,7 +48,11 @@ const subjects = {
   },
 };
 
-const networkTransports = { 'grpc transport': grpcTransport, 'rest transport': restTransport };
+const networkTransports = {
+  'socket transport': socketTransport,
+  'grpc transport': grpcTransport,
+  'rest transport': restTransport,
+};
 
 /**
  * Each rule runs without security and with this many kinds of it, in turn; the full size tries

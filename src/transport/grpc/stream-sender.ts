@@ -1,0 +1,98 @@
+// The calling side of a stream of frames, over gRPC or a plain socket: reads the peer's answers to
+// the handshake, proves the shared secret, and hands the lane a queue for its frames.
+
+import type { Writable } from 'node:stream';
+import { isKommanderError } from '../../base/errors.ts';
+import { HandshakeClient } from '../outbound/handshake-client.ts';
+import type { ConnectionEvents, LaneTarget } from '../outbound/peer-lane.ts';
+import { malformed } from '../protocol/errors.ts';
+import type { Link } from '../shared/link.ts';
+import type { NetworkNode } from '../shared/network-node.ts';
+import { MessageSplitter, proofMessage, readEvent } from './grpc-framing.ts';
+import { SendQueue } from './send-queue.ts';
+
+/** Bytes of one event of the response. */
+const eventBytesMax = 65_536;
+
+/** What carries the bytes of the stream. */
+export interface SendingCarrier {
+  readonly link: Link;
+  readonly stream: Writable;
+  /** See `SplitterOptions`. */
+  takeSignal?(flags: number): void;
+  /** Called when the peer has accepted the handshake, before the lane hears of it. */
+  accepted?(): void;
+}
+
+/** One outbound stream, from its handshake to its end. */
+export class StreamSender {
+  /** Has what the request's headers say. */
+  readonly client: HandshakeClient;
+  readonly #node: NetworkNode;
+  readonly #target: LaneTarget;
+  readonly #events: ConnectionEvents;
+  #queue: SendQueue | undefined;
+  /** Events of the peer no longer matter. */
+  #isOver = false;
+
+  constructor(node: NetworkNode, target: LaneTarget, events: ConnectionEvents) {
+    this.client = new HandshakeClient(node, target);
+    this.#node = node;
+    this.#target = target;
+    this.#events = events;
+  }
+
+  /** Call it when the request is sent. @returns the function that takes the response's bytes */
+  begin(carrier: SendingCarrier): (chunk: Uint8Array) => void {
+    const events = this.#events;
+    const splitter = new MessageSplitter(eventBytesMax, (bytes) => this.#handle(carrier, bytes), {
+      takeSignal: carrier.takeSignal,
+    });
+    return (chunk) => {
+      try {
+        splitter.push(chunk);
+      } catch (error) {
+        splitter.stop();
+        if (isKommanderError(error, 'NOT_AUTHENTICATED')) events.refused(error);
+        else if (isKommanderError(error, 'MALFORMED_MESSAGE')) events.lost(error.message);
+        else throw error;
+      }
+    };
+  }
+
+  /**
+   * Ends the stream after the frames that are queued.
+   *
+   * @returns false if the handshake was not accepted, so that there is nothing to wait for
+   */
+  tryFinish(): boolean {
+    this.#isOver = true;
+    this.#queue?.end();
+    return this.#queue !== undefined;
+  }
+
+  /** Ignores whatever the peer still says. */
+  stop(): void {
+    this.#isOver = true;
+  }
+
+  #handle(carrier: SendingCarrier, bytes: Uint8Array): void {
+    if (this.#isOver) return;
+    const { client } = this;
+    const { link, stream } = carrier;
+    const event = readEvent(bytes);
+    if (event.case === 'challenged') {
+      stream.write(proofMessage(client.prove(link, event.value.nonce)));
+    } else if (event.case === 'accepted') {
+      if (this.#queue !== undefined) throw malformed('a handshake was accepted twice');
+      client.checkAccepted(event, event.value.proof);
+      const { protocolVersion, incarnation } = event.value;
+      const [target, key] = [this.#target, client.frameKey()];
+      this.#queue = new SendQueue(this.#node, { target, stream, protocolVersion, key });
+      carrier.accepted?.();
+      this.#events.accepted({ ...event.value, incarnation: Number(incarnation) }, this.#queue);
+    } else if (event.case === 'refused')
+      this.#events.refused(client.errorOf(event, event.value.proof));
+    // Unknown events come from newer versions, and can be ignored.
+  }
+}

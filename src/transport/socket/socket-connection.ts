@@ -1,0 +1,111 @@
+// The calling side of a plain socket: connects, asks whoever answers to take the socket, and then
+// carries a stream of frames (grpc/stream-sender.ts).
+
+import { request as requestHttp } from 'node:http';
+import { isKommanderError } from '../../base/errors.ts';
+import type { Timer } from '../../ports/clock.ts';
+import { handshakeHeaders } from '../grpc/grpc-framing.ts';
+import { StreamSender } from '../grpc/stream-sender.ts';
+import type { Connection, ConnectionEvents, LaneTarget } from '../outbound/peer-lane.ts';
+import {
+  certificateProblem,
+  destroyWithSecret,
+  openPeerSocket,
+  reasonOf,
+} from '../outbound/peer-socket.ts';
+import { setDeadline } from '../protocol/deadline.ts';
+import type { NetworkNode } from '../shared/network-node.ts';
+import { SocketLink } from './socket-link.ts';
+import { isForSocket, socketHeaders } from './socket-wire.ts';
+
+/**
+ * The part of `connectTimeoutMs` within which the request must be answered. The rest is for gRPC,
+ * if a proxy keeps silent about what it does not understand.
+ */
+const answerPart = 1 / 4;
+
+export interface SocketEvents extends ConnectionEvents {
+  /** Something listens at the endpoint, but has not taken the socket. No other event follows. */
+  declined(reason: string): void;
+}
+
+/** Connects to a peer over a plain socket. */
+export function connectSocket(
+  node: NetworkNode,
+  target: LaneTarget,
+  events: SocketEvents,
+): Connection {
+  const { context, settings, security, sessions } = node;
+  const sender = new StreamSender(node, target, events);
+  const socket = openPeerSocket(node, target, 'http/1.1');
+  let stage: 'connecting' | 'asking' | 'taken' | 'over' = 'connecting';
+  let deadline: Timer | undefined;
+
+  socket.on('connect', () => {
+    stage = 'asking';
+  });
+  socket.on(security.tls === undefined ? 'connect' : 'secureConnect', ask);
+  destroyWithSecret(node, socket);
+  socket.on('error', fail);
+  socket.on('close', () => lose('the connection was closed'));
+
+  return {
+    finish() {
+      if (sender.tryFinish()) stage = 'over';
+      else close();
+    },
+    close,
+  };
+
+  function ask(): void {
+    const problem = certificateProblem(node, socket, target.peer);
+    if (problem !== undefined) return fail(problem);
+    const answerMs = settings.connectTimeoutMs * answerPart;
+    deadline = setDeadline(context.clock, answerMs, () => lose(`no answer within ${answerMs} ms`));
+    const request = requestHttp({
+      method: 'CONNECT',
+      path: target.endpoint,
+      headers: { host: target.endpoint, ...socketHeaders, ...handshakeHeaders(sender.client) },
+      createConnection: () => socket,
+    });
+    request.on('error', fail);
+    request.on('connect', ({ statusCode, headers }, _socket, head) => {
+      if (stage !== 'asking') return;
+      if (statusCode === 200 && isForSocket(headers)) begin(new SocketLink(socket, head));
+      else lose(`answered with HTTP status ${statusCode}`);
+    });
+    request.end();
+  }
+
+  function begin(link: SocketLink): void {
+    stage = 'taken';
+    deadline?.cancel();
+    const take = sender.begin({
+      link,
+      stream: socket,
+      takeSignal: (flags) => link.takeSignal(flags),
+      accepted: () => sessions.addSocket(link),
+    });
+    socket.on('data', take);
+  }
+
+  function fail(error: Error): void {
+    if (stage === 'over') return;
+    if (isKommanderError(error)) events.refused(error);
+    else lose(reasonOf(error));
+  }
+
+  function lose(reason: string): void {
+    if (stage === 'over') return;
+    if (stage !== 'asking') return events.lost(reason);
+    close();
+    events.declined(reason);
+  }
+
+  function close(): void {
+    stage = 'over';
+    deadline?.cancel();
+    sender.stop();
+    socket.destroy();
+  }
+}

@@ -1,0 +1,100 @@
+// A plain socket between two nodes, once HTTP/1.1 has let go of it: sends and answers PINGs, and
+// hands over what it reads. Which side sends frames is not decided here.
+
+import type { Socket } from 'node:net';
+import { malformed } from '../protocol/errors.ts';
+import type { Link } from '../shared/link.ts';
+import { signalFlags } from './socket-wire.ts';
+
+/**
+ * PINGs and answers that may wait to be sent. Without a limit, a peer that sends PINGs and reads
+ * nothing would fill our memory.
+ */
+export const unsentSignalsMax = 4_096;
+
+const ping: Buffer = Buffer.from([signalFlags.ping, 0, 0, 0, 0]);
+const pong: Buffer = Buffer.from([signalFlags.pong, 0, 0, 0, 0]);
+
+/** One plain socket, on either side. */
+export class SocketLink implements Link {
+  readonly socket: Socket;
+  /** PINGs sent, and answers received. Answers come in order. Invariant: pongs <= pings. */
+  #pingCount = 0;
+  #pongCount = 0;
+  /** Who waits for the answer to the PING of this number. */
+  #waiting: { readonly number: number; readonly answered: (error: null) => void } | undefined;
+  #unsentCount = 0;
+
+  /** @param head what was read together with the end of the HTTP headers */
+  constructor(socket: Socket, head: Uint8Array) {
+    this.socket = socket;
+    // A copy, since the buffer of the HTTP parser is not ours to keep or to free.
+    if (head.byteLength > 0) socket.unshift(new Uint8Array(head));
+  }
+
+  get destroyed(): boolean {
+    return this.socket.destroyed;
+  }
+
+  destroy(error?: Error): void {
+    this.socket.destroy(error);
+  }
+
+  /** Only the latest `answered` is called. */
+  ping(answered?: (error: null) => void): void {
+    this.#pingCount += 1;
+    if (answered !== undefined) this.#waiting = { number: this.#pingCount, answered };
+    this.#signal(ping);
+  }
+
+  /**
+   * Handles an empty message with flags.
+   *
+   * @throws MALFORMED_MESSAGE it is no PING and no answer to one, or the peer does not read
+   */
+  takeSignal(flags: number): void {
+    if (flags === signalFlags.ping) {
+      if (this.#unsentCount >= unsentSignalsMax)
+        throw malformed(`${unsentSignalsMax} answers to PINGs were not read`);
+      return this.#signal(pong);
+    }
+    if (flags !== signalFlags.pong) throw malformed(`a message has the unknown flags ${flags}`);
+    if (this.#pongCount === this.#pingCount) throw malformed('an answer came without a PING');
+    this.#pongCount += 1;
+    const waiting = this.#waiting;
+    if (waiting?.number !== this.#pongCount) return;
+    this.#waiting = undefined;
+    waiting.answered(null);
+  }
+
+  /**
+   * Gives everything that arrives to `take`, from now on and without pause.
+   *
+   * A socket passes what it has read to its own `push`, which leads to the event `data` through a
+   * dozen functions and a callback in the next tick. Their purpose is to buffer, and nothing needs
+   * buffering here. So `push` is replaced, once nothing is buffered that a chunk could overtake.
+   * The option `onread` would do the same, but a server cannot give it to the sockets it accepts.
+   */
+  readInto(take: (chunk: Uint8Array) => void): void {
+    const { socket } = this;
+    const push = socket.push.bind(socket);
+    const takeBuffered = (chunk: Uint8Array): void => {
+      take(chunk);
+      if (socket.readableLength > 0) return;
+      socket.push = (next: Uint8Array | null): boolean => {
+        if (next === null) return push(null);
+        take(next);
+        return true;
+      };
+    };
+    socket.on('data', takeBuffered).resume();
+  }
+
+  #signal(bytes: Buffer): void {
+    if (!this.socket.writable || this.#unsentCount >= unsentSignalsMax) return;
+    this.#unsentCount += 1;
+    this.socket.write(bytes, () => {
+      this.#unsentCount -= 1;
+    });
+  }
+}

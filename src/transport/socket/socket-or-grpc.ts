@@ -1,0 +1,95 @@
+// Chooses between a plain socket and gRPC, for one lane. The socket is tried first. If it is
+// declined, the same attempt goes on over gRPC, and later ones begin there. A node that takes plain
+// sockets says so when it answers over gRPC, and that offer is tried once for each of its starts:
+// if the socket is declined again, a proxy stands between the nodes.
+//
+// The choice is made before a connection is ready, so it never changes the order of frames.
+
+import { Lane } from '../../ports/transport.ts';
+import { connectGrpc } from '../grpc/grpc-connection.ts';
+import type {
+  Connection,
+  ConnectionEvents,
+  LaneTarget,
+  OpenConnection,
+} from '../outbound/peer-lane.ts';
+import type { NetworkNode } from '../shared/network-node.ts';
+import { connectSocket } from './socket-connection.ts';
+
+/** What one lane has learnt about its peer. */
+interface Choice {
+  /** Why the last socket was declined; undefined if the next attempt begins with a socket. */
+  declinedFor: string | undefined;
+  /** The offer that was tried last, unless a socket was accepted since. */
+  triedOffer: string | undefined;
+  /** What the log has said last. A socket is what operators expect without a word. */
+  told: 'socket' | 'grpc';
+}
+
+/** Makes the function that opens the connections of one lane. */
+export function socketOrGrpc(): OpenConnection {
+  const choice: Choice = { declinedFor: undefined, triedOffer: undefined, told: 'socket' };
+  return (node, target, events) => connect({ node, target, choice }, events);
+}
+
+interface ChoosingLane {
+  readonly node: NetworkNode;
+  readonly target: LaneTarget;
+  readonly choice: Choice;
+}
+
+function connect(lane: ChoosingLane, events: ConnectionEvents): Connection {
+  const { node, target, choice } = lane;
+  /** Behind a load balancer, every answer could have another offer. */
+  let hasTriedOffer = false;
+  let connection = choice.declinedFor === undefined ? overSocket() : overGrpc();
+  return { finish: () => connection.finish(), close: () => connection.close() };
+
+  function overSocket(): Connection {
+    return connectSocket(node, target, {
+      ...events,
+      accepted(answer, sender) {
+        choice.triedOffer = undefined;
+        tell(lane, 'socket');
+        events.accepted(answer, sender);
+      },
+      declined(reason) {
+        choice.declinedFor = reason;
+        connection = overGrpc();
+      },
+    });
+  }
+
+  function overGrpc(): Connection {
+    let isOffered = false;
+    return connectGrpc(node, target, {
+      ...events,
+      accepted(answer, sender) {
+        const reason = isOffered
+          ? `something between the nodes does not pass a plain socket: ${choice.declinedFor}`
+          : 'the peer runs an earlier release, or was told to use gRPC or REST';
+        tell(lane, 'grpc', reason);
+        events.accepted(answer, sender);
+      },
+      offered(offer) {
+        isOffered = true;
+        if (hasTriedOffer || offer === choice.triedOffer) return;
+        hasTriedOffer = true;
+        choice.triedOffer = offer;
+        choice.declinedFor = undefined;
+        connection.close();
+        connection = overSocket();
+      },
+    });
+  }
+}
+
+/** Logs a change. One lane speaks for all, since they take the same way. */
+function tell(lane: ChoosingLane, transport: Choice['told'], reason?: string): void {
+  const { node, target, choice } = lane;
+  if (target.lane !== Lane.control || choice.told === transport) return;
+  choice.told = transport;
+  const { peer, endpoint } = target;
+  const fields = { peer, endpoint, transport, ...(reason !== undefined && { reason }) };
+  node.context.observer({ level: 'info', name: 'peer-transport-changed', fields });
+}

@@ -1,0 +1,25 @@
+// What a plain socket has that gRPC has not: the request that opens it, the answer, and PINGs. The
+// handshake's headers and all messages are those of gRPC (grpc/grpc-framing.ts).
+//
+// The request is a CONNECT of HTTP/1.1, for the sake of those who do not know it. Earlier releases
+// close the connection without a word in their logs, and HTTP proxies refuse it without passing it
+// on. Any other request would reach an earlier release as a call that fails to authenticate.
+
+import type { IncomingHttpHeaders } from 'node:http';
+
+const versionHeader = 'kommander-socket';
+const version = '1';
+
+/** What the request has beside the headers of the handshake. */
+export const socketHeaders: Readonly<Record<string, string>> = { [versionHeader]: version };
+
+/** The answer of a node that takes the socket. Messages follow it, in both directions. */
+export const socketAnswer: string = `HTTP/1.1 200 OK\r\n${versionHeader}: ${version}\r\n\r\n`;
+
+/** Whether a request or an answer is about a plain socket as this release knows it. */
+export function isForSocket(headers: IncomingHttpHeaders): boolean {
+  return headers[versionHeader] === version;
+}
+
+/** The flags of the two messages that gRPC lacks. Both are empty. */
+export const signalFlags = { ping: 2, pong: 3 } as const;
