@@ -1,4 +1,4 @@
-// Does a node that comes back disturb the others? Three processes over gRPC on loopback with
+// Does a node that comes back disturb the others? Three processes over TCP on loopback with
 // durable stores; the machine of each is a table of `--state-mib`. One follower ends, the others
 // write `--entries` and compact their logs beyond it, it starts again and catches up by snapshot
 // and tail. Callers in the leader's process write at a steady rate meanwhile.

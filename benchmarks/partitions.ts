@@ -1,4 +1,4 @@
-// What do many partitions cost? Three processes with the default timeouts, gRPC on loopback.
+// What do many partitions cost? Three processes with the default timeouts, TCP on loopback.
 //
 //   npm run bench -- partitions idle    the first start, CPU time and memory at rest, a start from the stores
 //   npm run bench -- partitions saved   a start from the stores, with a snapshot of 1 KiB for each partition

@@ -1,5 +1,5 @@
 // Reads of each consistency, compared with writes of 16 B in the same cluster: three processes, one
-// partition, segment store, gRPC on loopback. The cases take turns, and each reports its median. It
+// partition, segment store, TCP on loopback. The cases take turns, and each reports its median. It
 // fails if a read on the leader misses its goal.
 //
 //   npm run bench -- reads [--in-flight 512] [--milliseconds 700] [--repeat 3]

@@ -3,7 +3,7 @@
 // answers each with an `appendEntriesResponse` in the control lane. Both processes decode, check
 // and answer, as nodes do, but nothing is stored.
 //
-//   npm run bench -- transport [--transport grpc,rest] [--security none,tls,mtls,shared-secret,shared-secret+tls]
+//   npm run bench -- transport [--transport socket,grpc,rest] [--security none,tls,mtls,shared-secret,shared-secret+tls]
 //     [--window-kib 16384] [--load KIB] [--repeat 1] [--seconds 3] [--in-flight 64] [--json]
 //
 // Several transports, securities and flow-control windows take turns, `--repeat` times, so that
@@ -82,7 +82,7 @@ else await withStoreRoot('transport', main);
 async function main(directory: string): Promise<void> {
   const { values } = parseArgs({
     options: {
-      transport: { type: 'string', default: 'grpc' },
+      transport: { type: 'string', default: 'socket' },
       security: { type: 'string', default: 'none' },
       'window-kib': { type: 'string', default: '16384' },
       load: { type: 'string', default: '' },

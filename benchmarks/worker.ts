@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { dynamicDiscovery } from '../src/discovery/dynamic.ts';
 import { defineMachine, type KommanderNode, openNode } from '../src/index.ts';
-import { grpcTransport } from '../src/transport/grpc.ts';
+import { socketTransport } from '../src/transport/socket.ts';
 import { segmentWal } from '../src/wal/segment.ts';
 
 const roundMs = 350;
@@ -56,7 +56,7 @@ try {
       partitions: 2,
       worker,
       wal: segmentWal({ path: join(directory, String(worker)) }),
-      transport: grpcTransport(),
+      transport: socketTransport(),
       discovery: dynamicDiscovery(),
       stateMachine: (id) => (id === 1 ? { apply() {} } : counter()),
     });

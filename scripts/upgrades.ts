@@ -18,7 +18,10 @@ const {
   .addOption(someOf('--from <COMMIT...>', 'the earlier releases', [...releases.keys()]))
   .addOption(someOf('--engine <NAME...>', 'the log engines', ['segment', 'rocksdb', 'sqlite']))
   .addOption(
-    new Option('--transport <HOW>', 'between the nodes').choices(['grpc', 'rest']).default('grpc'),
+    new Option('--transport <HOW>', "between the nodes (default: each release's own)").choices([
+      'grpc',
+      'rest',
+    ]),
   )
   .option('--writers <N>', 'clients that write new keys', positive, 2)
   .option('--think-ms <MS>', 'their pause after each write', positive, 200)
@@ -27,7 +30,7 @@ const {
   .opts<{
     from: string[];
     engine: string[];
-    transport: string;
+    transport: string | undefined;
     writers: number;
     thinkMs: number;
     hold: boolean;

@@ -138,7 +138,7 @@ export interface ClusterOptions {
   /** The option `worker` of the nodes. */
   readonly hasWorker?: boolean;
   readonly snapshotsFrom?: 'leader' | 'followers';
-  /** The transport of the nodes (default gRPC), and how they authenticate (default: not at all). */
+  /** The nodes' transport (default: socket), and how they authenticate (default: not at all). */
   readonly transport?: TransportKind;
   readonly security?: SecurityKind;
 }
@@ -180,7 +180,7 @@ async function tryStart(options: ClusterOptions): Promise<Cluster> {
   const endpoints = listens.map((listen, at) => links[at]?.endpoint ?? listen);
   const members = Object.fromEntries(nodeIds.map((nodeId, at) => [nodeId, endpoints[at] ?? '']));
   const { partitions, wal, directory, tableBytes = 0, hasSnapshots = false } = options;
-  const { snapshotsFrom = 'leader', transport = 'grpc', hasWorker = false } = options;
+  const { snapshotsFrom = 'leader', transport = 'socket', hasWorker = false } = options;
   const security = await securityOf(options.security ?? 'none', { directory, nodes: nodeIds });
   const nodes = nodeIds.map((nodeId) => new NodeProcess(nodeId, false, options.entry));
   const open = async (node: NodeProcess): Promise<void> => {

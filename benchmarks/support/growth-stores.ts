@@ -11,7 +11,7 @@ import { commandEntryType, encodeCommand } from '../../src/server/keys/store/com
 import { requestCodec, sizeCodec } from '../../src/server/keys/store/requests.ts';
 import { readServeOptions } from '../../src/server/options/serve.ts';
 import { openServer } from '../../src/server/serve/serve.ts';
-import { grpcTransport } from '../../src/transport/grpc.ts';
+import { socketTransport } from '../../src/transport/socket.ts';
 import { durableWal } from '../../src/wal/durable.ts';
 import type { GrowthKind, KeyNumbers, Opening } from './growth-requests.ts';
 
@@ -43,7 +43,7 @@ export const storeOpeners: Record<GrowthKind, (opening: Opening) => Promise<Grow
       nodeId,
       listen: members[nodeId] ?? '',
       wal,
-      transport: grpcTransport(),
+      transport: socketTransport(),
       discovery: staticDiscovery(members),
       stateMachine: machine,
       logger: reportErrors,

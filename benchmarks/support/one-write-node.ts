@@ -6,7 +6,7 @@ import { must } from '../../src/base/assert.ts';
 import { staticDiscovery } from '../../src/discovery/static.ts';
 import { openNode } from '../../src/index.ts';
 import type { Wal } from '../../src/ports/wal.ts';
-import { grpcTransport } from '../../src/transport/grpc.ts';
+import { socketTransport } from '../../src/transport/socket.ts';
 import { segmentWal } from '../../src/wal/segment.ts';
 import { type WatchedFrame, type Way, watchedTransport } from './watched-transport.ts';
 
@@ -70,7 +70,7 @@ const node = await openNode({
   listen: must(members[nodeId], 'a node is a member'),
   partitions: 1,
   wal: watchedWal(segmentWal({ path })),
-  transport: watchedTransport(grpcTransport(), noteFrame),
+  transport: watchedTransport(socketTransport(), noteFrame),
   discovery: staticDiscovery(members),
   stateMachine: () => ({ apply: (entries) => note('applied', entries[0]?.index) }),
 });

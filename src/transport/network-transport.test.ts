@@ -16,21 +16,28 @@ async function openNode(t: TestContext) {
   const clock = virtualClock();
   const connections = new Map<Lane, ConnectionEvents>();
   const make = () =>
-    networkTransport(checkedOptions({ seed: 1 }), { connector: () => (_node, { lane }, events) => {
-      connections.set(lane, events);
-      const close = () => void connections.delete(lane);
-      return { finish: close, close };
-    }});
+    networkTransport(checkedOptions({ seed: 1 }), {
+      connector:
+        () =>
+        (_node, { lane }, events) => {
+          connections.set(lane, events);
+          const close = () => void connections.delete(lane);
+          return { finish: close, close };
+        },
+    });
   const bench = transportBench({ make, listen: '127.0.0.1:0', clock, outboxBytesMax: 0 });
   t.after(() => bench.close());
   const node = await bench.node({ nodeId: 'a' });
   node.transport.setPeer('b', '127.0.0.1:1');
   clock.advance(1);
   const accept = (lane: Lane, protocolVersion: number): void =>
-    must(connections.get(lane), 'it is being connected').accepted({
-      ...{ clusterId: 'contract', nodeId: 'b', incarnation: 1 },
-      protocolVersion,
-    }, { trySend: () => true, waitingCount: 0 });
+    must(connections.get(lane), 'it is being connected').accepted(
+      {
+        ...{ clusterId: 'contract', nodeId: 'b', incarnation: 1 },
+        protocolVersion,
+      },
+      { trySend: () => true, waitingCount: 0 },
+    );
   accept(Lane.control, 2);
   accept(Lane.bulk, 2);
   const sendSnapshot = () => node.transport.send('b', Lane.snapshot, numberedFrame(1));

@@ -24,7 +24,8 @@ export interface Trip extends Omit<LoadOptions, 'wantsSessions'> {
   /** Of the earlier release. */
   readonly generation: number;
   readonly engine: string;
-  readonly transport: string;
+  /** Undefined: each release uses its default. */
+  readonly transport: string | undefined;
   /**
    * The first upgrade is made with `--hold-generation`, and the writers ask for sessions all the
    * time.
@@ -107,7 +108,8 @@ function start(cluster: Cluster, at: number, entry: string, more: string[] = [])
       : ['--join', address(0)]),
     // A move, which generation 1 does not commit.
     ...(nodeId === 'c' ? ['--advertise', `localhost:${ports[at]}`] : []),
-    ...['--listen', address(at), '--transport', transport, '--stop-with-parent'],
+    ...['--listen', address(at), '--stop-with-parent'],
+    ...(transport === undefined ? [] : ['--transport', transport]),
     ...['--data', join(directory, nodeId), '--wal', engine, '--checkpoint-bytes', '65536'],
   ];
   const node = new NodeProcess(nodeId, address(nodeIds.length + at), [...flags, ...more], entry);

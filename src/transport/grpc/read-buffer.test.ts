@@ -36,11 +36,9 @@ for (const streamCount of [1, 2]) {
     const buffers = new Set<ArrayBuffer>();
     const receive = async (stream: ServerHttp2Stream): Promise<Uint8Array[]> => {
       const messages: Uint8Array[] = [];
-      const splitter = new MessageSplitter(
-        2 ** 20,
-        (each) => messages.push(each),
-        new ReadBuffer(),
-      );
+      const splitter = new MessageSplitter(2 ** 20, (each) => messages.push(each), {
+        read: new ReadBuffer(),
+      });
       stream.on('data', (chunk: Buffer<ArrayBuffer>) => {
         buffers.add(chunk.buffer);
         splitter.push(chunk);

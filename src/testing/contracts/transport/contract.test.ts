@@ -18,6 +18,11 @@ import { socketTransport } from '../../../transport/socket.ts';
 import { transportContract } from './contract.ts';
 
 const outboxBytesMax = 4_194_304;
+/**
+ * A plain socket hands bytes to the operating system at once, whose buffers hold them beside the
+ * outbox: 4 MiB on Linux, 16 MiB where it is tuned.
+ */
+const systemBytesMax = 20_971_520;
 
 // One certificate that belongs to all nodes of the contract: a transport is made before it is known
 // whose it is.
@@ -72,7 +77,9 @@ for (const [name, make] of Object.entries(networkTransports)) {
       {
         test(rule, body) {
           if (security !== undefined && !isChosen()) return;
-          const mark = security === undefined ? '' : ' (slow)';
+          // The system's buffers take a hundred thousand small frames before an outbox fills.
+          const fillsSocket = make === socketTransport && rule === 'an outbox is bounded in frames';
+          const mark = security === undefined && !fillsSocket ? '' : ' (slow)';
           test(`${name} ${how}: ${rule}${mark}`, { timeout: 20_000 }, body);
         },
       },
@@ -80,7 +87,7 @@ for (const [name, make] of Object.entries(networkTransports)) {
         make: () => make({ ...options, ...(security && { security }) }),
         listen: '127.0.0.1:0',
         clock: systemClock,
-        outboxBytesMax,
+        outboxBytesMax: outboxBytesMax + (make === socketTransport ? systemBytesMax : 0),
       }),
     );
   }
