@@ -3,7 +3,6 @@
 // (rest/rest-handler.ts), direct requests of other nodes go to direct/request-handler.ts; every
 // other path is a call of a client, which calls/caller-gate.ts admits.
 
-import { randomUUID } from 'node:crypto';
 import {
   Http2ServerRequest,
   Http2ServerResponse,
@@ -25,6 +24,8 @@ import { takeGrpcStream } from './grpc/grpc-stream.ts';
 import { type Listener, openListener } from './inbound/listener.ts';
 import { PeerGate } from './inbound/peer-gate.ts';
 import { isPeerRoute, RestHandler } from './rest/rest-handler.ts';
+import { drawProofNonce } from './security/challenge.ts';
+import { hexOf } from './security/secret-proof.ts';
 import type { NetworkNode } from './shared/network-node.ts';
 import type { SocketRequest } from './socket/socket-stream.ts';
 
@@ -56,7 +57,7 @@ export class NetworkServer {
     this.#gate = new PeerGate(node, {
       onHandshake,
       keep: (link) => listener.keep(link),
-      socketOffer: takeSocket && randomUUID(),
+      socketOffer: takeSocket && hexOf(drawProofNonce()),
     });
     if (takeSocket !== undefined)
       listener.http1.on('connect', ({ headers, socket }, _socket, head) =>

@@ -1,7 +1,7 @@
 // One lane to one peer. It connects, does the handshake, and reconnects with growing pauses until
 // it is closed. When the node's credentials change, a new connection replaces the present one
-// without a gap. A connection sends the frames (socket/socket-connection.ts, grpc/grpc-connection.ts,
-// rest/rest-connection.ts).
+// without a gap. A connection sends the frames (socket/socket-connection.ts,
+// grpc/grpc-connection.ts, rest/rest-connection.ts).
 
 import { KommanderError } from '../../base/errors.ts';
 import { protocolVersionMin } from '../../base/release.ts';
