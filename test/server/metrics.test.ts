@@ -18,9 +18,12 @@ const withPromtool = {
 const alerts = withUnits(read('deploy/prometheus/alerts.yml'));
 const dashboard = withUnits(read('deploy/grafana/kommander.json'));
 
-/** The names as a server has them, where a query makes the unit optional. */
+/** The names as a server has them, where a query makes the unit or another part optional. */
 function withUnits(text: string): string {
-  return text.replaceAll(/\{__name__=~\\?"(\w+)\((\w+)\)\?(\w*)\\?"(?:, )?/g, '$1$2$3{');
+  return text.replaceAll(
+    /\{__name__=~\\?"([\w()?]+)\\?"(?:, )?/g,
+    (_, name: string) => `${name.replaceAll(/[()?]/g, '')}{`,
+  );
 }
 
 function promtool(args: readonly string[], input = ''): string {
