@@ -132,6 +132,6 @@ export function invalidArgument(name: string, message: string, cause?: unknown):
 /** Whether a call needs a switch that will not come before the deployment has gone on. */
 export function isBlockedSwitch(error: unknown): boolean {
   if (!isKommanderError(error, 'MACHINE_VERSION')) return false;
-  // A node of release 0.3.0 says so only in the message.
+  // A node of release 0.3.0 says so only in the message. Later nodes always give the `reason`.
   return error.details.reason !== undefined || error.message.includes('It cannot switch yet');
 }
