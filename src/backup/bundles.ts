@@ -1,13 +1,13 @@
-// A bundle is one object that holds a row of records, each byte for byte as it was written
-// (docs/internals/backups.md#merging). Its name tells which records it has, so a listing is the
-// only index that a reader needs.
+// A bundle is one object that holds consecutive records, each byte for byte as it was written
+// (docs/internals/backups.md#merging). Its name tells which records it has, so a reader needs no
+// other index than a listing.
 
 import { assert } from '../base/assert.ts';
 import { block, type Codec, list } from '../base/codec.ts';
 import { digitsOf, recordName, recordsPrefix, sequenceIn } from './format.ts';
 import { damagedObject, getObject, namesIn, type Objects } from './objects.ts';
 
-/** A row of records. Both bounds are inclusive. */
+/** A row is a range of consecutive records. Both bounds are inclusive. */
 export interface Row {
   readonly fromSequence: number;
   readonly throughSequence: number;

@@ -32,42 +32,42 @@ export interface Head extends BackupRecord {
   readonly nextPartitionId: PartitionId;
 }
 
-/** It lives from the reading of the store until the first failure that is no outage. */
+/** A chain is read from the store, and is dropped at the first failure that is not an outage. */
 export interface Chain {
   readonly origin: Origin;
-  /** Its store writes and deletes only while the place is as `expected`. */
+  /** Writes and deletes only while the place of the backup is as `expected`. */
   readonly objects: Objects;
   readonly expected: Expectation;
-  /** The last of the damaged records that follow the head with which the chain was loaded, or 0. */
+  /** The number of the newest record if that was damaged when the chain was loaded, or else 0. */
   readonly damagedSequence: number;
   readonly keepMs: number;
   readonly intervalMs: number;
   readonly uploads: Uploads;
-  /** `runMs` less the monotonic time. */
+  /** Added to the monotonic time, it gives `runMs`. */
   readonly runOffsetMs: number;
   /** The newest sound record; undefined while the store is empty. */
   head: Head | undefined;
-  /** The layout of the next record, and its name if the store has it. */
+  /** These three are the layout of the next record. It has a name once the store has it. */
   map: PartitionMap | undefined;
   readonly bases: Map<PartitionId, Base>;
   layoutName: string | undefined;
   readonly tails: Map<PartitionId, Tail>;
   /** The partitions whose base or entries are incomplete. No cut is written before a new base. */
   readonly broken: Set<PartitionId>;
-  /** Uploads that written cuts already depend on. Records show `spans` only while there is none. */
+  /** Uploads on which written cuts depend. Records list new `spans` only while there are none. */
   readonly awaited: Set<Upload>;
   spans: readonly Span[];
-  /** Whether the last cut is the last of `spans`. */
+  /** Whether the last span ends with the last cut, so that the next cut may extend it. */
   isJoined: boolean;
-  /** As in a record. */
+  /** These two have the same meaning as in a `BackupRecord`. */
   timeMs: number;
   changedMs: number | undefined;
-  /** The last cut that this shipper has added, and the last of those that can be restored. */
+  /** The last cut that this shipper has added, and the last one that can also be restored. */
   lastCut: TakenCut | undefined;
   storedCut: TakenCut | undefined;
   /** No base is renewed before this `runMs`. */
   renewalRunMs: number;
-  /** The first cut to keep, until a record says so. */
+  /** The first cut to keep, from when retention has chosen it until a record has noted it. */
   floor: CutPlace | undefined;
 }
 
@@ -103,7 +103,8 @@ export async function loadChain(
   const isBroken = ({ pieceCount }: Base): boolean => pieceCount === 0 || !isSound;
   const { bases = [], map } = layout ?? {};
   const { spans = [], tails = [], runMs = 0, writtenMs = Infinity } = record ?? {};
-  // Nobody has measured the time since the record, and a wall clock may be years off.
+  // No shipper has measured the time since the last record. The wall clock may be years off, so it
+  // counts for at most a tenth of `keep`.
   const unmeasuredMs = Math.max(0, Math.min(origin.clock.wallMs() - writtenMs, keepMs / 10));
   return {
     ...given,
@@ -146,7 +147,7 @@ export function shippedIndex({ tails, bases }: Chain, partitionId: PartitionId):
   return (tails.get(partitionId) ?? bases.get(partitionId))?.index ?? 0;
 }
 
-/** Whether the chain has something that the cut lacks. */
+/** Whether the cut is behind the chain: the chain already has a later map, or later entries. */
 export function isBehind(chain: Chain, cut: Cut): boolean {
   if (cut.map.version < (chain.map?.version ?? 0)) return true;
   return [...cut.indexes].some(([partitionId, index]) => index < shippedIndex(chain, partitionId));
@@ -205,7 +206,11 @@ export async function tryAppend(chain: Chain, draft: Draft, map: PartitionMap): 
   return true;
 }
 
-/** Makes the cluster remember the head as its own. @param stored the last cut that it has added */
+/**
+ * Makes the cluster remember the newest record as its own.
+ *
+ * @param stored the last cut that this record has added
+ */
 export function rememberHead({ origin, expected }: Chain, stored: KeptCut | undefined): void {
   const mark = must(expected.mark, 'a head has its mark');
   const { marks, storedStamp, needs } = origin.memory.summary();

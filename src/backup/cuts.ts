@@ -1,6 +1,6 @@
 // Takes a cut at every interval, whatever the store does, and queues the cuts until they are
-// written. The cluster remembers them too, so an outage of the store can be restored afterwards,
-// even if another shipper is the one to write them.
+// written. The cluster remembers them too, so the time of an outage of the store can be restored
+// afterwards, even if another shipper writes its cuts.
 
 import { assert } from '../base/assert.ts';
 import { timestampWallMs } from '../time/timestamp.ts';
@@ -9,7 +9,7 @@ import type { Origin } from './origin.ts';
 
 /** A cut in the queue of a shipper. */
 export interface TakenCut extends KeptCut {
-  /** The last attempt that has found the cluster at this cut; 0 if another shipper has taken it. */
+  /** The number of the last attempt that found the cluster at this cut; 0 for another shipper's. */
   seenNumber: number;
   /** When that attempt began, on the monotonic clock. */
   seenMs: number | undefined;
@@ -22,7 +22,7 @@ export interface Cuts {
   /** Oldest first. Invariant: the cluster remembers all but the first, which is being written. */
   waiting: TakenCut[];
   attemptCount: number;
-  /** The last cut. While the cluster stays there, no other is taken. */
+  /** The last cut. No other is taken until something is committed. */
   known: TakenCut | undefined;
   /** When the last attempt has succeeded, as a time of day. */
   lookedMs: number | undefined;
@@ -56,7 +56,7 @@ export async function takeNext(
   return cuts.known;
 }
 
-/** The memory has a bound, and the queue follows it. */
+/** Drops the cuts that the cluster's memory has thinned out to stay within its bound. */
 function dropForgotten({ memory }: Origin, cuts: Cuts): void {
   const kept = new Set<Stamp>(memory.cuts().map(({ stamp }) => stamp));
   cuts.waiting = cuts.waiting.filter((cut, at, all) => {
@@ -67,7 +67,7 @@ function dropForgotten({ memory }: Origin, cuts: Cuts): void {
   });
 }
 
-/** Fills the queue with all that the cluster remembers, whichever shipper has taken it. */
+/** Fills the queue with all cuts that the cluster remembers, whichever shipper took them. */
 export function recallCuts({ memory }: Origin, cuts: Cuts): void {
   const own = new Map(cuts.waiting.map((cut) => [cut.stamp, cut]));
   const inherited = { seenNumber: 0, seenMs: undefined, sinceMs: undefined };

@@ -1,6 +1,6 @@
 // The objects of a continuous backup: their names, and what they hold
-// (docs/internals/backups.md#objects). Indexes are stored ones, and times are milliseconds since
-// 1970.
+// (docs/internals/backups.md#objects). Indexes are those of the stored log, and times are
+// milliseconds since 1970.
 
 import { block, type Codec, list, optional, record, text, variant, whole } from '../base/codec.ts';
 import { partitionCountMax } from '../cluster/hash-ranges.ts';
@@ -40,14 +40,14 @@ export interface Base extends Position {
   readonly content: BaseContent;
   /** The version of a service's state; 0 if it has none. */
   readonly machineVersion: number;
-  /** What precedes the numbers of its pieces. */
+  /** The prefix of the names of its pieces, which end in their numbers. */
   readonly name: string;
   /** Both are 0 while it is being uploaded. */
   readonly pieceCount: number;
   readonly byteLength: number;
 }
 
-/** What changes seldom, and is therefore an object of its own. */
+/** The map and the bases. They seldom change, and so are stored apart from the records. */
 export interface Layout {
   readonly map: PartitionMap;
   readonly system: Position;
@@ -55,15 +55,15 @@ export interface Layout {
   readonly bases: readonly Base[];
 }
 
-/** The entries that the records have of a partition after its base, without a hole. */
+/** The entries of one partition that the records have after its base, without a hole. */
 export interface Tail {
   readonly partitionId: PartitionId;
-  /** No earlier record has any of them. */
+  /** The first record that may have any of these entries. */
   readonly fromSequence: number;
   /** The `runMs` of that record. */
   readonly fromRunMs: number;
   readonly byteLength: number;
-  /** The last of them, and the CRC-32 of its payload. */
+  /** The index of the last entry, and the CRC-32 of its payload. */
   readonly index: LogIndex;
   readonly checksum: number;
 }
@@ -76,7 +76,7 @@ export interface RecordedCut {
   readonly indexes: readonly LogIndex[];
 }
 
-/** A row of cuts that can all be restored, without a stretch in which writes waited for a cut. */
+/** Consecutive cuts that can all be restored, between which no write waited long for a cut. */
 export interface Span {
   /** The records and the times of its first and last cut. */
   readonly fromSequence: number;
@@ -97,7 +97,7 @@ export interface BackupRecord {
   readonly runMs: number;
   /** The name of the layout of its cuts. */
   readonly layout: string;
-  /** From this record on, nothing with a lower sequence is needed but `layout` and its bases. */
+  /** From this record on, no object with a lower sequence is needed but `layout` and its bases. */
   readonly neededSequence: number;
   /** The last earlier record with a cut; 0 if there is none. */
   readonly previousSequence: number;
@@ -120,11 +120,11 @@ export interface Piece {
   readonly bytes: Uint8Array;
 }
 
-/** A write that has waited longer for a cut leaves a gap between two spans. */
+/** If a write has waited longer than this for a cut, a gap lies between two spans. */
 export const gapMsMin = 5_000;
 export const spansMax = 4_096;
 
-const any = Number.MAX_SAFE_INTEGER;
+const noLimit = Number.MAX_SAFE_INTEGER;
 const gaps = list(record<Gap>({ afterIndex: whole, throughIndex: whole }), 4_096);
 const position = { index: whole, term: whole, timestamp: whole, gaps };
 
@@ -186,9 +186,9 @@ export const recordCodec: Codec<BackupRecord> = record<BackupRecord>({
       timestamp: whole,
       indexes: list(whole, partitionCountMax),
     }),
-    any,
+    noLimit,
   ),
-  logs: list(record({ partitionId: whole, runs: block }), any),
+  logs: list(record({ partitionId: whole, runs: block }), noLimit),
 });
 
 export const pieceCodec: Codec<Piece> = record<Piece>({ pieceCount: whole, bytes: block });
@@ -203,7 +203,11 @@ export function recordName(sequence: number): string {
   return `${recordsPrefix}${digits.slice(0, 9)}/${digits.slice(9)}`;
 }
 
-/** The name of a layout or base. @param sequence of the first record that may refer to it */
+/**
+ * The name of a layout or base.
+ *
+ * @param sequence that of the first record that may refer to it
+ */
 export function stateName(sequence: number, unique: string): string {
   return `${statesPrefix}${digitsOf(sequence)}-${unique}`;
 }
@@ -212,7 +216,7 @@ export function pieceName({ name }: Pick<Base, 'name'>, at: number): string {
   return `${name}/${at}`;
 }
 
-/** The sequence in a name; undefined for an object that is none of a backup's. */
+/** The sequence in an object's name; undefined if the object does not belong to a backup. */
 export function sequenceIn(name: string): number | undefined {
   const [, high, low] = /^records\/(\d{9})\/(\d{3})$/.exec(name) ?? [];
   if (high !== undefined) return sequenceMax - Number(high + low);

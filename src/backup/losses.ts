@@ -1,5 +1,5 @@
-// Tells an object that the newest cut has lost from one that only seems lost. The repair costs new
-// bases and a gap, so it must not begin because a volume was unmounted for a moment.
+// Decides whether an object that the newest cut needs is really lost, or only seems so. The repair
+// costs new bases and a gap, so it must not begin because a volume was unmounted for a moment.
 
 import type { Chain, Head } from './chain.ts';
 import { recordsPrefix, sequenceIn } from './format.ts';
@@ -8,17 +8,17 @@ import { checkPlace, newestSequence } from './place.ts';
 import { RecordReader, wholeContent } from './record-reader.ts';
 import { missingObject, neededStates, tailSequence } from './retention.ts';
 
-/** More records than this take too many listings while they are not merged. A sweep lists them. */
+/** To list more unmerged records than this takes too many requests. Only a sweep lists them. */
 const unmergedMax = 4_000;
 
-/** Whether the newest cut needs too many single records for a frequent look. */
+/** Whether the newest cut needs too many unmerged records to list them at every check. */
 export function isTooLongToList({ origin }: Chain, head: Head): boolean {
   return head.sequence - tailSequence(head) > unmergedMax && !origin.mayMerge();
 }
 
 /**
  * Whether one listing of the whole place shows all that the newest cut needs, and no later record.
- * Listings are most of what an idle backup costs, and this one saves three.
+ * Listings are most of what an idle backup costs, and this one replaces three others.
  *
  * @returns undefined if one listing cannot tell
  */
@@ -37,7 +37,8 @@ export async function isStateSound(objects: Objects, name: string): Promise<bool
 }
 
 /**
- * An object that the newest cut needs and the store lacks, by a few listings.
+ * Finds, with a few listings, an object that the newest cut needs and the store lacks.
+ *
  * @throws as `checkPlace`
  */
 export async function findLoss(
@@ -71,7 +72,7 @@ export async function confirmedLoss(
   return missing;
 }
 
-/** A damaged object is listed like any other. */
+/** Reads the object if the newest cut needs it, because a listing does not show damage. */
 async function isNeededAndUnread(objects: Objects, head: Head, name: string): Promise<boolean> {
   if (!name.startsWith(recordsPrefix))
     return neededStates(head).includes(name) && !(await isStateSound(objects, name));

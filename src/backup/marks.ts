@@ -1,18 +1,19 @@
-// Makes the marks by which a cluster recognises its own records. Pure functions.
+// Makes the marks by which a cluster recognises its own records. A mark names the last record that
+// the cluster has written to a place, with a digest of it. Pure functions.
 
 import { crc32 } from 'node:zlib';
 import { assert } from '../base/assert.ts';
 import type { BackupRecord } from './format.ts';
 import type { Mark } from './memory.ts';
 
-/** Former places to which a cluster can go back, with the present one. */
+/** How many places have a mark: the present one, and former ones to which a cluster may go back. */
 const placesMax = 8;
 /** If this many of the newest records are damaged, the backup cannot be recognised. */
 const digestsMax = 8;
 /** A larger record is looked for in a listing, and not fetched. */
 export const markLimits = { smallBytesMax: 262_144 } as const;
 
-/** The mark of a record that has its entries. */
+/** @param record with its `logs`, which a `Head` lacks */
 export function markOf(place: string, record: BackupRecord): Mark {
   const { sequence, timeMs, logs } = record;
   const byteLength = logs.reduce((sum, { runs }) => sum + runs.byteLength, 0);
@@ -20,7 +21,7 @@ export function markOf(place: string, record: BackupRecord): Mark {
   return { place, sequence, timeMs, digests: [digestOf(record)], isLarge };
 }
 
-/** It tells accidents apart, and is no signature. The tails stand for the entries. */
+/** A checksum against accidents, not a signature. The tails' checksums stand for the entries. */
 function digestOf({ clusterId, writtenMs, runMs, layout, timeMs, tails }: BackupRecord): number {
   const ends = tails.map(({ index, checksum }) => `${index}:${checksum}`);
   return crc32([clusterId, writtenMs, runMs, layout, timeMs, ...ends].join(' '));
@@ -31,7 +32,7 @@ export function isMarked(mark: Mark, record: BackupRecord): boolean {
   return mark.digests[mark.sequence - record.sequence] === digestOf(record);
 }
 
-/** Makes `mark` the present one. */
+/** Makes `mark` the first mark. It keeps the digests of the records just before it in its place. */
 export function withMark(marks: readonly Mark[], mark: Mark): readonly Mark[] {
   assert(mark.digests.length === 1, 'the mark is that of one record');
   const former = marks.find(({ place }) => place === mark.place);

@@ -1,6 +1,6 @@
 // What a cluster remembers of its continuous backup, apart from the store: which record it has
-// written last, and the cuts that no record has yet. Every node keeps a copy on its disk, so a new
-// shipper knows what the store must have (docs/internals/backups.md#the-memory).
+// written last, and the cuts that are in no record yet. Every node keeps a copy on its disk, so a
+// new shipper knows what the store must have (docs/internals/backups.md#the-memory).
 
 import type { PartitionMap } from '../cluster/partition-map.ts';
 import type { Timestamp } from '../ports/clock.ts';
@@ -31,7 +31,7 @@ export interface Mark {
   readonly sequence: number;
   /** The time of the last cut in this record or an earlier one. */
   readonly timeMs: number;
-  /** Of this record, and then of the few before it, as far as they are known. Never empty. */
+  /** The digest of this record, and then those of the few before it, if known. Never empty. */
   readonly digests: readonly number[];
   /** The record is too large to be fetched again and again. */
   readonly isLarge: boolean;
@@ -50,7 +50,7 @@ export interface Summary {
   readonly marks: readonly Mark[];
   /** The cuts up to this one are in a record, or were given up. */
   readonly storedStamp: Stamp;
-  /** Of the present backup; undefined until a shipper has found them out. */
+  /** What the present backup needs; undefined until a shipper has found that out. */
   readonly needs: readonly VersionNeed[] | undefined;
 }
 
@@ -63,7 +63,7 @@ export interface KeptCut extends Cut {
 export interface Gathered {
   /** The places in their options; undefined for a member of an earlier release. */
   readonly places: ReadonlyMap<NodeId, string | undefined>;
-  /** Whether a majority has answered, and so would have told of an earlier backup. */
+  /** Whether a majority has answered, one of which would know of an earlier backup. */
   readonly isMajority: boolean;
 }
 
@@ -72,7 +72,7 @@ export interface Memory {
   summary(): Summary;
   /** Replaces these parts of the summary. */
   note(changes: Partial<Summary>): void;
-  /** The cuts after `storedStamp`, oldest first. There are fewer after a long outage. */
+  /** The cuts after `storedStamp`, oldest first. During a long outage they are thinned out. */
   cuts(): readonly KeptCut[];
   /** Remembers a cut that this shipper has just taken. */
   keep(cut: Cut): KeptCut;

@@ -27,13 +27,13 @@ export const mergeLimits = {
   wideBlockRecords: bundleRecordsMax as number,
   /** A bundle with several records has at most this many bytes before compression. */
   bytesMax: 16_777_216,
-  /** If fewer records fill a bundle, they are so large that copying the rest is not worthwhile. */
+  /** If fewer records than this fill a bundle, they are so large that merging is not worthwhile. */
   recordsMin: 16,
   /** Blocks in one pass. It spreads the work on a backup that was never merged. */
   blocksMax: 64,
   /**
-   * What a bundle replaces stays this long. A record's number is free again once the record is
-   * deleted, and by then a deposed shipper has looked at the store and stopped.
+   * How long the objects that a bundle replaces are kept. Deleting a record frees its number, and
+   * after this time a deposed shipper has checked the store and stopped.
    */
   graceMs: 60_000,
 };
@@ -42,7 +42,7 @@ assert(mergeLimits.wideBlockRecords % mergeLimits.blockRecords === 0, 'the block
 /** The newest record describes the backup, and the one before it stands in if that is damaged. */
 const unmergedCount = 2;
 
-/** What a shipper remembers from one pass to the next. It only saves requests. */
+/** What a shipper remembers from one pass to the next, only in order to save requests. */
 export interface Merging {
   readonly objects: Objects;
   /** The last record that it has merged or decided to leave. */
@@ -86,7 +86,7 @@ export async function merge(merging: Merging, head: BackupRecord): Promise<numbe
 interface Pass {
   readonly merging: Merging;
   readonly reader: RecordReader;
-  /** Those in the store, including the ones that this pass has made. */
+  /** The bundles in the store, including those that this pass has made. */
   readonly bundles: Bundle[];
   /** The highest record that could not be read. */
   lostSequence: number | undefined;
@@ -97,7 +97,7 @@ function blockEndUpTo(sequence: number, size: number): number {
   return Math.floor(sequence / size) * size;
 }
 
-/** Deletes the records and the bundles that an older, wider bundle has replaced. */
+/** Deletes the records and bundles that a wider bundle has replaced at least `graceMs` ago. */
 async function clearSources(
   { objects, bundles: states }: Merging,
   bundles: readonly Bundle[],
@@ -139,7 +139,7 @@ async function singlesWithin(objects: Objects, bundles: readonly Bundle[]): Prom
   return singles;
 }
 
-/** It must have more records, so that two bundles never replace each other. */
+/** `bundle` must have more records than `other`, so that two bundles never replace each other. */
 function replaces(bundle: Row, other: Row): boolean {
   const hasAll = hasRecord(bundle, other.fromSequence) && hasRecord(bundle, other.throughSequence);
   return hasAll && countOf(bundle) > countOf(other);
@@ -169,7 +169,7 @@ async function mergeBlocks(pass: Pass, head: BackupRecord, lastSequence: number)
   }
 }
 
-/** Joins neighbouring bundles in each wide block whose records have all had their turn. */
+/** Joins neighbouring bundles in each wide block that `mergeBlocks` has finished. */
 async function mergeWideBlocks(pass: Pass): Promise<void> {
   const { merging } = pass;
   const { wideBlockRecords: size, bytesMax } = mergeLimits;
@@ -206,7 +206,8 @@ async function mergeRow(pass: Pass, row: Row): Promise<void> {
     if (records.length === 0) return;
     const gathered = { fromSequence: sequence + 1 - records.length, throughSequence: sequence };
     await putBundle(pass, bundleOf(gathered, byteLength), records);
-    [records, byteLength] = [[], 0];
+    records = [];
+    byteLength = 0;
   };
   for (const fetched of fetchedAhead(row, (each) => unlessDamaged(pass.reader.encoded(each)))) {
     const bytes = await fetched;

@@ -27,13 +27,13 @@ export interface Objects extends OpenedStore {
 const magic = Uint8Array.of(0x4b, 0x42, 0x4b, 1);
 const headBytes = magic.byteLength + 32;
 const objectBytesMax = 67_108_864;
-/** Up to this size, compressing takes less than the way to the thread pool and back. */
+/** Up to this size, compressing is quicker than a round trip to the thread pool. */
 const inlineBytesMax = 32_768;
 const chunkSize = 1_048_576;
 const fastest = { level: 1 };
 const pageNamesMax = 1_000;
 const deletionsMax = 8;
-/** Damaged records in a row, below which no sound one is looked for. */
+/** After so many damaged records in a row, the search for a sound one ends. */
 const damagedRecordsMax = 1_000;
 const repeatMs = { min: 100, max: 2_000 } as const;
 
@@ -53,7 +53,7 @@ export async function putObject<Value>(
       ? deflateRawSync(plain, fastest)
       : await promisify(deflateRaw)(plain, { ...fastest, chunkSize });
   const bytes = Buffer.concat([magic, checksumOf(name, packed), packed]);
-  if (await called(objects, (store, call) => store.putIfAbsent(name, bytes, call))) return true;
+  if (await callStore(objects, (store, call) => store.putIfAbsent(name, bytes, call))) return true;
   // The answer to an earlier attempt may have been lost.
   return (await bytesAt(objects, name))?.equals(bytes) === true;
 }
@@ -110,7 +110,7 @@ export async function newestRecord(objects: Objects): Promise<BackupRecord | und
   return undefined;
 }
 
-/** The newest record that can be read, and what lies above it. */
+/** The newest record that can be read, and the damaged ones after it. */
 export interface SoundRecord {
   readonly record: BackupRecord;
   /** The newer records, which are damaged, from the newest down. */
@@ -141,8 +141,9 @@ export async function newestSound(objects: Objects): Promise<SoundRecord | undef
 }
 
 /**
- * Whether an error of `getObject` concerns only its object. Damage to the head of an encrypted
- * object looks like a wrong key, so that counts too, for a caller who has read another object.
+ * Whether an error of `getObject` concerns only that one object. A damaged header of an encrypted
+ * object looks like a wrong key, so that error counts too. The caller must know from another object
+ * that the key is right.
  */
 export function isDamage(error: unknown): error is KommanderError {
   if (isKommanderError(error, 'INVALID_OPTION')) return error.details.option === 'key';
@@ -164,7 +165,7 @@ export async function* namesIn(
   { after: start, limit = pageNamesMax }: { readonly after?: string; readonly limit?: number } = {},
 ): AsyncGenerator<string, undefined> {
   for (let after = start; ; ) {
-    const page = await called(objects, (store, call) =>
+    const page = await callStore(objects, (store, call) =>
       store.list(prefix, { ...call, after, limit }),
     );
     yield* page.names;
@@ -176,13 +177,13 @@ export async function* namesIn(
 }
 
 /**
- * Lists the whole place, and gives objects that answer all their listings from that one.
+ * Lists the whole place once, and returns `Objects` that answer all listings from that result.
  *
  * @returns undefined if the place has more than one page of names, or cannot be listed as a whole,
  * as when it has a folder of another user
  */
 export async function listedOnce(objects: Objects): Promise<Objects | undefined> {
-  const page = await called(objects, (store, call) =>
+  const page = await callStore(objects, (store, call) =>
     store.list('', { ...call, after: undefined, limit: pageNamesMax }),
   ).catch((error: unknown) => {
     if (!isKommanderError(error)) throw error;
@@ -204,14 +205,14 @@ export async function deleteObjects(
   const batch: string[] = [];
   const deleteBatch = (): Promise<unknown> =>
     Promise.all(
-      batch.splice(0).map((name) => called(objects, (store, call) => store.delete(name, call))),
+      batch.splice(0).map((name) => callStore(objects, (store, call) => store.delete(name, call))),
     );
   for await (const name of names) if (batch.push(name) === deletionsMax) await deleteBatch();
   await deleteBatch();
 }
 
 async function bytesAt(objects: Objects, name: string): Promise<Buffer | undefined> {
-  return await called(objects, async (store, call) => {
+  return await callStore(objects, async (store, call) => {
     const stream = await store.get(name, call);
     if (stream === undefined) return undefined;
     const pieces: Uint8Array[] = [];
@@ -227,11 +228,11 @@ async function bytesAt(objects: Objects, name: string): Promise<Buffer | undefin
 
 type Work<Result> = (store: BackupStore, call: StoreCall) => Promise<Result>;
 
-async function called<Result>(objects: Objects, work: Work<Result>): Promise<Result> {
+async function callStore<Result>(objects: Objects, work: Work<Result>): Promise<Result> {
   const { clock, signal } = objects;
   for (let count = 1; ; count++) {
     try {
-      return await calledOnce(objects, work);
+      return await callStoreOnce(objects, work);
     } catch (cause) {
       if (signal.aborted)
         throw new KommanderError('the work on the backup was ended', { code: 'ABORTED', cause });
@@ -242,7 +243,7 @@ async function called<Result>(objects: Objects, work: Work<Result>): Promise<Res
   }
 }
 
-async function calledOnce<Result>(objects: Objects, work: Work<Result>): Promise<Result> {
+async function callStoreOnce<Result>(objects: Objects, work: Work<Result>): Promise<Result> {
   const { store, clock, timeoutMs, signal } = objects;
   signal.throwIfAborted();
   const call = new AbortController();

@@ -7,7 +7,7 @@ import type { Entry, LogIndex } from '../raft/types.ts';
 import type { BaseContent, Position } from './format.ts';
 import type { Cut, Memory } from './memory.ts';
 
-/** Stored indexes. */
+/** The indexes are those of the stored log. */
 export interface EntryRange {
   readonly partitionId: PartitionId;
   readonly afterIndex: LogIndex;
@@ -45,11 +45,11 @@ export interface Origin {
   readonly observe: Observer;
   readonly clusterId: string;
   readonly memory: Memory;
-  /** The end of a name, which no other call gives. It tells the directory of this node. */
+  /** A suffix for a name that no other call returns. It identifies this node's data directory. */
   unique(): string;
   /** Whether a name ends with the `unique()` of a directory that this cluster does not know. */
   isForeignName(name: string): boolean;
-  /** The partitions of services that have a version, as far as any member tells. */
+  /** The versions of the partitions of services, as far as any member reports them. */
   versions(signal: AbortSignal): Promise<ReadonlyMap<PartitionId, ServiceVersion>>;
   system(): Position;
   /** Whether every node that may ship can read merged records. */

@@ -1,6 +1,7 @@
-// Decides whether a shipper may continue what it finds in its place, or begin a backup there. The
-// id of a cluster proves nothing: any cluster with the same members has it, and so has a copy of
-// the disks. What is not proved to be ours is foreign (docs/internals/backups.md#ownership).
+// Decides whether a shipper may continue the backup that it finds in its place, or begin one there.
+// The id of a cluster proves nothing: any cluster with the same members has the same id, and so has
+// a copy of the disks. A backup that cannot be proved to be this cluster's counts as foreign
+// (docs/internals/backups.md#ownership).
 
 import { crc32 } from 'node:zlib';
 import { KommanderError } from '../base/errors.ts';
@@ -40,6 +41,8 @@ export function checkMayBegin({ origin, objects }: Chain, { places, isMajority }
 }
 
 /**
+ * Proves that the backup is this cluster's.
+ *
  * @param cut was taken after `head` was read
  * @returns the last cut of the backup, if the cluster still remembers it as unstored
  * @throws WRONG_CLUSTER, BACKUP_CORRUPT, BACKUP_STORE_FAILED
@@ -60,7 +63,7 @@ export async function checkOwn(chain: Chain, head: Head, cut: Cut): Promise<Kept
     throw placeError(title, 'shorter', own);
   if (marks.some((mark) => isMarked(mark, head))) return undefined;
   if (own !== undefined && head.sequence <= own.sequence) throw foreign;
-  // The record was written, but its shipper has ended before it could remember that.
+  // The record may be ours: its shipper may have stopped after writing it, before remembering it.
   if (chain.map !== undefined) {
     if (marks.some(({ sequence, timeMs }) => sequence < head.sequence && timeMs === head.timeMs))
       return undefined;
@@ -71,7 +74,10 @@ export async function checkOwn(chain: Chain, head: Head, cut: Cut): Promise<Kept
   throw foreign;
 }
 
-/** A cut is remembered before it is written, and no other cluster has its timestamp and indexes. */
+/**
+ * The record's last cut, if the cluster remembers it. That is a proof: a cut is remembered before
+ * it is written, and no other cluster has the same timestamp and indexes.
+ */
 async function keptLastCut({ origin, objects }: Chain, head: Head): Promise<KeptCut | undefined> {
   const sequence = lastCutSequence(head);
   if (sequence === 0) return undefined;
@@ -102,7 +108,7 @@ async function isInLogs(chain: Chain, head: Head, cut: Cut): Promise<boolean> {
     const tail = tails.get(partitionId);
     const entry = tail && (await entryAt(chain, partitionId, tail.index));
     if (tail && (entry === undefined || crc32(payloadOf(entry)) !== tail.checksum)) return false;
-    // The payload has a timestamp.
+    // A payload contains a timestamp, so no other cluster has the same one.
     if (entry !== undefined && payloadOf(entry).byteLength > 0) hasOwnWrite = true;
     else {
       const storedMs = Math.max(head.timeMs, timestampWallMs(timestamp));
@@ -124,7 +130,7 @@ interface LogEnd {
   readonly storedMs: number;
 }
 
-/** Whether the cluster's log stood at this end when the last cut was taken. */
+/** Whether the times of the entries around this end fit a log that ended there at the last cut. */
 async function endsInTime(chain: Chain, end: LogEnd, sinceMs: number): Promise<boolean> {
   const { partitionId, index, lastIndex, storedMs } = end;
   const timeOf = (entry: Entry): number | undefined => {

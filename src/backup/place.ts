@@ -1,6 +1,6 @@
 // Compares the place of a backup with what the cluster remembers. A volume may be unmounted, and a
-// bucket emptied or exchanged, between any two calls. So the shipper compares around every write,
-// and every other node now and then (docs/internals/backups.md#the-place).
+// bucket emptied or exchanged, between any two calls. So the shipper compares before and after
+// every write, and the other nodes now and then (docs/internals/backups.md#the-place).
 
 import { isKommanderError, KommanderError } from '../base/errors.ts';
 import { errorCodeOf } from '../base/thrown.ts';
@@ -20,7 +20,10 @@ export type Difference =
   /** It reaches the marked record or beyond, but that record is damaged or gone. */
   | 'unknown';
 
-/** @returns undefined if the place has the marked record @throws BACKUP_STORE_FAILED, ABORTED */
+/**
+ * @returns undefined if the place has the marked record
+ * @throws BACKUP_STORE_FAILED, ABORTED
+ */
 async function differenceFrom(objects: Objects, mark: Mark): Promise<Difference | undefined> {
   const record = await soundRecord(objects, mark.sequence);
   if (record !== undefined) return isMarked(mark, record) ? undefined : 'foreign';
@@ -103,9 +106,9 @@ export function isRefusal(error: unknown): boolean {
 }
 
 /**
- * The look of a node that does not ship.
+ * Checks the place for a node that does not ship.
  *
- * @param seen the mark of its last look, if that has agreed
+ * @param seen the mark of that node's last check, if the place agreed with it
  * @throws the `placeError` of a difference; BACKUP_STORE_FAILED, ABORTED
  */
 export async function checkMark(objects: Objects, mark: Mark, seen?: Mark): Promise<void> {
@@ -135,19 +138,22 @@ export async function fetchMark(
 
 /** What a shipper expects of its place. */
 export interface Expectation {
-  /** Its newest record; undefined until the first one is written. */
+  /** The mark of the shipper's newest record; undefined until the first one is written. */
   mark: Mark | undefined;
-  /** The highest number of a record that it has found, or tried to write. */
+  /** The highest number of a record that the shipper has found, or tried to write. */
   sequenceMax: number;
-  /** When the last comparison that has agreed was begun, on the monotonic clock. */
+  /** When the last successful comparison began, on the monotonic clock. */
   agreedMs: number;
 }
 
-/** Merging frees the number of an old record, which then no longer keeps a late shipper out. */
+/**
+ * A shipper that has not compared for this long must list the records. Merging may have freed the
+ * number of its next record, so that a taken name would no longer stop it.
+ */
 const fencedMsMax = 30_000;
 
 /**
- * The look of a shipper.
+ * Checks the place for the shipper.
  *
  * @param isThorough whether to look for later records too, which costs a listing
  * @throws BACKUP_STORE_FAILED the right place may come back, so the shipper waits as in an outage
@@ -189,9 +195,9 @@ function asOutage(cause: KommanderError): KommanderError {
 }
 
 /**
- * The store of `objects`, which compares before it writes or deletes anything. It also compares
- * after a write, which may have gone to a place that was exchanged in between. A record must then
- * be there itself, because the cluster is about to remember it.
+ * Wraps the store so that it checks the place before it writes or deletes anything. It also checks
+ * after a write, because the place may have been exchanged in between. A new record must then be
+ * found there, because the cluster is about to remember it.
  */
 export function guardedStore(objects: Objects, expected: Expectation): BackupStore {
   const { store } = objects;

@@ -26,7 +26,7 @@ export const wholeContent: Codec<Uint8Array> = {
 export class RecordReader {
   readonly #objects: Objects;
   #listing: Promise<readonly Bundle[]> | undefined;
-  /** By name, the one that was fetched first at the front. */
+  /** The bundles in memory, by name, in the order in which they were fetched. */
   readonly #kept = new Map<string, Promise<readonly Uint8Array[]>>();
 
   /** @param bundles a listing that the caller has just made */
@@ -75,14 +75,14 @@ export class RecordReader {
         const bytes = await getObject(this.#objects, name, wholeContent).catch(note);
         if (bytes !== undefined) return bytes;
       } else if (bundles.length === 0 && count > 2) break;
-      // Fetches share a listing, so the second one may have begun before this record was missed.
-      // The third cannot have, and if that one has no other bundle, the record is lost.
+      // Concurrent fetches share a listing, so the second listing may be older than the miss. The
+      // third cannot be: if it shows no other bundle, the record is lost.
       if (this.#listing === listing) this.#listing = undefined;
     }
     throw damage;
   }
 
-  /** The records of a row in order, of which the next few are always under way. */
+  /** The records of a row, in order. The next few are always being fetched. */
   each(row: Row): Generator<Promise<BackupRecord>, undefined> {
     return fetchedAhead(row, (sequence) => this.get(sequence));
   }
@@ -102,13 +102,15 @@ export class RecordReader {
       const middle = Math.floor((low + high) / 2);
       const record = await this.#soundAmong({ fromSequence: middle, throughSequence: high });
       if (record === undefined) high = middle - 1;
-      else if (passes(record)) [found, low] = [record, record.sequence + 1];
-      else high = record.sequence - 1;
+      else if (passes(record)) {
+        found = record;
+        low = record.sequence + 1;
+      } else high = record.sequence - 1;
     }
     return found;
   }
 
-  /** An early record that can be read. The steps double, since thousands may be lost together. */
+  /** A readable record near the row's start. The steps double, because thousands may be lost. */
   async #soundAmong({ fromSequence, throughSequence }: Row): Promise<BackupRecord | undefined> {
     for (let offset = 0; ; offset = 2 * offset + 1) {
       const sequence = Math.min(fromSequence + offset, throughSequence);

@@ -1,5 +1,5 @@
-// Makes the next record from the cuts that wait: gives each partition a base, adds the entries up
-// to each cut, and drops the cuts for which either cannot be had any more.
+// Makes the next record from the waiting cuts: gives each partition a base, and adds the entries up
+// to each cut. A cut is dropped if a base or entries that it needs are no longer available.
 
 import { crc32 } from 'node:zlib';
 import { assert, must } from '../base/assert.ts';
@@ -19,7 +19,7 @@ export const recordLimits = {
   cutsMax: 256,
   /** A base is renewed after twice its size in entries, but not before this many bytes. */
   tailBytesMin: 67_108_864,
-  /** It is also renewed once its first entry is this old, or a quarter of `keep`. */
+  /** A base is also renewed once the first entry after it is this old, or a quarter of `keep`. */
   tailMsMax: 86_400_000,
 } as const;
 
@@ -32,7 +32,7 @@ export async function draftRecord(chain: Chain, cuts: Cuts): Promise<Draft> {
   reviewUploads(chain);
   for (let cut = cuts.waiting[0]; cut !== undefined; cut = cuts.waiting[0]) {
     if (isBehind(chain, cut)) {
-      // An earlier shipper has passed it. If it was the last one, the next attempt must give a cut.
+      // An earlier shipper has written more. If this was the last cut, a new one must be taken.
       dequeue(cuts, cut);
       if (cut === cuts.known) forgetKnown(cuts);
       continue;
@@ -58,7 +58,11 @@ export async function draftRecord(chain: Chain, cuts: Cuts): Promise<Draft> {
   return draft;
 }
 
-/** Puts finished uploads into the layout. @throws the failure of one that cuts depend on */
+/**
+ * Puts finished uploads into the layout.
+ *
+ * @throws the failure of an upload on which cuts depend
+ */
 function reviewUploads(chain: Chain): void {
   for (const upload of chain.awaited) {
     if (upload.state === 'failed') throw upload.failure;
@@ -74,7 +78,7 @@ export function hasEndedUpload({ awaited }: Chain): boolean {
   return [...awaited].some(({ state }) => state !== 'uploading');
 }
 
-/** The uploads of the partitions that have no base for this cut. */
+/** Begins the uploads of the partitions that have no base for this cut, and returns them. */
 export function beginNeeded(chain: Chain, cut: TakenCut): Upload[] {
   return [...cut.map.entries.values()]
     .filter(
@@ -86,8 +90,8 @@ export function beginNeeded(chain: Chain, cut: TakenCut): Upload[] {
 
 function beginUpload(chain: Chain, cut: TakenCut, partitionId: PartitionId): Upload {
   const { rangeVersion } = must(cut.map.entries.get(partitionId), 'it is in the cut');
-  // The snapshot of the split or merge itself serves this cut too. A new one would serve only the
-  // cuts after it, and could not begin before that one is written.
+  // After a split or merge, the snapshot that the change itself has written is good enough for this
+  // cut. A new snapshot could be used only by later cuts, and would have to wait for that one.
   const isMoved =
     chain.map !== undefined &&
     chain.bases.get(partitionId)?.rangeVersion !== rangeVersion &&
@@ -102,7 +106,11 @@ function beginUpload(chain: Chain, cut: TakenCut, partitionId: PartitionId): Upl
   });
 }
 
-/** Whether all these bases are held, and not later than the cut. @throws why one is not held */
+/**
+ * Whether the copies of all these uploads are held, and are not later than the cut.
+ *
+ * @throws the failure of an upload
+ */
 async function areUsable(chain: Chain, cut: TakenCut, needed: readonly Upload[]): Promise<boolean> {
   for (const upload of needed) {
     await upload.held;
@@ -150,8 +158,9 @@ function setBase(chain: Chain, base: Base): void {
 }
 
 /**
- * Renews the bases with long tails, which bounds the time of a restore and lets old records go. The
- * old base serves until the new one is stored, and the entries up to it are shipped.
+ * Renews the bases with long tails. That bounds the time of a restore, and lets old records be
+ * deleted. The old base stays in use until the new one is stored and the entries up to it are
+ * shipped.
  */
 function reviewRenewals(chain: Chain, cut: TakenCut): void {
   const { unused } = chain.uploads;
@@ -189,7 +198,7 @@ function mayRenew(chain: Chain): boolean {
   return runMsOf(chain) >= renewalRunMs && uploads.unused.size + awaited.size < uploadsMax;
 }
 
-/** The renewal of a partition's base, which is begun if it may. A later cut puts it to use. */
+/** The upload that renews a partition's base, begun now if allowed. A later cut starts using it. */
 export function tryRenew(chain: Chain, partitionId: PartitionId): Upload | undefined {
   const { lastCut, uploads } = chain;
   const entry = lastCut?.map.entries.get(partitionId);
@@ -198,7 +207,11 @@ export function tryRenew(chain: Chain, partitionId: PartitionId): Upload | undef
   return begun ?? (mayRenew(chain) ? beginUpload(chain, lastCut, partitionId) : undefined);
 }
 
-/** A partition whose entries are lost becomes `broken`. @returns false if the record is full */
+/**
+ * Adds the entries up to the cut. A partition whose entries are lost becomes `broken`.
+ *
+ * @returns false if the record is full
+ */
 async function tryAddEntries(chain: Chain, draft: Draft, cut: TakenCut): Promise<boolean> {
   const { origin, objects } = chain;
   for (const [partitionId, throughIndex] of cut.indexes) {
@@ -240,7 +253,7 @@ function addEntries(
   }
 }
 
-/** Notes a write that the last cut lacks. @param timeMs undefined if it is unknown */
+/** Notes the time of a write that the last cut lacks; `timeMs` is undefined if it is unknown. */
 function noteChange(chain: Chain, timeMs: number | undefined): void {
   chain.changedMs = Math.min(chain.changedMs ?? Infinity, timeMs ?? chain.timeMs);
 }

@@ -19,8 +19,8 @@ import { RecordReader } from './record-reader.ts';
 import type { CutPlace } from './spans.ts';
 
 /**
- * Deletes what no cut from this record on needs. If the record or its layout cannot be read, it
- * deletes nothing, and that record is given up in its turn.
+ * Deletes the objects that only cuts before this record need. If the record or its layout cannot be
+ * read, nothing is deleted until that record is itself too old to keep.
  *
  * @throws BACKUP_STORE_FAILED, ABORTED
  */
@@ -43,7 +43,7 @@ export async function deleteBefore(objects: Objects, firstSequence: number): Pro
   await deleteObjects(objects, needless());
 }
 
-/** Tells the layouts and pieces that neither `first` nor a later record needs. */
+/** A test for the layouts and pieces that neither `first` nor a later record needs. */
 function needlessRule(first: BackupRecord, bases: readonly Base[]): (name: string) => boolean {
   const named = new Set([first.layout, ...bases.map(({ name }) => name)]);
   return (name) =>
@@ -88,7 +88,7 @@ function pieceNames(base: Base): string[] {
 }
 
 /**
- * The cut that stood for the time `keep` ago, which is the first one to keep.
+ * The first cut to keep: the one that a restore to the time `keep` ago would use.
  *
  * @returns undefined if no earlier cut is listed
  * @throws BACKUP_STORE_FAILED, ABORTED
@@ -108,7 +108,7 @@ export async function floorOf(chain: Chain, head: Head): Promise<CutPlace | unde
   return first && { sequence, timeMs: first.timeMs };
 }
 
-/** By both kinds of clock, so that a wrong wall clock deletes nothing. */
+/** Both the run time and the wall clock must agree, so that a wrong wall clock deletes nothing. */
 function isOld(chain: Chain, { runMs, writtenMs }: BackupRecord): boolean {
   const ageMs = Math.min(runMsOf(chain) - runMs, chain.origin.clock.wallMs() - writtenMs);
   return ageMs >= chain.keepMs;

@@ -1,7 +1,8 @@
 // Ships a cluster's continuous backup, on the one node that is chosen for it. One loop takes cuts,
 // whatever the store does. Another reads the chain, proves it to be this cluster's, and writes the
-// records, while further loops look after the store. Any failure but an outage ends all loops but
-// the first, and they begin again from what the store has and the cluster remembers.
+// records, while further loops look after the store. After any failure other than an outage, only
+// the loop that takes cuts goes on. The others begin again from what the store has and the cluster
+// remembers.
 
 import { must } from '../base/assert.ts';
 import { isKommanderError } from '../base/errors.ts';
@@ -43,7 +44,7 @@ export interface Shipper {
   stop(): void;
 }
 
-/** What can fail, in the order in which failures are told. */
+/** The kinds of work that can fail. If several fail, the first in this list is reported. */
 const works = ['write', 'look', 'damage', 'cut'] as const;
 type Work = (typeof works)[number];
 
@@ -59,21 +60,21 @@ interface Shipping {
   readonly sleepers: Set<() => void>;
   /** When the last attempt at a cut began, on the monotonic clock; -Infinity asks for a cut now. */
   cutMs: number;
-  /** Since when chains have ended without storing a cut, and without freeing room. */
+  /** Since when every chain has failed before it stored a cut or freed room in the store. */
   stuckMs: number | undefined;
 }
 
-/** Copies beyond one for each partition that stay on the disks while the store is away. */
+/** While the store is away, this many copies beyond one for each partition may wait on disks. */
 const spareUploadsMax = 16;
-/** After a failure that another attempt will probably meet too. */
+/** The pause after a failure that another attempt will probably meet too. */
 const failurePauseMs = 1_000;
 /** A loop that waits looks again after this time, even if nothing has woken it. */
 const sleepMsMax = 1_000;
-/** Between two looks at the objects of the newest cut. A loss is to be told within 30 s. */
+/** The time between two checks of the newest cut's objects. A loss must be reported within 30 s. */
 const lookIntervalMs = 20_000;
-/** After so long, old cuts are deleted although no record has given them up. */
+/** After being stuck for so long, old cuts are deleted although the newest record lists them. */
 const stuckMsMax = 10_000;
-/** After one listing of the whole place has not sufficed for a look. */
+/** If the place was too large for one listing, that shortcut is not tried again for so long. */
 const wholeListingPauseMs = 3_600_000;
 const versionsIntervalMs = 2_000;
 
@@ -145,7 +146,8 @@ async function keepCutting(shipping: Shipping): Promise<void> {
     try {
       const cut = await takeNext(origin, cuts, signal);
       const { chain } = shipping;
-      // The writer may be waiting for the store, and a base serves only the cuts after it.
+      // The bases are begun here, because the writer may be waiting for the store. A base that was
+      // taken later would be of no use to this cut.
       if (cut && chain && chain.uploads.unused.size < cut.indexes.size + spareUploadsMax)
         beginNeeded(chain, cut);
       shipping.failures.delete('cut');
@@ -191,6 +193,7 @@ async function keepWriting(shipping: Shipping): Promise<void> {
 
 /**
  * Returns when another shipper has written a record, or the signal of `objects` is aborted.
+ *
  * @param fail aborts that signal
  */
 async function ship(
@@ -198,11 +201,10 @@ async function ship(
   objects: Objects,
   fail: (error: unknown) => void,
 ): Promise<void> {
-  const {
-    origin,
-    settings: { keepMs, intervalMs },
-  } = shipping;
-  // First, so that the store has every record that a member remembers.
+  const { origin } = shipping;
+  const { keepMs, intervalMs } = shipping.settings;
+  // The memory is gathered before the store is read, so that the store already has every record
+  // that a member remembers.
   const gathered = await origin.memory.gather();
   const chain = await loadChain({ origin, objects, keepMs, intervalMs }, () => wake(shipping));
   await takeOver(shipping, chain, gathered);
@@ -210,7 +212,7 @@ async function ship(
   const onSuspect = (name: string): void => {
     confirmedLoss(chain, name).then(
       (missing) => noteDamage(shipping, chain, missing),
-      // `keepLooking` tells that the place is away, and finds the loss when it is back.
+      // If the store is away, `keepLooking` reports that, and finds the loss when it is back.
       (error: unknown) => isKommanderError(error, 'BACKUP_STORE_FAILED') || fail(error),
     );
   };
@@ -227,8 +229,8 @@ async function ship(
 }
 
 /**
- * A write that is not repeated, such as that of a log, ends the chain. If the store is full, every
- * chain ends so before its sweeps can delete anything.
+ * A failed write that is not repeated, such as the upload of a log, ends the chain. With a full
+ * store, every chain would end that way before its sweep could delete anything, so this frees room.
  */
 async function freeIfStuck(shipping: Shipping, chain: Chain, error: unknown): Promise<void> {
   const nowMs = shipping.origin.clock.monotonicMs();
@@ -287,7 +289,11 @@ async function writeRecords(shipping: Shipping, chain: Chain): Promise<void> {
   }
 }
 
-/** Finds a loss even while nothing is written. @throws if the chain must be read again */
+/**
+ * Finds a loss even while nothing is written.
+ *
+ * @throws if the chain must be read again
+ */
 async function keepLooking(shipping: Shipping, chain: Chain): Promise<void> {
   const { origin, failures } = shipping;
   const { signal } = chain.objects;

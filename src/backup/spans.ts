@@ -8,19 +8,19 @@ export interface CutPlace {
   readonly timeMs: number;
 }
 
-/** A clock that goes back by less only makes the following cuts seem a little later. */
+/** If the clock goes back by less than this, the following cuts merely seem a little later. */
 const backMsMax = 60_000;
 
-/** The time of a cut that the clock puts at `wallMs`. It is below `lastMs` only after a leap. */
+/** The time to give a cut taken at `wallMs`. It is after `lastMs`, unless the clock leapt back. */
 export function timeAfter(lastMs: number, wallMs: number): number {
   return wallMs < lastMs - backMsMax ? wallMs : Math.max(wallMs, lastMs + 1);
 }
 
 /** How a cut follows the one before. */
 interface Joining {
-  /** When the first write was made that the cut before lacks, if there is one. */
+  /** The time of the first write that the previous cut lacks, if there is one. */
   readonly changedMs: number | undefined;
-  /** Whether the cut before is the last of the spans. */
+  /** Whether the last span ends with the previous cut. */
   readonly isJoined: boolean;
   /** The time between two cuts that the cluster was told to keep. */
   readonly intervalMs: number;
@@ -44,7 +44,7 @@ export function withCut(
   return [...spans.with(-1, { ...last, untilMs }), next].slice(-spansMax);
 }
 
-/** The spans from a cut in one of them on. */
+/** The spans without the cuts before `floor`. */
 export function fromCut(spans: readonly Span[], floor: CutPlace): readonly Span[] {
   return spans
     .filter(({ throughSequence }) => throughSequence >= floor.sequence)
@@ -56,8 +56,8 @@ export function fromCut(spans: readonly Span[], floor: CutPlace): readonly Span[
 }
 
 /**
- * The span whose cuts stand for a time; undefined within a gap, and before the first. If the clock
- * was set back, a time may have been twice, and the later span counts.
+ * The span that can restore a time; undefined within a gap, and before the first span. If the clock
+ * was set back, a time may have occurred twice, and the later span counts.
  */
 export function spanAt(spans: readonly Span[], timeMs: number): Span | undefined {
   const last = spans.at(-1);
@@ -74,13 +74,14 @@ export interface Period {
   readonly untilMs: number;
 }
 
-/** A short stretch between two spans is no gap: the cut before it stands for it. */
+/** Joins spans that are only a short time apart: the cut before such a stretch stands for it. */
 export function periodsOf(spans: readonly Period[]): Period[] {
   const periods: Period[] = [];
   for (const { fromMs, untilMs } of spans) {
     const last = periods.at(-1);
     const isNear = last && fromMs >= last.untilMs && fromMs - last.untilMs <= gapMsMin;
-    periods.push({ fromMs: isNear ? (periods.pop()?.fromMs ?? fromMs) : fromMs, untilMs });
+    if (isNear) periods[periods.length - 1] = { fromMs: last.fromMs, untilMs };
+    else periods.push({ fromMs, untilMs });
   }
   return periods;
 }

@@ -1,5 +1,5 @@
-// Reads the time of a restore as people type it, or copy it from a log. What has two meanings is
-// refused with both, since a restore to the wrong one looks like a success.
+// Reads the time of a restore as people type it, or copy it from a log. An ambiguous time is
+// refused, and both meanings are named, because a restore to the wrong time looks like a success.
 
 import { invalidOption } from '../base/errors.ts';
 import { shownJson } from '../base/shown-json.ts';
@@ -26,7 +26,7 @@ const weekdays = 'sunday monday tuesday wednesday thursday friday saturday'.spli
 type Zone = number | string;
 type Refuse = (what: string) => never;
 
-/** A format takes far longer to make than to use. */
+/** The format of the zone that was used last. It takes far longer to make than to use. */
 let lastFormat: { readonly zone: string; readonly format: Intl.DateTimeFormat } | undefined;
 
 /**
@@ -96,7 +96,7 @@ function calendarTime(
     .replace(/(?<=\d)[T_](?=\d)|:(?!\d)/gi, ' ');
   const take = (pattern: RegExp): (string | undefined)[] | undefined => {
     const match = pattern.exec(rest) ?? undefined;
-    // The mark keeps the place, because an offset counts only after the time of day.
+    // An @ marks where the match stood, because an offset counts only after the time of day.
     rest = rest.replace(pattern, ' @');
     return match;
   };
@@ -121,7 +121,8 @@ function calendarTime(
   const dateMs = dateOf(words, todayMs, refuse);
   if (clock === undefined) refuse('is a whole day; add the time of day, such as 00:00 or 23:59:59');
   const timeMs = instantOf(dateMs + timeOfDay(clock, refuse), zone, refuse);
-  // Whoever means another zone than this computer's would get the newest cut, with the mistake.
+  // A time in the future probably means another zone than this computer's. It would restore the
+  // newest cut, and with it the mistake that the restore is meant to undo.
   if (timeMs > nowMs && (words.length === 0 || (offset ?? name) === undefined))
     refuse(
       `is still to come: ${understoodText(timeMs, nowMs, localZone)}; give the date and the zone`,

@@ -1,5 +1,6 @@
-// Looks after the store beside the shipping of records: sweeps it (`retention.ts`) and merges its
-// records (`merging.ts`), one at a time. Neither holds up a record, so failures are only logged.
+// Looks after the store while records are shipped: sweeps it (`retention.ts`) and merges its
+// records (`merging.ts`), never both at once. Shipping depends on neither, so failures are only
+// logged.
 
 import { pause } from '../ports/pauses.ts';
 import type { Chain, Head } from './chain.ts';
@@ -14,17 +15,19 @@ const attemptsMax = 3;
 
 /**
  * Runs until the signal of the chain's objects is aborted, and never rejects.
- * @param onMissing hears the name of an object that the newest cut needs, and cannot have
+ *
+ * @param onMissing is called with the name of a lost object that the newest cut needs
  */
 export async function keepUp(chain: Chain, onMissing: (name: string) => void): Promise<void> {
   const { origin, keepMs } = chain;
   const { clock, signal } = chain.objects;
-  const objects = impatient(chain);
+  const objects = withFewAttempts(chain);
   const merging = newMerging(objects);
   const sweepMs = Math.min(sweepMsMax, keepMs / 8);
   const sweep = async (head: Head): Promise<void> => {
-    // A record gives up old cuts first, and their objects go one sweep later, so that every listed
-    // time can be restored. But a full store takes no record until something is deleted.
+    // First a record stops listing the old cuts, and one sweep later their objects are deleted, so
+    // that every listed time can be restored. But a full store takes no record until something is
+    // deleted, so a floor that no record has noted yet counts too.
     const firstSequence = chain.floor?.sequence ?? head.spans[0]?.fromSequence;
     if (firstSequence !== undefined) await deleteBefore(objects, firstSequence);
     const missing = await missingObject(objects, head);
@@ -41,7 +44,7 @@ export async function keepUp(chain: Chain, onMissing: (name: string) => void): P
   };
   const pauseMs = Math.min(sweepMs, mergeLimits.graceMs);
   let sweepAtMs = clock.monotonicMs();
-  /** Whether the last sweep has given up cuts that every record so far had listed. */
+  /** Whether the last sweep has chosen a floor while no other was waiting for a record. */
   let isFloorNew = false;
   for (; !signal.aborted; await pause(clock, pauseMs, { signal })) {
     if (chain.head === undefined) continue;
@@ -56,9 +59,9 @@ export async function keepUp(chain: Chain, onMissing: (name: string) => void): P
   }
 }
 
-/** Deletes the cuts beyond `keep` at once, although no record has given them up. Never rejects. */
+/** Deletes the cuts older than `keep` at once, although records still list them. Never rejects. */
 export function freeRoom(chain: Chain): Promise<void> {
-  const objects = impatient(chain);
+  const objects = withFewAttempts(chain);
   const free = async ({ head }: Chain): Promise<void> => {
     if (head === undefined || (await missingObject(objects, head)) !== undefined) return;
     const floor = await floorOf({ ...chain, objects }, head);
@@ -68,7 +71,7 @@ export function freeRoom(chain: Chain): Promise<void> {
   return logged(chain, 'backup-not-swept', free(chain));
 }
 
-function impatient({ objects }: Chain): Objects {
+function withFewAttempts({ objects }: Chain): Objects {
   return { ...objects, mayRepeat: (_, count) => count < attemptsMax };
 }
 

@@ -1,5 +1,5 @@
-// Copies partitions into the store as bases. A copy is held as soon as it is wanted, because only
-// later cuts can use it, and is uploaded when its turn comes.
+// Copies partitions into the store as bases. A copy is taken and held on disk as soon as it is
+// wanted, because only later cuts can use it. It is uploaded when its turn comes.
 
 import type { PartitionId } from '../ports/wal.ts';
 import { type Base, type Piece, pieceCodec, pieceName, stateName } from './format.ts';
@@ -30,7 +30,7 @@ export interface Upload extends WantedUpload {
 export interface Uploads {
   readonly origin: Origin;
   readonly objects: Objects;
-  /** Those that the layout does not name yet; at most one for each version of a partition. */
+  /** The uploads that the layout does not name yet; at most one for each version of a partition. */
   readonly unused: Map<`${PartitionId} ${number}`, Upload>;
   readonly holding: Gate;
   readonly sending: Gate;
@@ -90,7 +90,7 @@ async function send(
   base: Base,
   copy: HeldBase,
 ): Promise<Pick<Base, 'pieceCount' | 'byteLength'>> {
-  // The copy of a log holds that log without a bound, so it does not wait for a store that is away.
+  // The copy of a log keeps that log from being compacted, so it must not wait out an outage.
   const objects = base.content.kind === 'log' ? { ...given, mayRepeat: () => false } : given;
   let pieceCount = 0;
   let byteLength = 0;
@@ -100,7 +100,8 @@ async function send(
     const name = pieceName(base, pieceCount++);
     const piece: Piece = { pieceCount: isLast ? pieceCount : 0, bytes: Buffer.concat(gathered) };
     byteLength += gatheredBytes;
-    [gathered, gatheredBytes] = [[], 0];
+    gathered = [];
+    gatheredBytes = 0;
     if (!(await putObject(objects, name, pieceCodec, piece)))
       throw damagedObject(objects, name, 'was written by another program');
   };
@@ -113,7 +114,7 @@ async function send(
   return { pieceCount, byteLength };
 }
 
-/** Runs `uploadsMax` works at a time, in the order of the calls. */
+/** Runs at most `uploadsMax` tasks at a time, in the order of the calls. */
 function newGate(): Gate {
   const waiting: (() => void)[] = [];
   let runningCount = 0;

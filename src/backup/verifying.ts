@@ -13,7 +13,7 @@ import { neededStates, tailSequence } from './retention.ts';
 
 /** The pause after a pass grows with what it has read, so that the cost has a bound. */
 const pauses = {
-  /** Also before the first pass, which a short-lived shipper thereby saves. */
+  /** Also before the first pass, so that a short-lived shipper makes none. */
   msMin: 15_000,
   /** At most 520,000 reads in 30 days. */
   msPerObject: 5_000,
@@ -26,7 +26,8 @@ const pauses = {
 
 /**
  * Runs until the signal of the chain's objects is aborted, and never rejects.
- * @param onDamaged hears the name of an object that could not be read
+ *
+ * @param onDamaged is called with the name of an object that could not be read
  */
 export async function keepVerifying(
   chain: Chain,
@@ -68,7 +69,10 @@ async function firstDamaged(
   return undefined;
 }
 
-/** Tells the pause that each request earns. An outage does not make a long pass begin again. */
+/**
+ * Reports how much pause each request adds. Failed calls are repeated, so that an outage does not
+ * make a long pass begin again.
+ */
 function counted(objects: Objects, onCost: (costMs: number) => void): Objects {
   const { store } = objects;
   async function* measured(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {

@@ -1,6 +1,6 @@
-// Keeps the newest cut within reach of the deployed code. A restore replays from a base, and so
-// needs the version of the service that the base has. After a switch, the shipper renews the bases,
-// and it tells the cluster which versions the cuts need until then.
+// Keeps the newest cut restorable with the deployed code. A restore replays from a base, and so
+// needs the version of the service that the base has. After a switch of versions, the shipper
+// renews the bases, and until then it tells the cluster which versions the cuts still need.
 
 import { isDeepStrictEqual } from 'node:util';
 import type { PartitionId } from '../ports/wal.ts';
@@ -15,10 +15,14 @@ import { tryRenew } from './records.ts';
 
 type Services = ReadonlyMap<PartitionId, ServiceVersion>;
 
-/** The bases of the first and the last listed cut, by its record's number; undefined if damaged. */
+/** The bases of the first and of the last listed cut, by record number; undefined if damaged. */
 export type KnownBases = Map<number, readonly Base[] | undefined>;
 
-/** Renews the outdated bases, and notes what the cuts need. @throws BACKUP_STORE_FAILED, ABORTED */
+/**
+ * Renews the outdated bases, and notes which versions the cuts need.
+ *
+ * @throws BACKUP_STORE_FAILED, ABORTED
+ */
 export async function reviewVersions(chain: Chain, cuts: Cuts, known: KnownBases): Promise<void> {
   const { origin, objects } = chain;
   const services = await origin.versions(objects.signal);
@@ -35,7 +39,7 @@ function renewOutdated(chain: Chain, cuts: Cuts, services: Services): void {
     if (content.kind === 'log' || machineVersion >= (services.get(partitionId)?.version ?? 0))
       continue;
     const state = tryRenew(chain, partitionId)?.state;
-    // Only a cut puts an upload into the layout, and an idle cluster gives none.
+    // Only a cut puts a finished upload into the layout, and an idle cluster would take no cut.
     if (state !== undefined && state !== 'holding' && state !== 'uploading') forgetKnown(cuts);
   }
 }
@@ -82,7 +86,9 @@ async function basesAt(
 }
 
 /**
- * A base without a version, and a partition without a base, may be followed by any version.
+ * The oldest version of a service that a replay from these bases needs. That is 1 if a base has no
+ * version or the service has no base, because any version may then follow.
+ *
  * @param partitions those of one service
  */
 function oldestVersion(bases: readonly Base[], partitions: Services): number {

@@ -1,5 +1,5 @@
 // Links the definitions of frozen bundles into the versions of one service. A bundle knows neither
-// its number nor its predecessor, so that old ones can be removed without a change of the others.
+// its number nor its predecessor, so that old bundles can be removed without changing the others.
 
 import { invalidOption } from '../base/errors.ts';
 import { isObject } from '../base/plain-object.ts';
@@ -30,7 +30,10 @@ export interface Parts {
   readonly sqlite?: ((options: SqliteOptions) => () => Database) | undefined;
 }
 
-/** @returns the newest version @throws INVALID_OPTION */
+/**
+ * @returns the newest version, whose `previous` leads to the others
+ * @throws INVALID_OPTION
+ */
 export function chainOf({ record, bundles, sqlite }: Parts): Defined {
   const steps = record.versions.map((version) => {
     const written = bundles[version.number]?.definition;
@@ -46,6 +49,7 @@ export function chainOf({ record, bundles, sqlite }: Parts): Defined {
     const migrations = record.migrations.slice(0, migrationCount);
     const history = { schema: joinedSql(migrations), _isHistory: true };
     const initial = written.initial ?? sqlite?.(history);
+    // The first version has no SQL to run: its schema is where the service begins.
     const sql = joinedSql(migrations.slice(steps[at - 1]?.migrationCount ?? migrationCount));
     const own = { ...withCodecs(written, codecs), initial, version: number, _code: { id } };
     newest = define(linked(own as AnyDefinition, { previous: newest, sql }));
@@ -66,13 +70,16 @@ export function codecsOf({ codec, resultCodec }: Codecs): Codecs {
   return { ...(codec && { codec }), ...(resultCodec && { resultCodec }) };
 }
 
-/** A codec that was added or left out stays so, for `defineMachine` to refuse. */
+/**
+ * Replaces the codecs that the definition has by the shared ones. If it has one more or one fewer,
+ * that difference stays, so that `defineMachine` refuses it.
+ */
 export function withCodecs<Given extends Codecs>(definition: Given, codecs: Codecs): Given {
   const shared = Object.entries(codecs).filter(([name]) => name in codecsOf(definition));
   return { ...definition, ...Object.fromEntries(shared) };
 }
 
-/** The versions that were written by hand before the first frozen one, whose bundle has them. */
+/** The versions written by hand before the first frozen one. They are in that version's bundle. */
 function earlierChain(last: AnyDefinition['previous'], codecs: Codecs): Defined | undefined {
   const definitions: AnyDefinition[] = [];
   for (let each = last; each !== undefined; each = definitions[0]?.previous)
@@ -87,7 +94,8 @@ function linked(
   { previous, sql }: { readonly previous: Defined | undefined; readonly sql: string },
 ): object {
   if (previous === undefined) return { ...definition, migrate: undefined, migrateTimer: undefined };
-  // The first frozen version may have run as it was written. A wrong `initial` is refused later.
+  // A cluster may have run the first frozen version before it was frozen, so its migration stays as
+  // written. An `initial` that is no function is left for `defineMachine` to refuse.
   if (definition._code?.id === undefined || typeof definition.initial !== 'function')
     return { ...definition, previous };
   const migrate =
@@ -97,7 +105,10 @@ function linked(
   return { ...definition, previous, migrate };
 }
 
-/** SQL stays a text where it can, because only then it runs beside the event loop. */
+/**
+ * The migration that runs the new SQL files and then the version's own `migrate`. It stays a text
+ * if it can, because only SQL as text runs without holding the event loop.
+ */
 function afterSql(sql: string, own: AnyDefinition['migrate']): AnyDefinition['migrate'] {
   if (sql === '') return own;
   if (typeof own !== 'function') return own === undefined ? sql : `${sql}\n;\n${own}`;

@@ -9,9 +9,8 @@ import { bundleName, type VersionsRecord } from './record.ts';
 import { migrationsIn } from './sql-folder.ts';
 
 /**
- * The files that are not as they were frozen, by their paths from the working directory. A file
- * that is missing does not count, because an application that is compiled or bundled has no
- * sources.
+ * The files that have changed since they were frozen, by their paths from the working directory. A
+ * missing file does not count, because a compiled or bundled application has no sources.
  *
  * @param url of the file `index.js` in the folder of the versions
  */
@@ -44,7 +43,7 @@ function editedMigrations(folder: string, record: VersionsRecord): string[] {
   );
 }
 
-/** A node needs none of these files, so no trouble with one may keep it from starting. */
+/** A node does not need these files, so a failure to read one must not keep it from starting. */
 function ifReadable<Result>(read: () => Result): Result | undefined {
   try {
     return read();

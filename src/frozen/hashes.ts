@@ -17,9 +17,8 @@ export function exactHash(text: string): string {
 }
 
 /**
- * Ignores comments and the amount of white space too. It needs no parser, so that a node can use
- * it. For that it may misjudge a regular expression, so nothing relies on it where bundles can be
- * compared.
+ * Also ignores comments and the amount of white space. It uses no parser, so that a node can call
+ * it, and may therefore misread a regular expression. Where bundles can be compared, they decide.
  */
 export function textHash(source: string): string {
   const spaced = ` ${asStored(source)} `;

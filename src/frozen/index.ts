@@ -1,5 +1,5 @@
-// `kommander/frozen`: what the files that `kommander freeze` writes import. Applications do not
-// call it themselves, but they keep those files, so later releases must go on reading them.
+// `kommander/frozen`: the entry that the files written by `kommander freeze` import. Applications
+// do not call it themselves, but they keep those files, so later releases must go on reading them.
 
 import { invalidOption } from '../base/errors.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
@@ -51,15 +51,15 @@ export function openVersions(folder: Parts & { readonly url?: string | undefined
 }
 
 /**
- * The source as it is now, in the place of the newest version. The way to that version is the
- * frozen one, for a migration in the source may be meant for the next.
+ * The present source in the place of the newest version. It takes the migration to that version
+ * from the frozen one, because a migration in the source may be meant for the next version.
  */
 function draftOf(written: AnyDefinition, frozen: AnyDefinition): object {
   const { version, previous, migrate, migrateTimer, _code } = frozen;
   const isInMemory = storageOf(frozen) === undefined && storageOf(written) === undefined;
   const initial = isInMemory ? written.initial : frozen.initial;
-  const way = { version, previous, initial, migrate, migrateTimer, _code };
-  return { ...withCodecs(written, codecsOf(frozen)), ...way };
+  const ofFrozen = { version, previous, initial, migrate, migrateTimer, _code };
+  return { ...withCodecs(written, codecsOf(frozen)), ...ofFrozen };
 }
 
 function deployedOf(draft: Defined, frozen: AnyDefinition, findEdits: () => string[]): Deployed {

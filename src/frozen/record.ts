@@ -12,7 +12,7 @@ export interface VersionsRecord {
   readonly versions: readonly FrozenVersion[];
   /** The folder of SQL migrations, if the service has one. */
   readonly migrationsFolder?: string | undefined;
-  /** In the order in which they run, which a merge may have made another than that of the names. */
+  /** In the order in which they run. After a merge, that may differ from the order of the names. */
   readonly migrations: readonly Migration[];
   /** The module that exports the service. */
   readonly module: string;

@@ -1,6 +1,6 @@
 // Stores an operator's decision to skip an entry in the store of a stopped node. Only an entry at
-// which that node has stopped can be skipped there. Its next start takes the decision, and tells
-// the other replicas.
+// which that node has stopped can be skipped. At its next start, the node carries out the decision
+// and tells the other replicas.
 
 import { join } from 'node:path';
 import { encode } from '../base/codec.ts';

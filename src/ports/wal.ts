@@ -66,6 +66,22 @@ export interface PartitionWrite {
   readonly compactThroughIndex: LogIndex | undefined;
 }
 
+/** A write that changes only what `content` names. */
+export function partitionWrite(
+  partitionId: PartitionId,
+  content: Partial<PartitionWrite>,
+): PartitionWrite {
+  return {
+    hardState: undefined,
+    base: undefined,
+    resetLog: false,
+    entries: [],
+    compactThroughIndex: undefined,
+    ...content,
+    partitionId,
+  };
+}
+
 /** All that one call of `Wal.write` stores, for any number of partitions. */
 export interface WalBatch {
   readonly writes: readonly PartitionWrite[];

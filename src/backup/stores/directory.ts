@@ -8,7 +8,7 @@ import { type BackupStore, storedBytesMax } from '../../ports/backup-store.ts';
 import { drawNonce } from '../../time/seed.ts';
 import { piecesOf } from './pieces.ts';
 
-/** A draft of this age was left by a crash. To remove a younger one would only fail its write. */
+/** A draft of this age was left by a crash. A younger one may belong to a write in progress. */
 const draftMsMax = 3_600_000;
 /** A `delete` may remove an empty folder just before a link is made in it. */
 const linksMax = 4;
@@ -34,7 +34,7 @@ export function directoryStore(root: string): BackupStore {
         const { mtimeMs } = await closing(await open(draft, 'wx', 0o600), async (file) => {
           await file.writeFile(bytes, { signal });
           await file.sync();
-          // It has the time of the file system, which may be that of another computer.
+          // The time comes from the file system, whose clock may be that of another computer.
           return file.stat();
         });
         if (Math.abs(mtimeMs - sweptMs) > draftMsMax) {
@@ -45,7 +45,7 @@ export function directoryStore(root: string): BackupStore {
       } finally {
         await rm(draft, { force: true });
       }
-      // Also if the file or its folders were there: the call that made them may have failed.
+      // Syncs even if the file or its folders existed: the call that made them may have failed.
       for (let folder = path; folder.length > top.length; ) {
         folder = dirname(folder);
         // Above the root, this process may lack the right to read.
@@ -84,7 +84,7 @@ export function directoryStore(root: string): BackupStore {
   };
 }
 
-/** A root that has had objects keeps at least its drafts, unless its volume has gone. */
+/** A root that has had objects keeps at least the folder of drafts, unless its volume has gone. */
 async function checkMounted(root: string): Promise<void> {
   const names = (await unless(['ENOENT'], readdir(root))) ?? [];
   if (!names.some((name) => name === '.drafts' || /^[a-z0-9-]+$/.test(name)))

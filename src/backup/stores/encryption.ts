@@ -57,7 +57,7 @@ export function plainStore(store: BackupStore): BackupStore {
   };
 }
 
-/** The store may be an instance of a class. */
+/** Calls the methods on the store itself, because it may be an instance of a class. */
 function listingOf(store: BackupStore): Pick<BackupStore, 'list' | 'delete'> {
   return {
     list: (prefix, call) => store.list(prefix, call),
@@ -73,7 +73,7 @@ function decrypted(
   const isShort = bytes.byteLength < offsets.ciphertext + tagBytes;
   if (isShort && magic.subarray(0, bytes.byteLength).equals(bytes.subarray(0, magic.byteLength)))
     throw damaged(name, 'is cut short');
-  // To accept it would let whoever can write to the store choose what is restored.
+  // Accepting a plain object would let anybody who can write to the store choose what is restored.
   if (!isEncrypted(bytes))
     throw invalidOption('key', `is given, but ${name} is not encrypted; omit it: ${anotherPath}`);
   if (bytes[offsets.version] !== formatVersion)

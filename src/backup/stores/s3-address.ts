@@ -18,7 +18,11 @@ export interface S3Address {
 /** S3's keys have up to 1,024 bytes, of which a name takes 200. */
 const pathBytesMax = 800;
 
-/** No message shows the location, into which people put keys. @throws INVALID_OPTION */
+/**
+ * No message shows the location, because people put secret keys into it.
+ *
+ * @throws INVALID_OPTION
+ */
 export function addressOf(
   { location, option }: { readonly location: string; readonly option: string },
   access: BackupAccess,

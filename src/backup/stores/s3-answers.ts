@@ -39,7 +39,7 @@ export function codeOf({ body }: S3Answer): string | undefined {
 
 /** Whether the same request may succeed a moment later. */
 export function isPassing(answer: S3Answer): boolean {
-  // 409 is a conflict with a concurrent write, and the two codes mean that the body has suffered.
+  // 409 is a conflict with a concurrent write. The codes mean that the body was damaged on its way.
   return (
     [408, 409, 429, 500, 502, 503, 504].includes(answer.status) ||
     /^(?:RequestTimeout|BadDigest|IncompleteBody)$/.test(codeOf(answer) ?? '')

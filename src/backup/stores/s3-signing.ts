@@ -41,7 +41,12 @@ export async function signed(
   const { method, body, region, timeMs } = request;
   const { accessKeyId, secretAccessKey, sessionToken = '' } = credentials;
   const { url, headers } = await new AwsV4Signer({
-    ...{ accessKeyId, secretAccessKey, sessionToken, service: 's3', region, method },
+    accessKeyId,
+    secretAccessKey,
+    sessionToken,
+    service: 's3',
+    region,
+    method,
     url: request.url,
     datetime: basicTime(timeMs),
     // The signature covers the MD5, and so the body, which needs no second hash.

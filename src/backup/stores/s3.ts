@@ -18,7 +18,10 @@ import { codeOf, parseListing, type S3Answer } from './s3-answers.ts';
 import { ask, attemptsMax, failed, type S3Link, type S3Request } from './s3-requests.ts';
 import type { Dialect } from './s3-signing.ts';
 
-/** It is no valid name, so no listing has it. It stays, so that nodes may probe at once. */
+/**
+ * The object that the probe writes. No object of a backup has such a name, so listings leave it
+ * out. It is never deleted, so that several nodes may probe at once.
+ */
 const probeName = 'conditions.probe';
 /** Pages for one call of `list`. A page may be short or empty, or have the objects of others. */
 export const pagesMax = 100;
@@ -51,7 +54,9 @@ export function s3Store(opening: S3Opening, environment: Environment): BackupSto
     async get(name, { signal }) {
       // The object is read whole, so that a connection that breaks is one more attempt.
       const body = await ask(link, {
-        ...{ method: 'GET', target: targetOf(name), signal },
+        method: 'GET',
+        target: targetOf(name),
+        signal,
         read(answer) {
           if (answer.status === 200) return answer.body;
           return codeOf(answer) === 'NoSuchKey' ? false : undefined;
@@ -62,7 +67,9 @@ export function s3Store(opening: S3Opening, environment: Environment): BackupSto
     list: (prefix, call) => list(link, prefix, call),
     async delete(name, { signal }) {
       await ask(link, {
-        ...{ method: 'DELETE', target: targetOf(name), signal },
+        method: 'DELETE',
+        target: targetOf(name),
+        signal,
         read: (answer) => answer.status < 300 || codeOf(answer) === 'NoSuchKey' || undefined,
       });
     },
@@ -78,8 +85,13 @@ function put(link: S3Link, write: Write): Promise<boolean> {
   return ask(link, { method: 'PUT', ...write, read });
 }
 
-/** The dialect in which the store refuses a second write to one name. @throws if there is none */
+/**
+ * The dialect in which the store refuses a second write to one name.
+ *
+ * @throws BACKUP_STORE_FAILED there is none
+ */
 async function probedDialect(link: S3Link, probe: Omit<Write, 'dialect'>): Promise<Dialect> {
+  // The first write may be the one that creates the object; then the second must be refused.
   const isObeyed = async (dialect: Dialect): Promise<boolean> =>
     !(await put(link, { ...probe, dialect })) || !(await put(link, { ...probe, dialect }));
   const isGoogle = new URL(link.address.bucketUrl).hostname.endsWith('.googleapis.com');
@@ -113,7 +125,9 @@ async function list(link: S3Link, prefix: string, call: ListCall): Promise<Liste
     const keysMax = count === 0 ? Math.min(limit + 1, 1_000) : 1_000;
     const target = `?list-type=2&max-keys=${keysMax}&prefix=${encoded(path + prefix)}${position}`;
     const { keys, token } = await ask(link, {
-      ...{ method: 'GET', target, signal },
+      method: 'GET',
+      target,
+      signal,
       read: ({ status, body }) => (status === 200 ? parseListing(body.toString()) : undefined),
     });
     for (const key of keys) {
@@ -135,7 +149,7 @@ async function list(link: S3Link, prefix: string, call: ListCall): Promise<Liste
   );
 }
 
-/** The function is asked for every request: AWS's chain keeps keys, and renews them in time. */
+/** A given function is called for every request: AWS's providers cache keys and renew them. */
 function credentialsOf(
   { access: { credentials }, option }: S3Opening,
   address: S3Address,
@@ -168,7 +182,7 @@ function credentialsOf(
   );
 }
 
-/** The error for a header that is not valid would show its value. */
+/** Checked here, because the error of Node.js for an invalid header would show the secret. */
 function isCredentials(given: unknown): given is S3Credentials {
   if (!isObject(given)) return false;
   const isWord = (text: unknown): boolean => typeof text === 'string' && /^[!-~]+$/.test(text);

@@ -1,5 +1,5 @@
-// Makes one file of a service's module and of all that it imports but Kommander, and refuses code
-// that would not do the same from that file. The text does not depend on where the project is.
+// Bundles a service's module with all that it imports, except Kommander, and refuses code that
+// would behave differently in a bundle. The bundle's text does not depend on where the project is.
 
 import { readFileSync } from 'node:fs';
 import { dirname, relative, resolve, sep } from 'node:path';
@@ -11,9 +11,9 @@ import { type Service, versionsImport } from './services.ts';
 
 /** The code of a service as it is now. */
 export interface Bundle {
-  /** With a placeholder for each `schema` that it imports: see `withSchemas`. */
+  /** Has a placeholder for each `schema` that the code imports: see `withSchemas`. */
   readonly text: string;
-  /** The folders of versions that it imports, by their placeholders. */
+  /** The folders of versions that the code imports, by their placeholders. */
   readonly folders: ReadonlyMap<string, string>;
   /** As in `VersionsRecord`. */
   readonly sources: Readonly<Record<string, string>>;
@@ -22,13 +22,13 @@ export interface Bundle {
   readonly ownFiles: readonly string[];
 }
 
-/** The modules of Node.js that only compute. All others reach what a bundle cannot keep. */
+/** The modules of Node.js that only compute. The others depend on files, processes or networks. */
 const pureModules = new Set([
   ...['assert', 'async_hooks', 'buffer', 'crypto', 'diagnostics_channel', 'events', 'path'],
   ...['perf_hooks', 'punycode', 'querystring', 'stream', 'string_decoder', 'url', 'util', 'zlib'],
 ]);
 
-/** What esbuild would let pass, by the id of its message. */
+/** What esbuild would only warn of, but a frozen version must not do, by the id of the warning. */
 const unfrozenThings: Readonly<Record<string, string>> = {
   'empty-import-meta': 'uses import.meta, which would point elsewhere',
   'unsupported-dynamic-import': 'imports a module whose name is computed',
@@ -65,8 +65,8 @@ export async function bundleOf(esbuild: Esbuild, service: Service): Promise<Bund
 }
 
 /**
- * The text to store. The schemas come in last, so that a migration changes the hash of no code,
- * least of all that of another service.
+ * The text to store, with the schemas in place of their placeholders. They are put in last, so that
+ * a new migration changes no hash of code, especially not that of another service.
  */
 export function withSchemas(bundle: Bundle, schemaIn: (folder: string) => string): string {
   let { text } = bundle;
@@ -92,7 +92,8 @@ async function build(
   folders: Map<string, string>,
 ): Promise<Built> {
   const base = dirname(service.module);
-  // A bundle gets no history, neither its own nor that of a service to which it sends messages.
+  // A bundle does not include earlier versions: neither its own, nor those of a service to which it
+  // sends messages.
   const setup = (plugin: PluginBuild): void => {
     plugin.onResolve({ filter: versionsImport }, ({ path, resolveDir }) => ({
       path: pathFrom(base, dirname(resolve(resolveDir, path))),
@@ -171,7 +172,7 @@ function importChain({ inputs }: Built['metafile'], isWanted: (file: string) => 
 function headOf({ metafile }: Built): string {
   const imports = Object.values(metafile.outputs).flatMap((output) => output.imports);
   const lines = ['// Frozen by `kommander freeze`. Never edit or format this file.'];
-  // CommonJS requires the modules of Node.js. Any place will do to find those.
+  // Bundled CommonJS needs `require`, but only for the modules of Node.js, which any path finds.
   if (imports.some(({ kind }) => kind === 'require-call'))
     lines.push(
       "import { createRequire as __createRequire } from 'node:module';",
@@ -180,7 +181,10 @@ function headOf({ metafile }: Built): string {
   return `${lines.join('\n')}\n`;
 }
 
-/** esbuild names each file in a comment, and CommonJS in the code too. Packages lie anywhere. */
+/**
+ * Removes the location of packages, which differs between computers, from the file names that
+ * esbuild writes into comments and into the wrappers of CommonJS modules.
+ */
 function withoutPlaces(text: string, files: readonly string[]): string {
   const inputs = new Set(files);
   const short = (path: string): string =>

@@ -1,15 +1,15 @@
-// Refuses a service whose own modules read `process.env`. A bundle does not keep it, so replicas
-// with different environments would differ. Packages are left alone: many read it for their logs.
+// Refuses a service whose own modules read `process.env`. A bundle does not freeze the environment,
+// so replicas could differ. Packages are not checked: many read it only for their logging.
 
 import type { Bundle } from './bundling.ts';
 import { refusal } from './refusal.ts';
 import type { Service } from './services.ts';
 import { loadedModule } from './trial.ts';
 
-const reading = /\bprocess(?:\??\.env\b|\["env"\])|\{[^{}]*\benv\b[^{}]*\} = process\b/;
+const environmentRead = /\bprocess(?:\??\.env\b|\["env"\])|\{[^{}]*\benv\b[^{}]*\} = process\b/;
 
 /**
- * Only `authorize` may read it, because that is not replicated.
+ * Only `authorize` may read the environment, because that function is not replicated.
  *
  * @param text the bundle as it would be stored
  * @throws INVALID_ARGUMENT
@@ -37,7 +37,9 @@ function firstReading(
   for (const part of text.split(/^\/\/ /m)) {
     const [file = '', ...lines] = part.split('\n');
     if (!ownFiles.includes(file)) continue;
-    const line = lines.find((each) => !/^\s*(?:\/\/|\/?\*)/.test(each) && reading.test(each));
+    const line = lines.find(
+      (each) => !/^\s*(?:\/\/|\/?\*)/.test(each) && environmentRead.test(each),
+    );
     if (line !== undefined) return { file, line: line.trim().slice(0, 200) };
   }
   return undefined;
@@ -49,7 +51,7 @@ async function authorizersIn(service: Service, text: string): Promise<string[]> 
     text.matchAll(/^var ([\w$]+) = defineMachine\d*\(/gm),
     ([, name]) => name,
   );
-  const noting = `${text}\nexport const others = [${names.join()}];`;
-  const { service: own, others = [] } = await loadedModule(service, noting);
+  const withOthersExported = `${text}\nexport const others = [${names.join()}];`;
+  const { service: own, others = [] } = await loadedModule(service, withOthersExported);
   return [own, ...others].flatMap((each) => each?.definition?.authorize?.toString() ?? []);
 }

@@ -56,7 +56,7 @@ interface BuildMessage {
 const install = 'npm install --save-dev esbuild';
 
 /**
- * @param places files or URLs from which it is looked for, in this order
+ * @param places files or URLs from which the package is looked for, in this order
  * @throws MISSING_DEPENDENCY
  */
 export function loadEsbuild(places: readonly string[]): Esbuild {

@@ -48,7 +48,7 @@ const afterMerge =
 export function recordIn(folder: string): VersionsRecord | undefined {
   const path = join(folder, recordName);
   if (existsSync(path)) return parseRecord(readFileSync(path, 'utf8'), shown(path));
-  // Beginning again would give other code the numbers that a cluster has run.
+  // Starting afresh would give new code the numbers of versions that a cluster has already run.
   if (existsSync(folder) && readdirSync(folder).some((name) => /^\d+\.mjs$/.test(name)))
     throw refusal(`${shown(path)} is missing; restore it from your version control`);
   return undefined;
@@ -91,7 +91,7 @@ export function checkBundles(folder: string, { versions }: VersionsRecord): void
   }
 }
 
-/** Whether the module that the definition imports is the one for this record. */
+/** Whether the folder's `index.js`, which the definition imports, matches this record. */
 export function hasIndex({ folder, index }: Service, record: VersionsRecord): boolean {
   const path = join(folder, index);
   return existsSync(path) && asStored(readFileSync(path, 'utf8')) === indexText(record);
@@ -100,18 +100,18 @@ export function hasIndex({ folder, index }: Service, record: VersionsRecord): bo
 /** What a folder is to have from now on. */
 export interface FolderChange {
   readonly record: VersionsRecord;
-  /** The text of the newest version, if that is new. */
+  /** The text of the newest version, if a version was added. */
   readonly bundle?: string | undefined;
-  /** The numbers of the bundles that go. */
+  /** The numbers of the bundles to delete. */
   readonly removed: readonly number[];
 }
 
-/** If it is interrupted, the record names only bundles that are there. */
+/** Writes in such an order that, after an interruption, the record names only existing bundles. */
 export function writeFolder(service: Service, { record, bundle, removed }: FolderChange): void {
   const { folder, index } = service;
   const write = (name: string, text: string): void => {
     const path = join(folder, name);
-    // A program that watches the folder would restart.
+    // An unchanged file is not written, or a program that watches the folder would restart.
     if (existsSync(path) && asStored(readFileSync(path, 'utf8')) === text) return;
     writeFileSync(`${path}.new`, text);
     renameSync(`${path}.new`, path);

@@ -1,5 +1,5 @@
-// Compares a folder of SQL migrations with those that are frozen. A cluster has run these, so they
-// can neither change nor go.
+// Compares a folder of SQL migrations with the frozen ones. A cluster may have run those, so they
+// must be neither changed nor removed.
 
 import { join } from 'node:path';
 import { messageOf } from '../../base/thrown.ts';
@@ -14,7 +14,7 @@ import { refusal, shown } from './refusal.ts';
  * @throws INVALID_ARGUMENT
  */
 export function migrationsAfter(record: VersionsRecord, folder: string): Migration[] {
-  const present = readable(folder);
+  const present = presentMigrations(folder);
   for (const [at, { name, sql }] of record.migrations.entries()) {
     const found = present.find((each) => each.name === name);
     if (found?.sql === sql) continue;
@@ -34,7 +34,11 @@ export type TriggerSearch = (
   added: string,
 ) => readonly { readonly name: string; readonly table: string }[];
 
-/** Looks at the migrations that are new in the last version. @throws INVALID_ARGUMENT */
+/**
+ * Refuses the new migrations of the last version if they lose a trigger.
+ *
+ * @throws INVALID_ARGUMENT
+ */
 export function checkTriggers(
   { versions, migrations }: VersionsRecord,
   lostTriggers: TriggerSearch,
@@ -51,7 +55,7 @@ export function checkTriggers(
   );
 }
 
-function readable(folder: string): Migration[] {
+function presentMigrations(folder: string): Migration[] {
   let present: Migration[];
   try {
     present = migrationsIn(folder);

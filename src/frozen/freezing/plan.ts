@@ -1,5 +1,5 @@
 // Decides what `kommander freeze` does for each service. Nothing is written here, so that a refusal
-// for one service leaves all as they are.
+// for one service leaves the folders of all services unchanged.
 
 import { resolve } from 'node:path';
 import type { Parts } from '../chain.ts';
@@ -56,7 +56,7 @@ export async function plansFor(tools: Tools, orders: readonly Order[]): Promise<
   return plans;
 }
 
-/** The plan without the versions below `neededVersion`. The newest one always stays. */
+/** The plan without the versions below `neededVersion`. The newest version always stays. */
 export function pruned(plan: Plan, neededVersion: number): Plan {
   const { versions } = plan.record;
   const gone = versions.slice(0, -1).filter(({ number }) => number < neededVersion);
@@ -113,15 +113,15 @@ async function planFor(
   const code = await codeHash(esbuild, bundle.text);
   const last = base.versions.at(-1);
   const changes = changesOf(start, bundle);
-  const laterThan = (kept: number): number[] =>
+  const numbersAbove = (kept: number): number[] =>
     stored?.versions.map(({ number }) => number).filter((number) => number > kept) ?? [];
-  // Another release of esbuild may make another text of the same files.
+  // Another release of esbuild may make a different text from the same files.
   const isSame =
     last?.hashes.code === code ||
     (last?.esbuild !== esbuild.version && last?.hashes.inputs === bundle.inputsHash);
   if (isSame && last?.migrationCount === base.migrations.length) {
     if (!hasIndex(service, record)) changes.push(shown(resolve(service.folder, service.index)));
-    return { service, record, changes, removed: laterThan(last.number) };
+    return { service, record, changes, removed: numbersAbove(last.number) };
   }
   const text = withSchemas(bundle, schemaIn);
   const next = await loaded(service, text);
@@ -147,13 +147,13 @@ async function planFor(
     record: grown,
     bundle: text,
     changes: changes.length > 0 ? changes : ['a package that it imports'],
-    removed: laterThan(number),
+    removed: numbersAbove(number),
   };
 }
 
 /**
- * A corrected migration keeps the id, because some partitions may have switched before it failed in
- * another.
+ * The id of a new version. One that replaces a version only to correct its `migrate` keeps that
+ * version's id, because some partitions may have switched before the migration failed in another.
  */
 function idFor(
   { stored, base }: Start,

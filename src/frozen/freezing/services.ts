@@ -8,7 +8,7 @@ import { refusal, shown } from './refusal.ts';
 
 /** A service with frozen versions. All paths are absolute. */
 export interface Service {
-  /** That of its export. */
+  /** The name under which its module exports it. */
   readonly name: string;
   readonly module: string;
   readonly folder: string;
@@ -46,7 +46,8 @@ export async function servicesIn(esbuild: Esbuild, files: readonly string[]): Pr
       `${files.join(', ')} has no service to freeze. For a service that is exported as shop, import \`versions\` from ./shop.versions/index.js, and begin its definition with \`...versions\``,
     );
   const services: Service[] = [];
-  for (const [index, modules] of importers) services.push(await definer(esbuild, index, modules));
+  for (const [index, modules] of importers)
+    services.push(await serviceOfFolder(esbuild, index, modules));
   services.sort((one, other) => (one.name < other.name ? -1 : 1));
   const twin = services.find(({ name }, at) => name === services[at + 1]?.name);
   if (twin !== undefined)
@@ -56,8 +57,12 @@ export async function servicesIn(esbuild: Esbuild, files: readonly string[]): Pr
   return services;
 }
 
-/** A test may import the folder too, for `schema` or `previous`. */
-async function definer(esbuild: Esbuild, index: string, modules: Set<string>): Promise<Service> {
+/** Finds the module that defines a folder's service. Tests, too, may import the folder. */
+async function serviceOfFolder(
+  esbuild: Esbuild,
+  index: string,
+  modules: Set<string>,
+): Promise<Service> {
   const folder = dirname(index);
   const name = basename(folder, '.versions');
   for (const module of [...modules].sort()) {

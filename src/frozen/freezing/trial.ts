@@ -12,14 +12,14 @@ import { bundleName, type VersionsRecord } from '../record.ts';
 import { refusal, shown } from './refusal.ts';
 import type { Service } from './services.ts';
 
-/** The exports of a bundle. Only one that is being examined has `others`. */
+/** The exports of a bundle. `others` is added only for the check in `environment.ts`. */
 interface Exports {
   readonly service?: Partial<Bundled>;
   readonly others?: readonly Partial<Bundled>[];
 }
 
 /**
- * Runs the text beside the service's module, from where it finds Kommander.
+ * Imports the text from a temporary file in the project, where its imports of Kommander resolve.
  *
  * @throws INVALID_ARGUMENT
  */
@@ -40,7 +40,7 @@ export async function loadedModule(service: Service, text: string): Promise<Expo
 /** The service that the text exports. @throws INVALID_ARGUMENT */
 export async function loaded(service: Service, text: string): Promise<Bundled> {
   const exported: unknown = (await loadedModule(service, text)).service;
-  // Without the spread, `defineMachine` returns a function.
+  // If the definition lacks `...versions`, `defineMachine` returns a function instead.
   if (typeof exported === 'object' && exported !== null && 'definition' in exported)
     return exported as Bundled;
   throw refusal(
@@ -59,7 +59,7 @@ export async function newestIn(
   return (await moduleIn(path, newest.hashes.file)).service as Bundled;
 }
 
-/** @param hash keeps Node.js from giving the module that the path had earlier */
+/** @param hash makes the URL new, or Node.js would return what it has cached for this path */
 async function moduleIn(path: string, hash: string): Promise<Exports> {
   return (await import(`${pathToFileURL(path).href}?${hash}`)) as Exports;
 }
@@ -99,7 +99,7 @@ function problemOf(next: Partial<AnyDefinition>, hasSql: boolean): string | unde
   return undefined;
 }
 
-/** What belongs to one version must not stay in the source for the next. */
+/** Names a field that was meant for the last version only, and is still in the source. */
 function leftoverOf(
   next: Partial<AnyDefinition>,
   last: Partial<AnyDefinition>,
@@ -116,14 +116,20 @@ function leftoverOf(
   return `still has the ${repeated} of version ${lastNumber}, which would run a second time; delete it`;
 }
 
-/** esbuild numbers names that collide, and other imports can change those numbers. */
+/**
+ * The text of a migration for comparing it: without white space, and without the numbers that
+ * esbuild appends to colliding names, which change with other imports.
+ */
 function wordsOf(step: unknown): string {
   return typeof step === 'function'
     ? String(step).replace(/(?<=[\s(,[{!][a-z_$]+)\d+\b|\s/gi, '')
     : String(step);
 }
 
-/** `migrateTimer: () => undefined` vouches for timers whose schemas transform, in every version. */
+/**
+ * Whether it is `migrateTimer: () => undefined`, which may stay in every version: it declares that
+ * timers are kept although their schemas transform.
+ */
 function keepsTimers({ migrateTimer }: Partial<AnyDefinition>): boolean {
   return migrateTimer?.length === 0 && (migrateTimer as () => unknown)() === undefined;
 }

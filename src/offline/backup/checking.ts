@@ -65,10 +65,11 @@ export function checkBackup(place: Place, onProgress?: (share: number) => void):
   });
 }
 
+/** What a check knows after the records that it has read so far. */
 interface Reading {
   readonly objects: Objects;
   readonly problems: string[];
-  /** The entries of each partition that the records so far have without a hole. */
+  /** For each partition, the last stretch of entries that has no hole. */
   readonly logs: Map<PartitionId, { readonly afterIndex: LogIndex; index: LogIndex }>;
   /** The last record that could not be read. */
   lostSequence: number;
@@ -92,21 +93,29 @@ export async function checkSpans(
     layout: undefined,
     bases: new Map(),
   };
-  const [firstSequence, lastSequence] = [spans[0]?.fromSequence, spans.at(-1)?.throughSequence];
+  const firstSequence = spans[0]?.fromSequence;
+  const lastSequence = spans.at(-1)?.throughSequence;
   const reader = new RecordReader(objects);
   const first = await unlessDamaged(reader.get(firstSequence ?? 1));
   const fromSequence = first?.neededSequence ?? firstSequence ?? 1;
   const periods: { readonly span: Span; readonly fromMs: number; untilMs: number }[] = [];
-  let [cutCount, damagedCount, sequence, isBroken] = [0, 0, fromSequence - 1, false];
+  let cutCount = 0;
+  let damagedCount = 0;
+  let sequence = fromSequence - 1;
+  // After damage, the next sound cut begins a new period.
+  let isAfterDamage = false;
   for (const fetched of reader.each({ fromSequence, throughSequence: lastSequence ?? 0 })) {
     sequence += 1;
     onProgress?.((sequence + 1 - fromSequence) / ((lastSequence ?? 0) + 1 - fromSequence));
-    const record = await noting(reading, async () => {
+    const record = await notingDamage(reading, async () => {
       for (const { partitionId, runs } of (await fetched).logs)
         for await (const run of entriesOf(runs, sequence)) noteRun(reading, partitionId, run);
       return fetched;
     });
-    if (record === undefined) [reading.lostSequence, isBroken] = [sequence, true];
+    if (record === undefined) {
+      reading.lostSequence = sequence;
+      isAfterDamage = true;
+    }
     for (const { timeMs, indexes } of record?.cuts ?? []) {
       const span = spans.find((each) => isWithin(each, sequence, timeMs));
       if (span === undefined || record === undefined) continue;
@@ -120,10 +129,11 @@ export async function checkSpans(
       cutCount += 1;
       const last = periods.at(-1);
       const untilMs = timeMs === span.throughMs ? span.untilMs : timeMs;
-      if (bases === undefined || !hasEntries) damagedCount += 1;
-      else if (last?.span === span && !isBroken) last.untilMs = untilMs;
+      const isDamaged = bases === undefined || !hasEntries;
+      if (isDamaged) damagedCount += 1;
+      else if (last?.span === span && !isAfterDamage) last.untilMs = untilMs;
       else periods.push({ span, fromMs: timeMs, untilMs });
-      isBroken = bases === undefined || !hasEntries;
+      isAfterDamage = isDamaged;
     }
   }
   const { problems } = reading;
@@ -151,7 +161,7 @@ function noteRun({ logs }: Reading, id: PartitionId, run: readonly { index: LogI
 
 async function soundLayout(reading: Reading, name: string): Promise<Layout | undefined> {
   if (reading.layout?.name === name) return reading.layout.sound;
-  let sound = await noting(reading, () => getObject(reading.objects, name, layoutCodec));
+  let sound = await notingDamage(reading, () => getObject(reading.objects, name, layoutCodec));
   for (const base of sound?.bases ?? []) if (!(await isSound(reading, base))) sound = undefined;
   reading.layout = { name, sound };
   return sound;
@@ -162,13 +172,13 @@ async function isSound(reading: Reading, base: Base): Promise<boolean> {
     for await (const _ of piecesOf(reading.objects, base, (bytes) => bytes));
     return true;
   };
-  const isWhole = reading.bases.get(base.name) ?? (await noting(reading, read)) ?? false;
+  const isWhole = reading.bases.get(base.name) ?? (await notingDamage(reading, read)) ?? false;
   reading.bases.set(base.name, isWhole);
   return isWhole;
 }
 
-/** Undefined if `read` has met damage, which is noted. */
-async function noting<Value>(
+/** The result of `read`. If that meets damage, notes the problem and returns undefined. */
+async function notingDamage<Value>(
   { problems }: Reading,
   read: () => Promise<Value>,
 ): Promise<Value | undefined> {

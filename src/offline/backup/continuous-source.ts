@@ -19,7 +19,7 @@ import { invalidOption, type KommanderError } from '../../base/errors.ts';
 import { bytesOf } from '../../node/shared/formats/backup.ts';
 import { cutOrigin } from '../../node/shared/formats/genesis-record.ts';
 import type { Entry } from '../../raft/types.ts';
-import { type Content, type RestoreSource, runsIn, type SourceCopy } from './source.ts';
+import { bytesIn, type Content, type RestoreSource, runsIn, type SourceCopy } from './source.ts';
 
 /** A cut, and the record that has it. */
 export interface FoundCut {
@@ -73,7 +73,11 @@ function notRestorable(spans: readonly Span[], timeMs: number): KommanderError {
   return invalidOption('at', `is ${shown(timeMs)}, ${where} of the backup; choose ${nearest}`);
 }
 
-/** All partitions at a cut. @param onProgress hears the share that is read */
+/**
+ * All partitions at a cut.
+ *
+ * @param onProgress is called with the share that has been read
+ */
 export async function continuousSource(
   objects: Objects,
   found: FoundCut,
@@ -95,8 +99,9 @@ export function sourceOf(
     base,
     copy: copyOf(base, indexes.get(base.partitionId) ?? base.index),
   }));
-  const totalBytes = [...layout.bases.map(sizeOf), ...record.tails.map((tail) => tail.byteLength)];
-  const shareOfByte = 1 / totalBytes.reduce((a, b) => a + b, 1);
+  const sizes = [...layout.bases.map(sizeOf), ...record.tails.map((tail) => tail.byteLength)];
+  // One byte more, so that an empty backup causes no division by zero.
+  const shareOfByte = 1 / sizes.reduce((a, b) => a + b, 1);
   return {
     origin: cutOrigin(record.clusterId, record.sequence, cut.timestamp),
     timestamp: layout.bases.reduce((max, base) => Math.max(max, base.timestamp), cut.timestamp),
@@ -122,8 +127,7 @@ export function sourceOf(
 }
 
 function sizeOf({ content, byteLength }: Base): number {
-  if (content.kind === 'log') return byteLength;
-  return content.parts.reduce((sum, part) => sum + part.byteLength, 0);
+  return content.kind === 'log' ? byteLength : bytesIn(content.parts);
 }
 
 function systemCopy({ system: { index, term, timestamp, gaps } }: Layout): SourceCopy {
@@ -141,7 +145,11 @@ function copyOf(base: Base, index: number): SourceCopy {
   return { ...place, baseIndex: base.index, baseTerm: base.term, state };
 }
 
-/** The content of a base. The next piece is fetched while one is used. @throws BACKUP_CORRUPT */
+/**
+ * The content of a base. The next piece is fetched while the present one is used.
+ *
+ * @throws BACKUP_CORRUPT
+ */
 export async function* piecesOf(
   objects: Objects,
   base: Base,
@@ -160,6 +168,7 @@ export async function* piecesOf(
     throw damagedObject(objects, base.name, `has ${byteLength} bytes, expected ${sizeOf(base)}`);
 }
 
+/** The entries from each base to the cut, from the records up to `last`. */
 async function* tailsOf(
   objects: Objects,
   last: BackupRecord,
@@ -170,14 +179,14 @@ async function* tailsOf(
 ): AsyncGenerator<Content, undefined> {
   const copies = new Map(given.copies.map((each) => [each.base.partitionId, each]));
   const tails = last.tails.filter(({ partitionId }) => copies.has(partitionId));
-  const firsts = new Map(tails.map((tail) => [tail.partitionId, tail.fromSequence]));
-  const fromSequence = [...firsts.values()].reduce((a, b) => Math.min(a, b), Infinity);
-  const row = { fromSequence, throughSequence: last.sequence };
-  for (const fetched of new RecordReader(objects).each(row)) {
+  const firstSequences = new Map(tails.map((tail) => [tail.partitionId, tail.fromSequence]));
+  const fromSequence = [...firstSequences.values()].reduce((a, b) => Math.min(a, b), Infinity);
+  const sequences = { fromSequence, throughSequence: last.sequence };
+  for (const fetched of new RecordReader(objects).each(sequences)) {
     const { sequence, logs } = await fetched;
     for (const { partitionId, runs } of logs) {
       const { base, copy } = copies.get(partitionId) ?? {};
-      if (!base || !copy || sequence < (firsts.get(partitionId) ?? Infinity)) continue;
+      if (!base || !copy || sequence < (firstSequences.get(partitionId) ?? Infinity)) continue;
       for await (const run of entriesOf(given.count(runs), sequence)) {
         const entries = run.filter(({ index }) => index > base.index && index <= copy.index);
         if (entries.length > 0) yield { copy, entries };
@@ -186,7 +195,7 @@ async function* tailsOf(
   }
 }
 
-/** The runs in a log of a record. */
+/** Decodes the runs of entries that a record has for one partition. */
 export function entriesOf(runs: Uint8Array, sequence: number): AsyncIterable<readonly Entry[]> {
   async function* whole(): AsyncGenerator<Uint8Array> {
     yield runs;

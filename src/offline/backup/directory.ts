@@ -218,8 +218,9 @@ export async function openBackup(directory: string): Promise<SingleBackup> {
 }
 
 /**
- * Checks the whole backup, so that a restore has nothing to take back.
- * @param onProgress counts this reading, and one more
+ * Checks the whole backup first, so that a restore has nothing to undo.
+ *
+ * @param onProgress gets the first half from this check, and the second from the restore's reading
  */
 export async function checkedSingle(
   directory: string,

@@ -34,7 +34,7 @@ import {
 import { isSystemType, systemTypes } from '../../node/shared/formats/system-types.ts';
 import type { FirstMembers } from '../../node/shared/options.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import type { PartitionWrite, Wal } from '../../ports/wal.ts';
+import { type PartitionWrite, partitionWrite, type Wal } from '../../ports/wal.ts';
 import {
   type ConfState,
   type Entry,
@@ -45,9 +45,15 @@ import {
 } from '../../raft/types.ts';
 import { drawNonce } from '../../time/seed.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import { checkedContents, type RestoreSource, type SourceCopy, unlessMalformed } from './source.ts';
+import {
+  bytesIn,
+  checkedContents,
+  type RestoreSource,
+  type SourceCopy,
+  unlessMalformed,
+} from './source.ts';
 
-/** Empty entries after a restored state. */
+/** The most empty entries that follow a restored state: see `fillState`. */
 const emptyEntriesMax = 4_096;
 
 export interface NewMember {
@@ -163,13 +169,16 @@ async function fillLogs(
     }
   }
   return [...terms].map(([copy, term]) =>
-    writeOf(copy, { hardState: { term, votedFor: undefined, commitIndex: gapEnd } }),
+    partitionWrite(copy.partitionId, {
+      hardState: { term, votedFor: undefined, commitIndex: gapEnd },
+    }),
   );
 }
 
 /**
- * The new cluster has its own members. And the first start would take a snapshot at each of the
- * checkpoints, of which a continuous backup may have many.
+ * Whether an entry is copied, or replaced by an empty one. Changes of the configuration are not
+ * needed, because the new cluster has its own members. Nor are checkpoints after a state: the first
+ * start would take a snapshot at each, and a continuous backup may have many.
  */
 function isNeeded({ state }: SourceCopy, entry: Entry): boolean {
   if (entry.kind === EntryKind.confChange) return false;
@@ -203,7 +212,7 @@ async function fillState(
 /** @throws BACKUP_CORRUPT, WAL_VERSION the state has unknown parts */
 function checkParts(copy: SourceCopy): void {
   if (copy.state === undefined) return;
-  const byteLength = copy.state.parts.reduce((sum, part) => sum + part.byteLength, 0);
+  const byteLength = bytesIn(copy.state.parts);
   descriptorOf(copy, copy.state, { name: 'checked', byteLength, checksum: 0 });
 }
 
@@ -220,17 +229,6 @@ function emptyEntry({ index, term }: Pick<Entry, 'index' | 'term'>): Entry {
 type Written = Partial<Pick<PartitionWrite, 'hardState' | 'base' | 'entries'>>;
 
 async function write({ wal }: Target, copy: SourceCopy, written: Written): Promise<void> {
-  await wal.write({ writes: [writeOf(copy, written)], meta: new Map(), sync: false });
-}
-
-function writeOf({ partitionId }: SourceCopy, written: Written): PartitionWrite {
-  return {
-    partitionId,
-    hardState: undefined,
-    base: undefined,
-    resetLog: false,
-    entries: [],
-    compactThroughIndex: undefined,
-    ...written,
-  };
+  const writes = [partitionWrite(copy.partitionId, written)];
+  await wal.write({ writes, meta: new Map(), sync: false });
 }

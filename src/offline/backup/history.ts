@@ -1,6 +1,6 @@
 // Reads a continuous backup from one cut to a later one, for a replay. A partition begins with its
-// base at the first cut, and takes a later base only where its entries do not lead there: after a
-// split, a merge or a gap.
+// base at the first cut. It takes a later base only if its entries do not lead up to that base:
+// after a split, a merge or a gap.
 
 import { type Base, type Layout, layoutCodec, type Span } from '../../backup/format.ts';
 import { getObject, type Objects } from '../../backup/objects.ts';
@@ -24,7 +24,11 @@ export interface History {
 
 export interface Wanted {
   readonly sinceMs: number;
-  /** Whether to read this base. @param isLast no later one will be offered */
+  /**
+   * Whether to read this base.
+   *
+   * @param isLast no later base will be offered
+   */
   takes(base: Base, layout: Layout, isLast: boolean): boolean;
 }
 
@@ -44,8 +48,8 @@ export async function* historyContents(
   const followed = new Map<PartitionId, Followed>();
   const fromSequence = await sequenceAt(history, wanted.sinceMs);
   let known: { readonly name: string; readonly layout: Layout } | undefined;
-  const row = { fromSequence, throughSequence: last.record.sequence };
-  for (const fetched of new RecordReader(objects).each(row)) {
+  const sequences = { fromSequence, throughSequence: last.record.sequence };
+  for (const fetched of new RecordReader(objects).each(sequences)) {
     const record = await fetched;
     const { sequence, layout: name } = record;
     if (known?.name !== name) {
@@ -58,7 +62,7 @@ export async function* historyContents(
       ...(!isLast && { indexes: record.tails.map(({ index }) => index) }),
     };
     yield* followedEntries(followed, { record, cut });
-    // The upload of a base may have been given up, unless a listed cut needs it.
+    // Only the bases of listed cuts are certain to exist: other uploads may have been given up.
     const isListed = spans.some(
       (span) => span.fromSequence <= sequence && sequence <= span.throughSequence,
     );

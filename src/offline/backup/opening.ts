@@ -59,16 +59,14 @@ export async function openPlace(place: Place): Promise<OpenedBackup> {
     clock: systemClock,
     timeoutMs: Number(access.timeoutMs),
     signal: new AbortController().signal,
-    // A wrong key or a missing bucket is told at once.
+    // A wrong key or a missing bucket is reported at once, without further attempts.
     mayRepeat: ({ details, cause }, count) =>
       details.status === undefined && !isDenial(cause) && count < attemptsMax,
   };
   const newest = await newestSound(objects);
   if (newest === undefined) throw noBackup(opened.title, 'no cut was stored there');
-  const {
-    record: head,
-    damaged: [damaged],
-  } = newest;
+  const head = newest.record;
+  const [damaged] = newest.damaged;
   if (head.spans.length === 0 && damaged !== undefined) throw damaged.error;
   if (head.spans.length === 0) throw noBackup(opened.title, 'its first snapshots are incomplete');
   return { kind: 'continuous', objects, head, damage: damaged && problemOf(damaged.error) };
@@ -98,7 +96,7 @@ function noBackup(title: string, reason: string): KommanderError {
   );
 }
 
-/** Timers do not keep a process alive, so one that waits for its next attempt would end. */
+/** Timers of the clock keep no process alive, so a wait between two attempts would end it. */
 export async function keptAlive<Result>(work: () => Promise<Result>): Promise<Result> {
   const hold = systemClock.keepAlive?.();
   return await work().finally(() => hold?.cancel());

@@ -11,6 +11,7 @@ import {
 } from '../../node/shared/formats/backup.ts';
 import { noGaps } from '../../node/shared/formats/gaps.ts';
 import {
+  bytesIn,
   type Content,
   type RestoreSource,
   runsIn,
@@ -71,10 +72,6 @@ function copyOf(given: BackupPartition): SourceCopy {
     );
   const parts = given.baseIndex === undefined ? given.parts : given.parts.slice(0, -1);
   return { ...place, state: { machineIndex: given.machineIndex, parts } };
-}
-
-function bytesIn(parts: readonly { readonly byteLength: number }[]): number {
-  return parts.reduce((sum, part) => sum + part.byteLength, 0);
 }
 
 async function* contentsOf(

@@ -18,10 +18,10 @@ import type { Entry, LogIndex, Term } from '../../raft/types.ts';
 /** Size limit of one run of entries. */
 const runBytesMax = 67_108_864;
 
-/** Indexes are stored ones. */
+/** One partition of a source. Its indexes are those in the stored log, not those that users see. */
 export interface SourceCopy {
   readonly partitionId: PartitionId;
-  /** For messages. */
+  /** Names the copy in error messages. */
   readonly file: string;
   readonly gaps: Gaps;
   /** The position of the state, after which the entries begin. */
@@ -57,6 +57,10 @@ export interface ChosenSource {
   readonly source: RestoreSource;
   /** The time of its cut, in milliseconds since 1970. */
   readonly timeMs: number;
+}
+
+export function bytesIn(parts: readonly { readonly byteLength: number }[]): number {
+  return parts.reduce((sum, part) => sum + part.byteLength, 0);
 }
 
 /** The contents, with every log checked for holes. @throws BACKUP_CORRUPT */

@@ -1,4 +1,4 @@
-// Reads the steps of messages from the logs that a recovery keeps.
+// Reads the entries that send and receive messages from the logs that a recovery keeps.
 
 import { hasPayload } from '../../node/shared/formats/ledger-entries.ts';
 import { decodePayload, payloadType } from '../../node/shared/formats/payload.ts';

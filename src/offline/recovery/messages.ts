@@ -1,5 +1,5 @@
-// Finds the messages of which a recovery keeps one side and has lost the other. No state machine is
-// at hand, so it knows only those that the kept logs name
+// Finds the messages of which a recovery keeps one side, the sending or the receipt, and loses the
+// other. No state machine runs here, so it finds only the messages that the kept logs name
 // (docs/internals/messages.md#backups-and-recovery).
 
 import { hashEnd, partitionOfHash, spaceOfHash } from '../../cluster/hash-ranges.ts';
@@ -13,6 +13,7 @@ import {
   type Delivered,
   hasTakenEffect,
   type LostMessage,
+  type MessageStep,
   type Relayed,
 } from '../../typed/service/messages/formats.ts';
 import type { Contents } from './contents.ts';
@@ -22,9 +23,12 @@ import { runIn, workflowsName } from './runs.ts';
 import { isLost, type Timeline } from './timelines.ts';
 
 export interface UnsettledMessage {
-  /** `sending`: it may have run, but the command that sent it is lost. `receipt`: the reverse. */
+  /**
+   * `sending`: the message may have run, but the command that sent it is lost. `receipt`: that
+   * command is kept, but the effect of the message is lost.
+   */
   readonly lost: 'sending' | 'receipt';
-  /** The partition that has lost it, and the name of its machine in the option `machines`. */
+  /** The partition that has lost its side, and the name of its machine in the option `machines`. */
   readonly partitionId: PartitionId;
   readonly machine: string | undefined;
   /** The services, by their names in `machines`, and the keys. */
@@ -35,29 +39,32 @@ export interface UnsettledMessage {
   readonly command: string;
   /** The encoded input. A lost receipt in a log of release 0.4.0 has none. */
   readonly input?: string | undefined;
-  /** Of an answer, encoded: the code and the details of the refusal, or '' and the result. */
+  /** For an answer, encoded: the code and details of the refusal, or '' and the result. */
   readonly answer?: string | undefined;
   /** The run of a workflow to which it belongs, as `WORKFLOW/ID`. */
   readonly run?: string | undefined;
-  /** The time of what is lost. */
+  /** The time of the lost entry. */
   readonly timestamp: Timestamp;
 }
 
 export interface Losses {
   /** Oldest first. */
   readonly unsettled: readonly UnsettledMessage[];
-  /** By the partition that may lack them, oldest first. It knows by its marks whether it does. */
+  /**
+   * The messages whose receipt may be lost, by receiving partition, oldest first. The partition
+   * tells by its marks which of them it really lacks.
+   */
   readonly unreceived: ReadonlyMap<PartitionId, readonly LostMessage[]>;
   /** Whether the kept logs have any message. */
   readonly hasMessages: boolean;
-  /** False if a snapshot may hide further ones, or if they are beyond `lossLimits`. */
+  /** False if a snapshot may hide further messages, or if there are more than `lossLimits`. */
   readonly isComplete: boolean;
 }
 
-/** The plan is one text, and is held in memory. */
+/** The plan of a recovery lists all these messages, and is held in memory as one text. */
 export const lossLimits = { countMax: 100_000, lengthMax: 67_108_864 } as const;
 
-/** A message as a kept entry names it. Its hashes are within their spaces. */
+/** A message as a kept entry names it. Its hashes are relative to the spaces of their machines. */
 interface Named extends Pick<UnsettledMessage, 'lost' | 'timestamp'> {
   readonly message: Omit<LostMessage, 'input'> & { readonly input?: string };
   readonly receiverSpace: number;
@@ -73,20 +80,15 @@ export async function lossesOf(
 ): Promise<Losses> {
   const found = new Map<string, Found>();
   const firstTimes = new Map<NewLog, Timestamp>();
-  let [hasMessages, isCut, length] = [false, false, 0];
+  let hasMessages = false;
+  let isCut = false;
+  let length = 0;
   for await (const { log, entries } of timelines.size === 0 ? [] : keptEntries(contents))
     for (const entry of entries.filter(hasPayload)) {
       if (!firstTimes.has(log)) firstTimes.set(log, payloadTimestamp(entry));
       const step = messageStepIn(entry);
       hasMessages ||= step !== undefined;
-      const space = spaceOfLog(contents, log);
-      const all =
-        step?.kind === 'forget'
-          ? step.messages.map((each) => forgotten(each, { service: step.service ?? '', space }))
-          : step?.kind === 'batch'
-            ? step.messages.flatMap((each) => received(each, step, { contents, space }))
-            : [];
-      for (const named of all) {
+      for (const named of namedIn(step, { contents, space: spaceOfLog(contents, log) })) {
         const partitionId = loserOf(contents, named);
         if (partitionId === undefined || !isLost(timelines.get(partitionId), named.timestamp))
           continue;
@@ -105,6 +107,18 @@ export async function lossesOf(
     hasMessages,
     isComplete: !isCut && !contents.logs.some((log) => mayHide(log, firstTimes, timelines)),
   };
+}
+
+/** The messages that a kept step names: those that it has sent and forgets, or receives. */
+function namedIn(
+  step: MessageStep | undefined,
+  own: { readonly contents: Contents; readonly space: number },
+): Named[] {
+  if (step?.kind === 'forget') {
+    const sender = { service: step.service ?? '', space: own.space };
+    return step.messages.map((each) => forgotten(each, sender));
+  }
+  return step?.kind === 'batch' ? step.messages.flatMap((each) => received(each, step, own)) : [];
 }
 
 function forgotten(delivered: Delivered, sender: Pick<Batch, 'service' | 'space'>): Named {
@@ -136,7 +150,7 @@ function received(
   return [{ lost: 'sending', timestamp, message, receiverSpace: own.space }];
 }
 
-/** The partition that has the side on which the entry relies; undefined if it was removed. */
+/** The partition that has the other side of the message; undefined if its machine was removed. */
 function loserOf({ system }: Contents, named: Named): PartitionId | undefined {
   const { lost, message, receiverSpace } = named;
   const [space, hash] =
@@ -157,7 +171,10 @@ function idOf(
   return JSON.stringify([lost, space, position, from]);
 }
 
-/** A sender notes the time of its last batch, which may have been a repetition of a kept one. */
+/**
+ * The receipts that seem lost, but are in a kept log after all. A sender notes only the time of its
+ * last delivery, which may have repeated an earlier one that is kept.
+ */
 async function keptReceipts(contents: Contents, all: readonly Found[]): Promise<Set<Found>> {
   const receipts = all.filter(({ lost }) => lost === 'receipt');
   const byId = new Map(receipts.map((each) => [idOf('receipt', each.message), each]));
@@ -178,8 +195,9 @@ function listed({ system }: Contents, found: Found): UnsettledMessage {
   const { lost, partitionId, timestamp, message, receiverSpace } = found;
   const { from, key: to, command, input, tag, refusal: answer } = message;
   const [sender, receiver] = [message.space, receiverSpace].map((at) => system.map.machines[at]);
-  const naming = receiver === workflowsName ? input : sender === workflowsName ? tag : undefined;
-  const run = runIn(valueIn(naming));
+  // A message to the workflows names its run in the input, and one from them in its tag.
+  const ofSender = sender === workflowsName ? tag : undefined;
+  const run = runIn(valueIn(receiver === workflowsName ? input : ofSender));
   const machine = lost === 'sending' ? sender : receiver;
   const said = { command, input, answer, run };
   return { lost, partitionId, machine, sender, receiver, from, to, ...said, timestamp };
@@ -196,7 +214,10 @@ function unreceivedOf(all: readonly Found[]): Losses['unreceived'] {
   return unreceived;
 }
 
-/** Whether entries that only the log's snapshot has are later than what another log has lost. */
+/**
+ * Whether the log's snapshot may hide messages: it covers entries from after the time at which
+ * another log begins to lose writes.
+ */
 function mayHide(
   log: NewLog,
   firstTimes: ReadonlyMap<NewLog, Timestamp>,

@@ -1,5 +1,5 @@
-// What a recovery does about the messages that it has lost: it gives them to their receivers in
-// entries at the end of the new logs, tells the workflows, and warns the operator.
+// What a recovery does about lost messages: it hands them to their receivers in entries at the end
+// of the new logs, tells the workflows that writes are lost, and warns the operator.
 
 import type { PartitionId } from '../../ports/wal.ts';
 import {
@@ -11,13 +11,14 @@ import type { NewLog } from './layout.ts';
 import type { Losses, UnsettledMessage } from './messages.ts';
 import type { Prospect, Warning } from './prospects.ts';
 import { workflowsName } from './runs.ts';
+import { isDoubted } from './timelines.ts';
 
 const shownCountMax = 10;
 const shownLengthMax = 200;
 /** Characters of the messages in one entry, unless it has only one. */
 const stepLengthMax = 65_536;
 
-/** The logs with the entries that their machines need. A partition without writes has none. */
+/** The logs with those entries appended. A partition that was never written gets none. */
 export function withRecoverySteps(
   logs: readonly NewLog[],
   prospects: readonly Prospect[],
@@ -36,10 +37,6 @@ export function withRecoverySteps(
     const messageSteps = new Map(steps.map((data, at) => [log.lastIndex + 1 + at, data]));
     return { ...log, messageSteps, lastIndex: log.lastIndex + steps.length };
   });
-}
-
-function isDoubted({ range, outcome }: Prospect): boolean {
-  return range !== undefined && outcome !== 'complete';
 }
 
 function grouped(messages: readonly LostMessage[]): LostMessage[][] {
@@ -80,7 +77,10 @@ export function lossWarnings(prospects: readonly Prospect[], losses: Losses): Wa
   ];
 }
 
-/** The lost sendings whose command may be a lost receipt. No kept entry says whether it is. */
+/**
+ * The messages whose lost sending command may itself have been a message with a lost receipt. No
+ * kept entry tells for certain.
+ */
 function chainedIn(unsettled: readonly UnsettledMessage[]): Set<UnsettledMessage> {
   const receipts = unsettled.filter(({ lost }) => lost === 'receipt');
   const keys = new Set(receipts.map(({ receiver, to }) => JSON.stringify([receiver, to])));

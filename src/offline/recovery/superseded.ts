@@ -1,6 +1,7 @@
 // Leaves out the unconfirmed entries that a later leader has replaced. They were never
-// acknowledged, and their messages would get the positions of those that the later leader has sent,
-// so that receivers would drop them as repetitions. The batches of that leader are the proof.
+// acknowledged. If they were kept, their messages would get the same positions as messages of the
+// later leader, and receivers would drop them as repetitions. The proof of a replacement is in the
+// batches of messages that the later leader has sent, which name the terms of its log.
 
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex, Term } from '../../raft/types.ts';
@@ -9,7 +10,7 @@ import type { Contents } from './contents.ts';
 import { keptEntries, messageStepIn } from './message-steps.ts';
 import type { Stage } from './stages.ts';
 
-/** For each term of a partition's committed log, an index that has it. */
+/** For each term in a partition's committed log, the lowest index that is known to have it. */
 type Terms = Map<Term, LogIndex>;
 
 /** @param contents made of `choice` */
@@ -32,7 +33,10 @@ export async function withoutSuperseded(choice: Choice, contents: Contents): Pro
   return { ...choice, partitions: choice.partitions.map(cut) };
 }
 
-/** Where the committed log has a later term than this one, the two differ from there on. */
+/**
+ * The last index to keep. From an index at which the committed log has a later term than this
+ * replica, the two logs differ.
+ */
 function endOf({ replica, commitIndex, throughIndex }: Stage, terms: Terms): LogIndex {
   let end = throughIndex;
   for (const [term, index] of terms) {

@@ -12,22 +12,26 @@ import type { Prospect } from './prospects.ts';
 
 /** What is kept of a partition that may have lost writes. */
 export interface Timeline {
-  /** All writes up to this time. */
+  /** All writes up to this time are kept. */
   committedAt: Timestamp;
-  /** The unconfirmed writes. A deposed leader may have made them later than those that are lost. */
+  /**
+   * The times of the unconfirmed writes that are kept. They are listed one by one, because a
+   * deposed leader may have made them later than writes that are lost.
+   */
   readonly unconfirmed: Set<Timestamp>;
 }
 
-/** It has only the partitions with keys that are not complete. */
+/** Whether a partition with keys may have lost writes. */
+export function isDoubted({ range, outcome }: Prospect): boolean {
+  return range !== undefined && outcome !== 'complete';
+}
+
+/** The timelines of the doubted partitions. */
 export async function timelinesOf(
   contents: Contents,
   prospects: readonly Prospect[],
 ): Promise<Map<PartitionId, Timeline>> {
-  const doubted = new Map(
-    prospects.flatMap((each) =>
-      each.range && each.outcome !== 'complete' ? [[each.partitionId, each]] : [],
-    ),
-  );
+  const doubted = new Map(prospects.filter(isDoubted).map((each) => [each.partitionId, each]));
   const logs = contents.logs.filter((log) => doubted.has(log.sealedFor ?? log.partitionId));
   const timelines = new Map<PartitionId, Timeline>();
   for (const { partitionId, parts } of logs) {

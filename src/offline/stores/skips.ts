@@ -5,7 +5,7 @@ import { evidenceIn, metadataIn, skipEntry, stopsIn } from '../skipping.ts';
 import { withClosedStore } from './engines.ts';
 
 export interface ListedEntry {
-  /** Undefined while the node knows only the batch. */
+  /** Undefined if the node knows only in which batch it has stopped, and not at which entry. */
   readonly entry: string | undefined;
   readonly isSkipped: boolean;
   readonly text: string;

@@ -4,7 +4,13 @@
 // written last.
 
 import { KommanderError } from '../../base/errors.ts';
-import type { LogBase, PartitionId, PartitionWrite, Wal } from '../../ports/wal.ts';
+import {
+  type LogBase,
+  type PartitionId,
+  type PartitionWrite,
+  partitionWrite,
+  type Wal,
+} from '../../ports/wal.ts';
 import { type Entry, emptyConfState, type HardState, payloadBytesOf } from '../../raft/types.ts';
 import type { CompactionMark } from '../engine/record.ts';
 import { partitionIn } from '../engine/stored-partition.ts';
@@ -127,14 +133,6 @@ function writePart(
   partitionId: PartitionId,
   part: Partial<PartitionWrite>,
 ): Promise<void> {
-  const write: PartitionWrite = {
-    partitionId,
-    hardState: undefined,
-    base: undefined,
-    resetLog: false,
-    entries: [],
-    compactThroughIndex: undefined,
-    ...part,
-  };
-  return copy.wal.write({ writes: [write], meta: new Map(), sync: false });
+  const writes = [partitionWrite(partitionId, part)];
+  return copy.wal.write({ writes, meta: new Map(), sync: false });
 }

@@ -1,7 +1,8 @@
-// The part of every node in a continuous backup. The leader of partition 0 runs the shipper, which
-// is loaded only for the option. Every node asks that leader once a second how far the backup is,
-// and what it remembers (`sharing.ts`). The node holds its logs from there (`holding.ts`), and
-// believes the answer as long as its own place agrees (`watching.ts`).
+// What every node does for a continuous backup. The leader of partition 0 runs the shipper, whose
+// code is loaded only with the option `backup`. Once a second, every node asks that leader how far
+// the backup is and what it remembers (`sharing.ts`). The node holds its logs from that point on
+// (`holding.ts`), and believes the answer as long as its own view of the place agrees
+// (`watching.ts`).
 
 import type { Head } from '../../../backup/chain.ts';
 import { flag, list, optional, record, text, whole } from '../../../base/codec.ts';
@@ -130,9 +131,11 @@ async function ask(api: Api, continuous: Continuous): Promise<void> {
       api.observe({ level: 'warn', name: 'backup-went-back', fields: { shipper } });
     continuous.progress = progress;
     continuous.logs = logs;
-    // The shipper takes back what it has said of a backup that is lost or damaged.
-    if (progress.isRefused && newestCutMs === undefined)
-      [continuous.currentMs, continuous.newestCutMs] = [-Infinity, undefined];
+    // If the backup is lost or damaged, what the shipper has reported earlier no longer holds.
+    if (progress.isRefused && newestCutMs === undefined) {
+      continuous.currentMs = -Infinity;
+      continuous.newestCutMs = undefined;
+    }
     continuous.currentMs = Math.max(continuous.currentMs, askedMs - ageMs);
     continuous.newestCutMs = newestCutMs ?? continuous.newestCutMs;
     continuous.failure = progress.failure;
@@ -187,7 +190,7 @@ export const progressTopic: Topic<number, Progress, Api> = {
     } = (continuous?.shipper && believed(api, continuous)) ?? {};
     const lack = `node ${nodeId} leads partition 0 and must ship it, but lacks the option backup`;
     const indexes = new Map(head?.bases.map(({ partitionId, index }) => [partitionId, index]));
-    // The next shipper compares the last entry with its own.
+    // The last shipped entry stays held, so that the next shipper can compare it with its own.
     for (const { partitionId, index } of head?.tails ?? []) indexes.set(partitionId, index - 1);
     const needless = [...indexes].map(([partitionId, index]) => ({ partitionId, index }));
     return {
@@ -204,7 +207,7 @@ export const progressTopic: Topic<number, Progress, Api> = {
   },
 };
 
-/** What a node has reason to say of the backup. */
+/** What a node has reason to report about the backup. */
 interface Belief extends Pick<BackupStatus, 'newestCutMs' | 'failure' | 'isRefused'> {
   /** Only the shipper has one. */
   readonly head: Head | undefined;
@@ -212,7 +215,7 @@ interface Belief extends Pick<BackupStatus, 'newestCutMs' | 'failure' | 'isRefus
   readonly currentMs: number | undefined;
 }
 
-/** The word of the shipper, as far as this node's own place bears it out. */
+/** What the shipper reports, as far as this node's own checks of the place confirm it. */
 function believed(api: Api, continuous: Continuous): Belief {
   const { watch, progress } = continuous;
   // The shipper need not wait for its own answer.
@@ -263,7 +266,8 @@ function unknownAgeMs(api: Api, continuous: Continuous, failure: string | undefi
 
 /** Undefined without the option. */
 export function backupFacts(api: Api): BackupFacts | undefined {
-  const [{ continuous }, status] = [api.backups, backupStatus(api)];
+  const { continuous } = api.backups;
+  const status = backupStatus(api);
   if (continuous === undefined || status === undefined) return undefined;
   const differences = new Map<NodeId, string>();
   for (const [nodeId, { reason, heardMs }] of continuous.differences)

@@ -22,7 +22,7 @@ import { type BackupWork, notCopied, stepLimits } from './local-copies.ts';
 import { findPauses, type Pauses } from './paused.ts';
 import { findLeads, type Lead, type Leads } from './positions.ts';
 
-/** Added to the longest pause, because a round trip on one computer varies by about this much. */
+/** Added to the length of a pause, because a round trip on one computer varies about this much. */
 const pauseSlackMs = 5;
 
 /** A connected member whose release cannot take part in a cut. */
@@ -43,14 +43,14 @@ export function takeCut(work: BackupWork, known?: Cut): Promise<Cut> {
     const plan = await planCut(work);
     const ids = [0, ...plan.map.entries.keys()].filter((id) => !plan.ends.has(id));
     const startMs = nowMs(api);
-    // Without a pause: writes must not wait for an attempt that cannot succeed.
+    // First without pausing the leaders: writes must not wait for an attempt that cannot succeed.
     const current = cutAt(api, plan, await findLeads(work, ids, 0));
     if (known !== undefined && isSameCut(known, current)) return await confirmed(work, plan, known);
     const pauseMs = doubled(Math.ceil(2 * (nowMs(api) - startMs) + pauseSlackMs), missCount);
     const before = await findLeads(work, ids, Math.min(pauseMs, api.settings.electionMs));
     // The moment of the cut is here.
     let after = await findLeads(work, ids, 0);
-    // A lost call may have left a node paused, and any later answer will do.
+    // If a call was lost, its node may still be paused. Ask again: any later answer is as good.
     if (after.size < before.size) after = await findLeads(work, ids, 0);
     const cut = cutAt(api, plan, after);
     const movedId = ids.find((id) => !stoodStill(before.get(id), after.get(id)));
@@ -64,11 +64,11 @@ export function takeCut(work: BackupWork, known?: Cut): Promise<Cut> {
 interface Plan {
   /** The map of this node, which must still be that of the cluster after the cut's moment. */
   readonly present: PartitionMap;
-  /** The map of the cut: the present one, or the one from before the changes that pause. */
+  /** The map of the cut: the present one, or the one from before the paused splits and merges. */
   readonly map: PartitionMap;
-  /** The partitions that are cut just before their steps. Their leaders are not needed. */
+  /** The partitions that are cut just before their split or merge. They need no leader. */
   readonly ends: Pauses['ends'];
-  /** The partitions whose steps are committed, so that their leaders need not have applied them. */
+  /** The partitions whose split or merge is committed. Their leaders need not have applied it. */
   readonly steppedIds: ReadonlySet<PartitionId>;
 }
 
@@ -91,7 +91,7 @@ async function planCut(work: BackupWork): Promise<Plan> {
   return { present, map: earlier ?? plain.map, ends: usable, steppedIds };
 }
 
-/** A map that the cluster has had, whose ranges are the present ones but for these changes. */
+/** An earlier map of the cluster that has the present ranges, except for the `undone` changes. */
 function mapBefore(
   { control }: Api,
   present: PartitionMap,
@@ -116,7 +116,11 @@ function mapBefore(
   return entries.length === wanted.size && entries.every(isWanted) ? earliest : undefined;
 }
 
-/** Called after the cut's moment. @throws PARTITION_BUSY a paused partition has a write by now */
+/**
+ * Called after the cut's moment.
+ *
+ * @throws PARTITION_BUSY a paused partition has had a write meanwhile
+ */
 async function confirmed(work: BackupWork, plan: Plan, cut: Cut): Promise<Cut> {
   if (plan.ends.size === 0) return cut;
   const { ends } = await findPauses(work, plan.present);
@@ -159,7 +163,7 @@ function cutAt(api: Api, { present, map, ends, steppedIds }: Plan, leads: Leads)
       continue;
     }
     const lead = leads.get(partitionId);
-    if (lead === undefined) throw unled(partitionId);
+    if (lead === undefined) throw noLeaderError(partitionId);
     if (!steppedIds.has(partitionId) && lead.version !== (entry?.rangeVersion ?? present.version))
       throw notCopied(partitionId, 'it is still being split, merged or moved');
     if (entry !== undefined) indexes.set(partitionId, lead.commitIndex);
@@ -171,7 +175,7 @@ export function indexIn({ indexes }: Cut, partitionId: PartitionId): LogIndex {
   return must(indexes.get(partitionId), 'a cut has every partition of its map');
 }
 
-function unled(partitionId: PartitionId): KommanderError {
+function noLeaderError(partitionId: PartitionId): KommanderError {
   return new KommanderError(
     `no leader of partition ${partitionId} was confirmed for the backup; a majority of its voters must run`,
     { code: 'NO_LEADER', details: { partitionId } },

@@ -15,7 +15,7 @@ import type { BackupHold, Continuous } from '../state/backup.ts';
 import type { Api } from '../state/context.ts';
 import { holdLogAfter } from './local-copies.ts';
 
-/** Marks of one hold. With fewer, more bytes seem to be held than are. */
+/** Samples of the log's size for one hold. With fewer, the held bytes would be overestimated. */
 const marksMax = 64;
 
 /** Holds the whole log of every partition that has no hold yet. */
@@ -40,7 +40,7 @@ export function reviewHolds(api: Api, continuous: Continuous): void {
   for (const [partition, hold] of holds) {
     const { id } = partition;
     const index = needless.get(id);
-    // The backup has passed the merge or removal.
+    // The backup has got past the merge or removal of this partition.
     const isPassed = index === undefined && id < (logs?.nextPartitionId ?? 0);
     if (isRetired(api.cluster.map, id) ? isPassed : !hasReplica(partition)) {
       hold.held?.release();
@@ -89,7 +89,7 @@ function heldBytesOf(partition: Partition, { marks, index }: BackupHold): number
   while ((marks[1]?.index ?? Infinity) <= index) marks.shift();
   const [first = now] = marks;
   const bytes = now.bytes - first.bytes;
-  // The entries from before this node's start were not weighed, and count as the later ones do.
+  // The size of entries from before this node's start is unknown: assume that of the later ones.
   const unweighedCount = Math.max(0, first.index - index);
   return Math.round(bytes * (1 + unweighedCount / Math.max(1, now.index - first.index)));
 }

@@ -164,7 +164,10 @@ async function holdState(
   };
 }
 
-/** A snapshot from here on has the present range and version, and the log has all after it. */
+/**
+ * The lowest index that the snapshot may have. From there on it has the present range and version,
+ * and the log has all entries after it.
+ */
 function earliestIndex(partition: Partition, { index, holdsLog }: WantedCopy): LogIndex {
   const { applying, ranging, versioning, raft } = partition;
   if (holdsLog === true) return applying.lastApplied;

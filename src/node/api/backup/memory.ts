@@ -1,6 +1,6 @@
 // Keeps this node's copy of what the cluster remembers of its continuous backup. Only shippers add
-// to it, so two copies are merged by keeping the later summary, and the cuts of both. It is no part
-// of a log, because it must neither wake a partition nor end the way back to an earlier release.
+// to it, so two copies are merged by keeping the later summary and the cuts of both. It is not kept
+// in a log: a write there would wake a partition, and earlier releases could not read the entry.
 
 import type { Cut, KeptCut, Stamp, Summary } from '../../../backup/memory.ts';
 import { assert } from '../../../base/assert.ts';
@@ -13,8 +13,8 @@ import type { Api } from '../state/context.ts';
 import { changedMeta, cutsPerPage } from './memory-format.ts';
 
 /**
- * Limits of the remembered cuts, and of their weight: one for each index, and more for each entry
- * of a map. Beyond them the cuts are thinned. A day's outage leaves one cut for four seconds.
+ * Limits of the remembered cuts. Their weight is one for each index, and more for each entry of a
+ * map. Beyond a limit the cuts are thinned: a day's outage leaves one cut every four seconds.
  */
 export const memoryLimits = { cutsMax: 28_800, weightMax: 1_000_000 } as const;
 const weightOfMapEntry = 8;
@@ -62,7 +62,7 @@ export function mergeMemory(
   const own = continuous.remembered;
   const isLater = compareStamps(heard.summary.stamp, own.summary.stamp) > 0;
   if (!isLater && heard.cuts.length === 0) return;
-  // The sort is stable, so of two equal cuts the own one stays.
+  // The sort is stable, so of two equal cuts this node's stays.
   const cuts = [...own.cuts, ...heard.cuts]
     .sort((a, b) => compareStamps(a.stamp, b.stamp))
     .filter((cut, at, all) => at === 0 || compareStamps((all[at - 1] ?? cut).stamp, cut.stamp) < 0);
@@ -75,7 +75,7 @@ function remember(api: Api, continuous: Continuous, given: Omit<Remembered, 'map
   assert(compareStamps(summary.stamp, remembered.summary.stamp) >= 0, 'a summary never goes back');
   const cuts = bounded(unstoredCuts(given));
   continuous.remembered = withMaps({ summary, cuts }, remembered);
-  // On a full disk, only little metadata may use the reserve. More would hold up the log's writes.
+  // On a full disk, only the summary is written: the cuts would use up the log's reserve.
   continuous.written = isDiskFull(api.replicas)
     ? { ...written, summary }
     : withMaps({ summary, cuts: cutsToWrite(written, continuous.remembered) }, written);
@@ -94,8 +94,8 @@ function withMaps(next: Omit<Remembered, 'maps'>, former: Remembered): Remembere
 }
 
 /**
- * After an outage, the cuts that are stored stay on the disk until few others are left. To remove
- * them would shift, and so rewrite, all pages with every record.
+ * The cuts to keep on disk. After an outage, those that the store has by now stay there until few
+ * others are left. Removing them would shift, and so rewrite, all pages with every record.
  */
 function cutsToWrite(written: Remembered, { summary, cuts }: Remembered): readonly KeptCut[] {
   if (cuts.length <= cutsPerPage) return cuts;
@@ -110,7 +110,7 @@ export function mapsOf(cuts: readonly KeptCut[]): PartitionMap[] {
   return [...maps.values()];
 }
 
-/** Thins the cuts evenly, and to well below the limits, because that rewrites them all. */
+/** Thins the cuts evenly, and to well below the limits, because each thinning rewrites them all. */
 function bounded(cuts: readonly KeptCut[]): readonly KeptCut[] {
   if (loadOf(cuts) <= 1) return cuts;
   let thinned = cuts;

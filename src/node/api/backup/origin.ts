@@ -60,7 +60,7 @@ export function originOf(api: Api, continuous: Continuous): Origin {
       const isGone = (): boolean =>
         cluster.map.entries.get(wanted.partitionId)?.rangeVersion !== wanted.rangeVersion;
       if (isGone()) return undefined;
-      // A partition has no copy to give before it has applied its step, which may take long.
+      // A partition has no copy to give until it has applied its split or merge, which may be slow.
       const isPaused = (error: unknown): boolean =>
         isKommanderError(error) &&
         error.retryable &&

@@ -1,6 +1,6 @@
-// Lets cuts go on while a split or merge pauses its ranges. As long as nothing is written to their
-// partitions, these are cut just before their steps, with the map from before the change
-// (docs/internals/backups.md#cuts-during-a-pause).
+// Lets cuts go on while a split or merge pauses its ranges. A "step" is the entry that splits or
+// merges a partition. As long as nothing is written after it, the partition is cut just before its
+// step, with the map from before the change (docs/internals/backups.md#cuts-during-a-pause).
 
 import { flag, list, optional, record, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -19,7 +19,7 @@ import { type BackupWork, stepLimits } from './local-copies.ts';
 /** Entries of new leaders and checkpoints that may follow a step. */
 const skippedEntriesMax = 16;
 
-/** What one replica says of its log. */
+/** What one replica says of its log: since which entry the log has been silent. */
 interface Silence {
   readonly partitionId: PartitionId;
   readonly replicaId: ReplicaId;
@@ -66,7 +66,7 @@ export async function findPauses(work: BackupWork, map: PartitionMap): Promise<P
   return { ends, undone };
 }
 
-/** The word of a replica that has this step committed, if no write is committed after it. */
+/** The report of a replica that has this step committed, unless a write is committed after it. */
 function silentStep(silences: readonly Silence[], version: number): Silence | undefined {
   return silences.find((each) => each.stepVersion === version && isSilentAfter(silences, each));
 }

@@ -1,6 +1,6 @@
 // Asks all nodes where the logs of their replicas stand, in one call to each. No core gets a
-// message, so no partition wakes. A leader's word counts once a quorum of its voters has named the
-// same term, as with a read index (dissertation 6.4).
+// message, so no partition wakes. A leader's answer counts once a quorum of its voters has named
+// the same term, as with a read index (dissertation 6.4).
 
 import { list, optional, record, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -40,7 +40,7 @@ interface Position {
 }
 
 /**
- * The confirmed leaders of `ids`. Resolves as soon as there are all, so a slow node that leads
+ * The confirmed leaders of `ids`. Resolves as soon as all are known, so a slow node that leads
  * nothing delays nobody.
  *
  * @param pauseMs how long each node appends nothing; 0 ends a pause

@@ -1,5 +1,5 @@
-// Spreads the memory of a continuous backup. Every node asks the shipper once a second, and a new
-// shipper asks all running members, because it may have been down, or have an empty disk.
+// Spreads the memory of a continuous backup. Every node asks the shipper once a second. A new
+// shipper asks all running members, because its own node may have been down or lost its disk.
 
 import type { Gathered, Memory, Stamp } from '../../../backup/memory.ts';
 import { flag, optional, record, text, whole } from '../../../base/codec.ts';
@@ -25,7 +25,7 @@ import {
 } from './memory-format.ts';
 import { noteAgreed } from './watching.ts';
 
-/** An answer ends after the cut with which it has this many indexes. */
+/** An answer takes no further cut once it has this many indexes. */
 export const answerLimits = { indexesMax: 16_384 } as const;
 /** A full or slow disk must not stop the backup. */
 const syncMsMax = 1_000;
@@ -96,7 +96,7 @@ interface Recalled {
 }
 
 /**
- * Adds what a peer remembers. The calls are as bounded as its memory.
+ * Adds what a peer remembers. The number of calls is bounded, because that memory is.
  *
  * @returns undefined if the peer lacks the option `backup`
  * @throws as a call of a peer

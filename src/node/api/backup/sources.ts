@@ -81,9 +81,9 @@ export async function beginCopying(given: BackupWork): Promise<Copying> {
 }
 
 /**
- * Holds all copies, and takes a cut that comes after them; the map is final then. There is no cut
- * while a member runs an earlier release. Logs cannot be split, and are then held only while they
- * are copied.
+ * Holds all copies, and then takes a cut, after which the map is final. There is no cut while a
+ * member runs an earlier release. A partition that is copied as a log is then held only while it is
+ * read, which is safe because such partitions cannot be split.
  */
 export async function holdCopies(copying: Copying): Promise<Cut | undefined> {
   const { api, sources, isForCut } = copying;
@@ -164,7 +164,7 @@ function findSources(copying: Copying): Promise<void> {
   });
 }
 
-/** A replica in doubt is busy: it hands over, and is then left out. */
+/** A replica in doubt answers PARTITION_BUSY until it has handed its leadership over. */
 const whenLeaderless = retryOn('NO_LEADER', 'NO_REPLICA', 'PEER_UNAVAILABLE', 'PARTITION_BUSY');
 
 export async function catchUp(work: BackupWork, range: VersionedRange): Promise<CaughtUp> {
@@ -183,7 +183,12 @@ export async function catchUp(work: BackupWork, range: VersionedRange): Promise<
   return await retry(api.peers, stepLimits(work), whenLeaderless, attempt);
 }
 
-/** A peer holds one copy for this node, which the rebuild needs. @throws APPLY_FAILED */
+/**
+ * Waits for the rebuild of a damaged replica. A peer holds only one copy for this node, and the
+ * rebuild needs that copy.
+ *
+ * @throws APPLY_FAILED
+ */
 async function awaitRebuild({ api, signal }: BackupWork, partition: Partition): Promise<void> {
   const limits = { deadlineMs: Number.POSITIVE_INFINITY, signal };
   for (let count = 0; isDamaged(partition); ) {
@@ -194,7 +199,7 @@ async function awaitRebuild({ api, signal }: BackupWork, partition: Partition): 
   }
 }
 
-/** Waits for the rebuild of a replica in doubt if one is due, for the same reason. */
+/** As `awaitRebuild`, for a replica in doubt whose rebuild is due. True if the doubt remains. */
 async function staysInDoubt(work: BackupWork, partition: Partition): Promise<boolean> {
   const { replicas, rebuilding, peers } = work.api;
   const isRebuilding = (): boolean => rebuilding.has(partition.id);
@@ -219,8 +224,8 @@ export function holdOn(work: BackupWork, nodeId: NodeId, wanted: WantedCopy): Pr
 }
 
 /**
- * A partition that has changed loses its source. Other errors are thrown when no work is under way,
- * so no hold is missed.
+ * Runs `work` for the ranges, `countMax` at a time. A partition that has changed loses its source.
+ * Other errors are thrown only when no work is running, so that every hold can be released.
  */
 async function forEach<Range extends VersionedRange>(
   copying: Copying,

@@ -118,7 +118,7 @@ function keeperText({ keptBy, keeper, isLong }: ReplicaReport['log']): string {
   }
 }
 
-/** What makes a long log shorter. */
+/** The advice on how to make a long log shorter. */
 export function logStep({ partitionId, log: { keptBy, keeper } }: ReplicaReport): string {
   switch (keptBy) {
     case 'hold':

@@ -10,7 +10,7 @@ import type { Facts } from './facts.ts';
 export function backupFindings({ backup, own }: Facts): Finding[] {
   if (backup === undefined) return [];
   const { to, ageMs, newestCutMs, failure, isRefused, heldBytes } = backup;
-  // The threshold includes the default interval of one second.
+  // The threshold allows for the default interval of one second; a longer interval adds to it.
   const isLate = ageMs >= thresholds.backupAgeMs + backup.intervalMs - 1_000;
   if (!isRefused && !isLate) return differenceFindings(backup);
   return [

@@ -68,7 +68,7 @@ export function certificateReport(api: Api): CertificateReport {
   };
 }
 
-/** The HTTP port may be in another thread, so it tells whenever its state has changed. */
+/** The HTTP port may run in another thread, so it reports each change of its certificates. */
 export function noteHttpCertificates({ certificates }: Api, http: CertificateState): void {
   certificates.http = http;
 }

@@ -19,37 +19,69 @@ const renewals: Readonly<Record<CertificateEnd['role'], string | undefined>> = {
     'Add a new authority to the caFile (--tls-ca) of every node and client, then replace all certificates with ones that it has signed, then remove the old authority. Nothing needs a restart.',
 };
 
-const unread =
+const unreadStep =
   'Mend the files, or put the previous ones back. The node goes on with those that it has read before, but would not start with these.';
-const early = 'Compare the clocks, or use a certificate that is valid already.';
-const caller =
+const earlyStep = 'Compare the clocks, or use a certificate that is valid already.';
+const callerStep =
   'Put the authority or pin back until that node or client has a new certificate, and has connected with it.';
 const onPurpose = 'If all clients are ready for the change, this ends by itself after a day.';
 
 const steps: Readonly<Record<Port, Record<CertificateProblem['kind'], string>>> = {
   nodes: {
-    unread,
+    unread: unreadStep,
     untrusted:
       "Append its intermediate certificates, or add its authority to every node's caFile (--tls-ca) or its key to their pins, or put the previous files back: `openssl verify -CAfile CA -untrusted FILE FILE`.",
     usage:
       'Use a certificate whose extended key usage allows serverAuth and clientAuth, from an authority that may sign it: `openssl x509 -noout -text -in FILE`.',
     names: "Use a certificate with the node's id as a DNS name.",
-    early,
-    caller,
+    early: earlyStep,
+    caller: callerStep,
   },
   http: {
-    unread,
+    unread: unreadStep,
     untrusted: `Append its intermediate certificates, or use one of the previous authority, or add the new authority to caFile (--tls-ca). ${onPurpose}`,
     usage:
       'Use a certificate whose extended key usage allows serverAuth, from an authority that may sign it: `openssl x509 -noout -text -in FILE`.',
     names: `Use a certificate with all the names by which clients reach the node. ${onPurpose}`,
-    early,
-    caller,
+    early: earlyStep,
+    caller: callerStep,
   },
 };
 
 export function certificateFindings(facts: Facts): Finding[] {
   const { reports, certificates = new Map<NodeId, CertificateReport>() } = facts;
+  return [
+    ...reports.flatMap((report) => expiryFindings(report, certificates.get(report.nodeId))),
+    ...problemFindings(certificates),
+  ];
+}
+
+/** The certificates of one node that have expired, or will soon. */
+function expiryFindings(report: NodeReport, known: CertificateReport | undefined): Finding[] {
+  const { nodes, http } = known ?? {};
+  // A node of an earlier release, or with another kind of transport, reports only this end.
+  const plainEnd = report.certificate && {
+    ...report.certificate,
+    role: 'own' as const,
+    subject: '',
+  };
+  const ends = [
+    { port: 'nodes', isOwn: true, end: nodes === undefined ? plainEnd : nodes.end },
+    { port: 'http', isOwn: true, end: http?.end },
+    { port: 'nodes', isOwn: false, end: nodes?.othersEnd },
+    { port: 'http', isOwn: false, end: http?.othersEnd },
+  ] as const;
+  return ends.flatMap(({ end, ...use }, at) => {
+    // Both ports may have the same files, and one authority may sign for both sides.
+    const isRepeated = ends.slice(0, at).some((earlier) => isSameEnd(earlier.end, end));
+    if (end === undefined || isRepeated) return [];
+    const isNear = end.endsAtMs - report.wallMs <= thresholds.certificateRestMs;
+    return isNear ? endFinding(report, { ...use, end }) : [];
+  });
+}
+
+/** What each node finds wrong with its own certificates, and what its peers would refuse. */
+function problemFindings(certificates: ReadonlyMap<NodeId, CertificateReport>): Finding[] {
   const refusals = [...certificates].flatMap(([from, report]) =>
     report.refusals.map(({ peer, problem: { kind, text } }) => ({
       peer,
@@ -57,40 +89,16 @@ export function certificateFindings(facts: Facts): Finding[] {
     })),
   );
   const nodeIds = new Set([...certificates.keys(), ...refusals.map(({ peer }) => peer)]);
-  return [
-    ...reports.flatMap((report) => {
-      const { nodes, http } = certificates.get(report.nodeId) ?? {};
-      // A node of an earlier release, or a transport of another kind, tells only this.
-      const told = report.certificate && {
-        ...report.certificate,
-        role: 'own' as const,
-        subject: '',
-      };
-      const ends = [
-        { port: 'nodes', isOwn: true, end: nodes === undefined ? told : nodes.end },
-        { port: 'http', isOwn: true, end: http?.end },
-        { port: 'nodes', isOwn: false, end: nodes?.othersEnd },
-        { port: 'http', isOwn: false, end: http?.othersEnd },
-      ] as const;
-      // Both ports may have the same files, and one authority may sign for both sides.
-      return ends.flatMap(({ end, ...use }, at) => {
-        const isTold = ends.slice(0, at).some((earlier) => isSameEnd(earlier.end, end));
-        if (end === undefined || isTold) return [];
-        const isNear = end.endsAtMs - report.wallMs <= thresholds.certificateRestMs;
-        return isNear ? endFinding(report, { ...use, end }) : [];
-      });
-    }),
-    ...[...nodeIds].flatMap((nodeId) => {
-      const { nodes, http } = certificates.get(nodeId) ?? {};
-      const refused = refusals.flatMap(({ peer, problem }) => (peer === nodeId ? problem : []));
-      const own = nodes?.problems ?? [];
-      const others = http?.problems.filter(({ text }) => !own.some((each) => each.text === text));
-      return [
-        ...unusableFinding(nodeId, 'nodes', [...own, ...refused]),
-        ...unusableFinding(nodeId, 'http', others ?? []),
-      ];
-    }),
-  ];
+  return [...nodeIds].flatMap((nodeId) => {
+    const { nodes, http } = certificates.get(nodeId) ?? {};
+    const refused = refusals.flatMap(({ peer, problem }) => (peer === nodeId ? problem : []));
+    const own = nodes?.problems ?? [];
+    const ofHttp = http?.problems.filter(({ text }) => !own.some((each) => each.text === text));
+    return [
+      ...unusableFinding(nodeId, 'nodes', [...own, ...refused]),
+      ...unusableFinding(nodeId, 'http', ofHttp ?? []),
+    ];
+  });
 }
 
 function unusableFinding(
@@ -142,7 +150,7 @@ function endFinding(
     return { ...finding, cause: 'certificate-expiring', severity: 'warning', summary };
   }
   const summary = `${what} has expired: new connections with it fail`;
-  // The cause `certificate-expired` says that the node is about to lose all its peers.
+  // `certificate-expired` is kept for a node that is about to lose all its peers.
   if (port === 'nodes' && isOwn) return { ...finding, summary };
   return { ...finding, cause: 'certificate-unusable', summary };
 }

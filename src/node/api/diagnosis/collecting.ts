@@ -35,7 +35,7 @@ export async function collectFacts(api: Api, partitionId?: PartitionId): Promise
   const stores = new Map<NodeId, readonly StoreReport[]>();
   const certificates = new Map<NodeId, CertificateReport>();
   const stateSizes = new Map<PartitionId, number>();
-  /** @returns the report with only the largest states */
+  /** Notes the sizes of all states, and returns the report with only the largest ones. */
   const noteSizes = (report: StateReport): StateReport => {
     for (const { partitionId: id, stateBytes } of report.largestStates)
       stateSizes.set(id, Math.max(stateSizes.get(id) ?? 0, stateBytes));

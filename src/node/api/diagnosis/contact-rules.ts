@@ -1,6 +1,6 @@
 // The rules for nodes that have no contact: why, and which side is at fault. The reason of the last
-// attempt to connect tells the causes apart. A node that fails with all of its peers in the same
-// way is taken to be the odd one itself.
+// attempt to connect tells the causes apart. If the asked node fails with all its peers in the same
+// way, the fault is taken to be its own.
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText, emptiedFinding, few, listed } from '../../../base/wording.ts';
@@ -95,7 +95,7 @@ function complaintsOf({ nodeId: from, connections, electionMs }: NodeReport): Co
     const { peer, silentMs } = connection;
     const cause = causeOf(connection);
     const isLasting = silentMs >= thresholds.silentElections * electionMs;
-    // Any other cause is an answer, and needs no waiting.
+    // These two causes may pass by themselves. Any other is a definite answer, and counts at once.
     const mayPass = cause === 'node-unreachable' || cause === 'connection-dropped';
     if (mayPass ? !isLasting : silentMs === 0) return [];
     return { from, peer, cause, isLasting, silentMs, reason: reasonOf(connection, cause) };
@@ -172,6 +172,7 @@ function isMutual(cause: ContactCause): cause is keyof typeof mutual {
   return cause in mutual;
 }
 
+/** Blames the asked node if it has the same complaint about all its peers, and has two or more. */
 function oddOneFinding(own: NodeReport, complaints: readonly Complaint[]): Finding | undefined {
   const { nodeId, connections } = own;
   const cause = complaints[0]?.cause;
@@ -218,7 +219,7 @@ function refusalFinding(
   const { text, nextStep } = mutual[cause];
   const others = listed(about.flatMap((each) => (each.cause === cause ? each.from : [])));
   const summary = `node ${peer} ${text} ${others}`;
-  // Without a third node, it is the word of one against that of the other.
+  // Without a third node that is in contact, nothing tells which of the two is at fault.
   const blame = own.connections.some(({ silentMs }) => silentMs === 0) ? { nodeId: peer } : {};
   return { cause, severity: 'critical', ...blame, summary, evidence: evidenceOf(about), nextStep };
 }

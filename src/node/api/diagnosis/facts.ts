@@ -82,15 +82,16 @@ export interface Facts {
   readonly stateSizes?: ReadonlyMap<PartitionId, number>;
   /** The typed machines of these partitions, if the peers were asked. */
   readonly versions?: readonly MachineVersions[];
-  /** The peers that have announced a migration which holds their event loop, as `busyText`. */
+  /** The peers whose event loop an announced migration holds, each with its `busyText`. */
   readonly busy?: ReadonlyMap<NodeId, string>;
   readonly backup?: BackupFacts | undefined;
   readonly services?: readonly ServiceReport[];
   readonly incidents?: readonly IncidentReport[];
   readonly machines?: {
     readonly map: PartitionMap;
-    /** The names of the asked node that have no partitions, and why its last attempt has failed. */
+    /** The machines of the asked node that have no partitions yet. */
     readonly unplaced: readonly string[];
+    /** Why the last attempt to give them partitions has failed. */
     readonly obstacle: string | undefined;
   };
 }

@@ -12,7 +12,7 @@ const { listMax } = healthLimits;
 export const healthCodec: Codec<Health> = record<Pick<Health, 'findings'>>({
   findings: list(
     record<MachineFinding>({
-      // `checkedHealth` gives every finding one.
+      // `checkedHealth` gives every finding a cause.
       cause: text,
       severity: choice(['critical', 'warning', 'info']),
       summary: text,
@@ -23,7 +23,7 @@ export const healthCodec: Codec<Health> = record<Pick<Health, 'findings'>>({
   ),
 });
 
-/** What several partitions of a machine say alike is one finding, with the evidence of a few. */
+/** Equal findings of several partitions of a machine become one, with the evidence of a few. */
 export function healthFindings(reports: readonly ServiceReport[]): Finding[] {
   const all = reports
     .toSorted((one, other) => one.partitionId - other.partitionId)

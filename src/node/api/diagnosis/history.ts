@@ -1,5 +1,5 @@
-// Keeps the history (`state/diagnosis.ts`) by looking at the node at every tick, so that the path
-// of a write pays nothing for it.
+// Keeps the node's recent history (`state/diagnosis.ts`). It samples the node at every tick, so
+// that the path of a write pays nothing for the history.
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { changeAt } from '../../../cluster/partition-map.ts';
@@ -50,8 +50,8 @@ function noteSyncs(
   const { writer } = api.replicas;
   const count = writer.syncCount - history.syncCount;
   if (count === 0) return;
-  // A store that blocks measures its own time. With any other store, a blocked event loop hears
-  // late of a sync, through no fault of the disk.
+  // A store that blocks the thread measures its own time. With any other store, the lateness of the
+  // event loop is subtracted: a blocked loop hears late of a sync, through no fault of the disk.
   const lostMs = latenessMs < api.settings.tickMs ? 0 : latenessMs;
   const meanMs = (storeMs || Math.max(0, writer.syncMs - history.syncMs - lostMs)) / count;
   if (history.syncs.push({ atMs: nowMs(api), meanMs }) > syncSamplesMax) history.syncs.shift();

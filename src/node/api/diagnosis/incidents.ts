@@ -1,5 +1,5 @@
 // Logs the slow queries, commands and migrations that the machines of this node report, and the
-// bugs of their queries. It remembers the last of each name, and tells its peers when they ask.
+// bugs of their queries. It remembers the last incident of each name, for peers that ask.
 
 import { choice, flag, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
 import { thresholds } from '../../../base/thresholds.ts';
@@ -57,7 +57,7 @@ export function noteIncident(api: Api, incident: Incident): void {
   else observe({ level: 'warn', name: 'slow-migration', fields: { version: +name, ...fields } });
 }
 
-/** Those that are recent enough to be findings. */
+/** The incidents that are recent enough to be findings. */
 export function incidentReports(api: Api): IncidentReport[] {
   return [...api.history.incidents.values()].flatMap(({ machine, last, count, atMs }) => {
     const { kind, partitionId, name } = last;
@@ -86,7 +86,7 @@ function errorText({ name, message, stack = '' }: Error): string {
   return place === undefined ? what : `${what}, at ${messageText(place)}`;
 }
 
-/** A node of an earlier release refuses this call, and so has no such findings. */
+/** A node of an earlier release refuses this call, so none of its incidents become findings. */
 export const incidentsTopic: Topic<void, readonly IncidentReport[], Api> = {
   name: 'diagnosis.incidents',
   request: nothing,

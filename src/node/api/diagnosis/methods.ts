@@ -58,11 +58,11 @@ export function diagnosisMethods(api: Api): DiagnosisMethods {
     },
     async overview() {
       const facts = await collect();
-      // A refused node has only the map with which the cluster was formed.
       const versions = versionsById(facts);
+      // A refused node has only the map with which the cluster was formed.
       const partitions = facts.own.state === 'refused' ? [] : [...facts.partitions];
       const findings = wholeFindingsOf(facts);
-      const named = findingIndexesById(findings);
+      const findingIndexesOf = findingIndexesById(findings);
       const rows = serviceRows(facts);
       return {
         nodeId,
@@ -73,7 +73,7 @@ export function diagnosisMethods(api: Api): DiagnosisMethods {
           ...partitionRow(id, replicas),
           ...machineField(api.cluster.map, id),
           ...(versions.has(id) && { machineVersion: versions.get(id) }),
-          ...(named.has(id) && { findingIndexes: named.get(id) }),
+          ...(findingIndexesOf.has(id) && { findingIndexes: findingIndexesOf.get(id) }),
           stateBytes: facts.stateSizes?.get(id),
         })),
         ...(rows.length > 0 && { services: rows }),
@@ -144,14 +144,14 @@ function partitionRow(
   const best: Partial<ReplicaReport> = bestReplica(replicas) ?? {};
   const { term = 0, voters = [], learners = [], commitIndex = 0, behind = [], log } = best;
   const isLeader = best.nodeId !== undefined && best.leader === best.nodeId;
-  const [last] = behind
+  const [slowest] = behind
     .filter(({ matchIndex }) => matchIndex < commitIndex)
     .sort((a, b) => a.matchIndex - b.matchIndex);
-  // Without a leader, each replica tells its own position, and one that is silent may lack all.
+  // Without a leader, each replica tells its own position. A silent one may lack all entries.
   const positionOf = (nodeId: NodeId): number =>
     replicas.find((each) => each.nodeId === nodeId)?.commitIndex ?? 0;
   const lowestIndex = isLeader
-    ? (last?.matchIndex ?? commitIndex)
+    ? (slowest?.matchIndex ?? commitIndex)
     : Math.min(commitIndex, ...[...voters, ...learners].map(positionOf));
   const isLagUnknown = !isLeader || lagOf(commitIndex, lowestIndex) === undefined;
   return {
@@ -165,7 +165,7 @@ function partitionRow(
     isAsleep: best.isAsleep ?? false,
     lagEntries: commitIndex - lowestIndex,
     ...(isLagUnknown && { isLagUnknown }),
-    laggingNode: last?.nodeId,
+    laggingNode: slowest?.nodeId,
     logEntries: log?.entries ?? 0,
     bytesSinceCheckpoint: log?.bytesSinceCheckpoint ?? 0,
     keptBy: log?.keptBy,

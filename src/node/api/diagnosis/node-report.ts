@@ -59,6 +59,7 @@ function msSince(api: Api, atMs: number): number {
   return Math.max(0, Math.round(nowMs(api) - atMs));
 }
 
+/** The median duration of the recent syncs; undefined if there were too few. */
 function recentSyncMs(api: Api): number | undefined {
   const times = api.history.syncs
     .filter(({ atMs }) => msSince(api, atMs) < thresholds.recentMs)

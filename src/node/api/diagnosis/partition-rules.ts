@@ -18,19 +18,19 @@ interface Symptom extends Pick<Finding, 'cause' | 'severity' | 'nodeId' | 'nextS
 }
 
 /** The facts, and the first root cause that was found on each node. */
-interface Case extends Facts {
+interface FactsAndFaults extends Facts {
   readonly faults: ReadonlyMap<NodeId, FindingCause>;
 }
 
-/** A node with one of these causes votes for nobody. */
-const lostBy: readonly FindingCause[] = [
+/** A node with one of these causes cannot vote at all. */
+const causesOfLoss: readonly FindingCause[] = [
   'node-down',
   'directory-emptied',
   'directory-refused',
   'disk-full',
 ];
-/** Nodes with these causes may have a quorum among themselves. */
-const hiddenBy: readonly FindingCause[] = [
+/** Nodes with these causes are out of reach, but may have a quorum among themselves. */
+const causesOfIsolation: readonly FindingCause[] = [
   'node-unreachable',
   'wrong-secret',
   'connection-dropped',
@@ -38,22 +38,26 @@ const hiddenBy: readonly FindingCause[] = [
   'certificate-expired',
   'certificate-refused',
 ];
-const slowedBy: readonly FindingCause[] = ['disk-slow', 'event-loop-blocked'];
+const causesOfDelay: readonly FindingCause[] = ['disk-slow', 'event-loop-blocked'];
 
 /** @param roots what was found on the nodes, in the order of the causes */
 export function partitionFindings(facts: Facts, roots: readonly Finding[]): Finding[] {
   const faults = new Map<NodeId, FindingCause>();
-  const harmful = [...lostBy, ...hiddenBy, ...slowedBy];
+  const harmful = [...causesOfLoss, ...causesOfIsolation, ...causesOfDelay];
   for (const { nodeId, cause } of roots.toReversed())
     if (nodeId !== undefined && harmful.includes(cause)) faults.set(nodeId, cause);
   const known = { ...facts, faults };
   const suspects = [...facts.partitions].filter(([, replicas]) => !isPlainlyWell(replicas));
   const symptoms = suspects.flatMap(([partitionId, replicas]) => [
-    ...(replicas.length === 0 ? unreported(known, partitionId) : leaderless(known, replicas)),
+    ...(replicas.length === 0
+      ? unreportedSymptoms(known, partitionId)
+      : leaderlessSymptoms(known, replicas)),
     ...replicas.flatMap((replica) =>
-      [stopped, slowApply, uncommitted, lagging].flatMap((rule) => rule(known, replica)),
+      [stoppedSymptom, slowApplySymptom, uncommittedSymptom, laggingSymptoms].flatMap((rule) =>
+        rule(known, replica),
+      ),
     ),
-    ...longLog(replicas),
+    ...longLogSymptoms(replicas),
   ]);
   return [...Map.groupBy(symptoms, ({ summary }) => summary).values()].flatMap(findingOf);
 }
@@ -84,24 +88,30 @@ function findingOf(symptoms: readonly Symptom[]): Finding | [] {
 }
 
 /** `b (node-down) and c` */
-function withFaults({ faults }: Case, nodeIds: readonly NodeId[]): string {
+function withFaults({ faults }: FactsAndFaults, nodeIds: readonly NodeId[]): string {
   return listed(nodeIds.map((id) => (faults.has(id) ? `${id} (${faults.get(id)})` : id)));
 }
 
-function hasFault({ faults }: Case, nodeId: NodeId, causes: readonly FindingCause[]): boolean {
+function hasFault(
+  { faults }: FactsAndFaults,
+  nodeId: NodeId,
+  causes: readonly FindingCause[],
+): boolean {
   return causes.some((cause) => faults.get(nodeId) === cause);
 }
 
 /**
  * Whether the asked node has no contact with `nodeId`, and a finding on one of the two says why.
  */
-function isHidden(known: Case, nodeId: NodeId): boolean {
+function isHidden(known: FactsAndFaults, nodeId: NodeId): boolean {
   const { own } = known;
   if (!own.connections.some(({ peer, silentMs }) => peer === nodeId && silentMs > 0)) return false;
-  return hasFault(known, nodeId, hiddenBy) || hasFault(known, own.nodeId, hiddenBy);
+  return (
+    hasFault(known, nodeId, causesOfIsolation) || hasFault(known, own.nodeId, causesOfIsolation)
+  );
 }
 
-function leaderless(known: Case, replicas: readonly ReplicaReport[]): Symptom[] {
+function leaderlessSymptoms(known: FactsAndFaults, replicas: readonly ReplicaReport[]): Symptom[] {
   const best = bestReplica(replicas);
   if (best === undefined || best.leader === best.nodeId) return [];
   const leader = leaderAmong(replicas);
@@ -111,7 +121,7 @@ function leaderless(known: Case, replicas: readonly ReplicaReport[]): Symptom[] 
   const running = replicas.filter((each) => each.stopped === undefined);
   const isStopped = (id: NodeId): boolean =>
     replicas.some((each) => each.nodeId === id && each.stopped !== undefined);
-  const lost = voters.filter((id) => hasFault(known, id, lostBy) || isStopped(id));
+  const lost = voters.filter((id) => hasFault(known, id, causesOfLoss) || isStopped(id));
   const away = voters.filter((id) => lost.includes(id) || isHidden(known, id));
   const evidence = (): string =>
     `a majority of ${listed(voters)} is needed; missing: ${withFaults(known, away)}`;
@@ -151,7 +161,7 @@ const quorumLost = {
   nextStep: `Bring the missing voters back with their data directories; then nothing is lost. ${lastResort}`,
 } as const;
 
-function quorumUnreachable({ own }: Case): Omit<Symptom, 'partitionId' | 'evidence'> {
+function quorumUnreachable({ own }: FactsAndFaults): Omit<Symptom, 'partitionId' | 'evidence'> {
   return {
     cause: 'quorum-unreachable',
     severity: 'critical',
@@ -160,19 +170,22 @@ function quorumUnreachable({ own }: Case): Omit<Symptom, 'partitionId' | 'eviden
   };
 }
 
-/** A partition whose replicas must all be on the nodes that are missing. */
-function unreported(known: Case, partitionId: PartitionId): Symptom[] {
+/** The symptom of a partition that nobody has reported, so that only absent nodes can have it. */
+function unreportedSymptoms(known: FactsAndFaults, partitionId: PartitionId): Symptom[] {
   const absent = [...known.absences.keys()];
-  const isAway = (id: NodeId): boolean => hasFault(known, id, lostBy) || isHidden(known, id);
+  const isAway = (id: NodeId): boolean => hasFault(known, id, causesOfLoss) || isHidden(known, id);
   const isNew = known.own.rangeChanges.some(({ targetId }) => targetId === partitionId);
   if (absent.length === 0 || !absent.every(isAway) || isNew) return [];
   const evidence = (): string =>
     `no node that answers has a replica; missing: ${withFaults(known, absent)}`;
-  const isLost = absent.every((id) => hasFault(known, id, lostBy));
+  const isLost = absent.every((id) => hasFault(known, id, causesOfLoss));
   return [{ ...(isLost ? quorumLost : quorumUnreachable(known)), partitionId, evidence }];
 }
 
-function stopped(_: Case, { partitionId, nodeId, stopped: error }: ReplicaReport): Symptom | [] {
+function stoppedSymptom(
+  _: FactsAndFaults,
+  { partitionId, nodeId, stopped: error }: ReplicaReport,
+): Symptom | [] {
   if (error === undefined) return [];
   const isOfMachine = error.code === 'APPLY_FAILED';
   return {
@@ -193,7 +206,7 @@ function stoppedStep(code: string, partitionId: PartitionId): string {
   return 'Stop the node and run `kommander wal verify DIR`. If the store is sound, start the node again and report the bug with its crash report.';
 }
 
-function slowApply(known: Case, replica: ReplicaReport): Symptom | [] {
+function slowApplySymptom(known: FactsAndFaults, replica: ReplicaReport): Symptom | [] {
   const { partitionId, nodeId, applyDelayMs, commitIndex, lastApplied } = replica;
   // Entries are applied once they are stored.
   if (!isLasting(known, applyDelayMs) || hasFault(known, nodeId, ['disk-full', 'disk-slow']))
@@ -215,7 +228,7 @@ function slowApply(known: Case, replica: ReplicaReport): Symptom | [] {
   };
 }
 
-function uncommitted(known: Case, replica: ReplicaReport): Symptom | [] {
+function uncommittedSymptom(known: FactsAndFaults, replica: ReplicaReport): Symptom | [] {
   const { partitionId, nodeId, commitDelayMs, commitIndex, lastIndex } = replica;
   if (!isLasting(known, commitDelayMs)) return [];
   return {
@@ -229,10 +242,12 @@ function uncommitted(known: Case, replica: ReplicaReport): Symptom | [] {
   };
 }
 
-function lagging(known: Case, leader: ReplicaReport): Symptom[] {
+function laggingSymptoms(known: FactsAndFaults, leader: ReplicaReport): Symptom[] {
   const { partitionId, commitIndex, learners } = leader;
   return leader.behind
-    .filter(({ nodeId, delayMs }) => isLasting(known, delayMs) && !hasFault(known, nodeId, lostBy))
+    .filter(
+      ({ nodeId, delayMs }) => isLasting(known, delayMs) && !hasFault(known, nodeId, causesOfLoss),
+    )
     .filter(
       ({ nodeId }) =>
         !known.partitions.get(partitionId)?.some((each) => each.nodeId === nodeId && each.stopped),
@@ -256,7 +271,7 @@ function unconfirmedText(lagEntries: number | undefined): string {
     : `has not confirmed ${entriesText(lagEntries)}`;
 }
 
-function longLog(replicas: readonly ReplicaReport[]): Symptom[] {
+function longLogSymptoms(replicas: readonly ReplicaReport[]): Symptom[] {
   const replica = bestReplica(replicas.filter(({ log }) => log.isLong));
   if (replica === undefined) return [];
   const { partitionId, log } = replica;

@@ -1,5 +1,5 @@
-// Findings name commands of the command line, most of which reach a node only through its HTTP
-// port. A node without one says so.
+// Findings advise commands of the command line, most of which reach a node only through its HTTP
+// port. A node without such a port adds a sentence that says so.
 
 import type { Explanation, Finding, FindingCause, KommanderNode } from '../../shared/index.ts';
 
@@ -49,7 +49,7 @@ const causesThatNeedPort: ReadonlySet<FindingCause> = new Set<FindingCause>([
 const advice =
   "The command line reaches only nodes that have the option http, such as http: { listen: '127.0.0.1:7101' }.";
 
-/** It looks at the node for every explanation, because a port is attached to an open node. */
+/** Reads `http` at each call, because the port is attached after the node has opened. */
 export function withAdviceOnPort(
   { http }: Pick<KommanderNode, 'http'>,
   explanation: Explanation,

@@ -11,7 +11,7 @@ import { messageText, usualCheckpoint } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 import type { Awaited } from '../state/diagnosis.ts';
 
-/** A log is long when it holds as much as should have led to this many checkpoints. */
+/** A log is long when it has grown to this many times the size at which a checkpoint is due. */
 const longCheckpoints = 4;
 
 export function replicaReport(api: Api, partition: Partition): ReplicaReport {
@@ -72,7 +72,7 @@ function delayMs(api: Api, partition: Partition, awaited: Awaited): number {
 
 /**
  * The index up to which the node has confirmed the leader's log; 0 if it has confirmed nothing.
- * What a lost directory had confirmed is void.
+ * What the node confirmed before it lost its directory does not count.
  */
 export function confirmedIndex(
   api: Api,

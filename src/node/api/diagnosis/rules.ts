@@ -28,7 +28,7 @@ export function findingsOf(facts: Facts): Finding[] {
   return wholeFindingsOf(facts).map(shortened);
 }
 
-/** A finding as it is given out. */
+/** A finding as callers get it, with at most `partitionIdsMax` partitions. */
 export function shortened(finding: Finding): Finding {
   const partitionIds = finding.partitionIds?.slice(0, partitionIdsMax);
   return partitionIds === undefined ? finding : { ...finding, partitionIds };

@@ -1,5 +1,5 @@
 // Watches the consumers and timers of the services that have replicas on this node. A machine may
-// be in another thread, so it is asked when its state has changed, and the answer is kept.
+// run in another thread, so it is asked only when its state has changed, and its answer is kept.
 
 import { flag, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
 import { machineField } from '../../../cluster/partition-map.ts';
@@ -40,7 +40,7 @@ export async function watchServices(api: Api): Promise<void> {
       stages: new Map(),
     };
     known.set(partition.id, history);
-    // What a machine reports of itself changes with the time too.
+    // A machine's own health also changes as time passes, so that report is never current.
     const isCurrent = history.index === partition.applying.lastApplied && !history.troubles?.health;
     if (history.isAsking || isCurrent) logStages(api, partition, history);
     else asked.push(ask(api, partition, history));
@@ -102,7 +102,7 @@ function nameOf({ cluster, replicas }: Api, partition: Partition): string {
   return machineField(cluster.map, partition.id).machine ?? machineNameOf(replicas, partition);
 }
 
-/** As of the last look. */
+/** What the services have answered when `watchServices` last asked them. */
 export function serviceReports(api: Api): ServiceReport[] {
   return [...api.history.services].flatMap(([partitionId, { troubles, index }]) => {
     const partition = api.replicas.partitions.get(partitionId);

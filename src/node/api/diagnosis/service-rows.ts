@@ -18,7 +18,10 @@ export function serviceRows({
       const reports = byMachine.get(machine) ?? [];
       const begun = groups.filter(({ version }) => version > 0);
       const begunCount = sum(begun, ({ partitionIds }) => partitionIds.length);
-      const firstMs = -largest(reports, ({ dueMs = Infinity }) => -dueMs);
+      const firstDueMs = reports.reduce(
+        (first, { dueMs = Infinity }) => Math.min(first, dueMs),
+        Infinity,
+      );
       return {
         machine,
         versions: begun.map(({ version }) => version),
@@ -28,7 +31,7 @@ export function serviceRows({
         stateBytes: sum(reports, ({ stateBytes = 0 }) => stateBytes),
         timers: {
           count: sum(reports, ({ timerCount }) => timerCount),
-          dueInMs: Number.isFinite(firstMs) ? firstMs - wallMs : undefined,
+          dueInMs: Number.isFinite(firstDueMs) ? firstDueMs - wallMs : undefined,
           failedCount: sum(reports, ({ failedTimer }) => failedTimer?.count ?? 0),
         },
         consumers: consumersIn(reports).map(({ name, parts }) => ({

@@ -27,7 +27,7 @@ export function stageOf(backlog: Backlog, wallMs: number): Stage | undefined {
   return isOld || backlog.fullness >= thresholds.consumerFullness ? 'stuck' : undefined;
 }
 
-/** For how long its oldest event has waited. */
+/** For how long the consumer's oldest event has waited. */
 export function delayMsOf({ pendingSinceMs }: Backlog, wallMs: number): number {
   return Math.max(0, wallMs - (pendingSinceMs ?? wallMs));
 }
@@ -60,7 +60,7 @@ export function serviceFindings({ own: { wallMs }, services = [] }: Facts): Find
   ];
 }
 
-const running = 'See whether its subscription runs, and why its handler is slow or fails.';
+const checkHandler = 'See whether its subscription runs, and why its handler is slow or fails.';
 
 const stages: Readonly<
   Record<Stage, Pick<Finding, 'cause' | 'severity' | 'nextStep'> & { readonly problem: string }>
@@ -69,13 +69,13 @@ const stages: Readonly<
     cause: 'consumer-stuck',
     severity: 'warning',
     problem: 'does not keep up with its events',
-    nextStep: `${running} If it is no longer needed, remove it with \`node.removeConsumer\`. Unless it has whenFull: 'refuse', its events are dropped when the journal is full.`,
+    nextStep: `${checkHandler} If it is no longer needed, remove it with \`node.removeConsumer\`. Unless it has whenFull: 'refuse', its events are dropped when the journal is full.`,
   },
   blocking: {
     cause: 'consumer-stuck',
     severity: 'critical',
     problem: 'has let the journal fill up, so commands are refused and timers wait',
-    nextStep: `${running} To drop its events instead, subscribe with whenFull: 'drop', or remove it with \`node.removeConsumer\`.`,
+    nextStep: `${checkHandler} To drop its events instead, subscribe with whenFull: 'drop', or remove it with \`node.removeConsumer\`.`,
   },
   overtaken: {
     cause: 'consumer-overtaken',

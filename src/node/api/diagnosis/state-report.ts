@@ -30,7 +30,7 @@ import type { Api } from '../state/context.ts';
 /** Partitions in each list of a report. */
 export const reportedPartitionsMax = 100;
 
-/** @param sizesMax so many of the largest states are listed */
+/** @param sizesMax how many of the largest states are listed */
 export function stateReport(api: Api, sizesMax: number = reportedPartitionsMax): StateReport {
   const { replicas } = api;
   const troubled = troubledReplicas(replicas);
@@ -44,9 +44,9 @@ export function stateReport(api: Api, sizesMax: number = reportedPartitionsMax):
   return {
     memory: replicas.memory.status,
     largestStates: stateSizes(replicas).slice(0, sizesMax),
-    differences: few(troubled.flatMap(([, { difference }]) => difference ?? [])),
-    digestFailures: few(failures),
-    bugs: few(bugs),
+    differences: withinLimit(troubled.flatMap(([, { difference }]) => difference ?? [])),
+    digestFailures: withinLimit(failures),
+    bugs: withinLimit(bugs),
     clockJump: recentJump(api),
     zone: api.settings.zone,
   };
@@ -61,7 +61,7 @@ function recentJump(api: Api): StateReport['clockJump'] {
   return { byMs, isForward: jump.byMs > 0, agoMs };
 }
 
-function few<Item>(items: readonly Item[]): readonly Item[] {
+function withinLimit<Item>(items: readonly Item[]): readonly Item[] {
   return items.slice(0, reportedPartitionsMax);
 }
 

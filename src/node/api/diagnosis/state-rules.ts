@@ -14,7 +14,8 @@ import type { Facts } from './facts.ts';
 import { about, partitionsText } from './partition-rules.ts';
 
 /**
- * Differences that get a finding each. One mistake in a state machine shows in all its partitions.
+ * So many differences get a finding each, and all others share one: a single mistake in a state
+ * machine shows in all its partitions.
  */
 export const differencesMax = 5;
 
@@ -24,7 +25,7 @@ const limitNames: Readonly<Record<MemoryLimit, string>> = {
   quota: 'quota',
 };
 
-const raisings: Readonly<Record<MemoryLimit, string>> = {
+const stepsToRaise: Readonly<Record<MemoryLimit, string>> = {
   heap: 'Restart it with a larger heap (`NODE_OPTIONS=--max-old-space-size=MIB`)',
   resident:
     'Give its container or computer more memory, and raise the option memoryBytesMax (--memory-bytes-max) if it has that',
@@ -50,7 +51,7 @@ export function memoryFinding({ nodeId, memory, largestStates }: NodeReport): Fi
       `${useText(memory, limit)}; that is ${Math.round(100 * memory.fullness)} % of the use at which writes are refused`,
       ...(largest.length > 0 ? [`its largest states: ${listed(largest)}`] : []),
     ],
-    nextStep: `${raisings[limit]}, or delete data. To make each node hold less, split large partitions (\`kommander partitions split ID\`), add nodes and set a replication factor. A refusal ends by itself.`,
+    nextStep: `${stepsToRaise[limit]}, or delete data. To make each node hold less, split large partitions (\`kommander partitions split ID\`), add nodes and set a replication factor. A refusal ends by itself.`,
   };
 }
 
@@ -94,16 +95,16 @@ function differenceFindings({ reports, partitions, stores }: Facts): Finding[] {
 
 function differenceFinding(verdict: Verdict, stores: Facts['stores']): Finding {
   const { partitionId, index, groups, agreedIndex, path } = verdict;
-  const [largest = [], [odd, ...alike] = []] = groups;
+  const [largest = [], secondLargest = []] = groups;
   const isDoubted = largest.some((nodeId) =>
     stores
       ?.get(nodeId)
       ?.some((each) => each.partitionId === partitionId && each.kind === 'doubted'),
   );
-  // A majority is no proof, but a replica that stands alone against one is the first suspect,
-  // unless it alone has what callers were given.
-  const isAlone = groups.length === 2 && largest.length > 1 && alike.length === 0;
-  const suspect = isAlone && !isDoubted ? odd : undefined;
+  // A majority is no proof. But a replica that stands alone against a majority is the first
+  // suspect, unless the majority is in doubt because it differs from what callers were given.
+  const isAlone = groups.length === 2 && largest.length > 1 && secondLargest.length === 1;
+  const suspect = isAlone && !isDoubted ? secondLargest[0] : undefined;
   const sides = groups.map((group) => listed(group)).join(' | ');
   const command = `kommander rebuild ${partitionId} --node ${suspect ?? 'NODE'} --from ${suspect === undefined ? 'TRUSTED' : largest[0]}`;
   return {

@@ -1,6 +1,6 @@
-// The troubles of the databases of services, the replicas in doubt or cut off by a skip, and the
-// findings about them. They travel in a call of their own, because releases have fixed the format
-// of the other facts.
+// Reports and findings about troubled databases of services, and about replicas that are in doubt
+// or cut off by a skipped entry. The reports travel in a call of their own, because releases have
+// fixed the format of the other facts.
 
 import { flag, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
 import { few } from '../../../base/wording.ts';
@@ -27,7 +27,10 @@ export function storeReports(api: Api): StoreReport[] {
   return reports.slice(0, reportedPartitionsMax);
 }
 
-/** A node of an earlier release cannot report this itself, so the message is its id. */
+/**
+ * The peers whose release cannot skip an entry. They cannot report this themselves, so this node
+ * does, and puts the id of the peer into `message`.
+ */
 function cutOffReports({ replicas, peers }: Api): StoreReport[] {
   return [...replicas.skips.decided.keys()].flatMap((partitionId) => {
     const partition = replicas.partitions.get(partitionId);
@@ -118,7 +121,7 @@ function cutOffFinding([nodeId, reports]: [NodeId, readonly StoreReport[]]): Fin
   };
 }
 
-/** @param reports alike but for their partitions and messages */
+/** @param reports differ only in their partitions and messages */
 function findingOf(nodeId: NodeId, reports: readonly StoreReport[]): Finding | [] {
   const first = reports[0] as StoreReport;
   const ids = reports.map(({ partitionId }) => partitionId);

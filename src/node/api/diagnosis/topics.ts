@@ -39,8 +39,8 @@ const listMax = 65_536;
 export interface ReplicasRequest {
   readonly partitionIds: readonly PartitionId[];
   /**
-   * These nodes report too. A follower of one of them is left out, unless something about it is
-   * remarkable.
+   * Nodes that report too. A replica that follows one of them is left out of the answer, unless
+   * something about it is remarkable.
    */
   readonly leaders: readonly NodeId[];
 }

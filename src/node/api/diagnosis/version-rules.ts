@@ -5,7 +5,7 @@ import type { Finding, MachineVersions, VersionObstacle } from '../../shared/ind
 import type { Facts } from './facts.ts';
 import { about } from './partition-rules.ts';
 
-/** These end by themselves in a deployment, or are the operator's choice. */
+/** These obstacles end by themselves in a deployment, or are the operator's choice. */
 const expected: ReadonlySet<VersionObstacle['reason']> = new Set([
   'olderCode',
   'holdVersions',

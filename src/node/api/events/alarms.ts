@@ -1,5 +1,6 @@
-// Tells a subscription which hashes may have new records. For each partition it waits as a feed
-// does: without a timer that asks, and at a peer if this node's replica lags or there is none.
+// Tells a subscription which hashes may have new records. To "ring" a range is to mark its hashes
+// as due for a read. Like a feed, this does not poll: it waits for the next entry of each
+// partition, at a peer if this node's replica lags or this node has none.
 
 import { setMaxListeners } from 'node:events';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -31,6 +32,7 @@ export class Alarms {
   /** The search for the next range begins here, so that every range gets its turn. */
   #nextHash = 0;
 
+  /** @param isDue whether all hashes must be read at the start */
   constructor(journals: Journals, timeoutMs: number, isDue = true) {
     this.#due = evenSpans(Number(isDue));
     this.#journals = journals;
@@ -38,12 +40,17 @@ export class Alarms {
     setMaxListeners(0, this.#closing.signal);
   }
 
-  /** The next partition to read. @throws ABORTED, and what has ended the wait for a partition */
+  /**
+   * Waits until hashes are due, and returns the range of their partition.
+   *
+   * @throws ABORTED, or the error that has ended the wait for a partition's next entry
+   */
   async next(signal: AbortSignal | undefined): Promise<MachineRange> {
     for (;;) {
       if (signal?.aborted) throw aborted(signal, false);
       if (this.#failure !== undefined) throw this.#failure.error;
       const due = piecesOf(this.#due).filter(({ value }) => value > 0);
+      // After the last range that is due, the search begins again at the first.
       const later = due.find(({ endHash }) => endHash > this.#nextHash);
       const hash = later
         ? Math.max(later.fromHash, this.#nextHash)
@@ -65,6 +72,7 @@ export class Alarms {
     this.#wake?.();
   }
 
+  /** Rings after a delay, which replaces an earlier delay of the same partition. */
   ringIn(range: MachineRange, delayMs: number): void {
     const { clock } = this.#journals.access.owner.timing;
     this.#timers.get(range.partitionId)?.cancel();
@@ -93,8 +101,9 @@ export class Alarms {
     try {
       await journals.access.owner.awaitEntry(partitionId, index, limits);
     } catch (error) {
-      const isNews = isKommanderError(error, 'ENTRIES_COMPACTED') || !journals.isCurrent(range);
-      if (!isNews) this.#failure ??= { error };
+      // Compacted entries and a changed range are no failures: they call for another read.
+      const needsRead = isKommanderError(error, 'ENTRIES_COMPACTED') || !journals.isCurrent(range);
+      if (!needsRead) this.#failure ??= { error };
     }
     this.#watched.delete(partitionId);
     journals.noteIndex(partitionId, index);

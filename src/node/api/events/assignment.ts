@@ -38,9 +38,9 @@ import { contentOf, placeOf } from './items.ts';
 import { retryPauseMs } from './journals.ts';
 import { busyMs, holdsClaim, type ReadPage, readPage, turnMsOf } from './subscription.ts';
 
-/** A page, read from where the keys are that may go on. */
-interface Look {
-  /** The consumer as the partition knows it. */
+/** What one round of an assignment reads: the records of the keys that may go on. */
+interface Round {
+  /** The consumer's positions, claims and failures, as the partition has stored them. */
   readonly state: ReadPage;
   readonly page: ReadPage;
   /** 1 for the hashes whose records are in the page. */
@@ -51,7 +51,7 @@ interface Look {
 const beyondAll = Number.MAX_SAFE_INTEGER;
 const lostText = 'its process has died, or lost the claim, whenever it was delivered';
 
-/** Ends when nothing is left to do for now, and its handlers have ended. */
+/** Ends when the partition has nothing more to do for now, and all handlers have ended. */
 export async function runAssignment(assignment: Assignment): Promise<void> {
   const { pool, running } = assignment;
   try {
@@ -66,37 +66,45 @@ export async function runAssignment(assignment: Assignment): Promise<void> {
   }
 }
 
-/** Reads a page, and begins its records for one turn. @returns whether the assignment goes on */
+/**
+ * Reads a page, and starts handlers for its records for the length of one turn.
+ *
+ * @returns whether the assignment goes on
+ */
 async function tryRound(assignment: Assignment): Promise<boolean> {
   const { subscription } = assignment.pool;
   const { alarms, access } = subscription;
   // Local answers never wait, and many of them in a row would block the node.
   await nextTurn(access.owner.timing.clock);
-  const look = await lookAt(assignment);
-  if (look === undefined) return false;
-  const wanted = batchOf(look.tasks, look.page, timeMsOf(assignment, look.page));
+  const round = await readRound(assignment);
+  if (round === undefined) return false;
+  const wanted = batchOf(round.tasks, round.page, timeMsOf(assignment, round.page));
   const [first] = wanted;
   if (first === undefined) {
-    pass(assignment, look, look.page);
-    return await tryIdle(assignment, look);
+    advanceDone(assignment, round, round.page);
+    return await tryIdle(assignment, round);
   }
   const state = (await tryAwaitPlace(assignment, first))
-    ? await claimed(assignment, wanted)
+    ? await claimBatch(assignment, wanted)
     : undefined;
   if (state === undefined) {
     alarms.ring(assignment.range);
     return false;
   }
-  // Another runner may have been here since the page was read, or have lost its claim just now.
+  // Since the page was read, another runner may have handled some of these records, or have lost
+  // its claim on them, which counts as an attempt.
   const batch = batchOf(wanted, state, timeMsOf(assignment, state));
   if (batch[0]?.isSuspect !== first.isSuspect) return true;
   await dispatch(assignment, batch, state);
-  pass(assignment, look, state);
+  advanceDone(assignment, round, state);
   return true;
 }
 
-/** Undefined if the range has changed, or another runner has the claim. @throws CURSOR_GONE */
-async function lookAt(assignment: Assignment): Promise<Look | undefined> {
+/**
+ * @returns undefined if the range has changed, or another runner has the claim
+ * @throws CURSOR_GONE
+ */
+async function readRound(assignment: Assignment): Promise<Round | undefined> {
   const { pool, range, done, running, failures } = assignment;
   const { subscription } = pool;
   const { alarms, access } = subscription;
@@ -117,9 +125,11 @@ async function lookAt(assignment: Assignment): Promise<Look | undefined> {
   const failing = state.deliveries?.failures ?? [];
   const dueMs = Math.min(...failing.flatMap((it) => (it.dueMs > timeMs ? it.dueMs : [])));
   if (Number.isFinite(dueMs)) alarms.ringIn(range, dueMs - timeMs);
+  // Keys that have failed before may go on in any case, and all others only while there is room.
   const open = only(evenSpans(Number(hasRoom(assignment, state))), range);
   for (const { hash } of failing) advance(open, hashRange(hash), 1);
-  close(open, [...running.keys(), ...failures.keys(), ...waitingHashes(state, timeMs)]);
+  closeHashes(open, [...running.keys(), ...failures.keys(), ...waitingHashes(state, timeMs)]);
+  // The hashes that are not open get a position beyond all records, so the page has none of theirs.
   const ahead = only(done, range);
   overlay(ahead, range, open, (position, isOpen) => (isOpen ? position : beyondAll));
   const page = await readPage(subscription, range, 'records', ahead);
@@ -149,24 +159,30 @@ function nowMs({ pool }: Assignment): number {
   return pool.subscription.access.owner.timing.clock.monotonicMs();
 }
 
-/** Whether one more key may fall behind. Each is a part of the partition's header. */
+/**
+ * Whether one more key may fall behind the others. The number is bounded, because each such key
+ * takes room in the header of the partition's journal.
+ */
 function hasRoom({ running, failures }: Assignment, { deliveries }: ReadPage): boolean {
   const count = running.size + failures.size + (deliveries?.failures.length ?? 0);
   return count < deliveryLimits.keyCountMax;
 }
 
-function close(open: Spans, hashes: readonly number[]): void {
+function closeHashes(open: Spans, hashes: readonly number[]): void {
   for (const hash of hashes) update(open, hashRange(hash), () => 0);
 }
 
-/** Moves the hashes that nothing holds back up to the first record that is still to be begun. */
-function pass(
+/**
+ * Advances `done` for the open hashes that have neither a running handler nor a failure, up to the
+ * first record whose handler has not been started yet.
+ */
+function advanceDone(
   assignment: Assignment,
-  { page, open, tasks, state: read }: Look,
+  { page, open, tasks, state: read }: Round,
   state: ReadPage,
 ): void {
   const { range, done, running, failures } = assignment;
-  close(open, [
+  closeHashes(open, [
     ...running.keys(),
     ...failures.keys(),
     ...waitingHashes(state, timeMsOf(assignment, state)),
@@ -183,25 +199,29 @@ function pass(
   assignment.isAhead ||= JSON.stringify(done) !== JSON.stringify(read.positions);
 }
 
-/** After a page with nothing to begin. @returns whether the assignment goes on */
-async function tryIdle(assignment: Assignment, { page }: Look): Promise<boolean> {
+/**
+ * Waits for running handlers after a page that had no record to start.
+ *
+ * @returns whether the assignment goes on
+ */
+async function tryIdle(assignment: Assignment, { page }: Round): Promise<boolean> {
   if (page.isLast && assignment.running.size === 0) return false;
   if (page.isLast) await pause(assignment, reportAtMs(assignment));
   await reportIfDue(assignment);
   return true;
 }
 
-/** An assignment that only waits gives up its claim, because another node may have a place. */
+/**
+ * Waits for a place in the pool. An assignment that holds a claim but runs no handler does not
+ * wait: it gives up the claim, because another node may have a free place.
+ */
 async function tryAwaitPlace(
   assignment: Assignment,
   { isSuspect }: HandlerAttempt,
 ): Promise<boolean> {
   while (!tryReserve(assignment, isSuspect)) {
-    if (
-      assignment.pool.stopping.aborted ||
-      (assignment.hasClaimed && assignment.running.size === 0)
-    )
-      return false;
+    const holdsIdleClaim = assignment.hasClaimed && assignment.running.size === 0;
+    if (assignment.pool.stopping.aborted || holdsIdleClaim) return false;
     await pause(assignment, reportAtMs(assignment));
     await reportIfDue(assignment);
   }
@@ -209,10 +229,12 @@ async function tryAwaitPlace(
 }
 
 /**
- * The state once the assignment has the only claim, which covers the batch; undefined if it has
- * not.
+ * Claims the partition for the records of the batch.
+ *
+ * @returns the consumer's state after the claim; undefined if the range has changed, or the
+ *   assignment does not hold the only claim
  */
-async function claimed(
+async function claimBatch(
   assignment: Assignment,
   batch: readonly HandlerAttempt[],
 ): Promise<ReadPage | undefined> {
@@ -232,7 +254,10 @@ async function claimed(
   return undefined;
 }
 
-/** Begins records in their order, one of a key at a time, until all are begun or the turn ends. */
+/**
+ * Starts handlers in the order of the records, at most one for each key, until all are started or
+ * the turn ends.
+ */
 async function dispatch(
   assignment: Assignment,
   batch: readonly HandlerAttempt[],
@@ -252,12 +277,10 @@ async function dispatch(
       void handle(assignment, next);
       continue;
     }
-    if (next === undefined) leaveQueue(assignment);
-    if (
-      next === undefined &&
-      (running.size === 0 || pending.every(({ hash }) => failures.has(hash)))
-    )
-      return;
+    if (next === undefined) {
+      leaveQueue(assignment);
+      if (running.size === 0 || pending.every(({ hash }) => failures.has(hash))) return;
+    }
     await pause(assignment, endMs);
   }
 }
@@ -266,7 +289,7 @@ async function dispatch(
 async function handle(assignment: Assignment, task: HandlerAttempt): Promise<void> {
   const { pool, done, running, failures } = assignment;
   const { record, hash, id, attempt } = task;
-  const place = must(assignment.place, 'the shift has reserved a place');
+  const place = must(assignment.place, 'the assignment has reserved a place');
   const isRun = !task.isFatal || attempt <= pool.attempts;
   assignment.place = undefined;
   running.set(hash, stretchOf(task));
@@ -287,7 +310,10 @@ async function handle(assignment: Assignment, task: HandlerAttempt): Promise<voi
   wake(assignment);
 }
 
-/** When the assignment must write, although it takes nothing new. */
+/**
+ * When the assignment must write even if it takes no new records: to report failures and progress,
+ * or to renew its claim.
+ */
 function reportAtMs({ pool, hasClaimed, failures, isAhead, writtenAtMs }: Assignment): number {
   if (!hasClaimed) return Number.POSITIVE_INFINITY;
   if (failures.size > 0) return 0;
@@ -308,6 +334,10 @@ async function finish(assignment: Assignment): Promise<void> {
   if (assignment.hasClaimed || assignment.isAhead) await exchange(assignment, { isLast: true });
 }
 
+/**
+ * Writes the entry that acknowledges `done`, reports failures, and takes or renews the claim.
+ * `taken` are the records that the claim is to cover; `isLast` ends the claim.
+ */
 async function exchange(
   assignment: Assignment,
   {
@@ -321,7 +351,11 @@ async function exchange(
   assignment.writtenAtMs = nowMs(assignment);
   assignment.isAhead = false;
   await journals.report(range, {
-    ...{ kind: 'exchange', name: pool.name, runner, leaseMs: isLast ? 0 : leaseMs, failures },
+    kind: 'exchange',
+    name: pool.name,
+    runner,
+    leaseMs: isLast ? 0 : leaseMs,
+    failures,
     positions: only(assignment.done, range),
     taken: [...assignment.running.values(), ...taken],
   });

@@ -9,7 +9,10 @@ import type { JournalRecord } from '../../../typed/service/store.ts';
 import type { WorkSettings } from './subscribe-options.ts';
 import type { ReadPage } from './subscription.ts';
 
-/** A record that has been lost with so many claims may kill its process, and is taken alone. */
+/**
+ * A record is a suspect once so many claims on it have run out: its handler may be what kills the
+ * process. A suspect is taken alone, so that it costs other records no attempts.
+ */
 const suspectLostCount = 2;
 
 export interface Task {
@@ -23,7 +26,10 @@ export interface HandlerAttempt extends Task {
   readonly attempt: number;
   readonly failedCount: number;
   readonly isSuspect: boolean;
-  /** It has been lost on its own too, so its handler has certainly run, and has not returned. */
+  /**
+   * A claim has also run out when this record was the only one taken. So its handler has certainly
+   * run, and has not returned.
+   */
   readonly isFatal: boolean;
 }
 
@@ -32,7 +38,10 @@ export function waitingHashes({ deliveries }: ReadPage, timeMs: number): number[
   return (deliveries?.failures ?? []).flatMap(({ hash, dueMs }) => (dueMs > timeMs ? hash : []));
 }
 
-/** The first tasks that may begin in this state: one suspect, or all before the first one. */
+/**
+ * The tasks to take next, among those that are neither done nor waiting: all up to the first
+ * suspect, or that suspect alone if it comes first.
+ */
 export function batchOf(tasks: readonly Task[], page: ReadPage, timeMs: number): HandlerAttempt[] {
   const waiting = new Set(waitingHashes(page, timeMs));
   const batch: HandlerAttempt[] = [];
@@ -57,7 +66,11 @@ function attemptAt({ record, hash, id }: Task, { deliveries }: ReadPage): Handle
   const lostCount = losses.reduce((sum, { count }) => sum + count, 0);
   const wasAlone = losses.some(({ after, through }) => through - after === 1);
   return {
-    ...{ record, hash, id, failedCount, attempt: 1 + failedCount + lostCount },
+    record,
+    hash,
+    id,
+    failedCount,
+    attempt: 1 + failedCount + lostCount,
     isSuspect: lostCount >= suspectLostCount,
     isFatal: wasAlone && lostCount > suspectLostCount,
   };
@@ -77,6 +90,7 @@ export function failureOf(
   const report = { hash, position: record.position, count: failedCount + Number(isRun) };
   if (attempt < attempts) return { ...report, backoffMs: waitMs };
   const final = { key: record.key, id, attempt: isRun ? attempt : attempt - 1, error };
-  // The wait counts only if the partition has no room for the record.
+  // The record has failed for good. Its pause matters only if the partition has no room to keep
+  // another failed record.
   return { ...report, backoffMs: Math.max(waitMs, 1_000), final };
 }

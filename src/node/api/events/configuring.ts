@@ -1,5 +1,6 @@
 // Gives a consumer or hold the settings that only an upgraded journal has. A partition whose
-// journal is not upgraded refuses the step, and its leader takes that for the demand to upgrade it.
+// journal is not upgraded refuses the step, and its leader then upgrades the journal. So the step
+// is repeated until it is accepted.
 
 import { doubled } from '../../../base/backoff.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';

@@ -1,5 +1,6 @@
-// `consume`: runs a handler for the records of a named consumer, in an assignment for each
-// partition that has some. It outlasts an unavailable cluster, as the worker of a queue does.
+// `consume`: runs a handler for the records of a named consumer, with one assignment for each
+// partition that has records. Like the worker of a queue, it goes on after the cluster was
+// unavailable.
 
 import { errorText } from '../../../base/error-text.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -13,7 +14,7 @@ import { Journals } from './journals.ts';
 import type { ConsumeSettings } from './subscribe-options.ts';
 import { begin, subscriptionOf } from './subscription.ts';
 
-/** Milliseconds after an error that has outlasted `timeoutMs`. */
+/** The pause before a new start, after an error that has lasted for longer than `timeoutMs`. */
 const restartMs = 1_000;
 /** Without `onError`, at most one error is logged in this time. */
 const logPauseMs = 10_000;
@@ -27,10 +28,8 @@ export interface Work extends ConsumeSettings {
 
 /** As `EventMethods.consume`. */
 export async function consume(work: Work): Promise<void> {
-  const {
-    access,
-    reading: { limits },
-  } = work;
+  const { access } = work;
+  const { limits } = work.reading;
   const report = reporterOf(work);
   for (let error: unknown; !limits.signal?.aborted; ) {
     try {
@@ -47,7 +46,7 @@ export async function consume(work: Work): Promise<void> {
   }
 }
 
-/** Throws the first error of an assignment, or ABORTED, when all handlers have ended. */
+/** Ends only by throwing: the first error of an assignment, or ABORTED. Waits for all handlers. */
 async function runPool(work: Work, report: HandlerPool['report']): Promise<never> {
   const { access, reading, handler, name, newRunner } = work;
   const ending = new AbortController();
@@ -57,8 +56,16 @@ async function runPool(work: Work, report: HandlerPool['report']): Promise<never
   const subscription = subscriptionOf(access, { ...reading, limits }, newRunner());
   const { alarms } = subscription;
   const pool: HandlerPool = {
-    ...{ ...work.working, subscription, name, handler, report, stopping },
-    ...{ assignments: new Map(), queue: new Set(), usedCount: 0, hasSuspect: false },
+    ...work.working,
+    subscription,
+    name,
+    handler,
+    report,
+    stopping,
+    assignments: new Map(),
+    queue: new Set(),
+    usedCount: 0,
+    hasSuspect: false,
   };
   const runs = new Set<Promise<void>>();
   const errors: unknown[] = [];
@@ -99,9 +106,19 @@ async function runPool(work: Work, report: HandlerPool['report']): Promise<never
 
 function newAssignment(pool: HandlerPool, range: MachineRange, runner: string): Assignment {
   return {
-    ...{ pool, range, runner, done: evenSpans(0), running: new Map(), failures: new Map() },
-    ...{ place: undefined, hasClaimed: false, writtenAtMs: 0, isAhead: false },
-    ...{ isRung: false, isWoken: false, wake: undefined },
+    pool,
+    range,
+    runner,
+    done: evenSpans(0),
+    running: new Map(),
+    failures: new Map(),
+    place: undefined,
+    hasClaimed: false,
+    writtenAtMs: 0,
+    isAhead: false,
+    isRung: false,
+    isWoken: false,
+    wake: undefined,
   };
 }
 

@@ -1,15 +1,16 @@
-// A cursor says for every hash up to which position a subscriber has had the records of its keys,
-// and from which history. As text it is base64url of the format (u8, 2) and two lists of spans.
+// A cursor says, for every hash, up to which position a subscriber has had the records, and from
+// which history of the journal. As text it is the base64url of a format byte and two lists of
+// spans.
 
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes.ts';
 import { invalidOption } from '../../../base/errors.ts';
 import { evenSpans, readSpans, type Spans, writeSpans } from '../../../base/hash-spans.ts';
 
-/** The revisions of the server's watches begin with 1. */
+/** Format 1 is taken by the revisions of the server's watches, so neither passes for the other. */
 const format = 2;
 
 export interface Cursor {
-  /** 0 for the hashes whose state is yet to come. */
+  /** 0 for the hashes whose `state` item the subscriber has not had yet. */
   readonly positions: Spans;
   readonly origins: Spans;
 }

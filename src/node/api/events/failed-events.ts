@@ -31,7 +31,7 @@ interface Settling {
   readonly consumer: string;
   readonly id: string;
   readonly isRetried: boolean;
-  /** Throws why the record must stay as it is. */
+  /** Throws if the record must stay as it is. */
   readonly check?: ((record: JournalRecord) => Promise<void>) | undefined;
 }
 

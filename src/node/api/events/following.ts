@@ -1,5 +1,5 @@
-// How a subscription goes on once it has begun: with a name, on its own; without one, in steps that
-// it shares with others, for all keys or for one.
+// How a subscription goes on once it has begun. A consumer or hold reads for itself. A subscription
+// without a name shares its reads with others (`sharing.ts`), for all keys or for one.
 
 import { must } from '../../../base/assert.ts';
 import { advance, evenSpans, update } from '../../../base/hash-spans.ts';
@@ -78,7 +78,8 @@ function placeOf(subscription: Subscription): Place {
   return { name, cursor, unbound: [...unbound] };
 }
 
-function stepOver(subscription: Subscription, page: ReadPage): Step {
+/** Moves the subscription to the end of the page. */
+function stepAcross(subscription: Subscription, page: ReadPage): Step {
   adopt(subscription, page);
   update(subscription.unbound, page.range, () => 0);
   return { records: [...pageRecords(subscription, page)], place: placeOf(subscription) };
@@ -92,7 +93,7 @@ async function* allSteps(subscription: Subscription): AsyncGenerator<Step, never
       const page = await readPage(subscription, range, 'records');
       if (page?.isLast) alarms.ringAfter(range, page.index);
       else alarms.ring(range);
-      if (page !== undefined) yield stepOver(subscription, page);
+      if (page !== undefined) yield stepAcross(subscription, page);
     }
   } finally {
     alarms.close();
@@ -100,8 +101,9 @@ async function* allSteps(subscription: Subscription): AsyncGenerator<Step, never
 }
 
 /**
- * Reads only after a command of the key. Meanwhile the cursor follows the watch, so the records of
- * other keys are never read, and may be dropped.
+ * The steps of a subscription of one key. It reads only after a command of that key. In between,
+ * the cursor advances with the watch, so the records of other keys are never read, and the journal
+ * may drop them.
  */
 async function* keySteps(
   subscription: Subscription,
@@ -121,9 +123,9 @@ async function* keySteps(
   /** The watch as it was before the change that has ended the wait. */
   let ended: Pick<Watch, 'range' | 'position' | 'localPosition'> | undefined;
   let wake = (): void => {};
-  const watchNow = (): Watch => must(watching?.watches[0], 'a key has an owner');
+  const currentWatch = (): Watch => must(watching?.watches[0], 'a key has an owner');
   const onChange = (): void => {
-    const { range, index, position, localPosition } = watchNow();
+    const { range, index, position, localPosition } = currentWatch();
     journals.noteIndex(range.partitionId, index);
     ended = { range, position, localPosition };
     wake();
@@ -134,31 +136,32 @@ async function* keySteps(
     watching = watchFor(whole, { key, isExact: true, onChange });
     await watching.begun(rest);
   };
-  const passOthers = (): Cursor => {
-    advance(cursor.positions, hashes, (ended ?? watchNow()).position);
+  /** Moves the cursor past the records of other keys. */
+  const skipOtherKeys = (): Cursor => {
+    advance(cursor.positions, hashes, (ended ?? currentWatch()).position);
     return cursor;
   };
   try {
     for (let before: typeof ended; ; before = ended) {
       await journals.patiently(watchAnew);
-      journals.noteIndex(watchNow().range.partitionId, watchNow().index);
+      journals.noteIndex(currentWatch().range.partitionId, currentWatch().index);
       for (let page: ReadPage | undefined; !page?.isLast; ) {
         await nextTurn(access.owner.timing.clock);
         const range = must(access.keys.ranges()[0], 'a key has an owner');
-        const isSame =
+        const isSameRange =
           before?.range.partitionId === range.partitionId &&
           before.range.rangeVersion === range.rangeVersion;
-        const ahead = isSame ? evenSpans(before?.localPosition ?? 0) : undefined;
+        const ahead = isSameRange ? evenSpans(before?.localPosition ?? 0) : undefined;
         page = await readPage(subscription, range, 'records', ahead);
-        if (page !== undefined) yield stepOver(subscription, page);
+        if (page !== undefined) yield stepAcross(subscription, page);
       }
-      onWait(() => formatCursor(passOthers()));
+      onWait(() => formatCursor(skipOtherKeys()));
       await waited<void>({ deadlineMs: Infinity, signal: limits.signal }, (wait) => {
         wake = () => wait.succeed();
         if (ended !== undefined) wake();
       });
       onWait(undefined);
-      passOthers();
+      skipOtherKeys();
     }
   } finally {
     watching?.cancel();

@@ -21,7 +21,7 @@ export interface HandlerPool extends WorkSettings {
   readonly queue: Set<Assignment>;
   /** The places that are reserved or in use. Invariant: at most `concurrency`. */
   usedCount: number;
-  /** One suspect runs at a time, so that it costs no other suspect an attempt. */
+  /** Only one suspect (`attempts.ts`) runs at a time, so that it costs no other one an attempt. */
   hasSuspect: boolean;
 }
 
@@ -45,17 +45,20 @@ export interface Assignment {
   isAhead: boolean;
   /** Whether the partition has had an entry since the assignment has last read it. */
   isRung: boolean;
+  /** Whether `wake` was called since the last pause ended. */
   isWoken: boolean;
+  /** Ends the present pause. */
   wake: (() => void) | undefined;
 }
 
+/** The right to run one handler. A pool has `concurrency` places. */
 export interface Place {
   readonly isSuspect: boolean;
 }
 
 /**
- * Reserves a place, unless the assignment has one. Otherwise it queues, and is woken when to ask
- * again.
+ * Reserves a place, unless the assignment has one already. If none is free, the assignment joins
+ * the queue, and is woken when it should try again.
  */
 export function tryReserve(assignment: Assignment, isSuspect: boolean): boolean {
   const { pool } = assignment;
@@ -77,7 +80,7 @@ export function leaveQueue(assignment: Assignment): void {
   if (assignment.pool.queue.delete(assignment)) wakeNext(assignment.pool);
 }
 
-/** Gives back the place that no handler has taken, and the one in the queue. */
+/** Leaves the queue, and gives back a reserved place that no handler has taken. */
 export function unreserve(assignment: Assignment): void {
   const { place } = assignment;
   assignment.place = undefined;

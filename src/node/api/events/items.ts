@@ -6,14 +6,14 @@ import { decodeValue } from '../../../typed/service/formats.ts';
 import type { JournalRecord } from '../../../typed/service/store.ts';
 import type { ServiceAccess } from '../routing/service-access.ts';
 
-/** The hash under which a record of a page is read, and its id. */
+/** The hash under which a record of the page is read, and the id of that record. */
 export function placeOf(
   { keys }: ServiceAccess,
   { range, origins }: { readonly range: SpanRange; readonly origins: Spans },
   { key, position, again }: JournalRecord,
 ): { readonly hash: number; readonly id: string } {
   const keyHash = keys.hashOf(key);
-  // A command that was written to a partition by its number may have a key of another.
+  // A command that was sent to a partition by number may have a key outside the partition's range.
   const hash = Math.min(Math.max(keyHash, range.fromHash), range.endHash - 1);
   const parts = [spanAt(origins, hash).value, keyHash, position];
   return { hash, id: again?.id ?? parts.map((it) => it.toString(36)).join('-') };

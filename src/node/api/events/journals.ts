@@ -25,7 +25,7 @@ const callCountMax = 32;
 export class Journals {
   readonly access: ServiceAccess;
   readonly #limits: WaitOptions & { readonly timeoutMs: number };
-  /** Entries that are known to be committed. A replica without them is not believed. */
+  /** Indexes that are known to be committed. A local answer from before them is not used. */
   readonly #knownIndexes = new Map<PartitionId, LogIndex>();
 
   constructor(access: ServiceAccess, limits: WaitOptions & { readonly timeoutMs: number }) {
@@ -71,7 +71,7 @@ export class Journals {
     const { access } = this;
     const route = access.keys.routeAt(range.fromHash);
     const call = this.#callOf(query.name, query.input);
-    // Only this one runs a query of the application, which may be slow.
+    // Only `_state` runs a query of the application, which may be slow.
     const work = query.name === '_state' && { _work: { timeoutMs: this.#limits.timeoutMs } };
     const { answer, index } = await this.patiently((limits) =>
       ask(access, route, call, { ...limits, ...work, consistency }),
@@ -87,7 +87,7 @@ export class Journals {
     const route = this.access.keys.routeAt(range.fromHash);
     const data = encodeCall(this.#callOf(consumerCall, step));
     await this.patiently(async (limits) => {
-      // A plain version takes the entry for a command that it cannot decode.
+      // A version with `apply` alone would take the entry for a command that it cannot decode.
       await this.#checkVersion(range, limits);
       const { partitionId, index, result } = await route.replicate(callType, data, limits);
       this.noteIndex(partitionId, index);
@@ -108,7 +108,7 @@ export class Journals {
     }
   }
 
-  /** As `report`, for a runner that ends. Without success, its items come again. */
+  /** As `report`, but with one attempt, for a runner that ends. If it fails, items come again. */
   async reportOnce(range: SpanRange, step: ConsumerStep): Promise<void> {
     const { node, timing } = this.access.owner;
     const last = new Journals(this.access, { timeoutMs: timing.attemptMs });

@@ -1,5 +1,6 @@
-// Live queries. Those with the same input share one answer. It is read when it may have changed and
-// a reader waits for it, one linearizable read after the other, so that no answer goes back.
+// Live queries. Those with the same input share one answer. The query is run again when its answer
+// may have changed and a reader waits. The reads are linearizable and follow one another, so no
+// answer is older than the one before.
 
 import { isDeepStrictEqual } from 'node:util';
 import { isBlockedSwitch, KommanderError } from '../../../base/errors.ts';
@@ -25,7 +26,7 @@ export const liveLimits = {
   readersMax: 100_000,
   /** The reads of one query that are under way. A slow query thus holds up no other. */
   readsMax: 256,
-  /** Those that begin in one turn of the event loop, for example after a failover. */
+  /** The reads that begin in one turn of the event loop, for example after a failover. */
   readsPerTurnMax: 64,
 } as const;
 
@@ -43,34 +44,35 @@ interface Asked {
   readonly given: unknown;
   /** The input, if the schema has been run already. */
   readonly checked?: Parsed;
-  /** Throws for an answer that must not be encoded. All who give one give the same. */
+  /** Throws for an answer that must not be encoded. Every caller passes the same check, or none. */
   readonly checkAnswer?: (answer: unknown) => void;
 }
 
-/** `text` is by `encodeValue`. Only `combine` can make an answer that has none. */
+/** `text` is the result of `encodeValue`. Only `combine` can make an answer that has no text. */
 export type SharedAnswer =
   | { readonly text: string }
   | { readonly text?: undefined; readonly value: unknown };
 
 interface Reader {
-  /** What the reader has had last. */
+  /** The answer that the reader got last. */
   last: SharedAnswer | undefined;
-  /** The `changeCount` when it has asked for the next answer. */
+  /** The `changeCount` at the time when the reader asked for its next answer. */
   neededCount: number;
   wait: Wait<SharedAnswer | undefined> | undefined;
   hasLeft: boolean;
 }
 
+/** A question with all its readers. */
 interface Shared extends Question {
   readonly timeoutMs: number;
   readerCount: number;
   readonly waiting: Set<Reader>;
-  /** Grows when the answer may have changed, and with a new reader, who must get the present. */
+  /** Grows when the answer may have changed, and for a new reader, who must get a fresh answer. */
   changeCount: number;
   /** The `changeCount` when the read of `answer` began. Invariant: at most `changeCount`. */
   readCount: number;
   answer: SharedAnswer | undefined;
-  /** Present while it is being read. It ends a slow read when the last reader leaves. */
+  /** Defined while the query runs. Aborted when the last reader leaves, to end a slow read. */
   reading: AbortController | undefined;
   watching: Watching | undefined;
 }
@@ -78,7 +80,7 @@ interface Shared extends Question {
 /** The reads of one query, whatever their inputs. */
 interface Reads {
   runningCount: number;
-  /** Those that wait for one of `readsMax` to end. */
+  /** The reads that wait because `readsMax` others are running. */
   readonly queue: Set<() => void>;
 }
 
@@ -93,7 +95,7 @@ export function liveOf(
     queries.open((limits) => questionOf(method, { given }, limits), options, valueIn);
 }
 
-/** The same answers, each as one object for all its readers. */
+/** As `liveOf`, but all readers get an answer as the same object, without a copy. */
 export function sharedAnswersOf(
   method: Method,
   asked: Asked,
@@ -156,7 +158,7 @@ class LiveQueries {
     const reader: Reader = { last: undefined, neededCount: 0, wait: undefined, hasLeft: false };
     const answers = this.#answers(reader, { questionOf, give }, options);
     const finish = answers.return.bind(answers);
-    // A generator would end only after the next change, which may never come.
+    // By itself, the generator would end only after the next change, which may never come.
     answers.return = (value) => {
       reader.hasLeft = true;
       reader.wait?.succeed(undefined);
@@ -214,14 +216,16 @@ class LiveQueries {
     }
     const id = `${timeoutMs} ${question.id}`;
     const shared = this.#shared.get(id) ?? {
-      ...{ ...question, id, timeoutMs, readerCount: 0, waiting: new Set<Reader>() },
-      ...{
-        changeCount: 0,
-        readCount: 0,
-        answer: undefined,
-        reading: undefined,
-        watching: undefined,
-      },
+      ...question,
+      id,
+      timeoutMs,
+      readerCount: 0,
+      waiting: new Set<Reader>(),
+      changeCount: 0,
+      readCount: 0,
+      answer: undefined,
+      reading: undefined,
+      watching: undefined,
     };
     this.#shared.set(id, shared);
     this.#readerCount += 1;
@@ -252,6 +256,8 @@ class LiveQueries {
       // The command that has woken the query is still running, and others may follow in its batch.
       await this.#nextTurn();
       try {
+        // A blocked switch counts as retryable, but will last. It is returned, not thrown, so that
+        // `patiently` does not repeat the read.
         const refusal = await journals.patiently((limits) =>
           this.#read(shared, limits).catch((error: unknown) => {
             if (isBlockedSwitch(error)) return error as Error;
@@ -283,8 +289,10 @@ class LiveQueries {
     if (reads.runningCount < liveLimits.readsMax) reads.runningCount += 1;
     else await new Promise<void>((resolve) => reads.queue.add(resolve));
     try {
-      // Only a watch that still waits covers what happens during the read.
-      const readCount = shared.changeCount - Number(shared.watching === undefined);
+      // If the watch has fired meanwhile, nothing reports a change during this read. The answer
+      // then counts as outdated, so that another read follows.
+      const hasWatchFired = shared.watching === undefined;
+      const readCount = hasWatchFired ? shared.changeCount - 1 : shared.changeCount;
       const { timeoutMs, reading } = shared;
       const options = {
         ...limits,
@@ -294,6 +302,7 @@ class LiveQueries {
       shared.answer = answerOf(await shared.read(options));
       shared.readCount = readCount;
     } finally {
+      // This read's place goes to the first read that waits.
       const [next] = reads.queue;
       if (next === undefined) reads.runningCount -= 1;
       else if (reads.queue.delete(next)) next();

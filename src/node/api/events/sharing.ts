@@ -31,7 +31,10 @@ export interface Step {
   readonly place: Place;
 }
 
-/** Reads from a place on. It passes on what `cursorNow` is to be from then on. */
+/**
+ * Reads page after page from a place on. While it waits for news, it gives `onWait` a function that
+ * tells how far the cursor has moved meanwhile, and `undefined` when the wait has ended.
+ */
 export type Steps = (
   place: Place,
   signal: AbortSignal,
@@ -51,12 +54,14 @@ export async function* sharedItems(
   let [place, cursor] = [first, first.cursor];
   let held: Reading | undefined;
   let isWaiting = false;
-  onBegun?.(() => (isWaiting && held?.name === place.name && held.cursorNow?.()) || cursor);
+  const cursorOfWait = (): string | undefined =>
+    isWaiting && held?.name === place.name ? held.cursorNow?.() : undefined;
+  onBegun?.(() => cursorOfWait() ?? cursor);
   try {
     for (;;) {
       const found = readings.get(place.name);
       const reading = found ?? new Reading(readings, place, steps);
-      // While nobody has asked it, a reading may have met an error that is long over.
+      // A reading that nobody was waiting for may hold an error whose cause is long gone.
       const isDoubtful = found !== undefined && found !== held && !found.isAsked;
       reading.hold();
       held?.release();
@@ -85,8 +90,9 @@ export async function* sharedItems(
 
 /** Reads the next page when a subscriber asks, and gives it to all who have asked by then. */
 class Reading {
-  /** That of its place. */
+  /** The name of the place at which this reading stands. */
   name: string;
+  /** Whether the next page is being read. */
   isAsked = false;
   cursorNow: (() => string) | undefined;
   readonly #readings: Map<string, Reading>;

@@ -44,7 +44,10 @@ export interface Subscription extends Omit<SubscriptionSettings, 'cursor'> {
   readonly runner: string;
   /** Invariant: the items so far are exactly the records up to these positions. */
   cursor: Cursor;
-  /** 1 for hashes that begin at the oldest record and have not been read, and so can miss none. */
+  /**
+   * 1 for the hashes that begin at the oldest record and have not been read yet. They have no
+   * position to lose, so dropped records are no error for them.
+   */
   readonly unbound: Spans;
 }
 
@@ -53,7 +56,7 @@ export interface ReadPage extends Page {
   readonly index: LogIndex;
 }
 
-/** Its `alarms` must be closed. */
+/** The caller must close the `alarms` of the result. */
 export function subscriptionOf(
   access: ServiceAccess,
   settings: SubscriptionSettings,
@@ -89,12 +92,12 @@ export async function begin(
   if (needsUpgrade || subscription.whenFull !== undefined) await configure(journals, subscription);
 }
 
-/** Hashes whose state is yet to come are held from now on. */
+/** Opens the hold, if there is one. Hashes without a position yet are held from now on. */
 async function openHold(subscription: Subscription): Promise<void> {
   const { journals, hold: name, from, refusals } = subscription;
   if (name === undefined) return;
   await journals.forEach(allHashes, (range) => {
-    const positions = requested(subscription, range);
+    const positions = requestedPositions(subscription, range);
     return journals.write(range, {
       kind: 'open',
       name,
@@ -111,7 +114,7 @@ function hasBegun({ positions }: Cursor, range: SpanRange): boolean {
   return piecesOf(positions, range).every(({ value }) => value > 0);
 }
 
-function requested({ cursor, unbound }: Subscription, range: SpanRange): Spans {
+function requestedPositions({ cursor, unbound }: Subscription, range: SpanRange): Spans {
   const positions = only(cursor.positions, range);
   overlay(positions, range, unbound, (at, isUnbound) => (isUnbound ? 0 : at));
   return positions;
@@ -119,7 +122,7 @@ function requested({ cursor, unbound }: Subscription, range: SpanRange): Spans {
 
 function requestOf(subscription: Subscription, range: SpanRange, isProbe: boolean): PageRequest {
   const { cursor, from, refusals, consumer, key } = subscription;
-  const positions = consumer === undefined ? requested(subscription, range) : evenSpans(0);
+  const positions = consumer === undefined ? requestedPositions(subscription, range) : evenSpans(0);
   const origins = only(cursor.origins, range);
   return {
     range,
@@ -133,7 +136,12 @@ function requestOf(subscription: Subscription, range: SpanRange, isProbe: boolea
   };
 }
 
-/** Undefined if the range has changed. @throws CURSOR_GONE */
+/**
+ * @param kind a probe gets the positions and claims, but no records
+ * @param ahead positions up to which the caller needs no records
+ * @returns undefined if the range has changed
+ * @throws CURSOR_GONE
+ */
 export async function readPage(
   subscription: Subscription,
   range: MachineRange,
@@ -143,23 +151,28 @@ export async function readPage(
   const { journals, consumer, cursor, from, onBegun } = subscription;
   const input = { ...requestOf(subscription, range, kind === 'probe'), ...(ahead && { ahead }) };
   const query = { name: '_page', input };
-  // The present must include every write that was acknowledged before. A caller of the port must
-  // learn at once of a node that is cut off, and turn to another.
-  const isPresent =
+  // "Now" must include every write that was acknowledged before. And a caller of the HTTP port must
+  // learn at once that this node is cut off, so that it can turn to another.
+  const needsPresent =
     kind === 'probe' && (onBegun !== undefined || (from === 'now' && !hasBegun(cursor, range)));
-  let read = await journals.read<Page | Loss>(range, query, isPresent ? 'linearizable' : 'local');
-  const isOdd = (page: Page | Loss): boolean =>
+  let read = await journals.read<Page | Loss>(
+    range,
+    query,
+    needsPresent ? 'linearizable' : 'local',
+  );
+  const seemsLost = (page: Page | Loss): boolean =>
     typeof page === 'string' || (consumer !== undefined && page.claims === undefined);
-  // This replica may only be behind the one that has given the position.
-  if (read !== undefined && isOdd(read.value))
+  // This replica may merely lag behind the one from which the position came.
+  if (read !== undefined && seemsLost(read.value))
     read = await journals.read(range, query, 'linearizable');
   if (read === undefined) return undefined;
   const { value: page, index } = read;
   if (typeof page === 'string') throw cursorGone(page, consumer).toError(false);
-  if (kind === 'records' && isOdd(page)) throw cursorGone('removed', consumer).toError(false);
+  if (kind === 'records' && seemsLost(page)) throw cursorGone('removed', consumer).toError(false);
   return { ...page, range, index };
 }
 
+/** Takes the positions and origins at which the page begins into the cursor. */
 export function adopt({ cursor }: Subscription, page: Page & { readonly range: SpanRange }): void {
   overlay(cursor.positions, page.range, page.positions);
   overlay(cursor.origins, page.range, page.origins);
@@ -204,7 +217,7 @@ export async function* turnItems(
   const { clock } = access.owner.timing;
   let page = await readPage(subscription, range, 'records');
   const isClaimed = page !== undefined && consumer !== undefined && page.records.length > 0;
-  if (page !== undefined && isClaimed) page = await claimed(subscription, consumer, page);
+  if (page !== undefined && isClaimed) page = await claimPage(subscription, consumer, page);
   else if (page === undefined) alarms.ring(range);
   if (page === undefined) return;
   adopt(subscription, page);
@@ -212,7 +225,9 @@ export async function* turnItems(
   const name = must(consumer ?? hold, 'other subscriptions share their pages');
   // The turn begins after the claim, or slow writes would leave it time for only one item.
   const endMs = consumer === undefined ? Infinity : clock.monotonicMs() + turnMsOf(subscription);
-  let [done, isEnding] = [page.positions, true];
+  let done = page.positions;
+  // Stays true if the subscriber ends the generator, or an error does.
+  let isEnding = true;
   try {
     for (const placed of pageRecords(subscription, page)) {
       if (limits.signal?.aborted) throw aborted(limits.signal, false);
@@ -222,7 +237,8 @@ export async function* turnItems(
       isEnding = false;
       return alarms.ring(range);
     }
-    [done, isEnding] = [only(cursor.positions, range), false];
+    done = only(cursor.positions, range);
+    isEnding = false;
     if (page.isLast) alarms.ringAfter(range, page.index);
     else alarms.ring(range);
   } finally {
@@ -232,7 +248,7 @@ export async function* turnItems(
   }
 }
 
-/** For how long a consumer begins items before it acknowledges them. */
+/** The length of a turn: for how long a consumer takes new items before it acknowledges them. */
 export function turnMsOf({ leaseMs }: Subscription): number {
   return Math.min(turnMsMax, leaseMs / 3);
 }
@@ -253,8 +269,8 @@ export function holdsClaim({ claims = [], timeMs }: Page, runner: string): boole
   return other === undefined && claim?.runner === runner && claim.untilMs > timeMs;
 }
 
-/** The page as it is once this subscription has the claim; undefined if it must wait. */
-async function claimed(
+/** Claims the partition and reads the page again. Undefined if the subscription must wait. */
+async function claimPage(
   subscription: Subscription,
   name: string,
   first: ReadPage,
@@ -288,7 +304,7 @@ interface Progress {
   readonly name: string;
   readonly range: SpanRange;
   readonly positions: Spans;
-  /** The subscription ends. It makes one attempt, and without success its items come again. */
+  /** The subscription ends, and so makes only one attempt. If that fails, its items come again. */
   readonly isEnding: boolean;
 }
 
@@ -298,7 +314,7 @@ async function acknowledge({ journals, runner }: Subscription, progress: Progres
   await (isEnding ? journals.reportOnce(range, step) : journals.report(range, step));
 }
 
-/** Moves the cursor to each record before it gives that one, and then to the end of the page. */
+/** Moves the cursor to each record before yielding it, and at last to the end of the page. */
 export function* pageRecords(
   { access, cursor, key }: Subscription,
   page: ReadPage,
@@ -313,7 +329,7 @@ export function* pageRecords(
     const { position } = record;
     const { hash, id } = placeOf(access, page, record);
     const isNew = position > spanAt(positions, hash).value;
-    // Records from both sides of a merge may share a position, but never a hash too.
+    // After a merge, two records may have the same position, but then they have different hashes.
     const isShared = records[at + 1]?.position === position;
     pass(isShared ? { fromHash: hash, endHash: hash + 1 } : range, position);
     if (!isNew || (key !== undefined && record.key !== key)) continue;

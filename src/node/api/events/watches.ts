@@ -1,6 +1,6 @@
-// Wakes the live queries and the subscriptions of one key when a command may have concerned them.
-// All of a node share one watch for each partition, so a write costs nothing for those of other
-// keys (docs/internals/sessions-and-feeds.md#live-queries).
+// Wakes live queries, and subscriptions of one key, when a command may have concerned them. On each
+// node they share one watch for each partition, so a write costs nothing for those of other keys
+// (docs/internals/sessions-and-feeds.md#live-queries).
 
 import { KommanderError } from '../../../base/errors.ts';
 import { partOf } from '../../../base/parts.ts';
@@ -18,24 +18,25 @@ import { Alarms } from './alarms.ts';
 import { Journals } from './journals.ts';
 
 export const watchTimes = {
-  /** Between two questions to this node's replica, which also calls with every command. */
+  /** Between two questions to this node's replica, which also reports each command directly. */
   localPauseMs: 250,
   /** Between two questions to another node. */
   remotePauseMs: 20,
   /** An idle partition is asked too, because no entry says that a replica is in doubt. */
   idleMs: 5_000,
-  /** After a sweep, for each query that it has woken: sweeps take a few percent of the time. */
+  /** The pause after a sweep, per woken query, so that sweeps take a few percent of the time. */
   sweepPauseMs: 2,
   /** A sweep of so few queries needs no pause. */
   freeCount: 16,
   /**
-   * A command of a keyed state that changes the value of another key is a bug which nothing
-   * notices. Its queries are swept this long after it, and five sweep pauses.
+   * If a command of a keyed state changes the value of another key, that is a bug which nothing
+   * detects. So the queries of all keys are swept this long after any command, plus five sweep
+   * pauses for each query.
    */
   distrustMs: 30_000,
 } as const;
 
-/** What a watch calls once, at the first change after it has begun. It may be called in vain. */
+/** Somebody who is called once, at the first change after the watch has begun, perhaps in vain. */
 export interface Interest {
   /** Undefined for a query that may read any key. */
   readonly key: string | undefined;
@@ -46,13 +47,18 @@ export interface Interest {
 }
 
 export interface Watching {
-  /** A linearizable read after this has all that the watch will not report. @throws as a read */
+  /**
+   * Waits until the watches have begun. A linearizable read after that sees every change that they
+   * will not report.
+   *
+   * @throws the errors of a read
+   */
   readonly begun: (limits: WaitOptions) => Promise<unknown> | undefined;
   readonly watches: readonly Watch[];
   readonly cancel: () => void;
 }
 
-/** Wakes many queries at once, but not more often than they can be afforded. */
+/** Wakes a whole set of queries at once, and pauses in between for longer the larger the set is. */
 interface Sweep {
   readonly interests: Set<Interest>;
   quietUntilMs: number;
@@ -99,8 +105,8 @@ export function watchFor(access: ServiceAccess, { key, isExact, onChange }: Inte
 }
 
 /**
- * Follows the commands of one range. Whenever it cannot tell what has changed, it wakes all and
- * ends: after a split or merge, a restore, a failure, or when another replica answers.
+ * Follows the commands of one range. Whenever it cannot tell what has changed, it wakes everybody
+ * and ends: after a split, a merge, a restore or a failure, or when another replica answers.
  */
 export class Watch implements ChangeListener {
   readonly begun: Promise<void>;
@@ -110,14 +116,17 @@ export class Watch implements ChangeListener {
   index: LogIndex = 0;
   /** The commands of all records up to this position were reported. */
   position = 0;
-  /** The same by this node's replica. It holds only if the partition still has the range. */
+  /** As `position`, but as this node's replica has told. Valid only while the range is the same. */
   localPosition = 0;
   readonly #access: ServiceAccess;
   readonly #onEnd: () => void;
   readonly #ending = new AbortController();
   readonly #byKey = new Map<string, Set<Interest>>();
+  /** The queries without a key, which any command concerns. */
   readonly #keyless = newSweep(new Set());
+  /** The queries with a key, for a command that may change any key. */
   readonly #keyed = newSweep(new Set());
+  /** The same queries, long after any other command: see `distrustMs`. */
   readonly #distrusted = newSweep(this.#keyed.interests);
 
   constructor(access: ServiceAccess, range: MachineRange, onEnd: () => void) {
@@ -127,7 +136,7 @@ export class Watch implements ChangeListener {
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     this.begun = promise;
     watch(promise, () => {});
-    // Those who are woken read for themselves, and so meet an error that lasts.
+    // After an error, the woken queries read for themselves, and so meet the error if it lasts.
     void this.#follow(resolve)
       .then(resolve, (error: unknown) => (this.#ending.signal.aborted ? resolve() : reject(error)))
       .then(() => this.onLoss());
@@ -198,7 +207,7 @@ export class Watch implements ChangeListener {
     else run();
   }
 
-  /** Returns when it cannot go on without a gap. */
+  /** Asks for the changed keys again and again. Returns once it may have missed a change. */
   async #follow(onBegun: () => void): Promise<void> {
     const { range } = this;
     const { owner } = this.#access;
@@ -214,7 +223,7 @@ export class Watch implements ChangeListener {
     };
     if (instance !== undefined) instance.listener = this;
     try {
-      // A replica that is cut off must not pass for one at which nothing happens.
+      // Linearizable, or a replica that is cut off would look like a partition without writes.
       let last = await ask(undefined, 'linearizable');
       while (last !== undefined) {
         const { value: known, index } = last;

@@ -42,8 +42,8 @@ export function advanceCatchUp(api: Api, partition: Partition, catchUp: CatchUp)
 }
 
 /**
- * Whether the node's replica from before a readmission is still a member, or the former voters
- * alone must still agree to everything.
+ * Whether this replica's vote does not count in full yet: the replica that the node had before its
+ * readmission is still a member, or this one is only among the new voters of a joint configuration.
  */
 export function awaitsVote({ raft: { id, confState } }: Partition): boolean {
   if (formerReplicas(confState, id).length > 0) return true;
@@ -52,8 +52,9 @@ export function awaitsVote({ raft: { id, confState } }: Partition): boolean {
 }
 
 /**
- * The log has caught up when it gets, within an election timeout, what was committed before
- * (dissertation 4.2.1). After a long transfer, the leader is far beyond its first position.
+ * The log has caught up when one round, which fetches what the leader had committed at its start,
+ * takes at most an election timeout (dissertation 4.2.1). One long round is not enough, because the
+ * leader has moved far ahead meanwhile.
  */
 function hasLeadersLog(api: Api, partition: Partition, catchUp: CatchUp): boolean {
   const { raft, lag, quiet } = partition;
@@ -74,6 +75,7 @@ function hasLeadersLog(api: Api, partition: Partition, catchUp: CatchUp): boolea
   return false;
 }
 
+/** Whether the replica has learned the leader's position since it began to catch up. */
 function isInformed({ lag }: Partition, { staleIndex, read }: CatchUp): boolean {
   return lag.heardIndex > staleIndex || read === 'answered';
 }

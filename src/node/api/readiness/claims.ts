@@ -1,6 +1,6 @@
-// Finds the partitions that count on this node although it has no vote in its own log: after a
-// readmission it has no log at all, and a node can be made a voter before it has one. Only the
-// other replicas know. They are asked for their reports, which wakes no partition.
+// Finds the partitions that count on this node's vote although the node does not know it: after a
+// readmission it has no log at all, and a node can be made a voter before it has a log. Only the
+// other replicas know, so this node asks for their reports, which wakes no partition.
 
 import { memberNamed } from '../../../cluster/roster.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -11,9 +11,10 @@ import { bestReplica, votersOf } from '../diagnosis/facts.ts';
 import { pagePartitionsMax, replicasTopic } from '../diagnosis/topics.ts';
 import type { Api } from '../state/context.ts';
 
-/** Election timeouts after the start for which members that do not answer are waited for. */
+/** For so many election timeouts after its start, a node waits for members that do not answer. */
 const silentElectionsMax = 3;
 
+/** Whether the node has started so recently that it still waits for silent members. */
 export function isYoung({ readiness, node, settings }: Api): boolean {
   const runTicks = node.tickCount - (readiness.sinceTick ?? node.tickCount);
   return runTicks < silentElectionsMax * settings.electionTicks;
@@ -41,8 +42,8 @@ export async function examineClaims(api: Api): Promise<void> {
   const ids = [...readiness.claims.keys()];
   for (let at = 0; at < ids.length; at += pagePartitionsMax)
     await examinePage(api, ids.slice(at, at + pagePartitionsMax));
-  const isOpen = [...readiness.claims.values()].some(({ isOwed }) => isOwed === undefined);
-  readiness.inquiryTick = node.tickCount + (isOpen ? 0 : settings.electionTicks);
+  const isUnanswered = [...readiness.claims.values()].some(({ isOwed }) => isOwed === undefined);
+  readiness.inquiryTick = node.tickCount + (isUnanswered ? 0 : settings.electionTicks);
 }
 
 async function examinePage(api: Api, partitionIds: readonly PartitionId[]): Promise<void> {
@@ -51,7 +52,7 @@ async function examinePage(api: Api, partitionIds: readonly PartitionId[]): Prom
   const answers = await Promise.all(
     otherMembers(api.peers).map((peer) => tryInquire(api.peers, peer, call)),
   );
-  const isPatient = answers.includes(undefined) && isYoung(api);
+  const waitsForSilent = answers.includes(undefined) && isYoung(api);
   const reports = Map.groupBy(
     answers.flatMap((answer) => answer ?? []),
     ({ partitionId }) => partitionId,
@@ -60,11 +61,11 @@ async function examinePage(api: Api, partitionIds: readonly PartitionId[]): Prom
     const claim = readiness.claims.get(id);
     const best = bestReplica(reports.get(id) ?? []);
     const isFromLeader = best !== undefined && best.leader === best.nodeId;
-    if (claim === undefined || (isPatient && !isFromLeader)) continue;
+    if (claim === undefined || (waitsForSilent && !isFromLeader)) continue;
     // A learner that has caught up meanwhile hears of its promotion a moment after its leader.
-    const isOpen = claim.isFromStart || claim.isOwed === true || isFilling(api, id);
+    const mayBeOwed = claim.isFromStart || claim.isOwed === true || isFilling(api, id);
     // A partition whose replicas are all away must not take this node out of service.
-    claim.isOwed = isOpen && best !== undefined && countsOnNode(api, best, claim.isFromStart);
+    claim.isOwed = mayBeOwed && best !== undefined && countsOnNode(api, best, claim.isFromStart);
     // Only a readmitted node has reason to go on asking until a leader has answered.
     if (!claim.isOwed && (isFromLeader || !wasReadmitted(api))) readiness.claims.delete(id);
   }

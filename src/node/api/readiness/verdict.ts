@@ -53,9 +53,10 @@ export function unreadyReasons(api: Api): string[] {
 }
 
 /**
- * For the health of gRPC. It has the same rule, but unlike `/readyz` it does not wait for the first
- * elections of a cluster, nor turn clients away for want of a quorum. A machine is given up by a
- * deployment without it, which must not halt for want of health.
+ * The answer of gRPC's health service. The rule is that of `/readyz`, except that this does not
+ * wait for a cluster's first elections, nor turn clients away for lack of a quorum. A partition
+ * that has stopped because the node lacks its machine does not count either: a deployment may drop
+ * a machine on purpose, and must be able to go on.
  */
 export function isServing(api: Api): boolean {
   const { node, readiness, replicas } = api;
@@ -87,8 +88,9 @@ function problemOf(api: Api, partition: Partition): string | undefined {
 }
 
 /**
- * Such a replica votes, but cannot lead in the place of one that stops. A leader is exempt, so that
- * replicas which doubt each other do not take all nodes out of service.
+ * Whether the replica's state is damaged or in doubt. It still votes, but cannot take over from a
+ * leader that stops. A leader is exempt, so that replicas which doubt each other do not take all
+ * nodes out of service.
  */
 function hasLostState(partition: Partition): boolean {
   const { raft, trouble, outcomes } = partition;

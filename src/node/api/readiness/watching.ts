@@ -21,7 +21,11 @@ import { examineClaims, isFilling, isYoung, wasReadmitted } from './claims.ts';
 export const foundMsMax = 60_000;
 const reviewsPerElection = 4;
 
-/** Called at every tick. @param latenessMs by which the timer has missed this tick */
+/**
+ * Called at every tick.
+ *
+ * @param latenessMs how late the timer of this tick has fired
+ */
 export function tickReadiness(api: Api, latenessMs: number): void {
   const { readiness, node, settings, replicas } = api;
   if (node.state !== 'running') return;
@@ -46,7 +50,8 @@ export function reviewReadiness(api: Api): void {
   noteStarted(api);
   for (const [id, { isFromStart, isOwed }] of readiness.claims) {
     const partition = runningPartition(api, id);
-    const isHere = partition !== undefined && (isFromStart ? hasReplica : hasVote)(partition);
+    const hasArrived = isFromStart ? hasReplica : hasVote;
+    const isHere = partition !== undefined && hasArrived(partition);
     if (partition === undefined || isHere) readiness.claims.delete(id);
     if (isHere && (isFromStart || isOwed))
       beginCatchUp(api, partition, { cause: 'restarted', staleIndex: 0 });
@@ -120,7 +125,7 @@ function runningPartition({ replicas, cluster }: Api, id: PartitionId): Partitio
   return isInMap && partition?.stopped === undefined ? partition : undefined;
 }
 
-/** The partitions that count on this node's vote in vain, or may do so. */
+/** The partitions that count, or may count, on a vote that this node cannot give yet. */
 export function owedPartitionIds({ readiness }: Api): PartitionId[] {
   return [...readiness.claims].flatMap(([id, { isFromStart, isOwed }]) =>
     (isOwed ?? isFromStart) ? id : [],
@@ -128,8 +133,8 @@ export function owedPartitionIds({ readiness }: Api): PartitionId[] {
 }
 
 /**
- * A follower may still call this node's old address. If the leader stopped then, that follower and
- * this node could not form a quorum.
+ * Whether all peers have reached this node since its start. A follower may still call the node's
+ * old address. If the leader stopped then, that follower and this node could not form a quorum.
  */
 function isFound({ peers }: Api): boolean {
   return [...peers.table.values()].filter(isTakingPart).every(({ nodeId, heardAtTick }) => {

@@ -3,13 +3,14 @@
 
 import assert from 'node:assert/strict';
 import { isKommanderError } from '../../../base/errors.ts';
-import type {
-  LogBase,
-  PartitionId,
-  PartitionWrite,
-  Wal,
-  WalBatch,
-  WalContents,
+import {
+  type LogBase,
+  type PartitionId,
+  type PartitionWrite,
+  partitionWrite,
+  type Wal,
+  type WalBatch,
+  type WalContents,
 } from '../../../ports/wal.ts';
 import { type Entry, EntryKind, type LogIndex, type Term } from '../../../raft/types.ts';
 import {
@@ -77,12 +78,12 @@ export async function writeBoth(store: Store, batch: WalBatch): Promise<void> {
 
 /** Writes to partition 1 of the store and of its model. */
 export function write(store: Store, content: Partial<PartitionWrite>): Promise<void> {
-  return writeBoth(store, batchOf(part(1, content)));
+  return writeBoth(store, batchOf(partitionWrite(1, content)));
 }
 
 /** The store must refuse this write to partition 1. */
 export function refused(store: Store, content: Partial<PartitionWrite>): Promise<void> {
-  return assert.rejects(store.wal.write(batchOf(part(1, content))));
+  return assert.rejects(store.wal.write(batchOf(partitionWrite(1, content))));
 }
 
 /** Compares the store with its model before and after a restart. */
@@ -119,18 +120,6 @@ export function readLog(
 ): Promise<readonly Entry[]> {
   const { from: fromIndex, end: endIndex } = range;
   return wal.read({ partitionId, fromIndex, endIndex, bytesMax: Number.POSITIVE_INFINITY });
-}
-
-export function part(partitionId: PartitionId, content: Partial<PartitionWrite>): PartitionWrite {
-  return {
-    hardState: undefined,
-    base: undefined,
-    resetLog: false,
-    entries: [],
-    compactThroughIndex: undefined,
-    ...content,
-    partitionId,
-  };
 }
 
 export function batchOf(...writes: readonly PartitionWrite[]): WalBatch {

@@ -3,13 +3,12 @@
 
 import assert from 'node:assert/strict';
 import { isKommanderError } from '../../../base/errors.ts';
-import type { Wal } from '../../../ports/wal.ts';
+import { partitionWrite, type Wal } from '../../../ports/wal.ts';
 import type { Rule } from '../runner.ts';
 import {
   batchOf,
   checkAll,
   entriesFrom,
-  part,
   type Store,
   vote,
   type WalPlace,
@@ -20,11 +19,13 @@ import { writeToModel } from './model.ts';
 export function defineLife(define: Rule<Store>, definePlace: Rule<WalPlace>): void {
   define('figures count one sync per synced batch and none for the others', async (store) => {
     assert.equal(store.wal.stats().syncCount, 0);
-    const parts = [1, 2, 3].map((id) => part(id, { entries: entriesFrom(1, 1, ['abc', 'def']) }));
+    const parts = [1, 2, 3].map((id) =>
+      partitionWrite(id, { entries: entriesFrom(1, 1, ['abc', 'def']) }),
+    );
     await store.wal.write({ ...batchOf(...parts), sync: false });
     assert.deepEqual(countsOf(store.wal), { writeCount: 1, syncCount: 0, entryCount: 6 });
     assert.ok(store.wal.stats().bytesWritten >= 18);
-    await store.wal.write({ ...batchOf(part(1, { hardState: vote(1) })), sync: true });
+    await store.wal.write({ ...batchOf(partitionWrite(1, { hardState: vote(1) })), sync: true });
     assert.deepEqual(countsOf(store.wal), { writeCount: 2, syncCount: 1, entryCount: 6 });
     await store.wal.write({ ...batchOf(), sync: true });
     assert.deepEqual(countsOf(store.wal), { writeCount: 3, syncCount: 2, entryCount: 6 });
@@ -38,13 +39,16 @@ export function defineLife(define: Rule<Store>, definePlace: Rule<WalPlace>): vo
     await store.wal.close();
 
     const range = { partitionId: 1, fromIndex: 1, endIndex: 2, bytesMax: 1 };
-    await assert.rejects(store.wal.write(batchOf(part(1, { hardState: vote(9) }))), isClosed);
+    await assert.rejects(
+      store.wal.write(batchOf(partitionWrite(1, { hardState: vote(9) }))),
+      isClosed,
+    );
     await assert.rejects(store.wal.read(range), isClosed);
   });
 
   define('a write that was handed over before the close is finished', async (store) => {
     await writeThreeRuns(store);
-    const batch = batchOf(part(1, { entries: entriesFrom(12, 9, ['late']) }));
+    const batch = batchOf(partitionWrite(1, { entries: entriesFrom(12, 9, ['late']) }));
     writeToModel(store.model, batch);
     const writing = store.wal.write(batch);
     await store.wal.close();
@@ -59,7 +63,7 @@ export function defineLife(define: Rule<Store>, definePlace: Rule<WalPlace>): vo
     await first.open();
     try {
       await assert.rejects(second.open(), (error) => isKommanderError(error, 'WAL_LOCKED'));
-      await first.write(batchOf(part(1, { hardState: vote(1) })));
+      await first.write(batchOf(partitionWrite(1, { hardState: vote(1) })));
     } finally {
       await first.close();
     }
@@ -69,7 +73,7 @@ export function defineLife(define: Rule<Store>, definePlace: Rule<WalPlace>): vo
 
   definePlace('a store that was never opened refuses writes and can be closed', async (place) => {
     const wal = place.wal();
-    await assert.rejects(wal.write(batchOf(part(1, { hardState: vote(1) }))), isClosed);
+    await assert.rejects(wal.write(batchOf(partitionWrite(1, { hardState: vote(1) }))), isClosed);
     await wal.close();
   });
 
@@ -80,7 +84,7 @@ export function defineLife(define: Rule<Store>, definePlace: Rule<WalPlace>): vo
       const closing = wal.close();
       await wal.open();
       await closing;
-      await wal.write(batchOf(part(1, { hardState: vote(1) })));
+      await wal.write(batchOf(partitionWrite(1, { hardState: vote(1) })));
       await wal.close();
       const again = place.wal();
       assert.deepEqual((await again.open()).partitions[0]?.hardState, vote(1));

@@ -2,6 +2,7 @@
 // limit of bytes.
 
 import assert from 'node:assert/strict';
+import { partitionWrite } from '../../../ports/wal.ts';
 import { type LogIndex, payloadBytes } from '../../../raft/types.ts';
 import type { Rule } from '../runner.ts';
 import {
@@ -9,7 +10,6 @@ import {
   entriesFrom,
   factsOfLog,
   isInvalid,
-  part,
   type Store,
   write,
   writeThreeRuns,
@@ -89,7 +89,7 @@ export function defineReads(define: Rule<Store>): void {
   define('reads work while a batch is being written', async (store) => {
     await writeThreeRuns(store);
     const entries = entriesFrom(12, 9, ['n', 'o']);
-    const writing = store.wal.write({ ...batchOf(part(1, { entries })), sync: true });
+    const writing = store.wal.write({ ...batchOf(partitionWrite(1, { entries })), sync: true });
     const facts = (store.model.partitions.get(1)?.entries ?? []).map(factsOf);
     assert.deepEqual(await factsOfLog(store.wal, 1, { from: 1, end: 12 }), facts.slice(0, 11));
     await writing;

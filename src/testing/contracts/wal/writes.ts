@@ -2,6 +2,7 @@
 // what a conflicting entry, a new base or a compaction removes.
 
 import assert from 'node:assert/strict';
+import { partitionWrite } from '../../../ports/wal.ts';
 import { EntryKind, type LogIndex, payloadOf, proposedEntry } from '../../../raft/types.ts';
 import type { Rule } from '../runner.ts';
 import {
@@ -14,7 +15,6 @@ import {
   factsOfLog,
   isInvalid,
   metaBatch,
-  part,
   readLog,
   refused,
   type Store,
@@ -67,7 +67,7 @@ export function defineRecords(define: Rule<Store>): void {
       votedFor: 0x7fff_ffff,
       commitIndex: Number.MAX_SAFE_INTEGER - 1,
     };
-    await store.wal.write(batchOf(part(0, { hardState })));
+    await store.wal.write(batchOf(partitionWrite(0, { hardState })));
     assert.deepEqual((await store.reopen()).partitions[0]?.hardState, hardState);
   });
 
@@ -142,9 +142,9 @@ export function defineTruncation(define: Rule<Store>): void {
   });
 
   define('the parts of a batch are carried out in their order', async (store) => {
-    const first = part(1, { entries: entriesFrom(1, 1, ['a', 'b', 'c', 'd', 'e']) });
-    const second = part(1, { entries: entriesFrom(3, 2, ['C']) });
-    const third = part(1, { entries: entriesFrom(4, 2, ['D', 'E']) });
+    const first = partitionWrite(1, { entries: entriesFrom(1, 1, ['a', 'b', 'c', 'd', 'e']) });
+    const second = partitionWrite(1, { entries: entriesFrom(3, 2, ['C']) });
+    const third = partitionWrite(1, { entries: entriesFrom(4, 2, ['D', 'E']) });
     await writeBoth(store, batchOf(first, second, third));
     await checkRestart(store);
   });
@@ -157,9 +157,9 @@ export function defineTruncation(define: Rule<Store>): void {
 
   define('a batch is stored as a whole or not at all', async (store) => {
     await writeThreeRuns(store);
-    const good = part(2, { entries: entriesFrom(1, 1, ['good']), hardState: vote(5) });
-    const better = part(1, { entries: entriesFrom(3, 9, ['better']) });
-    const bad = part(3, { entries: entriesFrom(2, 1, ['gap']) });
+    const good = partitionWrite(2, { entries: entriesFrom(1, 1, ['good']), hardState: vote(5) });
+    const better = partitionWrite(1, { entries: entriesFrom(3, 9, ['better']) });
+    const bad = partitionWrite(3, { entries: entriesFrom(2, 1, ['gap']) });
     const batch = { ...batchOf(good, better, bad), meta: new Map([['a', bytesOf('x')]]) };
     await assert.rejects(store.wal.write(batch));
     await checkRestart(store);
@@ -238,7 +238,7 @@ export function defineBase(define: Rule<Store>): void {
       autoLeave: true,
     };
     const base = { index: 0, term: 0, confState, data: new Uint8Array(0) };
-    await store.wal.write(batchOf(part(4, { base })));
+    await store.wal.write(batchOf(partitionWrite(4, { base })));
     assert.deepEqual((await store.reopen()).partitions[0]?.base, base);
   });
 
@@ -303,7 +303,7 @@ export function definePartitions(define: Rule<Store>): void {
     const ids = [0, 1, 2, 0xff, 0x100, 0x1_0000, 0x7fff_ffff];
     for (let round = 0; round < 4; round++) {
       const parts = ids.map((id) =>
-        part(id, {
+        partitionWrite(id, {
           hardState: vote(round + 1),
           entries: entriesFrom(round * 2 + 1, round + 1, [`${id}/${round}`, `${id}`]),
         }),
@@ -311,7 +311,7 @@ export function definePartitions(define: Rule<Store>): void {
       await writeBoth(store, batchOf(...parts));
     }
     const entries = entriesFrom(2, 9, ['cut']);
-    await writeBoth(store, batchOf(part(0x100, { entries })));
+    await writeBoth(store, batchOf(partitionWrite(0x100, { entries })));
     await write(store, { base: baseAt(99, 9) });
     await checkRestart(store);
   });
