@@ -98,9 +98,9 @@ function shortAscii(bytes: Uint8Array, start: number, end: number): string | und
 
 /** A cursor over `bytes[at, end)`. */
 export class ByteReader {
-  readonly bytes: Uint8Array;
-  readonly end: number;
-  at: number;
+  declare readonly bytes: Uint8Array;
+  declare readonly end: number;
+  declare at: number;
 
   constructor(bytes: Uint8Array, start = 0, end: number = bytes.byteLength) {
     assert(start <= end && end <= bytes.byteLength, 'a reader stays inside its buffer');
@@ -114,15 +114,13 @@ export class ByteReader {
   }
 
   uint8(): number {
-    this.#need(1);
+    if (this.at === this.end) throw this.#lacking(1);
     return this.bytes[this.at++] as number;
   }
 
   uint32(): number {
-    this.#need(4);
-    const value = readUint32(this.bytes, this.at);
-    this.at += 4;
-    return value;
+    this.skip(4);
+    return readUint32(this.bytes, this.at - 4);
   }
 
   /** A safe integer in 8 bytes. @throws MalformedBytesError beyond 2^53 - 1 */
@@ -138,7 +136,8 @@ export class ByteReader {
     let value = 0;
     let scale = 1;
     for (let count = 0; count < 8; count++) {
-      const byte = this.uint8();
+      if (this.at === this.end) throw this.#lacking(1);
+      const byte = this.bytes[this.at++] as number;
       value += (byte & 0x7f) * scale;
       if (byte < 0x80) {
         if (!Number.isSafeInteger(value)) throw new MalformedBytesError('varint above 2^53 - 1');
@@ -151,10 +150,8 @@ export class ByteReader {
 
   /** A view of the next `length` bytes; no copy. */
   view(length: number): Uint8Array {
-    this.#need(length);
-    const view = this.bytes.subarray(this.at, this.at + length);
-    this.at += length;
-    return view;
+    this.skip(length);
+    return this.bytes.subarray(this.at - length, this.at);
   }
 
   /** A varint length and that many bytes of UTF-8. */
@@ -188,16 +185,12 @@ export class ByteReader {
   }
 
   skip(length: number): void {
-    this.#need(length);
+    if (length > this.end - this.at) throw this.#lacking(length);
     this.at += length;
   }
 
-  #need(length: number): void {
-    if (length > this.end - this.at) {
-      throw new MalformedBytesError(
-        `needs ${length} bytes at ${this.at}, has ${this.end - this.at}`,
-      );
-    }
+  #lacking(length: number): MalformedBytesError {
+    return new MalformedBytesError(`needs ${length} bytes at ${this.at}, has ${this.remaining}`);
   }
 }
 

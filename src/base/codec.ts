@@ -38,7 +38,7 @@ export function encodeShared<Value>(codec: Pick<Codec<Value>, 'write'>, value: V
 export function decode<Value>(codec: Codec<Value>, encoded: Uint8Array): Value {
   const reader = new ByteReader(encoded);
   const value = codec.read(reader);
-  if (reader.remaining > 0) throw new MalformedBytesError('extra bytes after a value');
+  if (reader.at < reader.end) throw new MalformedBytesError('extra bytes after a value');
   return value;
 }
 
@@ -108,17 +108,13 @@ export function record<Value extends object>(fields: Fields<Value>): Codec<Value
   };
 }
 
-/**
- * A tagged union: the position of the value's `kind` in one byte, and then the fields of that kind,
- * or what a codec for that kind writes.
- */
+/** A tagged union: the position of the value's `kind` in one byte, and the fields of that kind. */
 export function variant<Value extends { readonly kind: string }>(
-  kinds: { readonly [One in Value as One['kind']]: Fields<Omit<One, 'kind'>> | (() => Codec<One>) },
+  kinds: { readonly [One in Value as One['kind']]: Fields<Omit<One, 'kind'>> },
 ): Codec<Value> {
   const tag = choice(Object.keys(kinds));
   const codecs = new Map(
     Object.entries(kinds).map(([kind, fields]) => {
-      if (typeof fields === 'function') return [kind, (fields as () => Codec<object>)()];
       const known: Codec<string> = { write: () => {}, read: () => kind };
       return [kind, record<object>({ kind: known, ...(fields as object) })];
     }),

@@ -171,8 +171,8 @@ export async function buildLayers(
       promises: storedPromises(settings.clock, contents.meta),
       loop: {
         openPartition: (partition) => openAdded(replicas, partition),
-        runTurn: () => runTurn(replicas),
-        handleDurable: (request) => handleDurable(replicas, request),
+        runTurn,
+        handleDurable,
         stopPartition: (partition, cause) => stopPartition(replicas, partition, cause),
       },
       owner: {

@@ -11,12 +11,11 @@ import {
   methodsOf,
   parsedInput,
   type ServiceAccess,
-  valid,
+  validKey,
 } from '../../node/api/routing/service-access.ts';
 import { accessOf } from '../../node/api/routing/service-handles.ts';
 import type { Parsed } from '../../typed/commands/schema.ts';
 import type { AnyDefinition, PublicCall } from '../../typed/definition.ts';
-import { keyOf } from '../../typed/service/calls.ts';
 import type { Caller } from '../caller.ts';
 import type { Served } from '../group.ts';
 import { writeTimeoutMs } from '../idempotency.ts';
@@ -63,8 +62,7 @@ export function serveServices(served: Served): ServedServices {
     const access = accessOf(served.node.service(machine));
     const methods = new Map<string, Method>();
     for (const method of [...methodsOf(access, 'commands'), ...methodsOf(access, 'queries')])
-      if (method.operation.options?.public === true)
-        methods.set(method.name, { ...method, finish: (commit) => commit });
+      if (method.operation.options?.public === true) methods.set(method.name, method);
     if (methods.size === 0 && !definition.publicEvents?.length) continue;
     const leaders = new Leaders(served.node, name);
     services.set(name, { served, name, machine, definition, access, methods, leaders });
@@ -115,7 +113,7 @@ export function admitCall(
     throw invalidArgument('input', problem);
   }
   const admit = ({ value: input }: Parsed): Admitted | Promise<Admitted> => {
-    const key = valid(keyOf, method.operation, input);
+    const key = validKey(method.operation, input);
     const { id } = caller;
     const own = id === undefined || method.kind === 'queries' ? method : { ...method, caller: id };
     const admitted = { service, caller, method: own, given, input, key };

@@ -34,17 +34,13 @@ interface OutboxOptions {
 }
 
 export class Outbox {
+  /** Whether something was queued since the last `flush`. Only the outbox writes this. */
+  hasItems = false;
   readonly #options: OutboxOptions;
   readonly #peers = new Map<NodeId, Record<SharedLane, OutgoingFrame>>();
-  #hasItems = false;
 
   constructor(options: OutboxOptions) {
     this.#options = options;
-  }
-
-  /** Whether something was queued since the last `flush`. */
-  get hasItems(): boolean {
-    return this.#hasItems;
   }
 
   queue(peer: NodeId, lane: SharedLane, item: FrameItem): void {
@@ -58,7 +54,7 @@ export class Outbox {
     if (frame.items.length > 0 && frame.bytes + bytes > frameBytesMax) {
       this.#send(peer, lane, frame);
     }
-    this.#hasItems = true;
+    this.hasItems = true;
     frame.items.push(item);
     frame.bytes += bytes;
   }
@@ -71,21 +67,21 @@ export class Outbox {
   /** Drops what is queued. */
   clear(): void {
     this.#peers.clear();
-    this.#hasItems = false;
+    this.hasItems = false;
   }
 
-  /** Sends all collected frames. */
-  flush(): void {
-    if (!this.#hasItems) return;
-    this.#hasItems = false;
+  /** Sends all collected frames. @returns whether there were any */
+  flush(): boolean {
+    if (!this.hasItems) return false;
+    this.hasItems = false;
     for (const [peer, { control, bulk }] of this.#peers) {
-      this.#send(peer, Lane.control, control);
-      this.#send(peer, Lane.bulk, bulk);
+      if (control.items.length > 0) this.#send(peer, Lane.control, control);
+      if (bulk.items.length > 0) this.#send(peer, Lane.bulk, bulk);
     }
+    return true;
   }
 
   #send(peer: NodeId, lane: SharedLane, frame: OutgoingFrame): void {
-    if (frame.items.length === 0) return;
     const { items } = frame;
     frame.items = [];
     frame.bytes = 0;

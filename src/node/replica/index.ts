@@ -197,6 +197,6 @@ export { attendUnusable, damageOf, noteStoreTrouble, startUnlessFull } from './s
 export { endAllBatching } from './ticks/batching.ts';
 export { handlePulse } from './ticks/pulses.ts';
 export { replicaTopics } from './topics.ts';
-export { guard, markDirty, scheduleTurn } from './turns.ts';
+export { guard, markDirty, scheduleOwnersTurn, scheduleTurn } from './turns.ts';
 export { machineNameOf } from './versions/own-version.ts';
 export { planSwitch, type Survey } from './versions/switch-plan.ts';

@@ -6,7 +6,13 @@ import { KommanderError } from '../../base/errors.ts';
 import { type RangeStep, rangeStepCodec } from '../../cluster/map-format.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { type Entry, EntryKind } from '../../raft/types.ts';
-import { decodePayload, isSystemType, payloadType, systemTypes } from '../shared/index.ts';
+import {
+  decodePayload,
+  isLedgerEntry,
+  isSystemType,
+  payloadType,
+  systemTypes,
+} from '../shared/index.ts';
 import type { Replicas } from './state/context.ts';
 import type { Partition } from './state/partition.ts';
 
@@ -28,7 +34,7 @@ export function isAtVersion(
 export function stepIn(entry: Entry): RangeStep | undefined {
   if (!isSystemType(entry) || entry.kind !== EntryKind.normal || entry.start === entry.end)
     return undefined;
-  if (payloadType(entry) !== systemTypes.range) return undefined;
+  if (isLedgerEntry(entry) || payloadType(entry) !== systemTypes.range) return undefined;
   return decode(rangeStepCodec, decodePayload(entry).data);
 }
 

@@ -41,14 +41,21 @@ export function unwatch({ turns }: Replicas, partition: Partition): void {
 }
 
 /** Schedules a turn behind the input that is already waiting. */
-export function scheduleTurn({ turns, settings, loop }: Replicas): void {
+export function scheduleTurn(replicas: Replicas): void {
+  const { turns, settings, loop } = replicas;
   if (turns.isScheduled) return;
   turns.isScheduled = true;
   const { count } = turns;
   settings.clock.defer(() => {
     // The end of a write may have started a turn in the meantime.
-    if (turns.count === count) loop.runTurn();
+    if (turns.count === count) loop.runTurn(replicas);
   });
+}
+
+/** Schedules a turn that begins with `ReplicaOwner.onTurn`. */
+export function scheduleOwnersTurn(replicas: Replicas): void {
+  replicas.turns.isOwnerDue = true;
+  scheduleTurn(replicas);
 }
 
 /** The caller is about to run a turn itself, so the work that arises until then schedules none. */
@@ -57,9 +64,12 @@ export function expectTurn(turns: Turns): void {
 }
 
 /** The work that arises until `endTurn` is done in this turn. */
-export function beginTurn(turns: Turns): void {
+export function beginTurn({ turns, owner }: Replicas): void {
   turns.count += 1;
   turns.isScheduled = true;
+  if (!turns.isOwnerDue) return;
+  turns.isOwnerDue = false;
+  owner.onTurn();
 }
 
 export function endTurn(turns: Turns): void {
@@ -82,17 +92,26 @@ export function takingTurns(replicas: Replicas, sliceMs = 10): () => Promise<voi
 
 /** Passes a message to a partition's core. */
 export function stepPartition(replicas: Replicas, partition: Partition, message: Message): void {
-  guard(replicas, partition, () => {
-    step(partition.raft, message);
-  });
-}
-
-/** Calls a core. An exception means a broken invariant, and stops this replica, not the node. */
-export function guard(replicas: Replicas, partition: Partition, call: () => void): void {
+  // As `guard`, without a closure for every message.
   if (partition.stopped !== undefined) return;
   watch(replicas, partition);
   try {
-    call();
+    step(partition.raft, message);
+  } catch (error) {
+    replicas.loop.stopPartition(partition, error);
+  }
+}
+
+/** Calls a core. An exception means a broken invariant, and stops this replica, not the node. */
+export function guard(
+  replicas: Replicas,
+  partition: Partition,
+  call: (replicas: Replicas, partition: Partition) => void,
+): void {
+  if (partition.stopped !== undefined) return;
+  watch(replicas, partition);
+  try {
+    call(replicas, partition);
   } catch (error) {
     replicas.loop.stopPartition(partition, error);
   }
@@ -101,7 +120,8 @@ export function guard(replicas: Replicas, partition: Partition, call: () => void
 /** Sends a core's message to the node of the replica in `to`. */
 export function sendMessage(replicas: Replicas, partition: Partition, message: PeerMessage): void {
   const peer = replicas.peers.nodeIds.get(message.to);
-  if (peer === undefined || !passesGate(replicas, partition, peer)) return;
+  if (peer === undefined) return;
+  if (replicas.skips.decided.size > 0 && !passesGate(replicas, partition, peer)) return;
   // Appends without entries use the bulk lane too: a commit index that overtook its entries would
   // be rejected.
   const lane = message.type === 'appendEntries' ? Lane.bulk : Lane.control;

@@ -92,7 +92,14 @@ export function guardedWal(wal: Wal, observe: Observer): Wal {
     durable: wal.durable,
     snapshots: guardedSnapshots(wal),
     open: async (events) => wal.open(events),
-    write: async (batch) => wal.write(batch),
+    write(batch) {
+      // An `async` function would delay every write by two more microtasks.
+      try {
+        return Promise.resolve(wal.write(batch));
+      } catch (error) {
+        return Promise.reject(error);
+      }
+    },
     read: async (range) => wal.read(range),
     stats() {
       stats = tryGet('stats', () => wal.stats()) ?? stats;
@@ -159,9 +166,6 @@ export function guardedClock(clock: Clock, observe: Observer): Clock {
   function attempt<Result>(method: keyof Clock, call: () => Result, instead: () => Result): Result {
     try {
       const result = call();
-      if (typeof result === 'number' && !Number.isFinite(result)) {
-        throw new RangeError(`${method}() returned ${result}`);
-      }
       worked(method);
       return result;
     } catch (error) {
@@ -173,38 +177,48 @@ export function guardedClock(clock: Clock, observe: Observer): Clock {
   let lastMs = 0;
   /** Time of the first failed reading since the last good one, on the system's clock. */
   let failedAtMs: number | undefined;
+  // Every call of the node reads the time, so the frequent methods make no closures.
   return {
-    monotonicMs: () =>
-      attempt(
-        'monotonicMs',
-        () => {
-          const readMs = clock.monotonicMs();
-          if (Number.isFinite(readMs)) [lastMs, failedAtMs] = [readMs, undefined];
-          return readMs;
-        },
-        () => {
-          failedAtMs ??= systemClock.monotonicMs();
-          return lastMs + systemClock.monotonicMs() - failedAtMs;
-        },
-      ),
-    wallMs: () =>
-      attempt(
-        'wallMs',
-        () => clock.wallMs(),
-        () => systemClock.wallMs(),
-      ),
+    monotonicMs() {
+      try {
+        const readMs = clock.monotonicMs();
+        if (!Number.isFinite(readMs)) throw notFinite('monotonicMs', readMs);
+        lastMs = readMs;
+        failedAtMs = undefined;
+        worked('monotonicMs');
+        return readMs;
+      } catch (error) {
+        failed('monotonicMs', error);
+        failedAtMs ??= systemClock.monotonicMs();
+        return lastMs + systemClock.monotonicMs() - failedAtMs;
+      }
+    },
+    wallMs() {
+      try {
+        const readMs = clock.wallMs();
+        if (!Number.isFinite(readMs)) throw notFinite('wallMs', readMs);
+        worked('wallMs');
+        return readMs;
+      } catch (error) {
+        failed('wallMs', error);
+        return systemClock.wallMs();
+      }
+    },
     setTimer: (delayMs, callback) =>
       attempt(
         'setTimer',
         () => guardedTimer(clock.setTimer(delayMs, callback), failed),
         () => systemClock.setTimer(delayMs, callback),
       ),
-    defer: (callback) =>
-      attempt(
-        'defer',
-        () => clock.defer(callback),
-        () => systemClock.defer(callback),
-      ),
+    defer(callback) {
+      try {
+        clock.defer(callback);
+        worked('defer');
+      } catch (error) {
+        failed('defer', error);
+        systemClock.defer(callback);
+      }
+    },
     ...(hold && {
       keepAlive: () =>
         attempt(
@@ -214,6 +228,10 @@ export function guardedClock(clock: Clock, observe: Observer): Clock {
         ),
     }),
   };
+}
+
+function notFinite(method: keyof Clock, value: number): RangeError {
+  return new RangeError(`${method}() returned ${value}`);
 }
 
 function guardedTimer(timer: Timer, failed: (method: string, error: unknown) => void): Timer {

@@ -85,10 +85,15 @@ export function checkOptionNames(
   }
 }
 
-/** Copies the options that no write has, for a caller that passes on only some of the real ones. */
-export function copyUnknownOptions(from: object, to: object): void {
-  for (const name in from)
-    if (!namesOf.write.has(name)) Reflect.set(to, name, Reflect.get(from, name));
+/**
+ * Copies the options that no write has, for a caller that passes on only some of the real ones.
+ * @param ownNames the options that this caller has dealt with itself
+ */
+export function copyUnknownOptions(from: object, to: object, ownNames: readonly string[]): void {
+  for (const name in from) {
+    if (!writeNames.has(name) && !ownNames.includes(name))
+      Reflect.set(to, name, Reflect.get(from, name));
+  }
 }
 
 /** Refuses no name, not even a misspelt one: a checkpoint does no harm when it is repeated. */

@@ -58,31 +58,34 @@ export function encodeBinary(value: unknown): Uint8Array | undefined {
 export function decodeBinary(bytes: Uint8Array): unknown {
   const reader = new Reader(bytes);
   const value = reader.value(0);
-  if (reader.source.remaining === 0) return value;
+  if (reader.at === reader.end) return value;
   throw new MalformedBytesError('bytes follow the value');
 }
 
 class Writer {
-  at: number;
-  readonly end: number;
-  readonly #bytes: Buffer;
-  #valueCount = 0;
-  #textCount = 0;
-  #again: string | undefined;
+  declare at: number;
+  declare readonly end: number;
+  declare readonly bytes: Buffer;
+  declare valueCount: number;
+  declare textCount: number;
+  declare again: string | undefined;
 
   constructor(bytes: Buffer, start: number) {
     bytes[start] = binaryTag;
-    this.#bytes = bytes;
     this.at = start + 1;
     this.end = start + binaryLimits.bytesMax;
+    this.bytes = bytes;
+    this.valueCount = 0;
+    this.textCount = 0;
+    this.again = undefined;
   }
 
   tryValue(value: unknown, depth: number): boolean {
-    if (++this.#valueCount > binaryLimits.valuesMax || this.at + headBytes > this.end) return false;
+    if (++this.valueCount > binaryLimits.valuesMax || this.at + headBytes > this.end) return false;
     if (typeof value === 'string') return this.#tryText(value);
     if (typeof value === 'number') return this.#tryNumber(value);
     if (typeof value === 'boolean' || value === null) {
-      this.#bytes[this.at++] = value === null ? tags.null : value ? tags.true : tags.false;
+      this.bytes[this.at++] = value === null ? tags.null : value ? tags.true : tags.false;
       return true;
     }
     if (typeof value !== 'object' || depth === binaryLimits.depthMax) return false;
@@ -93,7 +96,7 @@ class Writer {
   }
 
   #tryNumber(number: number): boolean {
-    const bytes = this.#bytes;
+    const { bytes } = this;
     // As in JSON, -0 becomes 0.
     const isWhole = number >= 0 && Number.isSafeInteger(number);
     bytes[this.at++] = isWhole ? tags.whole : tags.float;
@@ -102,13 +105,12 @@ class Writer {
   }
 
   #tryText(text: string): boolean {
-    const bytes = this.#bytes;
-    const { at } = this;
-    if (text === this.#again) {
+    const { bytes, at } = this;
+    if (text === this.again) {
       bytes[this.at++] = tags.again;
       return true;
     }
-    if (++this.#textCount === 2) this.#again = text;
+    if (++this.textCount === 2) this.again = text;
     if (at + headBytes + text.length > this.end) return false;
     const length = text.length > loopLengthMax ? Buffer.byteLength(text) : text.length;
     bytes[at] = tags.ascii;
@@ -125,8 +127,7 @@ class Writer {
   }
 
   #tryAscii(text: string): boolean {
-    const bytes = this.#bytes;
-    const { at } = this;
+    const { bytes, at } = this;
     for (let offset = 0; offset < text.length; offset++) {
       const code = text.charCodeAt(offset);
       if (code > 0x7f) return false;
@@ -141,24 +142,24 @@ class Writer {
     if (length > binaryLimits.valuesMax || Object.getPrototypeOf(items) !== Array.prototype)
       return false;
     if (depth > 1 && Object.keys(items).length !== length) return false;
-    this.#bytes[this.at++] = tags.array;
-    this.#bytes[this.at++] = length;
+    this.bytes[this.at++] = tags.array;
+    this.bytes[this.at++] = length;
     for (let at = 0; at < length; at++) if (!this.tryValue(items[at], depth)) return false;
     return true;
   }
 
   #tryObject(object: object, depth: number): boolean {
     if ('toJSON' in object) return false;
-    this.#bytes[this.at++] = tags.object;
+    this.bytes[this.at++] = tags.object;
     for (const name of Object.keys(object)) {
       const item: unknown = object[name as keyof object];
       if (item === undefined) continue;
       if (!isPlainName(name) || this.at + headBytes + name.length > this.end) return false;
-      this.#bytes[this.at++] = name.length;
+      this.bytes[this.at++] = name.length;
       if (!this.#tryAscii(name) || !this.tryValue(item, depth)) return false;
     }
     if (this.at === this.end) return false;
-    this.#bytes[this.at++] = 0;
+    this.bytes[this.at++] = 0;
     return true;
   }
 }
@@ -176,21 +177,21 @@ const { latin1Slice } = Buffer.prototype as {
   latin1Slice: (this: Uint8Array, start: number, end: number) => string;
 };
 
-class Reader {
-  readonly source: ByteReader;
-  #textCount = 0;
-  #again: string | undefined;
+class Reader extends ByteReader {
+  declare textCount: number;
+  declare again: string | undefined;
 
   constructor(bytes: Uint8Array) {
-    this.source = new ByteReader(bytes, 1);
+    super(bytes, 1);
+    this.textCount = 0;
+    this.again = undefined;
   }
 
   value(depth: number): unknown {
-    const { source } = this;
-    const tag = source.uint8();
+    const tag = this.uint8();
     if (tag === tags.ascii || tag === tags.utf8) return this.#text(tag);
-    if (tag === tags.whole) return source.varint();
-    if (tag === tags.again && this.#again !== undefined) return this.#again;
+    if (tag === tags.whole) return this.varint();
+    if (tag === tags.again && this.again !== undefined) return this.again;
     if (tag <= tags.true) return tag === tags.null ? null : tag === tags.true;
     if (tag === tags.float) return this.#float();
     if (tag === tags.object && depth < binaryLimits.depthMax) return this.#object(depth + 1);
@@ -199,25 +200,23 @@ class Reader {
   }
 
   #text(tag: number): string {
-    const count = ++this.#textCount;
+    const count = ++this.textCount;
     let text: string;
-    if (tag === tags.utf8) text = this.source.text();
-    else if (count === 1) text = this.#name(this.source.varint());
-    else text = this.#ascii(this.source.varint());
-    if (count === 2) this.#again = text;
+    if (tag === tags.utf8) text = this.text();
+    else if (count === 1) text = this.#name(this.varint());
+    else text = this.#ascii(this.varint());
+    if (count === 2) this.again = text;
     return text;
   }
 
   /** Makes a text of its own: a part of a longer one would keep all of that in memory. */
   #ascii(length: number): string {
-    const { source } = this;
-    source.skip(length);
-    return latin1Slice.call(source.bytes, source.at - length, source.at);
+    this.skip(length);
+    return latin1Slice.call(this.bytes, this.at - length, this.at);
   }
 
   #name(length: number): string {
-    const { source } = this;
-    const { bytes, at } = source;
+    const { bytes, at } = this;
     const place = (length * 31 + (bytes[at] ?? 0) * 7 + (bytes[at + length - 1] ?? 0)) & 0xff;
     const known = knownNames[place] as string;
     let isKnown = known.length === length;
@@ -228,26 +227,26 @@ class Reader {
       if (length <= 0xff) knownNames[place] = name;
       return name;
     }
-    source.skip(length);
+    this.skip(length);
     return known;
   }
 
   #float(): number {
-    for (let at = 0; at < 8; at++) float.setUint8(at, this.source.uint8());
+    for (let at = 0; at < 8; at++) float.setUint8(at, this.uint8());
     const number = float.getFloat64(0, true);
     if (Number.isFinite(number)) return number;
     throw new MalformedBytesError('a number is not finite');
   }
 
   #array(depth: number): unknown[] {
-    const items = new Array<unknown>(this.source.uint8());
+    const items = new Array<unknown>(this.uint8());
     for (let at = 0; at < items.length; at++) items[at] = this.value(depth);
     return items;
   }
 
   #object(depth: number): object {
     const object: Record<string, unknown> = {};
-    for (let length = this.source.uint8(); length > 0; length = this.source.uint8()) {
+    for (let length = this.uint8(); length > 0; length = this.uint8()) {
       const name = this.#name(length);
       if (name === '__proto__') throw new MalformedBytesError('a property has a reserved name');
       object[name] = this.value(depth);

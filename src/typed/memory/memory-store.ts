@@ -137,13 +137,14 @@ export class MemoryStore implements ServiceStore {
     outcomeOf: (entry: CommittedEntry) => unknown,
   ): unknown[] {
     this.#noteChange();
-    return entries.map((entry) => {
-      const outcome = outcomeOf(entry);
+    const outcomes: unknown[] = [];
+    for (const entry of entries) {
+      outcomes.push(outcomeOf(entry));
       const count = ++this.#appliedCount;
       if (this.#isNew && count <= trialCountMax && Number.isInteger(Math.log2(count)))
         this.#states.tryOut(this.state);
-      return outcome;
-    });
+    }
+    return outcomes;
   }
 
   running<Result>(_sources: unknown, run: () => Result): Result {

@@ -131,16 +131,16 @@ function applyCall(replica: Replica, version: Version, call: Call, entry: Commit
       partitionId: entry.partitionId,
       version: version.number,
     });
-  if (isRowChange(name)) {
-    const occasion = { version, entry, ordinal: 0, key: '', timeMs: advance(replica.store, entry) };
-    return applyRowChanges(replica, occasion, call);
-  }
+  const { store } = replica;
   const command = version.commands.get(name);
-  if (command === undefined) throw editedVersion(version, name);
-  const timeMs = advance(replica.store, entry);
-  const blocker = blockerOf(replica.store, version);
+  if (command === undefined && !isRowChange(name)) throw editedVersion(version, name);
+  const timeMs = advance(store, entry);
+  if (command === undefined)
+    return applyRowChanges(replica, { version, entry, ordinal: 0, key: '', timeMs }, call);
+  const { marks, messages } = store.header;
+  const blocker = marks.consumers.length > 0 ? blockerOf(store, version) : undefined;
   if (blocker !== undefined) return journalFull(blocker);
-  if (lacksRoom(replica.store, version, name)) return tooManyUnsent();
+  if (messages !== undefined && lacksRoom(store, version, name)) return tooManyUnsent();
   // The key may be that of a later version.
   const key = command.options?.key === undefined ? '' : call.key;
   const { caller } = call;
@@ -248,7 +248,7 @@ function runCommand(
   const timer =
     'inputs' in cause ? undefined : { key, id: cause.id, ordinal, isMessage: !!message };
   instance.watch?.enter(entry, name, timer);
-  noteCommand(replica, occasion);
+  if (instance.changes !== undefined) noteCommand(replica, occasion);
   let step: Bug = 'apply';
   let outcome: unknown;
   try {

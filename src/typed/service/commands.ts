@@ -81,6 +81,8 @@ export function copiedResult<Result>(
   { resultCodec }: { readonly resultCodec?: Codec<Result> },
   result: Result,
 ): Result {
+  const isPlain = result === undefined || typeof result === 'boolean' || typeof result === 'number';
+  if (resultCodec === undefined && (isPlain || typeof result === 'string')) return result;
   // A promise is refused below; its rejection must not end the process too.
   if (typeof result === 'object' && types.isPromise(result)) watch(result, () => {});
   try {

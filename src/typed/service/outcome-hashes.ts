@@ -101,7 +101,8 @@ export class OutcomeHasher {
       if (bug !== 'result') status = bug === undefined ? statuses.refusal : statuses.bug;
       if (status === statuses.refusal)
         effects = withText(effects, typeof refusal === 'string' ? refusal : code);
-    } else if (outcome !== undefined) resultHash = this.#hashOf(outcome);
+    } else if (typeof outcome === 'object') resultHash = this.#hashOf(outcome);
+    else if (outcome !== undefined) resultHash = this.#withValue(words.first, outcome, 0);
     const misfit = (this.#store.misfitCount ?? 0) > this.#misfitCount ? markBits.misfit : 0;
     hashes.push(index, (effects << 4) | misfit | status, resultHash);
   }

@@ -10,13 +10,18 @@ import { pacedTurns } from '../../../base/sleep.ts';
 import { isThenable } from '../../../base/thenables.ts';
 import type { Parsed } from '../../../typed/commands/schema.ts';
 import { NotDataError } from '../../../typed/data/rows.ts';
-import { keyOf } from '../../../typed/service/calls.ts';
 import { decodeValue, encodeValue } from '../../../typed/service/formats.ts';
 import type { LiveOptions, Wait, WaitOptions, WorkOptions } from '../../shared/index.ts';
 import { checkedOptions, waited } from '../../shared/index.ts';
 import { CallTime } from '../routing/call-time.ts';
 import { read } from '../routing/queries.ts';
-import { type Method, parsedInput, type ServiceAccess, valid } from '../routing/service-access.ts';
+import {
+  type Method,
+  parsedInput,
+  type ServiceAccess,
+  valid,
+  validKey,
+} from '../routing/service-access.ts';
 import { Journals } from './journals.ts';
 import { defaultTimeoutMs, limitsTable } from './subscribe-options.ts';
 import { type Watching, watchFor } from './watches.ts';
@@ -121,7 +126,7 @@ async function questionOf(
   const { value } = isThenable(parsing)
     ? await new CallTime(access.owner.timing, limits).untilParsed(parsing)
     : parsing;
-  const key = valid(keyOf, operation, value);
+  const key = validKey(operation, value);
   const text = valid(encodeValue, value);
   // The caller may change its input afterwards.
   const input = { value: decodeValue(text) };

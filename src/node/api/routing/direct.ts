@@ -14,15 +14,24 @@ import {
   submitQuery,
   takesDirectQueries,
 } from '../../replica/index.ts';
-import type { ReadOptions } from '../../shared/index.ts';
+import type { HandleOptions, ReadOptions } from '../../shared/index.ts';
 import { nowMs, restMs, writeProbe } from '../../shared/index.ts';
 import { writeOnce } from '../sessions/gathering.ts';
 import type { Api } from '../state/context.ts';
 import type { Destination, Ending } from '../state/sessions.ts';
 
 export interface Direct {
-  /** Writes the entry of a command once. `data` must never change. @throws as `replicate` */
-  write(to: Destination, data: Uint8Array, ending: Ending): Promise<unknown>;
+  /**
+   * Writes the entry of a command once. `data` must never change.
+   * @param options with `retry`; undefined for the usual ones
+   * @throws as `replicate`
+   */
+  write(
+    to: Destination,
+    data: Uint8Array,
+    options: HandleOptions | undefined,
+    ending: Ending | undefined,
+  ): Promise<unknown>;
   /**
    * @param send sends the query the ordinary way, if this node's replica cannot answer it
    * @throws INVALID_ARGUMENT, NODE_CLOSED
@@ -38,10 +47,10 @@ export interface Direct {
 export function directOf(api: Api): Direct {
   const { replicas } = api;
   return {
-    write(to, data, ending) {
+    write(to, data, options, ending) {
       const probe = writeProbe(api);
       try {
-        const write = ownWrite(replicas, callType, data);
+        const write = ownWrite(replicas, callType, data, options);
         checkRoom(replicas, partitionOf(replicas, to.partitionId), write);
         write.trace = probe.trace;
         return writeOnce(api, write, to, probe, ending);

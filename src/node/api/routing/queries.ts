@@ -8,7 +8,6 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import type { Call } from '../../../typed/call.ts';
 import type { Parsed } from '../../../typed/commands/schema.ts';
 import { versionFailure } from '../../../typed/service/applying.ts';
-import { keyOf } from '../../../typed/service/calls.ts';
 import { decodeCall, encodeBinaryCall, encodeCall } from '../../../typed/service/formats.ts';
 import type { ReadOptions, Route } from '../../shared/index.ts';
 import { checkedOptions } from '../../shared/index.ts';
@@ -24,6 +23,7 @@ import {
   routeOf,
   sameCall,
   valid,
+  validKey,
 } from './service-access.ts';
 
 /** @param checked the input, if the schema has been run already */
@@ -39,7 +39,7 @@ export function read(
     const parsing = checked ?? parsedInput(operation, given);
     if (isThenable(parsing)) return readOnceParsed(method, given, parsing, options);
     const input = parsing.value;
-    const key = valid(keyOf, operation, input);
+    const key = validKey(operation, input);
     const { direct } = access.owner;
     const isWhole = operation.options?.combine === undefined;
     const to = direct && isWhole ? directDestination(method, key) : undefined;

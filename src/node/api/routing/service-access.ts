@@ -7,14 +7,13 @@ import { isThenable } from '../../../base/thenables.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Call } from '../../../typed/call.ts';
 import type { Operation } from '../../../typed/commands/operations.ts';
-import { resultOf } from '../../../typed/commands/outcome.ts';
 import { type Parsed, parsed } from '../../../typed/commands/schema.ts';
 import type { AnyDefinition } from '../../../typed/definition.ts';
 import { instanceOf } from '../../../typed/machine.ts';
-import { refusedArgument, sameSince } from '../../../typed/service/calls.ts';
+import { keyOf, refusedArgument, sameSince } from '../../../typed/service/calls.ts';
 import { encodeBinaryCall, encodeCall } from '../../../typed/service/formats.ts';
 import { type Versions, versionsOf } from '../../../typed/service/versions.ts';
-import type { CallOptions, CommitResult, Route, WaitOptions } from '../../shared/index.ts';
+import type { CallOptions, Route, WaitOptions } from '../../shared/index.ts';
 import { CallCounter } from '../../shared/index.ts';
 import type { Destination } from '../state/sessions.ts';
 import type { CallTime } from './call-time.ts';
@@ -48,8 +47,6 @@ export interface Method {
   readonly counter: CallCounter;
   /** What commands get as `context.caller`. */
   readonly caller?: string;
-  /** Makes the caller's result of a command's outcome, which may be a `Failure`. */
-  readonly finish: (commit: CommitResult) => unknown;
   /** Checks a command again whose schema has drawn another key than at first. */
   readonly checkDraw?: (draw: Draw) => Promise<void> | undefined;
 }
@@ -88,12 +85,8 @@ export function methodsOf(access: ServiceAccess, kind: Method['kind']): Method[]
   return Array.from(access.versions.newest[kind], ([name, operation]) => {
     const since = sameSince(access.versions, kind, name);
     const counter = new CallCounter(access.owner.metering, access.machine, name);
-    return { access, kind, name, operation, counter, sameSince: since, finish: resultIn };
+    return { access, kind, name, operation, counter, sameSince: since };
   });
-}
-
-function resultIn({ result }: CommitResult): unknown {
-  return resultOf(result);
 }
 
 /** How often a call begins again because ranges or versions have changed. */
@@ -119,10 +112,10 @@ export function routeOf(
 export function isSettled(
   { access: { versions, reached }, sameSince }: Method,
   { partitionId }: Partitioned,
-  { idempotencyKey }: CallOptions = {},
+  options?: CallOptions,
 ): boolean {
   // If this node's code were too old, the partition would keep its refusal as the key's result.
-  if (sameSince === versions.oldest.number && idempotencyKey === undefined) return true;
+  if (sameSince === versions.oldest.number && options?.idempotencyKey === undefined) return true;
   return (reached.get(partitionId) ?? 0) >= sameSince;
 }
 
@@ -136,11 +129,16 @@ export function sameCall(method: Method, key: string, input: unknown): Call {
  * Where a call can go at once: its partition exists, and has a version that takes the newest input.
  * Undefined for any other call.
  */
-export function directDestination(method: Method, key: string): Destination | undefined {
+export function directDestination(
+  method: Method,
+  key: string,
+  options?: CallOptions,
+): Destination | undefined {
   const { keys, firstCalls } = method.access;
   if (method.operation.options?.key === undefined && keys.ranges().length > 1) return undefined;
   const to = keys.destinationOf(key);
-  return to !== undefined && isSettled(method, to) && !firstCalls.isHeld(to) ? to : undefined;
+  if (to === undefined || !isSettled(method, to, options)) return undefined;
+  return firstCalls.isHeld(to) ? undefined : to;
 }
 
 /**
@@ -167,8 +165,21 @@ export function inTime<Value>(
 
 /** @throws INVALID_ARGUMENT */
 export function parsedInput({ options }: Operation, given: unknown): Parsed | Promise<Parsed> {
-  const parsing = valid(parsed, options?.input, given);
-  return isThenable(parsing) ? Promise.resolve(parsing).catch(refuseInput) : parsing;
+  try {
+    const parsing = parsed(options?.input, given);
+    return isThenable(parsing) ? Promise.resolve(parsing).catch(refuseInput) : parsing;
+  } catch (cause) {
+    return refuseInput(cause);
+  }
+}
+
+/** @throws INVALID_ARGUMENT */
+export function validKey(operation: Operation, input: unknown): string {
+  try {
+    return keyOf(operation, input);
+  } catch (cause) {
+    return refuseInput(cause);
+  }
 }
 
 /** @throws INVALID_ARGUMENT */

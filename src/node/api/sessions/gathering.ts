@@ -11,7 +11,7 @@ import {
   isLeading,
   partitionOf,
   routedVersion,
-  scheduleTurn,
+  scheduleOwnersTurn,
 } from '../../replica/index.ts';
 import type { Probe, RoutedCommit } from '../../shared/index.ts';
 import { nowMs } from '../../shared/index.ts';
@@ -24,8 +24,8 @@ import { writeAlone } from './sessions.ts';
 export const groupLimits = { commandsMax: 256, bytesMax: 65_536 } as const;
 
 /**
- * Makes a write that takes effect once. With `ending`, it resolves with what that makes of the
- * commit.
+ * Makes a write that takes effect once: it joins those of its partition that wait for the next
+ * turn, or goes alone. With `ending`, it resolves with what that makes of the commit.
  *
  * @throws as `replicate`
  */
@@ -36,24 +36,23 @@ export function writeOnce(
   probe: Probe,
   ending?: Ending,
 ): Promise<RoutedCommit> {
-  const call = new SessionWrite(write, to, routedVersion(api.replicas, to.partitionId), probe);
+  const { partitionId } = to;
+  const call = new SessionWrite(write, to, routedVersion(api.replicas, partitionId), probe);
+  const committing = call.promise as Promise<RoutedCommit>;
   call.ending = ending;
-  gather(api, call);
-  return call.promise as Promise<RoutedCommit>;
-}
-
-/** Adds a write to those of its partition that wait for the next turn, or sends it alone. */
-function gather(api: Api, call: SessionWrite): void {
-  const { partitionId, write } = call;
   const isSharing = mayShare(api, call);
   const open = api.sessions.gatherings.get(partitionId);
-  if (isSharing && open !== undefined && tryAdd(api, open, call)) return;
-  sendGathered(api, partitionId);
-  const [commandCount, bytes] = [write.payloads.length, bytesOf(write)];
+  if (open !== undefined) {
+    if (isSharing && tryAdd(api, open, call)) return committing;
+    sendGathered(api, partitionId);
+  }
+  const commandCount = write.payloads.length;
+  const bytes = bytesOf(write);
   if (isSharing && hasRoom(api, partitionId, commandCount, bytes)) {
     api.sessions.gatherings.set(partitionId, { calls: [call], commandCount, bytes });
-    scheduleTurn(api.replicas);
-  } else writeAlone(api, call);
+    scheduleOwnersTurn(api.replicas);
+  } else void writeAlone(api, call);
+  return committing;
 }
 
 /** Sends what is gathered for a partition. Any other write calls this first, to keep the order. */
@@ -63,7 +62,7 @@ export function sendGathered(api: Api, partitionId: PartitionId): void {
   if (calls === undefined) return;
   gatherings.delete(partitionId);
   if (calls.length > 1 && isAvailable(api.peers, 'groups')) writeTogether(api, calls);
-  else for (const call of calls) writeAlone(api, call);
+  else for (const call of calls) void writeAlone(api, call);
 }
 
 /** Called when a turn begins, and before the node closes. */
@@ -112,7 +111,8 @@ function hasRoom(
 ): boolean {
   const { queuedEntriesMax, queuedBytesMax, appendBytesMax } = settings;
   const partition = replicas.partitions.get(partitionId);
-  if (partition !== undefined && commandCount > answerWritesMax(replicas, partition)) return false;
+  const isSeveral = commandCount > 1 && partition !== undefined;
+  if (isSeveral && commandCount > answerWritesMax(replicas, partition)) return false;
   const queued = partition?.proposals;
   const entries = Math.max(queued?.entries ?? 0, sessions.groupedCount) + commandCount;
   return (

@@ -90,7 +90,7 @@ class Group implements SentGroup {
     sessions.groups.delete(this);
     sessions.groupedCount -= callCount;
     giveBack(this.#api, this.#first, this.#session, failure);
-    for (const call of this.#calls) if (isWaiting(call)) writeAlone(this.#api, call);
+    for (const call of this.#calls) if (isWaiting(call)) void writeAlone(this.#api, call);
   }
 
   expire(nowMs: number): void {

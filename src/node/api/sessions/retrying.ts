@@ -66,6 +66,7 @@ const noOutcome: Outcome = { receipt: undefined, isRecalled: false, forgottenSta
 /** The attempts of one request, and the policy by which they are repeated. */
 export class Submission implements RetryPolicy {
   readonly isIdempotent = true;
+  readonly routing: Routing;
   /** An attempt that has failed may have taken effect. */
   wasUncertain = false;
   /** The range of a pinned write has changed, so that no attempt can take effect any more. */
@@ -75,7 +76,6 @@ export class Submission implements RetryPolicy {
   #payload: LedgerAttempt['payload'];
   /** The error of the last attempt, until the next one begins. */
   #failure: KommanderError | undefined;
-  readonly #routing: Routing;
   #partition: Partition | undefined;
   #attemptMs: number;
   #attemptDeadlineMs = Infinity;
@@ -86,7 +86,7 @@ export class Submission implements RetryPolicy {
     this.#api = api;
     this.#request = request;
     this.#payload = ledgerPayload(request);
-    this.#routing = routing;
+    this.routing = routing;
     this.#attemptMs = firstAttemptElectionTimeouts * api.settings.electionMs;
   }
 
@@ -97,7 +97,7 @@ export class Submission implements RetryPolicy {
 
   /** @throws as `retry` */
   send(): Promise<Outcome> {
-    return retry(this.#api.peers, this.#routing.limits, this, Submission.#attempt);
+    return retry(this.#api.peers, this.routing.limits, this, Submission.#attempt);
   }
 
   /** Whether no attempt can have had an effect, and none is on its way to a log. */
@@ -123,20 +123,20 @@ export class Submission implements RetryPolicy {
   static #attempt(this: void, submission: Submission): Promise<Outcome> {
     const api = submission.#api;
     const { replicas } = api;
-    const { to, rangeVersion, mayForward, limits } = submission.#routing;
+    const { to, rangeVersion, mayForward, limits, isPinned } = submission.routing;
     const deadlineMs = Math.min(limits.deadlineMs, nowMs(api) + submission.#attemptMs);
     submission.#attemptDeadlineMs = deadlineMs;
     submission.#failure = undefined;
     const partition = readyPartition(api, to);
     submission.#partition = partition;
-    if (hasOutlivedRange(api, submission.#routing, partition)) {
+    if (isPinned === true && hasOutlivedRange(api, submission.routing, partition)) {
       if (!mayHaveReceipt(submission.#request, submission.wasUncertain))
         return Promise.resolve(noOutcome);
       submission.#onlyInquire();
     }
     const request = submission.#request;
     limits.trace?.routed(partition.id);
-    if (request.kind !== 'decide') checkUnderstood(api, partition);
+    if (request.kind !== 'decide' && !isInUse(partition.ledger)) checkUnderstood(api, partition);
     const ask = !mayForward || isWrittenHere(replicas, partition) ? askHere : askThere;
     const mayMove = mayForward && mayWriteThere(partition);
     return ask(replicas, partition, {
@@ -161,7 +161,7 @@ export class Submission implements RetryPolicy {
 
   mayRetry(error: KommanderError, wasUncertain: boolean): boolean {
     const { code, retryable } = error;
-    const { to, mayForward } = this.#routing;
+    const { to, mayForward } = this.routing;
     this.#failure = error;
     this.wasUncertain = wasUncertain;
     if (nowMs(this.#api) >= this.#attemptDeadlineMs) this.#attemptMs *= 2;
@@ -175,7 +175,7 @@ export class Submission implements RetryPolicy {
 
   #awaitsHandOver(): boolean {
     const { peers, settings } = this.#api;
-    if (!this.#routing.mayForward || peers.replicaIds.size <= 1) return false;
+    if (!this.routing.mayForward || peers.replicaIds.size <= 1) return false;
     this.#handOverEndMs ??= nowMs(peers) + handOverElectionTimeouts * settings.electionMs;
     return nowMs(peers) < this.#handOverEndMs;
   }
@@ -186,8 +186,8 @@ export class Submission implements RetryPolicy {
  * @throws PARTITION_MOVED this node's map is older than the caller's
  */
 function hasOutlivedRange({ replicas }: Api, routing: Routing, { id }: Partition): boolean {
-  const { to, rangeVersion, isPinned } = routing;
-  if (isPinned !== true || to.hash === undefined) return false;
+  const { to, rangeVersion } = routing;
+  if (to.hash === undefined) return false;
   const present = routedVersion(replicas, id);
   const { map } = replicas.cluster;
   const isKnown = map.version >= rangeVersion && changeAt(map, rangeVersion) === undefined;
@@ -215,8 +215,8 @@ function readyPartition(api: Api, { partitionId, hash }: Destination): Partition
  * release could not say what is wrong.
  * @throws UPGRADE_NEEDED
  */
-function checkUnderstood(api: Api, { ledger, leadership: { found } }: Partition): void {
-  if (!isInUse(ledger) && (found === undefined || !peerHas(api.peers, found, 'sessions')))
+function checkUnderstood(api: Api, { leadership: { found } }: Partition): void {
+  if (found === undefined || !peerHas(api.peers, found, 'sessions'))
     checkUpgraded(api.peers, 'sessions');
 }
 

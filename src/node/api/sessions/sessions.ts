@@ -8,7 +8,7 @@ import { plainConstructor, type Unfinished } from '../../../base/plain-object.ts
 import type { ProposalInput } from '../../../ports/state-machine.ts';
 import { timestampsPerMs } from '../../../time/timestamp.ts';
 import { obstaclesOf, ownReplicaId } from '../../peers/index.ts';
-import type { Write } from '../../replica/index.ts';
+import type { Outcome, Write } from '../../replica/index.ts';
 import {
   dropped,
   fingerprintOf,
@@ -19,26 +19,82 @@ import {
   rangeOutlived,
   sessionExpired,
 } from '../../replica/index.ts';
-import type { LedgerRequest, RoutedCommit, WriteId } from '../../shared/index.ts';
+import type { LedgerRequest, WriteId } from '../../shared/index.ts';
 import { badArgument, nowMs, typeText } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 import type { Destination, OwnSession, SessionWrite } from '../state/sessions.ts';
 import { commitOf, Submission } from './retrying.ts';
 
-/** Answers the call, by a request that has no other write. */
-export function writeAlone(api: Api, call: SessionWrite): void {
-  const { idempotencyKey, sequence } = must(call.write.once, 'the write is one of a session');
-  const own = idempotencyKey === undefined ? takeSession(api, call) : undefined;
-  writeIn(api, own ?? { session: keyPrefix + idempotencyKey, sequence }, call).then(
-    (commit) => {
-      if (own !== undefined) giveBack(api, call, own, undefined);
-      call.succeed(commit);
-    },
-    (error: unknown) => {
-      if (own !== undefined) giveBack(api, call, own, error);
-      call.fail(error);
-    },
-  );
+/** Answers the call, by a request that has no other write. Never rejects. */
+export async function writeAlone(api: Api, call: SessionWrite): Promise<void> {
+  const { write } = call;
+  const once = must(write.once, 'the write is one of a session');
+  const { idempotencyKey, ifRangeVersion, beganMs } = once;
+  const isKeyed = idempotencyKey !== undefined;
+  const session = isKeyed
+    ? { session: keyPrefix + idempotencyKey, sequence: once.sequence }
+    : takeSession(api, call);
+  let failure: unknown;
+  try {
+    if (ifRangeVersion !== undefined) checkPinnable(api, call);
+    const routing = {
+      to: call,
+      rangeVersion: ifRangeVersion ?? call.rangeVersion,
+      isPinned: ifRangeVersion !== undefined,
+      mayForward: write.mayForward,
+      limits: write,
+    };
+    const keyedSinceMs = isKeyed ? Math.min(beganMs ?? Infinity, nowMs(api)) : undefined;
+    for (let request = stampedRequest(api, session, call); ; ) {
+      const submission = new Submission(api, request, routing);
+      const outcome = await submission.send();
+      const { receipt } = outcome;
+      if (receipt?.id?.sequence === session.sequence) {
+        if (isKeyed && !hasFingerprint(request, receipt.id.fingerprint))
+          throw keyReused(submission.partition.id);
+        return call.succeed(commitOf(submission.partition, outcome, receipt));
+      }
+      const stamp = nextStamp(api, { submission, id: request.id, outcome, keyedSinceMs });
+      if (nowMs(api) >= write.deadlineMs) throw dropped(submission.partition);
+      request = { ...request, id: { ...request.id, stamp } };
+    }
+  } catch (error) {
+    failure = error;
+    call.fail(error);
+  } finally {
+    if (!isKeyed) giveBack(api, call, session, failure);
+  }
+}
+
+/** An attempt whose outcome has no receipt of its write. */
+interface Unreceipted {
+  readonly submission: Submission;
+  readonly id: WriteId;
+  readonly outcome: Outcome;
+  /** When the call began; undefined unless it has an idempotency key. */
+  readonly keyedSinceMs: number | undefined;
+}
+
+/**
+ * The stamp with which a write may begin anew, because its own was below `forgottenStamp` and no
+ * attempt can have had an effect.
+ *
+ * @throws SESSION_EXPIRED, PARTITION_MOVED the write must not begin anew
+ */
+function nextStamp(api: Api, { submission, id, outcome, keyedSinceMs }: Unreceipted): number {
+  const { receipt, forgottenStamp } = outcome;
+  const { id: partitionId } = submission.partition;
+  if ((receipt?.id?.sequence ?? 0) > id.sequence)
+    throw sessionExpired(partitionId, 'its key was used with a higher sequence');
+  if (submission.hasMoved && forgottenStamp < id.stamp)
+    throw rangeOutlived(partitionId, submission.routing.rangeVersion);
+  const isKeyed = keyedSinceMs !== undefined;
+  // An earlier call with this key may have been forgotten while this one was under way.
+  const isLate = isKeyed && nowMs(api) - keyedSinceMs >= graceMs(api.replicas);
+  if (submission.wasUncertain || isLate)
+    throw sessionExpired(partitionId, 'the call took too long for sessionMs');
+  // A key's stamp rises no further than it must, because the key may yet be forgotten.
+  return Math.max(id.stamp + 1, forgottenStamp + 1, isKeyed ? 0 : api.time.hybrid.now());
 }
 
 /** One of the node's own sessions, with the sequence of its next write. */
@@ -85,18 +141,14 @@ function newSession(api: Api): OwnSession {
 /** The time at which the call began. */
 export function firstStamp(api: Api, { partitionId, write }: SessionWrite): number {
   const { replicas, time } = api;
-  const ageMs = ageMsOf(api, write);
+  const beganMs = write.once?.beganMs;
+  const ageMs = beganMs === undefined ? 0 : Math.max(0, nowMs(api) - beganMs);
   // Stamps from a wrong clock may have raised `forgottenStamp` above the time. But for an old call,
   // the end of its own key may have done that.
-  const ledger =
-    ageMs < graceMs(replicas) ? replicas.partitions.get(partitionId)?.ledger : undefined;
+  const isOld = ageMs > 0 && ageMs >= graceMs(replicas);
+  const ledger = isOld ? undefined : replicas.partitions.get(partitionId)?.ledger;
   const stamp = time.hybrid.now() - Math.ceil(ageMs * timestampsPerMs);
   return Math.max((ledger?.forgottenStamp ?? 0) + 1, stamp);
-}
-
-/** How long the call has waited before it came to its session. */
-function ageMsOf(api: Api, { once }: Write): number {
-  return once?.beganMs === undefined ? 0 : Math.max(0, nowMs(api) - once.beganMs);
 }
 
 export function addCommands(commands: ProposalInput[], { payloads }: Write): void {
@@ -112,45 +164,6 @@ const Command = plainConstructor(function (
   this.type = type;
   this.data = data;
 });
-
-async function writeIn(api: Api, session: OwnSession, call: SessionWrite): Promise<RoutedCommit> {
-  const { write } = call;
-  const pinnedVersion = write.once?.ifRangeVersion;
-  if (pinnedVersion !== undefined) checkPinnable(api, call);
-  const routing = {
-    to: call,
-    rangeVersion: pinnedVersion ?? call.rangeVersion,
-    isPinned: pinnedVersion !== undefined,
-    mayForward: write.mayForward,
-    limits: write,
-  };
-  const isKeyed = write.once?.idempotencyKey !== undefined;
-  const begunMs = nowMs(api) - ageMsOf(api, write);
-  for (let stamp = firstStamp(api, call); ; ) {
-    const request = stampedRequest(api, session, stamp, call);
-    const submission = new Submission(api, request, routing);
-    const outcome = await submission.send();
-    const { receipt, forgottenStamp } = outcome;
-    const { id: partitionId } = submission.partition;
-    if (receipt?.id?.sequence === session.sequence) {
-      if (!hasFingerprint(request, receipt.id.fingerprint)) throw keyReused(partitionId);
-      return commitOf(submission.partition, outcome, receipt);
-    }
-    if ((receipt?.id?.sequence ?? 0) > session.sequence)
-      throw sessionExpired(partitionId, 'its key was used with a higher sequence');
-    if (submission.hasMoved && forgottenStamp < stamp)
-      throw rangeOutlived(partitionId, routing.rangeVersion);
-    // An earlier call with this key may have been forgotten while this one was under way.
-    const isLate = isKeyed && nowMs(api) - begunMs >= graceMs(api.replicas);
-    if (submission.wasUncertain || isLate)
-      throw sessionExpired(partitionId, 'the call took too long for sessionMs');
-    // The stamp was below `forgottenStamp`, but no attempt can have had an effect: the write may
-    // begin anew. A key's stamp rises no further than it must, because the key may yet be
-    // forgotten.
-    stamp = Math.max(stamp + 1, forgottenStamp + 1, isKeyed ? 0 : api.time.hybrid.now());
-    if (nowMs(api) >= write.deadlineMs) throw dropped(submission.partition);
-  }
-}
 
 /** @throws INVALID_ARGUMENT, UPGRADE_NEEDED */
 function checkPinnable({ peers }: Api, { hash }: Destination): void {
@@ -168,23 +181,21 @@ function checkPinnable({ peers }: Api, { hash }: Destination): void {
 function stampedRequest(
   api: Api,
   { session, sequence }: OwnSession,
-  stamp: number,
-  to: SessionWrite,
+  call: SessionWrite,
 ): Extract<LedgerRequest, { readonly id: WriteId }> {
-  const { isBatch, once } = to.write;
+  const { isBatch, once } = call.write;
   const commands: ProposalInput[] = [];
-  addCommands(commands, to.write);
+  addCommands(commands, call.write);
   const ticketMs = once?.ticketMs;
-  const kind = ticketMs === undefined ? 'write' : 'prepare';
-  const compared =
-    once?.fingerprint === undefined ? commands : [{ type: '', data: once.fingerprint }];
-  const fingerprint = fingerprintOf(api.replicas, session, {
-    kind,
-    isBatch,
-    commands: compared,
-  });
-  const id = { session, sequence, stamp, fingerprint };
+  let fingerprint = 0;
+  if (once?.idempotencyKey !== undefined) {
+    const kind = ticketMs === undefined ? 'write' : 'prepare';
+    const compared = once.fingerprint ? [{ type: '', data: once.fingerprint }] : commands;
+    fingerprint = fingerprintOf(api.replicas, session, { kind, isBatch, commands: compared });
+  }
+  const id = { session, sequence, stamp: firstStamp(api, call), fingerprint };
   if (ticketMs === undefined) return { kind: 'write', id, isBatch, commands };
-  const hash = to.hash ?? api.cluster.map.entries.get(to.partitionId)?.range?.fromHash;
-  return { kind: 'prepare', id, ticketMs, hash, isKeyed: to.hash !== undefined, isBatch, commands };
+  const hash = call.hash ?? api.cluster.map.entries.get(call.partitionId)?.range?.fromHash;
+  const isKeyed = call.hash !== undefined;
+  return { kind: 'prepare', id, ticketMs, hash, isKeyed, isBatch, commands };
 }

@@ -38,19 +38,19 @@ export class SessionWrite implements Destination {
   isAnswered = false;
   ending: Ending | undefined;
   readonly #probe: Probe;
-  #resolve!: (result: unknown) => void;
-  #reject!: (error: unknown) => void;
+  readonly #resolve: (result: unknown) => void;
+  readonly #reject: (error: unknown) => void;
 
   constructor(write: Write, to: Destination, rangeVersion: number, probe: Probe) {
+    const { promise, resolve, reject } = Promise.withResolvers();
     this.write = write;
     this.partitionId = to.partitionId;
     this.hash = to.hash;
     this.rangeVersion = rangeVersion;
+    this.promise = promise;
     this.#probe = probe;
-    this.promise = new Promise((resolve, reject) => {
-      this.#resolve = resolve;
-      this.#reject = reject;
-    });
+    this.#resolve = resolve;
+    this.#reject = reject;
   }
 
   succeed(commit: RoutedCommit): void {

@@ -7,7 +7,7 @@ import { decode } from '../../../base/codec.ts';
 import { serviceStepCodec } from '../../../ports/service-steps.ts';
 import { decodeConfChange } from '../../../raft/conf-change.ts';
 import { applyConfChange } from '../../../raft/raft.ts';
-import { type Entry, type LogIndex, payloadOf, type Snapshot } from '../../../raft/types.ts';
+import { type Entry, type LogIndex, payloadOf, Role, type Snapshot } from '../../../raft/types.ts';
 import {
   decodePayload,
   descriptorOf,
@@ -62,7 +62,7 @@ export function runApplier(replicas: Replicas, partition: Partition): void {
   const { applying } = partition;
   while (applying.stage === 'ready' && partition.stopped === undefined) {
     if (replicas.node.isDrained) return;
-    let work = runDuePause(partition);
+    let work = applying.pauses === undefined ? undefined : runDuePause(partition);
     const stage = work === undefined ? 'applying' : 'paused';
     if (work === undefined) {
       const unit = takeUnit(partition);
@@ -142,7 +142,8 @@ function nextBatch(
   first: readonly Entry[],
 ): readonly Entry[] {
   const { applying } = partition;
-  const entries = withBacklog(partition, first);
+  const entries = applying.units.length > 1 ? withBacklog(partition, first) : first;
+  if (applying.pauses === undefined && !replicas.node.isReplaying) return entries;
   const countMax = replicas.node.isReplaying ? replayCountMax(replicas, partition) : entries.length;
   const count = Math.min(countMax, countBeforePause(applying, entries));
   if (count === entries.length) return entries;
@@ -164,7 +165,7 @@ function applyEntries(
     ? committedEntries
     : skipAlreadyApplied(replicas, partition, committedEntries);
   const deliver = hasLedger ? deliverWithLedger : deliverPlain;
-  const original = originalEntries(partition.gaps, entries);
+  const original = partition.gaps.length > 0 ? originalEntries(partition.gaps, entries) : entries;
   return deliver(replicas, partition, original, (results) =>
     finish(replicas, partition, entries, results),
   );
@@ -302,19 +303,20 @@ function finish(
     if (last.start === last.end && storedIndex(partition.gaps, skip.index) === last.index)
       settleSkipped(partition, last.index, 'an operator has skipped an entry of this write');
   }
-  settleApplied(replicas, partition, entries, results);
+  if (partition.proposals.pending.length > 0) settleApplied(replicas, partition, entries, results);
   noteApplied(replicas, partition, last.index);
 }
 
 function noteApplied(replicas: Replicas, partition: Partition, index: LogIndex): void {
   const { applying } = partition;
   applying.lastApplied = Math.max(applying.lastApplied, index);
-  forgetPassedStop(replicas, partition);
   noteChanged(replicas, partition);
-  noteServiceChanged(replicas, partition);
-  settleReads(partition);
-  wakeFeeds(partition);
-  settleMembershipWaits(replicas, partition);
+  if (partition.raft.role === Role.leader) noteServiceChanged(replicas, partition);
+  // Most entries concern none of the following parts.
+  if (replicas.skips.stops.size > 0) forgetPassedStop(replicas, partition);
+  if (partition.reads.rounds.length > 0) settleReads(partition);
+  if (partition.feeding !== undefined) wakeFeeds(partition);
+  if (partition.membership.waits.length > 0) settleMembershipWaits(replicas, partition);
   if (applying.isRestored || applying.lastApplied < applying.restoreThroughIndex) return;
   applying.isRestored = true;
   // The pages read for the restart are no longer needed; an idle partition should use little

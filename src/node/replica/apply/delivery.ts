@@ -73,7 +73,9 @@ export function deliverWithLedger(
       parts.push(run);
     }
   }
-  return deliverUnskipped(replicas, partition, committed, (results) => {
+  let hasSkipped = false;
+  for (const { type } of committed) hasSkipped ||= type === systemTypes.skipped;
+  return (hasSkipped ? deliverUnskipped : deliver)(replicas, partition, committed, (results) => {
     const outcomes = new Array<unknown>(entries.length);
     for (const part of parts) {
       if ('throughIndex' in part) {
@@ -150,21 +152,20 @@ function deliver(
     done(undefined);
     return undefined;
   }
-  const settle = (results: readonly unknown[] | void): Promise<void> | undefined => {
+  const settle = (returned: readonly unknown[] | void): Promise<void> | undefined => {
     if (replicas.node.state === 'closed') return;
-    const checked = checkResults(partition, entries, results ?? undefined);
+    const results = returned ?? undefined;
+    if (results !== undefined && results.length !== entries.length)
+      throw wrongResultCount(partition, entries, results.length);
     // Emit the entries before `done`, which may emit `restoreFinished`.
     if (hasListeners(replicas)) emitEntries(replicas, entries);
     noteMachineAt(partition, Math.max(partition.applying.machineIndex, lastIndex));
     const confirming = noteOutcomes(replicas, partition, entries);
-    if (confirming !== undefined) return doneAfter(confirming, checked);
-    done(checked);
-    return undefined;
+    if (confirming === undefined) return void done(results);
+    return confirming.then(() => {
+      if (replicas.node.state !== 'closed') done(results);
+    });
   };
-  async function doneAfter(confirming: Promise<void>, checked: Parameters<Done>[0]): Promise<void> {
-    await confirming;
-    if (replicas.node.state !== 'closed') done(checked);
-  }
   const outcome = applyNaming(replicas, partition, entries);
   return isThenable(outcome) ? Promise.resolve(outcome).then(settle) : settle(outcome);
 }
@@ -173,14 +174,13 @@ function isSkipped({ type }: CommittedEntry): boolean {
   return type === systemTypes.skipped;
 }
 
-/** As `deliver`, for commands of which an operator may have skipped some. */
+/** As `deliver`, for commands of which an operator has skipped some. */
 function deliverUnskipped(
   replicas: Replicas,
   partition: Partition,
   commands: readonly CommittedEntry[],
   done: Done,
 ): Promise<void> | undefined {
-  if (!commands.some(isSkipped)) return deliver(replicas, partition, commands, done);
   const others = commands.filter((command) => !isSkipped(command));
   return deliver(replicas, partition, others, (results) => {
     let at = 0;
@@ -240,14 +240,13 @@ const PlainEntry = plainConstructor(function (
   this.restored = restored;
 });
 
-function checkResults(
+function wrongResultCount(
   partition: Partition,
   entries: readonly CommittedEntry[],
-  results: readonly unknown[] | undefined,
-): readonly unknown[] | undefined {
-  if (results === undefined || results.length === entries.length) return results;
-  const problem = `apply returned ${results.length} results for ${entries.length} entries; it must return one per entry, or nothing`;
-  throw applyFailed(partition, entries, new Error(problem));
+  count: number,
+): Error {
+  const problem = `apply returned ${count} results for ${entries.length} entries; it must return one per entry, or nothing`;
+  return applyFailed(partition, entries, new Error(problem));
 }
 
 function emitEntries(replicas: Replicas, committed: readonly CommittedEntry[]): void {

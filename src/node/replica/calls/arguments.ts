@@ -1,6 +1,7 @@
 // Checks what callers pass to the methods of a node. Callers may be written in JavaScript, so types
 // are checked too.
 
+import { assert } from '../../../base/assert.ts';
 import { KommanderError } from '../../../base/errors.ts';
 import { listOf, plainConstructor, type Unfinished } from '../../../base/plain-object.ts';
 import type { ProposalInput } from '../../../ports/state-machine.ts';
@@ -50,12 +51,7 @@ export function checkedWrite(
   const isBatch = typeof first !== 'string';
   const options = checkedOptions(isBatch ? (second as WriteOptions | undefined) : third);
   checkOpen(replicas);
-  if (options !== noOptions) checkOptionNames(replicas, options, 'write');
-  const { _feature } = options as HandleOptions;
-  if (_feature !== undefined) checkEntryFeature(replicas.peers, _feature);
-  const { frees: isFreeing = false } = options;
-  if (typeof isFreeing !== 'boolean') throw badArgument('frees', isFreeing);
-  const once = options === noOptions ? undefined : checkedOnce(options);
+  const once = options === noOptions ? undefined : checkedWriteOptions(replicas, options);
   const limits = limitsOf(replicas, options, once && retryingMs(replicas));
   const payloads = isBatch
     ? checkedBatch(replicas, first)
@@ -68,15 +64,31 @@ export function checkedWrite(
 
 /**
  * A write with `retry` of bytes that the library has made, and so need not copy.
- * @throws ENTRY_TOO_LARGE, NODE_CLOSED
+ * @throws INVALID_ARGUMENT, ENTRY_TOO_LARGE, NODE_CLOSED
  */
-export function ownWrite(replicas: Replicas, type: string, data: Uint8Array): Write {
+export function ownWrite(
+  replicas: Replicas,
+  type: string,
+  data: Uint8Array,
+  options: HandleOptions = noOptions,
+): Write {
   checkOpen(replicas);
+  const once = options === noOptions ? retried : checkedWriteOptions(replicas, options);
+  assert(once !== undefined, 'the write is retried');
+  const limits = limitsOf(replicas, options, retryingMs(replicas));
   const { entryBytesMax } = replicas.settings;
   if (data.length > entryBytesMax) throw tooLarge(data.length, entryBytesMax);
   const payloads = listOf(new OutgoingPayload(typeBytes(type), data));
-  const limits = limitsOf(replicas, noOptions, retryingMs(replicas));
-  return new CheckedWrite(payloads, false, noOptions, retried, limits);
+  return new CheckedWrite(payloads, false, options, once, limits);
+}
+
+/** @returns undefined for a write without a session @throws INVALID_ARGUMENT, UPGRADE_NEEDED */
+function checkedWriteOptions(replicas: Replicas, options: HandleOptions): Write['once'] {
+  checkOptionNames(replicas, options, 'write');
+  const { _feature, frees: isFreeing = false } = options;
+  if (_feature !== undefined) checkEntryFeature(replicas.peers, _feature);
+  if (typeof isFreeing !== 'boolean') throw badArgument('frees', isFreeing);
+  return checkedOnce(options);
 }
 
 const CheckedWrite = plainConstructor(function (

@@ -29,15 +29,15 @@ import type { Partition } from '../state/partition.ts';
 import { type Addressed, addressed, addressOf } from './remote.ts';
 import { checkServing } from './requests.ts';
 
-export async function askHere(
+/** @throws at once NODE_CLOSED, NO_REPLICA, and the error that has stopped the replica */
+export function askHere(
   replicas: Replicas,
   partition: Partition,
   attempt: LedgerAttempt,
 ): Promise<Outcome> {
   checkOpen(replicas);
   checkServing(replicas, partition);
-  const { result } = await submitAttempt(replicas, partition, attempt);
-  return result as Outcome;
+  return submitAttempt(replicas, partition, attempt);
 }
 
 export async function askThere(

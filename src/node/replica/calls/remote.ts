@@ -19,6 +19,7 @@ import { consistencies, type ReadAnswer } from '../../../ports/calls.ts';
 import type { ProposalInput } from '../../../ports/state-machine.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
+import { Role } from '../../../raft/types.ts';
 import { instanceOf } from '../../../typed/machine.ts';
 import type { PeerCall, Topic } from '../../peers/index.ts';
 import { earlierMember, peerHas, peerLacks } from '../../peers/index.ts';
@@ -119,7 +120,8 @@ export function mayWriteThere(partition: Partition): boolean {
  * caller has its result.
  */
 export function isWrittenHere(replicas: Replicas, partition: Partition): boolean {
-  if (!mayWriteThere(partition)) return isServedHere(replicas, partition);
+  const hasNoChoice = partition.raft.role === Role.leader || !mayWriteThere(partition);
+  if (hasNoChoice) return isServedHere(replicas, partition);
   return (
     isReadHere(replicas, partition) && !(cannotStore(replicas) && mayAskLeader(replicas, partition))
   );

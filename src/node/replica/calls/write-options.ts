@@ -47,7 +47,7 @@ export function checkedOnce(options: HandleOptions): Once | undefined {
   if (idempotencyKey === undefined && autoCommit) return retried;
   return {
     idempotencyKey,
-    fingerprint: _fingerprint && new Uint8Array(_fingerprint),
+    fingerprint: _fingerprint,
     beganMs: Number.isFinite(_beganMs) ? _beganMs : undefined,
     ifRangeVersion,
     sequence: sequence ?? 0,

@@ -185,9 +185,10 @@ export function receiptsOf({ writes, decided }: Ledger): Receipt[] {
 /** Adds a receipt, in place of an earlier one of its session or ticket. */
 export function keep(ledger: Ledger, given: Receipt): void {
   const table = tableOf(ledger, given);
-  const former = table.get(nameOf(given));
+  const name = nameOf(given);
+  const former = table.get(name);
   const receipt = former === undefined ? given : successor(former, given);
-  table.set(nameOf(given), receipt);
+  table.set(name, receipt);
   if (former === undefined && given.id !== undefined) countSession(ledger, given.id.session, 1);
   ledger.resultBytes += resultBytesOf(receipt) - resultBytesOf(former);
   if (ledger.resultBytes > resultBytesMax) dropResults(ledger);

@@ -16,8 +16,8 @@ type Content = Commands & { readonly kind: 'write' | 'prepare' };
 /** Checksums of bytes are below this number, and checksums that disregard the order are not. */
 const unorderedMin = 2 ** 32;
 
+/** @param session one that a caller has named */
 export function fingerprintOf(replicas: Replicas, session: string, content: Content): number {
-  if (!session.startsWith(keyPrefix)) return 0;
   // `kommander/client` repeats the writes of its own keys byte for byte.
   const mayDiffer = ownerOf(session) === keyPrefix && isAvailable(replicas.peers, 'fingerprints');
   return (mayDiffer ? unorderedChecksum(content) : undefined) ?? bytesChecksum(content);
@@ -37,9 +37,24 @@ function bytesChecksum({ kind, isBatch, commands }: Content): number {
   return crc32(encodeShared(commandsCodec, commands), shape);
 }
 
+/** The call of a service is compared as one command without a type, which is all JSON. */
+function isCall({ kind, isBatch, commands }: Content): boolean {
+  return kind === 'write' && !isBatch && commands[0]?.type === '';
+}
+
+/** What is left of every such call without its JSON. */
+const callChecksum = bytesChecksum({
+  kind: 'write',
+  isBatch: false,
+  commands: [{ type: '', data: new Uint8Array(0) }],
+});
+
 /** Undefined if no command has JSON. */
 function unorderedChecksum(content: Content): number | undefined {
   const tails = content.commands.map(({ data }) => jsonTail(data));
+  const [first] = tails;
+  if (tails.length === 1 && first?.start === 0 && isCall(content))
+    return unorderedMin + crc32(String(first.hash), callChecksum);
   if (tails.every((tail) => tail === undefined)) return undefined;
   const commands = content.commands.map(({ type, data }, at) => ({
     type,

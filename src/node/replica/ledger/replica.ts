@@ -5,7 +5,7 @@ import type { Hashes } from '../../../cluster/hash-ranges.ts';
 import type { Entry, LogIndex } from '../../../raft/types.ts';
 import { noteLedgerUsed } from '../../peers/index.ts';
 import type { LedgerEntry } from '../../shared/index.ts';
-import { keptResult, payloadTimestamp, skipped } from '../../shared/index.ts';
+import { keptResults, payloadTimestamp, skipped } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import {
   type EntryPlace,
@@ -40,9 +40,10 @@ export function applyToLedger(
   { entry, content, ownResults }: AppliedEntry,
 ): Outcome {
   const ledger = ledgerOf(partition);
-  const results = ownResults?.map((result) => keptResult(partition.machine, result));
+  const results = ownResults && keptResults(partition.machine, ownResults);
   const receipt = enter(ledger, content, { place: placeOf(partition, entry), results });
-  endClaim(ledger, content);
+  // A follower has no claims.
+  if (ledger.claimed.size > 0) endClaim(ledger, content);
   const opened = content.kind === 'prepare' ? ledger.open.get(receipt?.ticket ?? '') : undefined;
   if (opened !== undefined) sightingOf(replicas, opened);
   noteLedgerUsed(replicas.peers);

@@ -7,9 +7,10 @@ import type {
   OutgoingPayload,
   WaitLimits,
 } from '../../shared/index.ts';
-import { waited } from '../../shared/index.ts';
+import { Wait } from '../../shared/index.ts';
 import { submitProposal } from '../proposals/proposals.ts';
 import type { Replicas } from '../state/context.ts';
+import type { Outcome } from '../state/ledger.ts';
 import type { Partition } from '../state/partition.ts';
 import { LocalOrigin, Proposal } from '../state/proposals.ts';
 
@@ -22,15 +23,21 @@ export interface LedgerAttempt {
   readonly limits: WaitLimits;
 }
 
-/** Resolves when the entry is applied here. Its result is an `Outcome`. */
+/** Resolves when the entry is applied here. */
 export function submitAttempt(
   replicas: Replicas,
   partition: Partition,
   { request, payload, rangeVersion, mayForward, limits }: LedgerAttempt,
-): Promise<CommitResult> {
-  return waited<CommitResult>(limits, (wait) => {
-    const origin = new LocalOrigin(wait);
-    const handling = { isBatch: false, mayForward, origin, rangeVersion, request };
+): Promise<Outcome> {
+  const { promise, resolve, reject } = Promise.withResolvers<Outcome>();
+  const wait = new Wait<CommitResult>(({ result }) => resolve(result as Outcome), reject, limits);
+  if (wait.isSettled) return promise;
+  const origin = new LocalOrigin(wait);
+  const handling = { isBatch: false, mayForward, origin, rangeVersion, request };
+  try {
     submitProposal(replicas, partition, new Proposal([payload], handling));
-  });
+  } catch (error) {
+    wait.fail(error as Error);
+  }
+  return promise;
 }

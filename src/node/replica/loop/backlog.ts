@@ -27,24 +27,21 @@ const postponedTurnsMax = 3;
  */
 export function applyBacklog(replicas: Replicas, hasSent: boolean): boolean {
   const { toApply, backlog } = replicas.turns;
-  holdUnawaited(replicas);
+  if (backlog.held.size > 0 || backlog.entryCount >= heldEntriesMin) holdUnawaited(replicas);
   const isLarge = backlog.entryCount >= postponedEntriesMin && toApply.size > 0;
   if (isLarge && (hasSent || isWriterBusy(replicas)) && backlog.turnCount++ < postponedTurnsMax)
     return false;
   backlog.entryCount = backlog.turnCount = 0;
   backlog.isReleased = false;
-  for (const partition of toApply.take())
-    guard(replicas, partition, () => runApplier(replicas, partition));
+  if (toApply.size > 0)
+    for (const partition of toApply.take()) guard(replicas, partition, runApplier);
   return true;
 }
 
 function holdUnawaited({ turns, writer, node }: Replicas): void {
   const { toApply, backlog } = turns;
   if (writer.stage !== 'syncing' || backlog.isReleased || node.state !== 'running') return;
-  if (backlog.held.size === 0) {
-    if (backlog.entryCount < heldEntriesMin) return;
-    backlog.heldAtSync = writer.syncCount;
-  }
+  if (backlog.held.size === 0) backlog.heldAtSync = writer.syncCount;
   for (const partition of toApply.take())
     (isAwaited(partition) ? toApply : backlog.held).add(partition);
 }

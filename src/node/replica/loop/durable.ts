@@ -1,7 +1,6 @@
 // What a replica does once a request to the store has become durable.
 
 import { restartElectionTimer } from '../../../raft/raft.ts';
-import type { Message } from '../../../raft/types.ts';
 import { trimCache } from '../apply/tail-cache.ts';
 import { noteRangeStored } from '../ranges/screening.ts';
 import { noteTargetStored } from '../ranges/splitting.ts';
@@ -9,7 +8,6 @@ import { dropPassedDraft } from '../snapshots/receiving.ts';
 import { enqueueRestore } from '../snapshots/restoring.ts';
 import { noteBaseStored } from '../snapshots/stored.ts';
 import type { Replicas } from '../state/context.ts';
-import type { Partition } from '../state/partition.ts';
 import type { StorageRequest } from '../state/writer.ts';
 import { noteSynced } from '../ticks/distance.ts';
 import { markIfWorking, sendMessage, stepPartition } from '../turns.ts';
@@ -26,20 +24,16 @@ export function handleDurable(replicas: Replicas, request: StorageRequest): void
   if (partition.stopped !== undefined) return;
   if (snapshot !== undefined) enqueueRestore(replicas, partition, snapshot);
   noteSynced(replicas, partition, write.entries.at(-1)?.index ?? 0);
-  for (const response of responses) deliver(replicas, partition, response);
+  const { raft } = partition;
+  for (const response of responses) {
+    // The election timer starts when the vote is durable, so that a slow disk does not shorten the
+    // campaign.
+    if (response.type === 'requestVoteResponse' && !response.preVote && !response.rejected)
+      restartElectionTimer(raft);
+    if ('to' in response && response.to !== raft.id) sendMessage(replicas, partition, response);
+    else stepPartition(replicas, partition, response);
+  }
   if (write.base !== undefined) noteRangeStored(replicas, partition);
   trimCache(partition, replicas.partitions.size);
   markIfWorking(replicas, partition);
-}
-
-function deliver(replicas: Replicas, partition: Partition, response: Message): void {
-  // The election timer starts when the vote is durable, so that a slow disk does not shorten the
-  // campaign.
-  const isVote = response.type === 'requestVoteResponse' && !response.preVote && !response.rejected;
-  if (isVote) restartElectionTimer(partition.raft);
-  if (!('to' in response) || response.to === partition.raft.id) {
-    stepPartition(replicas, partition, response);
-  } else {
-    sendMessage(replicas, partition, response);
-  }
 }

@@ -40,7 +40,8 @@ export function receiveForPartition(
     endSnapshotReceive(partition);
     return;
   }
-  if (isForReplica && !passesGate(replicas, partition, from)) return;
+  const mayBeGated = isForReplica && replicas.skips.decided.size > 0;
+  if (mayBeGated && !passesGate(replicas, partition, from)) return;
   switch (item.kind) {
     case 'raft':
       receiveMessage(replicas, partition, from, item);
@@ -74,7 +75,8 @@ function receiveMessage(
     message.to === partition.raft.id && message.from === replicas.peers.replicaIds.get(from);
   // A peer may send messages only for its own replica.
   if (!isAddressed) return;
-  noteLeaderPosition(replicas, partition, message);
+  const isResponse = message.type === 'appendEntriesResponse';
+  if (!isResponse) noteLeaderPosition(replicas, partition, message);
   if (!canTake(replicas, partition, message)) return;
   const isVote = message.type === 'requestVote' || message.type === 'requestVoteResponse';
   if (isVote && isUnheard(replicas.peers, from)) return;
@@ -90,7 +92,8 @@ function receiveMessage(
   }
   if (message.type === 'appendEntriesResponse' && partition.batching?.calling.size)
     noteAcknowledged(replicas, partition, message);
-  if (showsLostLog(replicas, partition, from, message)) replicas.owner.onLostLog(from);
+  if (isResponse && showsLostLog(replicas, partition, from, message))
+    replicas.owner.onLostLog(from);
   const taken =
     message.type === 'appendEntries' ? screenAppend(replicas, partition, from, message) : message;
   if (taken !== undefined) stepPartition(replicas, partition, taken);

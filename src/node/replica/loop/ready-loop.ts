@@ -35,9 +35,8 @@ const turnRoundsMax = 8;
 
 export function runTurn(replicas: Replicas): void {
   const { turns, node } = replicas;
-  beginTurn(turns);
   try {
-    replicas.owner.onTurn();
+    beginTurn(replicas);
     if (node.state === 'closed' || node.state === 'failed') return;
     runRounds(replicas);
   } finally {
@@ -47,33 +46,32 @@ export function runTurn(replicas: Replicas): void {
   replicas.peers.outbox.flush();
   // Requests may still be queued, because the last write was for other partitions.
   startWrite(replicas);
-  releaseAfterWrite(replicas);
-  if (turns.dirty.size > 0 || turns.toApply.size > 0 || replicas.peers.outbox.hasItems)
-    scheduleTurn(replicas);
+  if (turns.backlog.held.size > 0) releaseAfterWrite(replicas);
+  const hasWork = turns.dirty.size > 0 || turns.toApply.size > 0 || turns.isOwnerDue;
+  if (hasWork || replicas.peers.outbox.hasItems) scheduleTurn(replicas);
 }
 
 function runRounds(replicas: Replicas): void {
   const { dirty, toApply } = replicas.turns;
   for (let round = 0; round < turnRoundsMax && dirty.size + toApply.size > 0; round++) {
-    for (const partition of dirty.take()) gather(replicas, partition);
-    enqueueTrailing(replicas);
-    const hasSent = replicas.peers.outbox.hasItems;
-    replicas.peers.outbox.flush();
+    for (const partition of dirty.take()) guard(replicas, partition, gather);
+    if (replicas.writer.trailing.length > 0) enqueueTrailing(replicas);
+    const hasSent = replicas.peers.outbox.flush();
     startWrite(replicas);
     if (!applyBacklog(replicas, hasSent)) return;
   }
 }
 
 function gather(replicas: Replicas, partition: Partition): void {
-  guard(replicas, partition, () => {
+  if (partition.proposals.queue.length > 0) {
     // While the disk is busy, proposals are collected for the next batch.
-    if (!isWriterBusy(replicas) || partition.raft.role !== Role.leader)
-      drainProposals(replicas, partition);
-    else if (partition.proposals.queue.length > 0) proposeAfterWrite(replicas, partition);
-    requestReadIndex(replicas, partition);
-    reviewHeld(replicas, partition);
-    if (hasReady(partition.raft)) handOut(replicas, partition);
-  });
+    if (isWriterBusy(replicas) && partition.raft.role === Role.leader)
+      proposeAfterWrite(replicas, partition);
+    else drainProposals(replicas, partition);
+  }
+  if (partition.reads.queued.length > 0) requestReadIndex(replicas, partition);
+  if (replicas.turns.backlog.held.size > 0) reviewHeld(replicas, partition);
+  if (hasReady(partition.raft)) handOut(replicas, partition);
 }
 
 function handOut(replicas: Replicas, partition: Partition): void {

@@ -17,6 +17,7 @@ export interface Write extends WaitLimits {
 /** How a write is made to take effect once. */
 export interface Once {
   readonly idempotencyKey: string | undefined;
+  /** The caller's own bytes, which are read before the call returns. */
   readonly fingerprint: Uint8Array | undefined;
   /** When the call began, on the monotonic clock. Undefined: just now. */
   readonly beganMs: number | undefined;

@@ -45,7 +45,8 @@ export function isFenced(replicas: Replicas, partition: Partition): boolean {
     ranging.fenceTerm = raft.currentTerm;
     ranging.fenceIndex = mayHoldStep(partition) ? raft.log.lastIndex : 0;
   }
-  return applying.lastApplied < ranging.fenceIndex || awaitsSource(replicas, partition);
+  if (applying.lastApplied < ranging.fenceIndex) return true;
+  return replicas.cluster.map.changes.length > 0 && awaitsSource(replicas, partition);
 }
 
 function mayHoldStep({ id, machine, raft: { log }, applying }: Partition): boolean {

@@ -40,7 +40,8 @@ export function screenAppend(
     if (raft.progress.size === 0) askForSnapshot(replicas, partition, from);
     return undefined;
   }
-  const parent = awaitedParent(replicas, partition);
+  // A replica that is still to come from a split has no log.
+  const parent = raft.log.lastIndex === 0 ? awaitedParent(replicas, partition) : undefined;
   // A rejection would make the leader send the state that this node is about to have.
   if (parent !== undefined)
     return tryHold(replicas, partition, from, message) || parent.ranging.isChanging

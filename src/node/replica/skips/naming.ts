@@ -50,16 +50,19 @@ export class MachineWatch implements CommandWatch {
     this.#startMs = clock.wallMs();
   }
 
-  batch<Result>([first]: readonly CommittedEntry[], apply: () => Result): Result {
+  batch<Result>(entries: readonly CommittedEntry[], apply: () => Result): Result {
+    const [first] = entries;
     const isNoted = first !== undefined && isFromBefore(first, this.#startMs);
     this.#note = isNoted ? openNote(this.#directory, first.partitionId) : undefined;
-    return guarded(this.#note, apply, (cause) => {
-      if (this.#entry === undefined) return cause;
-      const { index, term, timer, switchTo, what } = this.#stopAt(this.#entry);
-      const details = { failedIndex: index, term, what, timer, switchTo };
-      return new FreeKommanderError(`${what} has failed`, { code: 'APPLY_FAILED', details, cause });
-    });
+    return guarded(this.#note, { apply }, entries, this.#named);
   }
+
+  readonly #named = (cause: unknown): unknown => {
+    if (this.#entry === undefined) return cause;
+    const { index, term, timer, switchTo, what } = this.#stopAt(this.#entry);
+    const details = { failedIndex: index, term, what, timer, switchTo };
+    return new FreeKommanderError(`${what} has failed`, { code: 'APPLY_FAILED', details, cause });
+  };
 
   enter(entry: CommandEntry, command?: string, timer?: RunningTimer): void {
     // An entry of timers or messages has several commands.
@@ -191,8 +194,7 @@ function applyBatch(
   const note = isNoted ? openNote(replicas.settings.evidenceDirectory, partitionId) : undefined;
   note?.write(batchStop(entries));
   // The state machine gets a copy of the list, because it may empty the list.
-  const apply = (): Results => machine.apply([...entries]);
-  return guarded(note, apply, (thrown) => {
+  return guarded(note, machine, [...entries], (thrown) => {
     const told = isTyped ? toldStop(partition, thrown) : undefined;
     const error = applyFailed(partition, entries, told ? (thrown as Error).cause : thrown);
     const stop = isTyped ? told : batchStop(entries);
@@ -216,27 +218,34 @@ function toldStop({ id: partitionId }: Partition, thrown: unknown): Stop | undef
   return { partitionId, index, term, timer, switchTo, what, isSkipWanted: false };
 }
 
-/** Runs `work`, which may return a promise. Then it removes the note, and converts an error. */
+/** Calls `apply`, which may return a promise. Then it removes the note, and converts an error. */
 function guarded<Result>(
   note: ApplyNote | undefined,
-  work: () => Result,
+  machine: { apply(entries: readonly CommittedEntry[]): Result },
+  entries: readonly CommittedEntry[],
   errorOf: (thrown: unknown) => unknown,
 ): Result {
-  const fail = (thrown: unknown): never => {
-    note?.remove();
-    throw errorOf(thrown);
-  };
   let result: Result;
   try {
-    result = work();
+    result = machine.apply(entries);
   } catch (thrown) {
-    return fail(thrown);
-  }
-  const end = <Value>(value: Value): Value => {
     note?.remove();
-    return value;
-  };
-  return isThenable(result) ? (Promise.resolve(result).then(end, fail) as Result) : end(result);
+    throw errorOf(thrown);
+  }
+  if (!isThenable(result)) {
+    note?.remove();
+    return result;
+  }
+  return Promise.resolve(result).then(
+    (value) => {
+      note?.remove();
+      return value;
+    },
+    (thrown: unknown) => {
+      note?.remove();
+      throw errorOf(thrown);
+    },
+  ) as Result;
 }
 
 function shown(text: string): string {

@@ -43,7 +43,7 @@ export interface ReplicaOwner {
   readonly trace: CoreTrace | undefined;
   /** Applies an entry that changes the roster or the map. @returns its result for the proposer */
   readonly applySystemEntry: (partition: Partition, entry: Entry, type: string) => unknown;
-  /** A turn begins, and takes the proposals that are submitted now. */
+  /** The turn of `scheduleOwnersTurn` begins, and takes the proposals that are submitted now. */
   readonly onTurn: () => void;
   /** The first entry of a leader was applied. */
   readonly onTermBegun: (partition: Partition) => void;
@@ -60,9 +60,9 @@ export interface Loop {
   /** Opens a partition with its state machine while the node runs. */
   readonly openPartition: (stored: StoredPartition) => Partition;
   /** Runs a turn now. */
-  readonly runTurn: () => void;
+  readonly runTurn: (replicas: Replicas) => void;
   /** Continues what has waited for a storage request. */
-  readonly handleDurable: (request: StorageRequest) => void;
+  readonly handleDurable: (replicas: Replicas, request: StorageRequest) => void;
   /** `stopPartition` of `failure.ts`, for the parts below that file. */
   readonly stopPartition: (partition: Partition, cause: unknown) => void;
 }

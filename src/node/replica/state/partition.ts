@@ -221,8 +221,9 @@ export function newStoredPartition(
 
 /** Whether this node has a replica of the partition, as far as it knows. */
 export function hasReplica(partition: Partition): boolean {
-  const { raft } = partition;
-  return raft.progress.has(raft.id) && missedRemovalOf(partition) === undefined;
+  const { raft, membership } = partition;
+  if (!raft.progress.has(raft.id)) return false;
+  return membership.missedRemoval === undefined || missedRemovalOf(partition) === undefined;
 }
 
 /** Whether this node has a replica of the partition, and that replica has not stopped. */

@@ -30,10 +30,11 @@ export type ProposalOrigin =
   | PeerOrigin;
 
 export class LocalOrigin {
-  readonly kind = 'local';
-  readonly wait: Wait<CommitResult>;
+  declare readonly kind: 'local';
+  declare readonly wait: Wait<CommitResult>;
 
   constructor(wait: Wait<CommitResult>) {
+    this.kind = 'local';
     this.wait = wait;
   }
 }
@@ -59,23 +60,23 @@ interface Handling {
 
 export class Proposal implements Handling {
   /** Empty once the entries are in the log. */
-  payloads: readonly OutgoingPayload[];
-  entryCount: number;
+  declare payloads: readonly OutgoingPayload[];
+  declare entryCount: number;
   /** What it counts as in `Proposals.entries`: a group counts as its commands. */
-  weight: number;
-  bytes: number;
+  declare weight: number;
+  declare bytes: number;
   /** The entry type, if it is one of the library's own. Such a proposal has one entry. */
-  readonly systemType: string | undefined;
-  readonly isBatch: boolean;
-  readonly mayForward: boolean;
-  readonly origin: ProposalOrigin;
-  readonly rangeVersion: number;
-  readonly request: LedgerRequest | Expiry | undefined;
+  declare readonly systemType: string | undefined;
+  declare readonly isBatch: boolean;
+  declare readonly mayForward: boolean;
+  declare readonly origin: ProposalOrigin;
+  declare readonly rangeVersion: number;
+  declare readonly request: LedgerRequest | Expiry | undefined;
   /** Index of its first entry; 0 until it is appended. */
-  firstIndex: LogIndex = 0;
-  term: Term = 0;
+  declare firstIndex: LogIndex;
+  declare term: Term;
   /** The results so far, when a batch is applied in parts. */
-  results: unknown[] | undefined = undefined;
+  declare results: unknown[] | undefined;
 
   constructor(
     payloads: readonly OutgoingPayload[],
@@ -91,15 +92,18 @@ export class Proposal implements Handling {
     this.bytes = bytes;
     // The requests of sessions and tickets count as the application's writes.
     const isOwn =
+      (request === undefined || request.kind === 'expire') &&
       first !== undefined &&
-      isReserved(first) &&
-      (request === undefined || request.kind === 'expire');
+      isReserved(first);
     this.request = request;
     this.systemType = isOwn ? utf8Text(first.type) : undefined;
     this.isBatch = isBatch;
     this.mayForward = mayForward;
     this.origin = origin;
     this.rangeVersion = rangeVersion;
+    this.firstIndex = 0;
+    this.term = 0;
+    this.results = undefined;
   }
 
   /** Adds the entry of a further caller to a queued proposal, which owns its list of payloads. */

@@ -15,6 +15,8 @@ export interface Turns {
   readonly watched: Set<Partition>;
   /** A turn is running or about to begin, so new work needs no other one. */
   isScheduled: boolean;
+  /** The next turn begins with `ReplicaOwner.onTurn`. */
+  isOwnerDue: boolean;
   /** The turns that have begun. */
   count: number;
 }
@@ -45,6 +47,7 @@ export function newTurns(): Turns {
     },
     watched: new Set(),
     isScheduled: false,
+    isOwnerDue: false,
     count: 0,
   };
 }
@@ -57,6 +60,8 @@ export const listBits = { dirty: 1, toApply: 2, watched: 4, held: 8 } as const;
 
 /** Partitions that wait for the next turn, each once. */
 class Worklist {
+  /** Only the list writes this. A getter would be called a dozen times in every turn. */
+  size = 0;
   readonly #bit: number;
   #partitions: Partition[] = [];
 
@@ -64,24 +69,21 @@ class Worklist {
     this.#bit = listBits[name];
   }
 
-  get size(): number {
-    return this.#partitions.length;
-  }
-
   has(partition: Partition): boolean {
     return (partition.listedIn & this.#bit) !== 0;
   }
 
   add(partition: Partition): void {
-    if (this.has(partition)) return;
+    if ((partition.listedIn & this.#bit) !== 0) return;
     partition.listedIn |= this.#bit;
-    this.#partitions.push(partition);
+    this.size = this.#partitions.push(partition);
   }
 
   /** Empties the list. @returns the partitions in the order in which they were added */
   take(): readonly Partition[] {
     const partitions = this.#partitions;
     this.#partitions = [];
+    this.size = 0;
     for (const partition of partitions) partition.listedIn &= ~this.#bit;
     return partitions;
   }

@@ -30,10 +30,12 @@ const nextStages: Readonly<Record<WriterStage, readonly WriterStage[]>> = {
 /** Starts the next write if the disk is idle and something must become durable. */
 export function startWrite(replicas: Replicas): void {
   const { writer, node } = replicas;
-  if (isDiskFull(replicas) && node.isReplaying) failReplay(replicas);
+  if (node.isReplaying && isDiskFull(replicas)) failReplay(replicas);
   if (writer.stage !== 'idle' || node.state === 'failed') return;
-  if (writer.meta.size > 0 || writer.queue.some((request) => request.mustSync)) {
-    store(replicas, 'syncing');
+  let mustSync = writer.meta.size > 0;
+  for (const request of writer.queue) mustSync ||= request.mustSync;
+  if (mustSync) {
+    void store(replicas, 'syncing');
   } else if (writer.queue.length > 0) {
     // Everything queued earlier is durable, and a commit index alone needs no write of its own.
     takeBatch(writer);
@@ -49,7 +51,7 @@ export function startWrite(replicas: Replicas): void {
 export function retryWrite(replicas: Replicas): void {
   const { writer, node } = replicas;
   if (writer.stage === 'full' && node.state !== 'failed' && node.tickCount >= writer.retryAtTick)
-    store(replicas, 'retrying');
+    void store(replicas, 'retrying');
 }
 
 /**
@@ -128,31 +130,30 @@ function takeBatch(writer: StorageWriter): void {
   writer.queue = [];
 }
 
-function store(replicas: Replicas, stage: 'syncing' | 'retrying'): void {
+async function store(replicas: Replicas, stage: 'syncing' | 'retrying'): Promise<void> {
   const { writer } = replicas;
   enterStage(replicas, stage);
   takeBatch(writer);
-  const writes = writer.batch.map((request) => request.write);
-  write(replicas, writes, true).then(
-    () => {
-      const syncMs = nowMs(replicas) - must(writer.busySinceMs, 'the write was running');
-      enterStage(replicas, 'idle');
-      writer.syncCount += 1;
-      writer.syncMs += syncMs;
-      noteDuration(replicas, 'sync', syncMs);
-      noteRoom(replicas);
-      // `resumeAfterWrite` runs that turn.
-      expectTurn(replicas.turns);
-      if (replicas.node.state !== 'failed') completeBatch(replicas);
-      resumeAfterWrite(replicas);
-    },
-    (error: unknown) => {
-      // None of the batch is durable, so its requests keep their place.
-      writer.queue = [...writer.batch, ...writer.queue];
-      writer.batch = noRequests;
-      handleFailure(replicas, error);
-    },
-  );
+  const writes: PartitionWrite[] = [];
+  for (const request of writer.batch) writes.push(request.write);
+  try {
+    await write(replicas, writes, true);
+  } catch (error) {
+    // None of the batch is durable, so its requests keep their place.
+    writer.queue = [...writer.batch, ...writer.queue];
+    writer.batch = noRequests;
+    return handleFailure(replicas, error);
+  }
+  const syncMs = nowMs(replicas) - must(writer.busySinceMs, 'the write was running');
+  enterStage(replicas, 'idle');
+  writer.syncCount += 1;
+  writer.syncMs += syncMs;
+  noteDuration(replicas, 'sync', syncMs);
+  if (writer.fullSinceMs !== undefined) noteRoom(replicas, writer.fullSinceMs);
+  // `resumeAfterWrite` runs that turn.
+  expectTurn(replicas.turns);
+  if (replicas.node.state !== 'failed') completeBatch(replicas);
+  resumeAfterWrite(replicas);
 }
 
 async function write(
@@ -175,7 +176,7 @@ async function write(
     writer.meta = new Map([...required, ...writer.meta]);
     throw error;
   }
-  noteMarkStored(replicas.time, meta);
+  if (replicas.time.hasSecondTime) noteMarkStored(replicas.time, meta);
   // A write of metadata alone does not count. Otherwise peers would store each other's times, and
   // tell each other so, for ever.
   if (!sync || writes.length === 0) return;
@@ -189,7 +190,7 @@ function completeBatch(replicas: Replicas): void {
   for (const request of batch) {
     try {
       dequeue(request);
-      replicas.loop.handleDurable(request);
+      replicas.loop.handleDurable(replicas, request);
     } catch (error) {
       // The other requests are durable all the same.
       replicas.loop.stopPartition(request.partition, error);
@@ -202,8 +203,8 @@ function resumeAfterWrite(replicas: Replicas): void {
   const { writer } = replicas;
   for (const partition of writer.proposers) replicas.turns.dirty.add(partition);
   if (writer.proposers.size > 0) writer.proposers.clear();
-  wakeIdleWaits(writer);
-  replicas.loop.runTurn();
+  if (writer.idleWaits.length > 0) wakeIdleWaits(writer);
+  replicas.loop.runTurn(replicas);
 }
 
 function wakeIdleWaits(writer: StorageWriter): void {
@@ -230,10 +231,8 @@ function handleFailure(replicas: Replicas, error: unknown): void {
   resumeAfterWrite(replicas);
 }
 
-function noteRoom(replicas: Replicas): void {
-  const { writer } = replicas;
-  if (writer.fullSinceMs === undefined) return;
-  const fullMs = nowMs(replicas) - writer.fullSinceMs;
-  writer.fullSinceMs = undefined;
+function noteRoom(replicas: Replicas, fullSinceMs: number): void {
+  const fullMs = nowMs(replicas) - fullSinceMs;
+  replicas.writer.fullSinceMs = undefined;
   replicas.observe({ level: 'info', name: 'disk-has-room', fields: { fullMs } });
 }

@@ -5,7 +5,7 @@ import { assert } from '../../../base/assert.ts';
 import type { StorageApply } from '../../../raft/ready.ts';
 import type { Entry, LogIndex } from '../../../raft/types.ts';
 import { EntryKind } from '../../../raft/types.ts';
-import { isSystemType, payloadType, systemTypes } from '../../shared/index.ts';
+import { isLedgerEntry, isSystemType, payloadType } from '../../shared/index.ts';
 import { decidedEntries } from '../skip-gate.ts';
 import type { ApplyUnit } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
@@ -19,7 +19,8 @@ export function enqueueApply(
 ): void {
   const { units } = partition.applying;
   const { response } = request;
-  const entries = decidedEntries(replicas, partition, request.entries);
+  const hasSkips = replicas.skips.decided.size > 0;
+  const entries = hasSkips ? decidedEntries(replicas, partition, request.entries) : request.entries;
   let from = 0;
   for (let at = 0; at < entries.length; at++) {
     const special = specialUnit(entries[at] as Entry);
@@ -36,9 +37,8 @@ export function enqueueApply(
 function specialUnit(entry: Entry): ApplyUnit | undefined {
   if (entry.kind === EntryKind.confChange) return { kind: 'confChange', entry };
   if (entry.start === entry.end) return { kind: 'empty', entry };
-  if (!isSystemType(entry)) return undefined;
-  const type = payloadType(entry);
-  return type === systemTypes.ledger ? undefined : { kind: 'system', entry, type };
+  if (!isSystemType(entry) || isLedgerEntry(entry)) return undefined;
+  return { kind: 'system', entry, type: payloadType(entry) };
 }
 
 /**

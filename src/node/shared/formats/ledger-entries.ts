@@ -22,7 +22,7 @@ import { type Entry, EntryKind, type LogIndex } from '../../../raft/types.ts';
 import {
   decodePayload,
   OutgoingPayload,
-  payloadDataStart,
+  payloadHeadBytes,
   payloadTimestamp,
   payloadType,
   typeText,
@@ -125,35 +125,54 @@ export const commandsCodec: Codec<readonly ProposalInput[]> = {
     // `subarray` would look the buffer and its offset up again for every command.
     const { bytes } = reader;
     const { buffer, byteOffset } = bytes;
-    return reader.list(commandsMax, () => {
+    const count = reader.varint();
+    if (count > commandsMax)
+      throw new MalformedBytesError(`a list of ${count}, above ${commandsMax}`);
+    const inputs: ProposalInput[] = [];
+    while (inputs.length < count) {
       const typeBytes = reader.varint();
       reader.skip(typeBytes);
       const type = typeText(bytes, reader.at - typeBytes, reader.at);
       const dataBytes = reader.varint();
       reader.skip(dataBytes);
-      return { type, data: new Uint8Array(buffer, byteOffset + reader.at - dataBytes, dataBytes) };
-    });
+      const data = new Uint8Array(buffer, byteOffset + reader.at - dataBytes, dataBytes);
+      inputs.push({ type, data });
+    }
+    return inputs;
   },
-};
-const writeCodec: Codec<Extract<LedgerEntry, { readonly kind: 'write' }>> = {
-  write(writer, entry) {
-    writeIdCodec.write(writer, entry.id);
-    flag.write(writer, entry.isBatch);
-    commandsCodec.write(writer, entry.commands);
-  },
-  read: (reader) => ({
-    kind: 'write',
-    id: writeIdCodec.read(reader),
-    isBatch: flag.read(reader),
-    commands: commandsCodec.read(reader),
-  }),
 };
 const commands = { isBatch: flag, commands: commandsCodec };
 
-export const ledgerEntryCodec: Codec<LedgerEntry> = versioned(
-  1,
+const formatVersion = 1;
+/** The position of `write` among the kinds of `anyEntryCodec`. */
+const writeTag = 0;
+const flags = [false, true];
+
+/** Nearly all entries are writes, which therefore go past the general `anyEntryCodec`. */
+export const ledgerEntryCodec: Codec<LedgerEntry> = {
+  write(writer, entry) {
+    if (entry.kind !== 'write') return anyEntryCodec.write(writer, entry);
+    writer.uint8(formatVersion);
+    writer.uint8(writeTag);
+    writeIdCodec.write(writer, entry.id);
+    writer.uint8(entry.isBatch ? 1 : 0);
+    commandsCodec.write(writer, entry.commands);
+  },
+  read(reader) {
+    const { bytes, at } = reader;
+    if (bytes[at] !== formatVersion || bytes[at + 1] !== writeTag)
+      return anyEntryCodec.read(reader);
+    reader.skip(2);
+    const id = writeIdCodec.read(reader);
+    const isBatch = reader.choice(flags);
+    return { kind: 'write', id, isBatch, commands: commandsCodec.read(reader) };
+  },
+};
+
+const anyEntryCodec: Codec<LedgerEntry> = versioned(
+  formatVersion,
   variant<LedgerEntry>({
-    write: () => writeCodec,
+    write: { id: writeIdCodec, ...commands },
     prepare: {
       id: writeIdCodec,
       ticketMs: whole,
@@ -170,6 +189,7 @@ export const ledgerEntryCodec: Codec<LedgerEntry> = versioned(
 );
 
 const ledgerType = utf8Bytes(systemTypes.ledger);
+const ledgerHeadBytes = payloadHeadBytes(ledgerType);
 /** A larger entry gets a buffer of its own, because the shared one would grow and be dropped. */
 const sharedBytesMax = 2_048;
 /** Enough for the fields before the commands. */
@@ -201,16 +221,28 @@ function hasValidType({ type }: ProposalInput): boolean {
 
 /** The content of a log entry, if the entry belongs to the ledger. @throws MalformedBytesError */
 export function ledgerEntryIn(entry: Entry): LedgerEntry | undefined {
-  if (!hasPayload(entry) || !isSystemType(entry)) return undefined;
-  if (payloadType(entry) !== systemTypes.ledger) return undefined;
+  if (!isLedgerEntry(entry)) {
+    // An entry of the library's own that is cut short must not pass for one of another kind.
+    if (hasPayload(entry) && isSystemType(entry)) payloadType(entry);
+    return undefined;
+  }
   const { bytes, end } = entry;
-  const start = payloadDataStart(entry);
+  const start = entry.start + ledgerHeadBytes;
   // Most entries of a busy ledger are placeholders.
   const isPlaceholder =
     end - start === placeholderData.length &&
     bytes[start] === placeholderData[0] &&
     bytes[start + 1] === placeholderData[1];
   return isPlaceholder ? placeholder : decode(ledgerEntryCodec, bytes.subarray(start, end));
+}
+
+/** Tells it from the bytes of the type, without making a text of them. */
+export function isLedgerEntry({ kind, bytes, start, end }: Entry): boolean {
+  if (kind !== EntryKind.normal || end - start < ledgerHeadBytes) return false;
+  if (bytes[start] !== ledgerType.length) return false;
+  for (let at = 0; at < ledgerType.length; at++)
+    if (bytes[start + 1 + at] !== ledgerType[at]) return false;
+  return true;
 }
 
 const placeholder: LedgerEntry = { kind: 'placeholder' };
@@ -272,7 +304,9 @@ export function visitCommands(
 
 /** The approximate size of commands in an entry. */
 export function bytesOfCommands(given: Commands): number {
-  return given.commands.reduce((sum, { type, data }) => sum + type.length + data.byteLength, 0);
+  let bytes = 0;
+  for (const { type, data } of given.commands) bytes += type.length + data.byteLength;
+  return bytes;
 }
 
 /** Whether the entry was written for the application. */

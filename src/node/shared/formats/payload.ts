@@ -25,23 +25,26 @@ const loopBytesMax = 32;
 
 /** A payload to be written to a log. The leader sets the timestamp when it appends the entry. */
 export class OutgoingPayload implements RunPayload {
-  readonly kind: typeof EntryKind.normal = EntryKind.normal;
-  readonly type: Uint8Array;
+  declare readonly kind: typeof EntryKind.normal;
+  declare readonly type: Uint8Array;
   /** The data is the range from `start` to `end`. */
-  source: Uint8Array;
-  readonly start: number;
-  readonly end: number;
-  timestamp: Timestamp = 0;
-  readonly byteLength: number;
+  declare source: Uint8Array;
+  declare readonly start: number;
+  declare readonly end: number;
+  declare timestamp: Timestamp;
+  declare readonly byteLength: number;
   /** Whether `source` can become a run that begins with this payload (`staging.ts`). */
-  beginsBlock = false;
+  declare beginsBlock: boolean;
 
   constructor(type: Uint8Array, source: Uint8Array, start = 0, end: number = source.byteLength) {
+    this.kind = EntryKind.normal;
     this.type = type;
     this.source = source;
     this.start = start;
     this.end = end;
+    this.timestamp = 0;
     this.byteLength = payloadHeadBytes(type) + end - start;
+    this.beginsBlock = false;
   }
 
   /** A view of `source`, not a copy. */

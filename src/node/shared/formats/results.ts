@@ -25,10 +25,10 @@ export type KeptResult = PackedResult | DeferredResult | ShortBytes;
  * happens, whereas every replica keeps every result.
  */
 class DeferredResult {
-  readonly resultCodec: StateMachine['resultCodec'];
-  readonly value: unknown;
+  declare readonly resultCodec: StateMachine['resultCodec'];
+  declare readonly value: unknown;
   /** Stands for the length of the packed result. */
-  readonly length: number;
+  declare readonly length: number;
 
   constructor(resultCodec: StateMachine['resultCodec'], value: unknown, length: number) {
     this.resultCodec = resultCodec;
@@ -85,6 +85,15 @@ export const packedResult: Codec<KeptResult> = {
     return bytes === undefined ? reader.text() : new Uint8Array(bytes);
   },
 };
+
+export function keptResults(
+  machine: StateMachine | undefined,
+  results: readonly unknown[],
+): KeptResult[] {
+  const kept = new Array<KeptResult>(results.length);
+  for (let at = 0; at < kept.length; at++) kept[at] = keptResult(machine, results[at]);
+  return kept;
+}
 
 export function keptResult(machine: StateMachine | undefined, result: unknown): KeptResult {
   if (result === skipped) return skippedResult;

@@ -13,8 +13,8 @@ export function newHistogram(): Histogram {
 }
 
 export function addDuration(histogram: Histogram, durationMs: number): void {
-  const found = bucketBoundsMs.findIndex((boundMs) => durationMs <= boundMs);
-  const at = found < 0 ? bucketBoundsMs.length : found;
+  let at = 0;
+  while (at < bucketBoundsMs.length && durationMs > (bucketBoundsMs[at] as number)) at += 1;
   histogram.counts[at] = (histogram.counts[at] ?? 0) + 1;
   histogram.count += 1;
   histogram.sumMs += durationMs;

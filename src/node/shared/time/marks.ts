@@ -67,7 +67,7 @@ export function startingMark(clock: Clock, { leadingMark }: StoredTime): Leading
 /** Takes the next mark, and adds it to the metadata of a write. */
 export function writeMark(time: Marking, meta: Map<string, Uint8Array | undefined>): Timestamp {
   const now = time.hybrid.now();
-  const mark = Math.max(now, nextLeadingMark(time));
+  const mark = time.leadingMark === undefined ? now : Math.max(now, nextLeadingMark(time));
   meta.set(metaKeys.clockFloor, encodeNumber(mark));
   if (time.highest > now) meta.set(metaKeys.clockHighest, encodeNumber(time.highest));
   if (mark === now) time.leadingMark = undefined;

@@ -1,0 +1,56 @@
+// Turns the options of a command's call into those of its write.
+
+import type { Call } from '../../../typed/call.ts';
+import { encodeCall } from '../../../typed/service/formats.ts';
+import type { CallOptions, HandleOptions } from '../../shared/index.ts';
+import { copyUnknownOptions } from '../../shared/index.ts';
+
+interface Inputs {
+  /** What the caller has given, and what the schema has made of it. */
+  readonly given: unknown;
+  readonly input: unknown;
+  readonly ifRangeVersion?: number | undefined;
+}
+
+/** The options that end at the call, and mean nothing to its write. */
+const callNames: readonly (keyof CallOptions)[] = ['caller', 'waitForMessages'];
+
+/** A command is retried by default, and so has the longer timeout during its waits too. */
+export function withRetry(options: CallOptions): CallOptions {
+  // A spread alone would miss the getters of a class.
+  const { timeoutMs, signal, retry = true, idempotencyKey, sequence, waitForMessages } = options;
+  const own = { timeoutMs, signal, retry, idempotencyKey, sequence, waitForMessages };
+  return { ...options, ...own } as CallOptions;
+}
+
+export function writeOptionsOf(call: Call, inputs: Inputs, options: HandleOptions): HandleOptions {
+  const { timeoutMs, signal, retry = true, idempotencyKey, sequence, _beganMs } = options;
+  const all = {
+    timeoutMs,
+    signal,
+    retry,
+    idempotencyKey,
+    sequence,
+    ifRangeVersion: inputs.ifRangeVersion,
+    _fingerprint: idempotencyKey === undefined ? undefined : fingerprintOf(call, inputs),
+    _beganMs,
+    _feature: call.caller === undefined ? undefined : 'callers',
+  };
+  // The node refuses a misspelt name, and warns of any other.
+  copyUnknownOptions(options, all, callNames);
+  return all as HandleOptions;
+}
+
+/**
+ * A repetition may reach a node with another version, or get other defaults from its schema. So
+ * two calls are compared by what the caller has given.
+ */
+function fingerprintOf({ name, caller }: Call, { given, input }: Inputs): Uint8Array {
+  const call = { name, key: '', firstVersion: 1, lastVersion: 1, inputs: [given], caller };
+  try {
+    return encodeCall(call);
+  } catch {
+    // The schema has made data of something that is none.
+    return encodeCall({ ...call, inputs: [input] });
+  }
+}

@@ -1,0 +1,101 @@
+// Writes a command that waits for something: for the partitions of its service, for a key that its
+// repetitions will reach too, for the version of its partition, or afterwards for its messages.
+// Commands without `retry`, and all commands for a node in another thread, come this way too.
+
+import { isKommanderError } from '../../../base/errors.ts';
+import { sleep } from '../../../base/sleep.ts';
+import { Failure } from '../../../typed/commands/outcome.ts';
+import { callType } from '../../../typed/service/formats.ts';
+import type { CallOptions, HandleOptions, RoutedCommit, WaitOptions } from '../../shared/index.ts';
+import { badArgument } from '../../shared/index.ts';
+import { CallTime } from './call-time.ts';
+import { withRetry, writeOptionsOf } from './command-options.ts';
+import { type Draw, drawnForRepetition } from './drawn-keys.ts';
+import { mixedCall, type Pending } from './mixed-calls.ts';
+import {
+  encodedCall,
+  inTime,
+  isSettled,
+  type Method,
+  parsedInput,
+  roundsMax,
+  routeOf,
+  sameCall,
+  validKey,
+} from './service-access.ts';
+
+interface Command extends Draw {
+  readonly given: unknown;
+  /** It has an idempotency key, and its schema may give a repetition another key. */
+  readonly isDrawn: boolean;
+}
+
+/** @throws as `replicate`, and MACHINE_VERSION */
+export async function writeWhenReady(
+  method: Method,
+  command: Command,
+  callOptions: CallOptions,
+): Promise<RoutedCommit> {
+  const { owner, keys, machine, versions } = method.access;
+  const options = withRetry(callOptions);
+  const { waitForMessages = false } = options;
+  if (typeof waitForMessages !== 'boolean') throw badArgument('waitForMessages', waitForMessages);
+  const time = new CallTime(owner.timing, options);
+  const placing = keys.whenPlaced(options);
+  if (placing !== undefined) await placing;
+  const first = { ...command, route: routeOf(method, command.key), options: time.rest() };
+  const { key, commit } = command.isDrawn
+    ? await writeDrawn(method, first, time)
+    : { key: command.key, commit: await writeRouted(method, first) };
+  const { partitionId, index, result } = commit;
+  const maySend = versions.newest.definition.name !== undefined && !(result instanceof Failure);
+  if (waitForMessages && maySend) {
+    const limits = { timeoutMs: Math.max(1, Math.ceil(time.restMs)), signal: options.signal };
+    await owner.awaitMessages(machine, { key, partitionId, index }, limits as WaitOptions);
+  }
+  return commit;
+}
+
+/** Runs the schema until it gives a key in the partition that all repetitions go to. */
+async function writeDrawn(
+  method: Method,
+  first: Pending<CallOptions>,
+  time: CallTime<CallOptions>,
+): Promise<{ readonly key: string; readonly commit: RoutedCommit }> {
+  const { access, operation } = method;
+  const { given } = first;
+  const idempotencyKey = first.options.idempotencyKey as string;
+  const drawAgain = async (afterMs: number): Promise<Draw> => {
+    if (afterMs > 0) await time.untilParsed(sleep(access.owner.timing.clock, afterMs));
+    const { value: input } = await inTime(time, parsedInput(operation, given));
+    return { input, key: validKey(operation, input) };
+  };
+  for (let round = 1; ; round++) {
+    const draw = await drawnForRepetition(access.keys, { idempotencyKey, first }, drawAgain);
+    if (draw.key !== first.key) await method.checkDraw?.(draw);
+    const pending = { ...draw, route: access.keys.route(draw.key), given, options: time.rest() };
+    try {
+      return { key: draw.key, commit: await writeRouted(method, pending) };
+    } catch (error) {
+      const isOutlived =
+        isKommanderError(error, 'PARTITION_MOVED') && error.details.rangeVersion !== undefined;
+      if (!isOutlived || round === roundsMax) throw error;
+    }
+  }
+}
+
+/** Waits for the partition's version, if the call depends on it. */
+async function writeRouted(method: Method, pending: Pending<CallOptions>): Promise<RoutedCommit> {
+  const { access } = method;
+  const { route, key, input } = pending;
+  const [call, options] = isSettled(method, route, pending.options)
+    ? [sameCall(method, key, input), pending.options]
+    : await mixedCall(method, pending);
+  const data = encodedCall(access, route, call);
+  const all = writeOptionsOf(call, pending, options);
+  const write = (rest: HandleOptions): Promise<RoutedCommit> =>
+    route.replicate(callType, data, rest);
+  return await (access.firstCalls.isHeld(route)
+    ? access.firstCalls.afterWait(route, call.name, all, write)
+    : write(all));
+}
