@@ -27,7 +27,11 @@ export function partitionIn(text: string, option = 'PARTITION'): number {
   });
 }
 
-/** The milliseconds of `--timeout`, where a number alone is seconds. @throws INVALID_OPTION */
+/**
+ * The milliseconds of `--timeout`, where a number alone is seconds.
+ *
+ * @throws INVALID_OPTION
+ */
 export function timeoutMsIn(text: string): number {
   const timeoutMs = millisecondsIn(/^\d+$/.test(text) ? `${text}s` : text) ?? 0;
   if (Number.isInteger(timeoutMs) && timeoutMs >= 1 && timeoutMs <= 999_999_000) return timeoutMs;

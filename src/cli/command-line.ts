@@ -21,8 +21,8 @@ export async function runCommandLine(argv: readonly string[], entryFile: string)
 }
 
 /**
- * Moves `--url` and `--profile` behind the command, so that `kommander --profile prod` can be an
- * alias.
+ * Moves `--url`, `--profile` and `--output` behind the command, so that `kommander --profile prod`
+ * can be a shell alias.
  */
 function commandFirst(words: readonly string[]): string[] {
   const rest = [...words];

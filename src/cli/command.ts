@@ -69,7 +69,7 @@ export const clusterHeading = 'Cluster:';
 type OwnCommand = Command & { isApartFromCluster?: boolean };
 type OwnOption = Option & { suggestions?: readonly string[] };
 
-/** For a command that asks no node, below one that does: it refuses the options of that one. */
+/** Marks a subcommand that contacts no node, although its parent does. It refuses those options. */
 export function apartFromCluster(command: OwnCommand): Command {
   command.isApartFromCluster = true;
   return command.hook('preAction', () => {

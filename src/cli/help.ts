@@ -26,6 +26,7 @@ export function shownOptions(command: Command): Option[] {
     .flatMap((each) => each.options)
     .filter((option) => !option.hidden && (isOfCluster(option) || option.long === '--output'))
     .filter((option) => !isOfCluster(option) || !isApartFromCluster(command));
+  // The command's own options come first, then `--help`, then those that name the cluster.
   const rankOf = (option: Option): number =>
     isOfCluster(option) ? 2 : Number(option.long === '--help');
   return [...new Help().visibleOptions(command), ...inherited].sort(

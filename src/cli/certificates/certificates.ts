@@ -115,9 +115,13 @@ async function openAuthority(directory: string, notBeforeMs: number): Promise<Pa
   const { publicKey, privateKey } = newKeys();
   const content: CertificateContent = {
     subject: 'Kommander development authority',
-    ...{ dnsNames: [], addresses: [], uris: [] },
-    ...{ use: 'authority', publicKey },
-    ...{ notBeforeMs, notAfterMs: notBeforeMs + daysMax * dayMs },
+    dnsNames: [],
+    addresses: [],
+    uris: [],
+    use: 'authority',
+    publicKey,
+    notBeforeMs,
+    notAfterMs: notBeforeMs + daysMax * dayMs,
   };
   return await writePair(directory, 'ca', {
     privateKey,

@@ -119,7 +119,7 @@ export function addBackupCommands(program: Command): void {
   restore.action(namingFlags(runRestore));
 }
 
-/** The library's errors name its options. Those of this action name the flags of the same names. */
+/** Wraps an action so that the library's errors name the flag, such as `--at`, not the option. */
 function namingFlags<Flags>(
   action: (flags: Flags, command: Command) => Promise<void>,
 ): typeof action {
@@ -253,7 +253,7 @@ async function runRestore(
   }: RestoreFlags,
   command: Command,
 ): Promise<void> {
-  const isSingle = isAlone(given);
+  const isSingle = isSingleNode(given);
   const flags = isSingle
     ? { ...given, nodeId: developmentId, members: `${developmentId}=${usualListen}` }
     : given;
@@ -300,8 +300,8 @@ async function runRestore(
   );
 }
 
-/** Whether nothing names a node or a cluster. */
-function isAlone(flags: Readonly<Record<string, string | undefined>>): boolean {
+/** Whether no flag or variable names a node or a cluster, so that a single node is restored. */
+function isSingleNode(flags: Readonly<Record<string, string | undefined>>): boolean {
   return ['nodeId', 'members', 'discovery', 'config'].every(
     (name) => (flags[name] ?? process.env[variableOf(name)]) === undefined,
   );

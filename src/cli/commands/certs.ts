@@ -70,7 +70,7 @@ function summary(certificates: readonly DirectoryCertificate[], directory: strin
       `  kommander serve --node-id ${node} --security mtls --tls-certificate ${directory}/${node}.pem ` +
       `--tls-key ${directory}/${node}.key --tls-ca ${directory}/ca.pem …`,
   );
-  // Whoever begins anew in order to renew gets another authority, which no node trusts.
+  // Somebody who deletes the whole directory to renew gets a new authority, which no node trusts.
   if (certificates.slice(1).some(({ isKept }) => isKept))
     lines.push(
       '',

@@ -85,7 +85,8 @@ export function addRebuildCommand(program: Command): void {
     .addOption(jsonOption())
     .option('--timeout <SECONDS>', 'give up if the copy takes longer', '600')
     .action(async (partition: string, flags: RebuildFlags, command: Command) => {
-      const [wanted, call] = [rebuildIn(partition, flags), callOf(command)];
+      const wanted = rebuildIn(partition, flags);
+      const call = callOf(command);
       checkConfirmed(wanted, flags.confirm ?? (await ask(call, wanted)));
       const json = await rebuild(call, wanted);
       show(command, json, rebuildText);
@@ -130,16 +131,15 @@ async function callSlowRoute<Json>(
 
 /** @throws INVALID_OPTION */
 function rebuildIn(partition: string, flags: RebuildFlags): Rebuild {
-  const [node, from] = [
-    valueIn('--node', flags.node, nodeId),
-    valueIn('--from', flags.from, nodeId),
-  ];
+  const node = valueIn('--node', flags.node, nodeId);
+  const from = valueIn('--from', flags.from, nodeId);
   if (node === from) throw badOption('--from', from, 'it is the node that is to be overwritten');
   return { partition: partitionIn(partition), node, from };
 }
 
 /**
- * Shows first who agrees with whom, which reveals swapped nodes.
+ * Asks for the confirmation. It first shows which replicas agree, which reveals swapped options.
+ *
  * @returns undefined if nobody is there to answer
  */
 async function ask(call: Invocation, wanted: Rebuild): Promise<string | undefined> {

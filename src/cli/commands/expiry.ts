@@ -168,6 +168,7 @@ async function keepRegistered(
   await held?.lease.revoke(options).catch(noting(keeping));
 }
 
+/** A handler that prints an error as a remark, and lets the command go on. */
 function noting({ command }: Keeping): (error: unknown) => undefined {
   return (error) => {
     if (!isKommanderError(error)) throw error;

@@ -97,7 +97,8 @@ function ordersOf(services: readonly Service[], flags: Flags): Order[] {
   const folders = byService('--migrations', flags.migrations, services);
   const numbers = byService('--replace', flags.replace, services);
   return services.map((service) => {
-    const [folder, number] = [folders.get(service.name), numbers.get(service.name)];
+    const folder = folders.get(service.name);
+    const number = numbers.get(service.name);
     if (number !== undefined && !/^[1-9]\d*$/.test(number))
       throw badOption('--replace', number, 'expected the number of a version');
     return {
@@ -108,7 +109,7 @@ function ordersOf(services: readonly Service[], flags: Flags): Order[] {
   });
 }
 
-/** Reads values of the form `NAME=VALUE`, of which a single service needs no name. */
+/** Reads values of the form `NAME=VALUE`. With a single service, `NAME=` may be left out. */
 function byService(
   flag: string,
   values: readonly string[] | undefined,

@@ -45,7 +45,7 @@ export function boundsOf(prefix: string | undefined, flags: BoundFlags): KeyBoun
   return { prefix: exact(prefix), from: exact(flags.from), before: exact(flags.before) };
 }
 
-/** The node or the client checks both. */
+/** Neither value is checked here: the node or the client does that. */
 export function freshnessOf({ consistency, maxStalenessMs: given }: ConsistencyFlags): GetOptions {
   const maxStalenessMs = given && (millisecondsIn(given) ?? given);
   return { consistency: consistency.toLowerCase(), maxStalenessMs } as GetOptions;
@@ -88,7 +88,7 @@ function isCommandLineUtf8(): boolean {
   }
 }
 
-/** One byte more than the limit is enough to be refused. */
+/** Stops reading once it has more than `bytesMax`, which is enough for the input to be refused. */
 export async function standardInput(bytesMax: number): Promise<Uint8Array> {
   const chunks: Uint8Array[] = [];
   let byteLength = 0;

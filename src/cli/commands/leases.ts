@@ -95,7 +95,10 @@ async function untilSignal<Held extends Lease>(
   return undefined;
 }
 
-/** @returns the exit code @throws LEASE_LOST */
+/**
+ * @returns the exit code
+ * @throws LEASE_LOST
+ */
 async function runProgram<Held extends Lease>(
   command: Command,
   { program, finish }: Holder<Held>,

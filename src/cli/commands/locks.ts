@@ -2,13 +2,13 @@
 
 import type { Command } from 'commander';
 import { usageError } from '../../base/usage-error.ts';
-import type { Client, ElectedLeader } from '../../client/with-recipes.ts';
+import type { ElectedLeader } from '../../client/with-recipes.ts';
 import { countIn } from '../arguments.ts';
 import { addClusterCommand, addCommand } from '../command.ts';
 import { clientOf } from '../remote/client.ts';
 import { targetOf } from '../remote/target.ts';
 import { endWithReader, show } from '../terminal/output.ts';
-import { alignedLines, linesText } from '../terminal/table.ts';
+import { linesText, tableText } from '../terminal/table.ts';
 import { addLeaseOptions, exitText, runHolding } from './leases.ts';
 
 interface LockFlags {
@@ -43,7 +43,7 @@ export function addLockCommand(program: Command): void {
         if (flags.list) return await printLocks(command, name ?? '');
         if (name === undefined) throw usageError('give the NAME of the lock', { option: 'NAME' });
         if (flags.holder) {
-          const holder = await (await connect(command)).lock(name).holder();
+          const holder = await (await clientOf(targetOf(command))).lock(name).holder();
           const json = { token: holder?.token ?? 0, owner: holder?.nodeId ?? null };
           return show(command, json, () => linesText(holder ? [holder.nodeId] : []));
         }
@@ -90,7 +90,7 @@ export function addElectionCommands(program: Command): void {
     .argument('<NAME>')
     .option('--watch', 'print a line at every change')
     .action(async (name: string, flags: { watch?: true }, command: Command) => {
-      const asked = (await connect(command)).election(name);
+      const asked = (await clientOf(targetOf(command))).election(name);
       if (!flags.watch) return showLeader(command, await asked.leader());
       endWithReader();
       for await (const leader of asked.observe()) showLeader(command, leader);
@@ -114,7 +114,7 @@ export function addSequenceCommands(program: Command): void {
     .option('--count <N>', 'take this many consecutive numbers', '1')
     .action(async (name: string, flags: { count: string }, command: Command) => {
       const count = countIn('--count', flags.count, 1);
-      showNumber(command, await (await connect(command)).sequence(name).reserve(count));
+      showNumber(command, await (await clientOf(targetOf(command))).sequence(name).reserve(count));
     });
   addCommand(sequence, {
     name: 'last',
@@ -123,16 +123,12 @@ export function addSequenceCommands(program: Command): void {
   })
     .argument('<NAME>')
     .action(async (name: string, _: object, command: Command) => {
-      showNumber(command, await (await connect(command)).sequence(name).last());
+      showNumber(command, await (await clientOf(targetOf(command))).sequence(name).last());
     });
 }
 
-function connect(command: Command): Promise<Client> {
-  return clientOf(targetOf(command));
-}
-
 async function printLocks(command: Command, prefix: string): Promise<void> {
-  const locks = await (await connect(command)).listLocks({ prefix });
+  const locks = await (await clientOf(targetOf(command))).listLocks({ prefix });
   const rows = locks.map(({ name, nodeId, token, waiting }) => [
     name,
     nodeId || '-',
@@ -140,9 +136,7 @@ async function printLocks(command: Command, prefix: string): Promise<void> {
     `${waiting}`,
   ]);
   const heads = ['name', 'holder', 'token', 'waiting'];
-  show(command, { locks }, () =>
-    locks.length === 0 ? 'no lock is held\n' : linesText(alignedLines([heads, ...rows])),
-  );
+  show(command, { locks }, () => tableText(heads, rows) || 'no lock is held\n');
 }
 
 function showLeader(command: Command, leader: ElectedLeader | undefined): void {

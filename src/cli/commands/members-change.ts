@@ -88,8 +88,8 @@ export async function removeNode(change: Change, node: string): Promise<void> {
 }
 
 /**
- * In each partition, `next` gets the higher of the two nodes' roles. No step changes which role is
- * the higher, so the command can be repeated.
+ * In each partition, `next` gets the higher of the two nodes' roles. No step of the replacement
+ * changes that higher role, so an interrupted command can be repeated.
  */
 export async function replaceNode(
   change: Change,

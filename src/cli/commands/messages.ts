@@ -7,7 +7,7 @@ import { addClusterCommand, addCommand } from '../command.ts';
 import { callRoute } from '../remote/requests.ts';
 import { targetOf } from '../remote/target.ts';
 import { show } from '../terminal/output.ts';
-import { alignedLines, linesText } from '../terminal/table.ts';
+import { cutToFit, tableText } from '../terminal/table.ts';
 
 export function addMessageCommands(program: Command): void {
   const group = addClusterCommand(program, {
@@ -57,10 +57,9 @@ function tableOf({ messages }: FailedMessagesJson): string {
     refusal.details === undefined ? refusal.code : `${refusal.code} ${shortJson(refusal.details)}`,
     shortJson(input),
   ]);
-  return linesText(alignedLines([['id', 'command', 'key', 'from', 'failure', 'input'], ...rows]));
+  return tableText(['id', 'command', 'key', 'from', 'failure', 'input'], rows);
 }
 
 function shortJson(value: unknown): string {
-  const text = JSON.stringify(value) ?? '-';
-  return text.length > 72 ? `${text.slice(0, 71).toWellFormed()}…` : text;
+  return cutToFit(JSON.stringify(value) ?? '-', 72);
 }

@@ -16,7 +16,7 @@ import { addClusterCommand, addCommand, choosing } from '../command.ts';
 import { clientOf } from '../remote/client.ts';
 import { targetOf } from '../remote/target.ts';
 import { endWithReader, jsonLine, note, print, show } from '../terminal/output.ts';
-import { alignedLines, linesText } from '../terminal/table.ts';
+import { alignedLines, cutToFit, linesText, tableText } from '../terminal/table.ts';
 import { checkExact, standardInput } from './key-arguments.ts';
 import { addLeaseOptions, exitText, runHolding } from './leases.ts';
 
@@ -108,11 +108,7 @@ function addViews(queue: Command): void {
     .action(async (prefix: string | undefined, _: object, command: Command) => {
       const queues = await (await clientOf(targetOf(command))).listQueues({ prefix: prefix ?? '' });
       const heads = ['name', ...jobStates, 'oldest', 'state'];
-      show(command, { queues }, () =>
-        queues.length === 0
-          ? 'no queues\n'
-          : linesText(alignedLines([heads, ...queues.map(queueCells)])),
-      );
+      show(command, { queues }, () => tableText(heads, queues.map(queueCells)) || 'no queues\n');
     });
 
   addCommand(queue, {
@@ -212,13 +208,11 @@ async function printJobs(
     `${job.id}`,
     job.state,
     `${job.attempt}`,
-    cut(noteOf(job)),
-    cut(JSON.stringify(job.value)),
+    cutToFit(noteOf(job), 48),
+    cutToFit(JSON.stringify(job.value), 48),
   ]);
   const heads = ['id', 'state', 'attempts', 'note', 'value'];
-  show(command, { jobs }, () =>
-    jobs.length === 0 ? 'no jobs\n' : linesText(alignedLines([heads, ...rows])),
-  );
+  show(command, { jobs }, () => tableText(heads, rows) || 'no jobs\n');
 }
 
 async function printJob(
@@ -248,10 +242,6 @@ async function printJob(
 function noteOf({ dueMs, owner, error }: JobStatus): string {
   if (dueMs !== undefined) return `due ${timeText(dueMs)}`;
   return owner === undefined ? (error ?? '-') : `by ${owner}`;
-}
-
-function cut(text: string): string {
-  return text.length > 48 ? `${text.slice(0, 47).toWellFormed()}…` : text;
 }
 
 async function queueOf(command: Command, name: string): Promise<Queue<unknown>> {

@@ -128,7 +128,8 @@ async function exportKeys(
   const client = await clientOf(targetOf(command));
   endWithReader();
   await withProgress(command, 'exporting', async (progress) => {
-    let [count, text] = [0, ''];
+    let count = 0;
+    let text = '';
     for await (const line of client.export(options)) {
       count += 1;
       text += line;

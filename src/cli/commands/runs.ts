@@ -18,7 +18,7 @@ import { addClusterCommand, addCommand, choosing } from '../command.ts';
 import { clientOf } from '../remote/client.ts';
 import { targetOf } from '../remote/target.ts';
 import { show } from '../terminal/output.ts';
-import { alignedLines, linesText } from '../terminal/table.ts';
+import { alignedLines, cutToFit, linesText, tableText } from '../terminal/table.ts';
 import { jsonText } from './call.ts';
 
 /** Repeated here, so that other commands do not load the workflows. */
@@ -31,6 +31,8 @@ const statuses = [
   'failed',
   'cancelled',
 ] as const satisfies RunStatus[];
+
+const noteLengthMax = 72;
 
 const reasons: Readonly<Record<RemainingEffect['reason'], string>> = {
   'no-undo': 'has taken effect, and has no undo',
@@ -103,7 +105,7 @@ export function addRunCommands(program: Command): void {
         run.id,
         statusText(run),
         timeText(run.startedAtMs),
-        cut(run.error ?? run.waitsFor ?? '-'),
+        cutToFit(run.error ?? run.waitsFor ?? '-', noteLengthMax),
       ]);
       const heads = ['workflow', 'id', 'status', 'started', 'note'];
       show(command, { runs: found }, () => tableText(heads, rows) || 'no runs\n');
@@ -184,7 +186,7 @@ function runText(run: RunDetails): string {
     step.status,
     timeText(step.sinceMs),
     failuresText(step),
-    cut(noteOf(step)),
+    cutToFit(noteOf(step), noteLengthMax),
   ]);
   const heads = ['step', 'kind', 'status', 'since', 'failures', 'note'];
   const error = run.error === undefined ? '' : `${harmless(run.error)}\n`;
@@ -209,19 +211,11 @@ function noteOf({ status, dueMs, error, result, isLate }: StepSummary): string {
   return [dueMs && `until ${timeText(dueMs)}`, error].filter(Boolean).join(', after: ') || '-';
 }
 
-function tableText(heads: readonly string[], rows: readonly string[][]): string {
-  return rows.length === 0 ? '' : linesText(alignedLines([[...heads], ...rows]));
-}
-
 function valueText(value: unknown): string {
   return value === undefined ? '-' : inspect(value, { breakLength: Infinity, depth: 4 });
 }
 
-function cut(text: string): string {
-  return text.length > 72 ? `${text.slice(0, 71).toWellFormed()}…` : text;
-}
-
-/** As the port writes results. */
+/** Converts the values that JSON lacks in the same way as the HTTP API does. */
 function asJson(run: RunDetails): unknown {
   const plain = (_: string, value: unknown): unknown => {
     if (value instanceof Uint8Array) return Buffer.from(value).toString('base64');

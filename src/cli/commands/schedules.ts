@@ -1,14 +1,15 @@
 // `kommander schedule`: shows the schedules that programs have set, and removes them.
 
 import type { Command } from 'commander';
-import type { Client, ScheduleStatus } from '../../client/with-recipes.ts';
+import { timeText } from '../../base/wording.ts';
+import type { ScheduleStatus } from '../../client/with-recipes.ts';
 import { scheduleStateOf } from '../../recipes/watching/troubles.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { addClusterCommand, addCommand } from '../command.ts';
 import { clientOf } from '../remote/client.ts';
 import { targetOf } from '../remote/target.ts';
 import { show } from '../terminal/output.ts';
-import { alignedLines, linesText } from '../terminal/table.ts';
+import { alignedLines, linesText, tableText } from '../terminal/table.ts';
 
 export function addScheduleCommands(program: Command): void {
   const schedule = addClusterCommand(program, {
@@ -24,9 +25,13 @@ export function addScheduleCommands(program: Command): void {
   })
     .argument('[PREFIX]')
     .action(async (prefix: string | undefined, _: object, command: Command) => {
-      const schedules = await (await connect(command)).listSchedules({ prefix: prefix ?? '' });
-      show(command, { schedules }, () =>
-        schedules.length === 0 ? 'no schedules\n' : textOf([heads, ...schedules.map(cellsOf)]),
+      const schedules = await (await clientOf(targetOf(command))).listSchedules({
+        prefix: prefix ?? '',
+      });
+      show(
+        command,
+        { schedules },
+        () => tableText(heads, schedules.map(cellsOf)) || 'no schedules\n',
       );
     });
 
@@ -37,7 +42,7 @@ export function addScheduleCommands(program: Command): void {
   })
     .argument('<NAME>')
     .action(async (name: string, _: object, command: Command) => {
-      const found = await (await connect(command)).scheduleStatus(name);
+      const found = await (await clientOf(targetOf(command))).scheduleStatus(name);
       show(command, { schedule: found ?? null }, () => (found ? detailsOf(found) : unknown(name)));
       if (!found) process.exitCode = 1;
     });
@@ -49,15 +54,11 @@ export function addScheduleCommands(program: Command): void {
   })
     .argument('<NAME>')
     .action(async (name: string, _: object, command: Command) => {
-      const client = await connect(command);
+      const client = await clientOf(targetOf(command));
       const found = await client.removeSchedule(name);
       show(command, { found }, () => (found ? '' : unknown(name)));
       if (!found) process.exitCode = 1;
     });
-}
-
-function connect(command: Command): Promise<Client> {
-  return clientOf(targetOf(command));
 }
 
 const heads = ['name', 'cron', 'time zone', 'last run', 'next run', 'running'];
@@ -65,25 +66,17 @@ const heads = ['name', 'cron', 'time zone', 'last run', 'next run', 'running'];
 function cellsOf(status: ScheduleStatus): string[] {
   const { name, cron, timeZone, last, nextMs, running } = status;
   const remark = scheduleStateOf(status, systemClock.wallMs()) === 'overdue' ? ' overdue' : '';
-  const lastRun = last === undefined ? '-' : `${timeOf(last.startedMs)} ${last.outcome}`;
-  const nextRun = nextMs === undefined ? '-' : timeOf(nextMs) + remark;
+  const lastRun = last === undefined ? '-' : `${timeText(last.startedMs)} ${last.outcome}`;
+  const nextRun = nextMs === undefined ? '-' : timeText(nextMs) + remark;
   return [name, cron, timeZone, lastRun, nextRun, `${running.length}`];
 }
 
 function detailsOf(status: ScheduleStatus): string {
   const rows = cellsOf(status).map((cell, at) => [heads[at] ?? '', cell]);
   for (const { startedMs, nodeId, attempt } of status.running)
-    rows.push(['', `since ${timeOf(startedMs)} on ${nodeId}, attempt ${attempt}`]);
+    rows.push(['', `since ${timeText(startedMs)} on ${nodeId}, attempt ${attempt}`]);
   if (status.last?.error !== undefined) rows.push(['last error', status.last.error]);
-  return textOf(rows);
-}
-
-function textOf(rows: readonly (readonly string[])[]): string {
   return linesText(alignedLines(rows));
-}
-
-function timeOf(ms: number): string {
-  return new Date(ms).toISOString().replace(/\.\d+/, '');
 }
 
 function unknown(name: string): string {

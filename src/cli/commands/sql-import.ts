@@ -1,4 +1,5 @@
-// `kommander sql --import`: checks a file of rows, and inserts those that no earlier run has.
+// `kommander sql --import`: checks a file of rows, and inserts those that no earlier run of the
+// command has inserted.
 
 import type { Command } from 'commander';
 import { FreeKommanderError, isKommanderError, type KommanderError } from '../../base/errors.ts';
@@ -36,7 +37,7 @@ interface Counts {
 /** How often in a row an import begins again without having written a batch. */
 export const futileRoundsMax = 5;
 
-/** These say that the ranges, the version or the marks are not those that were described. */
+/** These errors say that the ranges, the version or the marks have changed since they were read. */
 const outdatedCodes = ['PARTITION_MOVED', 'PARTITION_BUSY', 'MACHINE_VERSION', 'COMMAND_REFUSED'];
 
 /** @throws INVALID_LINE, INVALID_OPTION, and as a write */
@@ -109,7 +110,7 @@ function outcomeText({ table, skipsExisting }: Import, counts: Counts): string {
   return `Imported ${rowsText(doneCount)} into ${table}${exception}.`;
 }
 
-/** Adds what has become of the file, and how to go on. */
+/** Adds to an error how much of the file is imported, and how to go on. */
 function report(error: KommanderError, { rowCount, doneCount }: Counts): KommanderError {
   const { code, details, mayHaveCommitted } = error;
   const first = code === 'INVALID_LINE' ? 'Correct or remove that line, and run' : 'Run';

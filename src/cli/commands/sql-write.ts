@@ -35,7 +35,7 @@ export async function writeRows(
       signal: AbortSignal.timeout(statement.timeoutMs + graceMs),
     });
   const expected = confirmed ?? (await confirmedCount(command, await plan()));
-  // The answer may have taken minutes, so the rows are read again.
+  // The operator may have taken minutes to confirm, so the rows are read again.
   const { verb, table, isByRow, parts } = await plan();
   if (rowCountOf(parts) !== expected)
     throw notConfirmed(`the statement would now ${verb} ${rowsIn(parts)}, not ${expected}`);
@@ -89,7 +89,7 @@ function report(
   rest: readonly PlanPart[],
 ): KommanderError {
   const { code, details, mayHaveCommitted } = error;
-  const unknown = rest.slice(0, Number(mayHaveCommitted));
+  const unknown = mayHaveCommitted ? rest.slice(0, 1) : [];
   const unchanged = rest.slice(unknown.length);
   const cause = `partition ${rest[0]?.partition}: ${error.message}`;
   if (changed.length + unknown.length === 0)

@@ -117,7 +117,7 @@ function importIn(service: string, sql: string | undefined, flags: SqlFlags): Im
   return { service, table, path, format, idempotencyKey, skipsExisting: skipExisting === true };
 }
 
-/** The whole answer comes first, so that a lost connection leaves no export that looks complete. */
+/** Fetches the whole answer first, so a lost connection leaves no export that looks complete. */
 async function fetchRows(
   target: Target,
   statement: Statement & { readonly eachPartition: boolean | undefined },
@@ -131,7 +131,8 @@ function printRows(format: RowFormat, lines: Buffer): void {
   endWithReader();
   let at = 0;
   const next = (): unknown => {
-    const [start, end] = [at, lines.indexOf('\n', at)];
+    const start = at;
+    const end = lines.indexOf('\n', at);
     at = end + 1;
     return JSON.parse(lines.toString('utf8', start, end));
   };

@@ -1,4 +1,4 @@
-// `kommander upgrade status`. During an upgrade, only some of the given nodes can answer it.
+// `kommander upgrade status`. During an upgrade, only the upgraded nodes can answer it.
 
 import type { Command } from 'commander';
 import { must } from '../../base/assert.ts';

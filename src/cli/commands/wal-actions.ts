@@ -103,7 +103,7 @@ async function peersOf(command: Command): Promise<RepairPeers> {
   const { from, url, http, profile } =
     command.optsWithGlobals<Record<string, string | undefined>>();
   if (from !== undefined) return httpPeers(parsePeerUrls(from), credentialsOf(command.opts()));
-  // A default may be another cluster with the same id, such as one for staging.
+  // A default could name another cluster with the same id, such as the one for staging.
   const target = (url ?? http ?? profile) === undefined ? undefined : namedTargetOf(command);
   if (target === undefined) {
     throw usageError('name the running peers with --url or --profile: a repair uses no default', {

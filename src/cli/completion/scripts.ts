@@ -3,6 +3,7 @@
 // asked.
 
 import type { Command } from 'commander';
+import { shellWord } from '../../base/shell-word.ts';
 import { type Offer, offersOf } from './table.ts';
 
 export const completionScripts = { bash: bashScript, zsh: zshScript, fish: fishScript } as const;
@@ -59,14 +60,13 @@ function sharedFunctions(
   program: Command,
   itemOf: (word: Offer['words'][number]) => string,
 ): string {
-  const quoted = (text: string): string => `'${text.replaceAll("'", "'\\''")}'`;
   const cases = casesOf(
     program,
-    ({ kind, words }) => `kind=${kind}; items=(${words.map(itemOf).map(quoted).join(' ')})`,
+    ({ kind, words }) => `kind=${kind}; items=(${words.map(itemOf).map(shellWord).join(' ')})`,
   );
   return `_kommander_offer() {
   case $1 in
-${cases.map(({ places, body }) => `    ${places.map(quoted).join('|')})\n      ${body} ;;`).join('\n')}
+${cases.map(({ places, body }) => `    ${places.map(shellWord).join('|')})\n      ${body} ;;`).join('\n')}
     *) return 1 ;;
   esac
 }
@@ -87,6 +87,7 @@ _kommander_find() {
 }
 
 function fishScript(program: Command): string {
+  // Unlike other shells, fish has escapes within single quotes.
   const quoted = (text: string): string => `'${text.replaceAll(/['\\]/g, '\\$&')}'`;
   const cases = casesOf(program, ({ kind, words }) =>
     [kind, ...words.map((word) => word.map(quoted).join('\\t'))].join(' '),

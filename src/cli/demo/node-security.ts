@@ -67,7 +67,10 @@ function withSecrets(directory: string, nodeIds: readonly string[]): NodeSecurit
 
   give(present);
   const flagsOf = (nodeId: string): readonly string[] => [
-    ...['--security', 'shared-secret', '--secret-file', fileOf(nodeId)],
+    '--security',
+    'shared-secret',
+    '--secret-file',
+    fileOf(nodeId),
   ];
   return {
     flags: new Map(nodeIds.map((nodeId) => [nodeId, flagsOf(nodeId)])),

@@ -1,5 +1,6 @@
-// Writes the rows of a surveyed file in batches, one at a time. Each batch goes to one range, and
-// replaces the marks of its import there, so no batch can take effect twice.
+// Writes the rows of a surveyed file in batches, one at a time. Each batch goes to one range. It
+// also replaces the marks there, which say how far the import has come, and so cannot take effect
+// twice.
 
 import { assert, must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
@@ -92,10 +93,11 @@ function hasRoom({ pending, pendingBytes }: Lane, row: SourceRow): boolean {
   );
 }
 
-/** If the table refuses the rows, halves of them are tried until the first such row is found. */
+/** Writes the pending rows. If the table refuses them, it bisects to find the first bad row. */
 async function flush(run: Run, lane: Lane): Promise<void> {
   const batches = lane.pending.length > 0 ? [lane.pending] : [];
-  [lane.pending, lane.pendingBytes] = [[], 0];
+  lane.pending = [];
+  lane.pendingBytes = 0;
   for (let batch = batches.shift(); batch !== undefined; batch = batches.shift()) {
     await run.source.checkUnchanged();
     try {

@@ -1,5 +1,5 @@
-// Gives the fields of a record the types of their columns. SQLite would store a text in a column of
-// integers without a word, so whatever does not fit, or could mean two things, is refused here.
+// Gives the fields of a record the types of their columns. SQLite would silently store a text in a
+// column of integers, so whatever does not fit, or could mean two things, is refused here.
 
 import { shownJson } from '../../base/shown-json.ts';
 import type { ColumnShape, TableShape } from '../../http/operators/services/imports.ts';
@@ -9,7 +9,7 @@ import { type Field, type FileRecord, invalidLine } from './records.ts';
 /** A record that is ready to be inserted. */
 export interface Row {
   readonly line: number;
-  /** In the order of the table. The others get their defaults. */
+  /** The columns that have a value, in the order of the table. The others get their defaults. */
   readonly columns: readonly string[];
   readonly values: readonly SqlCell[];
   /** Null in a service without `keys`. */
@@ -33,7 +33,7 @@ const truths: ReadonlyMap<string, number> = new Map([
   ['false', 0],
 ]);
 
-/** The function makes a row of each record of one file. It throws INVALID_LINE. */
+/** Returns a function that makes a row of each record of one file, or throws INVALID_LINE. */
 export function rowMaker(table: TableShape): (record: FileRecord) => Row {
   let known: { readonly names: readonly string[]; readonly places: Places } | undefined;
   return (record) => {
@@ -54,7 +54,8 @@ function placesOf(
 ): Places {
   const places = new Map<ColumnShape, number>();
   for (const [at, name] of names.entries()) {
-    // A spreadsheet may write columns that have only been formatted. `rowOf` sees to their fields.
+    // A spreadsheet may write nameless columns that were only formatted. `rowOf` checks that they
+    // are empty.
     if (name.trim() === '') continue;
     const column =
       columns.find((each) => each.name === name) ??
@@ -75,7 +76,8 @@ function rowOf(table: TableShape, record: FileRecord, places: Places): Row {
   const stray = fields.find(({ text }, at) => text !== '' && names[at]?.trim() === '');
   if (stray !== undefined)
     throw invalidLine(line, `${shownJson(stray.text, 64)} is in a column without a name`);
-  const [columns, values]: [string[], SqlCell[]] = [[], []];
+  const columns: string[] = [];
+  const values: SqlCell[] = [];
   for (const column of table.columns) {
     if (column.isGenerated) continue;
     const field = fields[places.get(column) ?? -1];
@@ -120,7 +122,7 @@ function cellOf(column: ColumnShape, field: Field, record: FileRecord): SqlCell 
   if (kind === 'exact') return text;
   if (kind === 'literal') return truths.get(text) ?? numberOf(text) ?? text;
   if (column.kind === 'blob') return blobIn(field);
-  // The column takes anything, so the file decides.
+  // The column has no type, so the way in which the file writes the field decides.
   if (kind !== 'bare') return text;
   const isPlainNumber = /^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:e[+-]\d+)?$|^-?Infinity$/.test(text);
   return (isPlainNumber ? numberOf(text) : hexBlobOf(text)) ?? text;
@@ -149,7 +151,7 @@ function numberIn(column: ColumnShape, field: Field, record: FileRecord): SqlCel
   if (number !== undefined) return number;
   if (/^[+-]?\d+$/.test(text))
     return column.kind === 'real' ? { real: text } : new Misfit('an integer has at most 64 bits');
-  // A column that is not STRICT may have held a text, which its export puts back.
+  // A table that is not STRICT may hold a text in this column, and its export must import again.
   if (field.kind === 'exact') return field.text;
   return new Misfit(
     'it must be a plain number, or true or false. Write a time as the number that the column holds',

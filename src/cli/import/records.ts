@@ -32,12 +32,15 @@ export interface FileRecord {
   readonly mayHaveDecimalComma: boolean;
 }
 
-/** Ends a quote that is never closed, and a file without line ends. No row may be that long. */
+/** Bounds a record whose quote is never closed, and a file without line ends. */
 export const recordLengthMax = 8_388_608;
 
 const delimiters = [',', ';', '\t', '|'];
 
-/** @param format by default what the first character suggests @throws INVALID_LINE */
+/**
+ * @param format by default, the one that the first character suggests
+ * @throws INVALID_LINE
+ */
 export async function* recordsIn(
   bytes: AsyncIterable<Uint8Array>,
   format?: FileFormat,
@@ -104,7 +107,8 @@ function lineEndsIn(text: string): number {
 }
 
 async function* jsonRecords(texts: AsyncIterable<string>): AsyncGenerator<FileRecord> {
-  let [line, rest] = [0, ''];
+  let line = 0;
+  let rest = '';
   for await (const text of texts) {
     const lines = (rest + text).split('\n');
     rest = lines.pop() ?? '';
@@ -209,14 +213,14 @@ function csvRecord(record: FileRecord): FileRecord {
   );
 }
 
-/** The one that the first line has most often. */
+/** The delimiter that occurs most often in the first line. */
 function delimiterOf(head: string): string {
   const first = firstLineOf(head);
   const countOf = (delimiter: string): number => first.split(delimiter).length;
   return delimiters.reduce((best, each) => (countOf(each) > countOf(best) ? each : best));
 }
 
-/** Without what it has in quotes. */
+/** The first line, with each quoted part replaced by `_`. */
 function firstLineOf(head: string): string {
   const unquoted = head.trimStart().replace(/"[^"]*"/g, '_');
   return unquoted.split(/[\r\n]/, 1)[0] ?? '';

@@ -24,7 +24,7 @@ export interface SourceRow extends Row {
   readonly hash: number;
   /** A hash of its fields, below `digestEnd`. It does not depend on the table's types. */
   readonly digest: number;
-  /** What it takes in a batch. */
+  /** Its size in a batch. */
   readonly bytes: number;
 }
 
@@ -37,7 +37,7 @@ export interface Source extends AsyncDisposable {
 }
 
 const digestEnd = 2 ** 48;
-/** What a batch needs besides its rows, such as the names of the columns. */
+/** The bytes that a batch needs besides its rows, such as for the names of the columns. */
 const batchOverheadBytes = 32_768;
 const chunkBytes = 262_144;
 
@@ -46,7 +46,10 @@ export function addDigest(sum: number, { digest }: SourceRow): number {
   return (sum + digest) % digestEnd;
 }
 
-/** @param path `-` for the standard input @throws INVALID_OPTION */
+/**
+ * @param path `-` for the standard input
+ * @throws INVALID_OPTION
+ */
 export async function openSource(path: string, format: FileFormat | undefined): Promise<Source> {
   const file = await rereadable(path === '-' ? undefined : await openInput(path, 'import'));
   const opened = await file.stat();

@@ -1,6 +1,7 @@
 // Reads a whole file before anything is written. That finds its mistakes, counts its rows, and
-// tells by the marks in the partitions whether an earlier run has inserted some of them. A file is
-// known by its rows and not by its name, so it may be renamed, or corrected where it has failed.
+// tells by the marks in the partitions whether an earlier run has inserted some of them. A mark has
+// the count and the digest of the rows that an import has written to a range. So a file is known by
+// its rows and not by its name: it may be renamed, or corrected from the row that has failed.
 
 import { hash } from 'node:crypto';
 import { usageError } from '../../base/usage-error.ts';
@@ -8,7 +9,7 @@ import type { ImportMark, ImportsJson } from '../../http/operators/services/impo
 import { invalidLine } from './records.ts';
 import { addDigest, type Source, type SourceRow } from './source.ts';
 
-/** A mark of an earlier run, and the file's row with which its rows end. */
+/** A mark of an earlier run, and the number of the last row of the file that the mark covers. */
 export interface Covering {
   readonly mark: ImportMark;
   readonly lastNumber: number;
@@ -18,7 +19,7 @@ export interface Covering {
 export interface Survey {
   readonly identity: Pick<ImportMark, 'id' | 'target' | 'firstDigest'>;
   readonly rowCount: number;
-  /** The rows that `coverings` have. */
+  /** The number of rows that `coverings` cover. */
   readonly doneCount: number;
   /** For each range of the description, the marks of this import. */
   readonly coverings: readonly (readonly Covering[])[];
@@ -33,7 +34,7 @@ export interface Surveying {
   readonly onRow: (count: number) => void;
 }
 
-/** How far the file has borne a mark out. */
+/** How far the rows that were read so far match a mark. */
 interface Tally {
   readonly mark: ImportMark;
   count: number;
@@ -59,13 +60,16 @@ export async function surveyOf(source: Source, surveying: Surveying): Promise<Su
   );
   const byId = Map.groupBy(tallies.flat(), ({ mark }) => mark.id);
   const earlier = [...byId.values()].map((own): Earlier => ({ tallies: own, doneCount: 0 }));
-  let [rowCount, digest, firstDigest] = [0, 0, 0];
+  let rowCount = 0;
+  let digest = 0;
+  let firstDigest = 0;
   for await (const row of source.rows(described)) {
     const lacking = skipBy.find((name) => !row.columns.includes(name));
     if (lacking !== undefined)
       throw invalidLine(row.line, `it lacks ${lacking}, by which --skip-existing knows a row`);
     if (rowCount === 0) firstDigest = row.digest;
-    [rowCount, digest] = [row.number, addDigest(digest, row)];
+    rowCount = row.number;
+    digest = addDigest(digest, row);
     for (const each of earlier) count(each, row);
     onRow(rowCount);
   }
@@ -102,18 +106,18 @@ function count(earlier: Earlier, row: SourceRow): void {
   if (isDone) earlier.doneCount += 1;
 }
 
-/** The import of this file, if there is one: that which has come furthest. */
+/** The earlier import of this very file that has come furthest, if there is one. */
 function ownImport(
   all: readonly Earlier[],
   file: { readonly rowCount: number; readonly firstDigest: number },
 ): Earlier | undefined {
-  const isBorneOut = ({ tallies }: Earlier): boolean =>
+  const matchesMarks = ({ tallies }: Earlier): boolean =>
     tallies.every(
       ({ mark, ...found }) => found.count === mark.rowCount && found.digest === mark.digest,
     );
-  // A longer file that begins as a finished one did is another, such as a later export of a table.
+  // A longer file that begins like a finished import is a new file, such as a later export.
   const [own] = all
-    .filter((each) => isBorneOut(each) && (!isFinished(each) || each.doneCount === file.rowCount))
+    .filter((each) => matchesMarks(each) && (!isFinished(each) || each.doneCount === file.rowCount))
     .sort((one, other) => other.doneCount - one.doneCount);
   const isAlike = (each: Earlier): boolean =>
     !isFinished(each) && each.tallies[0]?.mark.firstDigest === file.firstDigest;

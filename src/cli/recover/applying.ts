@@ -74,7 +74,7 @@ export async function runApply(command: Command, file: string, flags: ApplyFlags
   );
 }
 
-/** The partitions of named machines count only if there are no others, as after a restore. */
+/** As after a restore, the partitions of named machines count only if there are no others. */
 function partitionsOption({ partitions }: Plan): number {
   const all = partitions.filter(({ partitionId }) => partitionId !== 0);
   return all.filter(({ machine }) => machine === undefined).length || all.length;
@@ -111,7 +111,11 @@ function settlingLines({ unsettledMessages = [] }: Plan, machines: readonly stri
   return commands.length === 0 ? [] : ['These show what is left to settle:', ...commands];
 }
 
-/** @throws INVALID_OPTION the place is neither free nor has the result of an earlier run */
+/**
+ * Whether an earlier run has already made this directory.
+ *
+ * @throws INVALID_OPTION the directory has other content
+ */
 async function isFinished(plan: Plan, { nodeId, path }: Place): Promise<boolean> {
   const bad = (problem: string): KommanderError =>
     usageError(`--out: ${path} ${problem}; nothing was written, choose a new directory`, {

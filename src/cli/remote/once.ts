@@ -12,14 +12,14 @@ const pauseMs = 250;
 /** Longer than a node tries a write. */
 const attemptMsMax = 15_000;
 
-/** Another attempt may get past these, even if nothing can have been written so far. */
+/** After these errors another attempt may succeed, and is made even if nothing was written. */
 const passingCodes: readonly ErrorCode[] = [
   'NO_LEADER',
   'NOT_LEADER',
   'PROPOSAL_DROPPED',
   'PROPOSAL_LOST',
 ];
-/** These come from the log, and so say what became of all attempts. */
+/** These errors come from applying the log, and so tell the outcome of all attempts. */
 const verdictCodes: readonly ErrorCode[] = [
   'COMMAND_REFUSED',
   'COMMAND_FAILED',

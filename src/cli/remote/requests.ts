@@ -113,7 +113,7 @@ function mayTryNext(
   { code, mayHaveCommitted }: KommanderError,
   { method = 'GET' }: RequestInput,
 ): boolean {
-  // All nodes refuse for the sake of one that is short of memory.
+  // If one node is short of memory, all nodes refuse the write, so another would not help.
   const isUnavailable = httpStatusOf[code] >= 503 && code !== 'MEMORY_FULL';
   if (method === 'GET') return isUnavailable;
   return isUnavailable && !mayHaveCommitted && !(method === 'POST' && verdictCodes.includes(code));
@@ -129,7 +129,8 @@ async function whileAlive(
   url: string,
   read: (frozen: AbortSignal) => Promise<HttpReply>,
 ): Promise<HttpReply> {
-  const [frozen, answered] = [new AbortController(), new AbortController()];
+  const frozen = new AbortController();
+  const answered = new AbortController();
   const check = (): void => {
     timer = systemClock.setTimer(probeMsMax, check);
     probe(target, url, answered.signal).catch((error: unknown) => {

@@ -35,7 +35,7 @@ export interface Report {
   readonly ending?: Ending;
 }
 
-/** The monotonic clock of the computer, so that a message that is read late gains no time. */
+/** The computer's monotonic clock, which both processes share. So a late message adds no time. */
 export function sharedTimeMs(): number {
   return Number(process.hrtime.bigint() / 1_000_000n);
 }

@@ -15,7 +15,7 @@ import {
   signalGroup,
 } from './process-group.ts';
 
-/** Milliseconds between two looks whether the group is empty. */
+/** Milliseconds between two checks of whether the process group is empty. */
 const lookMs = 10;
 
 let child: ChildProcess | undefined;
@@ -37,7 +37,7 @@ process.on('message', (order: Order) => {
 if (!process.connected) process.exit();
 
 function start({ words, variables, input, ...program }: Program, endMs: number): void {
-  // The first news of the lease may be old by now, but then it is not known to be held.
+  // If the lease has run out while this process was starting, the program must not begin.
   if (sharedTimeMs() >= endMs) return end({ exitCode: 1, wasStopped: true });
   const [file = '', ...rest] = words;
   graceMs = program.graceMs;

@@ -30,7 +30,7 @@ const tellMs = 100;
 /** Resolves when the program and all that it has started in its process group have ended. */
 export function runUnderLease(lease: HeldLease, program: Program): Promise<Ending> {
   const file = path.join(import.meta.dirname, `supervisor${path.extname(import.meta.filename)}`);
-  // In a session of its own, it gets none of the signals for this process's group.
+  // In a session of its own, the supervisor gets none of the signals for this process's group.
   const supervisor = fork(file, { execArgv: [], detached: true, stdio: 'inherit' });
   // The supervisor may have ended already, which its own event tells.
   const tell = (order: Order): void => void supervisor.send(order, () => {});

@@ -21,8 +21,8 @@ export const exitCodes = {
 } as const;
 
 /**
- * An error whose message has line breaks of its own, as those about the usage have. In any other,
- * a line break comes from a name or a key, and is escaped.
+ * An error whose message has line breaks on purpose, as errors of usage do. In any other error, a
+ * line break comes from a name or a key, and is escaped.
  */
 export class ErrorOfLines extends KommanderError {}
 

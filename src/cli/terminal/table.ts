@@ -13,6 +13,16 @@ export function linesText(lines: readonly string[]): string {
   return lines.map((line) => `${oneLine(line)}\n`).join('');
 }
 
+/** The text, or its beginning and an ellipsis, in at most `lengthMax` characters. */
+export function cutToFit(text: string, lengthMax: number): string {
+  return text.length > lengthMax ? `${text.slice(0, lengthMax - 1).toWellFormed()}…` : text;
+}
+
+/** A table with a heading; empty if there are no rows. */
+export function tableText(heads: readonly string[], rows: readonly (readonly string[])[]): string {
+  return rows.length === 0 ? '' : linesText(alignedLines([heads, ...rows]));
+}
+
 /** The rows as lines, every column as wide as its widest cell. */
 export function alignedLines(given: readonly (readonly string[])[]): string[] {
   const rows = given.map((row) => row.map(oneLine));

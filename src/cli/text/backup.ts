@@ -53,7 +53,7 @@ export function cutText({ time, versions }: RestoreResult, memberCount: number):
   ]);
 }
 
-/** An idle cluster writes nothing into its backup, so the backup cannot tell which it was. */
+/** An idle cluster adds nothing to its backup, so the backup cannot tell why a cut is old. */
 export function lagText({ time }: RestoreResult, atMs: number | undefined): string {
   const lagMs = (atMs ?? 0) - time.getTime();
   if (lagMs <= usualLagMsMax) return '';

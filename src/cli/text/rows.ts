@@ -1,6 +1,6 @@
-// The rows of `kommander sql` as a table, as CSV and as JSON lines. Only the last keeps every text
-// as it is: the others must not let one steer a terminal or a spreadsheet. An import can undo what
-// CSV does to a text.
+// The rows of `kommander sql` as a table, as CSV and as JSON lines. Only JSON keeps every text as
+// it is: the other formats must not let a text control a terminal or a spreadsheet. An import can
+// undo what the CSV format does to a text.
 
 import { harmless } from '../../base/shown-json.ts';
 import type { SqlCell } from '../../http/operators/services/sql.ts';
@@ -12,7 +12,7 @@ export type RowFormat = (typeof rowFormats)[number];
 
 type Row = readonly SqlCell[];
 
-/** Every row of a table is as wide as the widest. */
+/** Cells are cut, because one long cell would widen its column in every row. */
 const cellLengthMax = 200;
 /** What a spreadsheet would take for a formula, after any apostrophes. */
 const formula = /^'*(?:\s*[=+\-@＝＋－＠]|[\t\r\n])/;
@@ -41,18 +41,18 @@ function tableCell(cell: SqlCell): string {
   return text.length > cellLengthMax ? `${text.slice(0, cellLengthMax).toWellFormed()}…` : text;
 }
 
-/** Quotes tell an empty text from NULL, and an apostrophe keeps one from being a formula. */
+/** Quotes tell an empty text from NULL. A leading apostrophe keeps a text from being a formula. */
 function csvField(cell: SqlCell): string {
   if (typeof cell !== 'string') return cell === null ? '' : literal(cell);
-  // What already looks like an escape or a guard gets one too, so that it can be told from them.
-  const unlike = cell.replace(escapes, (found) =>
+  // A text that already looks like an escape is escaped too, so that an import can tell them apart.
+  const unambiguous = cell.replace(escapes, (found) =>
     unescaped(found) ? `\\u005c${found.slice(1)}` : found,
   );
-  const text = unlike.split('\r\n').map(harmless).join('\r\n');
+  const text = unambiguous.split('\r\n').map(harmless).join('\r\n');
   return `"${formula.test(text) ? "'" : ''}${text.replaceAll('"', '""')}"`;
 }
 
-/** The text that an export to CSV has written like this, without the quotes of its field. */
+/** The original of a text that `csvField` has written, given without the quotes of its field. */
 export function unguardedText(text: string): string {
   const own = text.startsWith("'") && formula.test(text) ? text.slice(1) : text;
   return own.replace(escapes, (found) => unescaped(found) ?? found);

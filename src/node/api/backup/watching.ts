@@ -1,6 +1,6 @@
-// Looks whether this node's place has the record that the cluster has written last. The shipper's
-// word counts only while it does: the nodes may each have a directory of their own, and a volume
-// may go away while nothing is written.
+// Checks that the place of the backup, as this node sees it, has the record that the cluster has
+// written last. Only then does the node believe the shipper: each node may have a directory of its
+// own under the same path, and a volume may go away while nothing is written.
 
 import type { Mark } from '../../../backup/memory.ts';
 import type { Objects } from '../../../backup/objects.ts';
@@ -12,13 +12,13 @@ import type { Continuous, Watch } from '../state/backup.ts';
 import type { Api } from '../state/context.ts';
 import { noteSummary } from './memory.ts';
 
-/** The pauses after a look, by its outcome. A difference is to be told within 30 s. */
+/** The pauses after a check, by its outcome. A difference must be reported within 30 s. */
 const pausesMs = { agreed: 10_000, failed: 1_000, refused: 3_000 } as const;
-/** A look that has agreed counts for this long, in case the next one hangs. */
+/** A successful check counts for this long, in case the next one hangs. */
 const trustMs = 2 * pausesMs.agreed;
 
 /**
- * Begins a look if one is due. The caller has just heard from the shipper, so the mark is fresh.
+ * Begins a check if one is due. The caller has just heard from the shipper, so the mark is fresh.
  *
  * @param toldSequence the newest record of a shipper whose release makes no marks
  */
@@ -48,7 +48,7 @@ async function look(api: Api, continuous: Continuous, wanted: Mark | number): Pr
       typeof wanted === 'number' ? await adopt(api, continuous, objects, wanted) : wanted;
     noteAgreed(watch, mark, startMs);
   } catch (error) {
-    // This node has written a record meanwhile, or it closes.
+    // The failure is outdated if this node has written a record meanwhile, or is closing.
     if ((watch.agreedMs ?? -Infinity) > startMs || watch.ended.signal.aborted) return;
     const isRefused = code.isRefusal(error);
     if (isRefused && !watch.isRefused)
@@ -62,7 +62,7 @@ async function look(api: Api, continuous: Continuous, wanted: Mark | number): Pr
   }
 }
 
-/** Remembers the record of an earlier release, so that this node can continue from there. */
+/** Remembers a record that a shipper of an earlier release wrote, so that this node can go on. */
 async function adopt(
   api: Api,
   continuous: Continuous,
@@ -74,7 +74,7 @@ async function adopt(
   const term = raft.currentTerm;
   const clusterId = clusterIdOf(api.cluster.genesis);
   const mark = await code.fetchMark(objects, { clusterId, sequence });
-  // A later shipper knows better.
+  // In a later term there is another shipper, whose marks count.
   if (raft.currentTerm !== term) return mark;
   const marks = code.withMark(continuous.remembered.summary.marks, mark);
   noteSummary(api, continuous, { marks, needs: undefined }, term);

@@ -65,7 +65,13 @@ export function incidentReports(api: Api): IncidentReport[] {
     if (agoMs >= (kind === 'query-bug' ? thresholds.bugMs : thresholds.slowToldMs)) return [];
     const slow = kind === 'query-bug' ? undefined : last;
     return {
-      ...{ nodeId: api.settings.nodeId, kind, machine, name, partitionId, count, agoMs },
+      nodeId: api.settings.nodeId,
+      kind,
+      machine,
+      name,
+      partitionId,
+      count,
+      agoMs,
       elapsedMs: Math.round(slow?.elapsedMs ?? 0),
       heldMs: Math.round(slow?.heldMs ?? 0),
       isRunning: slow?.isRunning ?? false,
