@@ -453,7 +453,7 @@ rule('a node disconnects from a server that is not a node', {}, async (bench) =>
     response.writeHead(404, { 'content-type': 'text/html' });
     response.end('<p>nothing here</p>');
   });
-  await assertLeft(bench, web, /HTTP status 404, text\/html/);
+  await assertLeft(bench, web, /HTTP status 404, text\/html.*NOT_A_NODE/);
   const old = createServer((socket) => {
     socket.on('error', () => {});
     socket.end('HTTP/1.1 400 Bad Request\r\n\r\n');

@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { must } from '../../src/base/assert.ts';
+import { ConnectionFault, withFaultCode } from '../../src/base/connection-faults.ts';
 import { thresholds } from '../../src/base/thresholds.ts';
 import { partitionIdsMax } from '../../src/node/api/diagnosis/rules.ts';
 import { pagePartitionsMax } from '../../src/node/api/diagnosis/topics.ts';
@@ -406,4 +407,19 @@ test('a peer of an earlier release is not asked, and that is said', async () => 
     topics.filter((topic) => topic.startsWith('diagnosis')),
     [],
   );
+});
+
+test('a failed connection is judged by its code, or by the words of a release without one', async () => {
+  await using cluster = await running();
+  await cluster.crash('c');
+  await cluster.run(6 * electionMs);
+  for (const [failure, cause] of [
+    [withFaultCode('any words', ConnectionFault.closed), 'connection-dropped'],
+    [withFaultCode('any words', ConnectionFault.notANode), 'node-mismatched'],
+    ['the peer ended the stream', 'connection-dropped'],
+    ['answered with HTTP status 404, text/html: not a node', 'node-mismatched'],
+  ] as const) {
+    Object.assign(cluster.seat('b').transport ?? {}, { failureOf: () => failure });
+    assert.deepEqual(named(cluster.node('b').report().findings), [`${cause} c`], failure);
+  }
 });

@@ -26,7 +26,7 @@ export const messageTextExceptions: Readonly<Record<string, string>> = {
   'src/discovery/redis/connection.ts': 'reads messages of Redis and of the system',
   'src/discovery/registry/refusals.ts': 'explains an error of Node.js that has no message',
   'src/node/api/diagnosis/contact-rules.ts':
-    'gets why a connection failed only as text, from any transport and from earlier releases',
+    'reads codes, messages of the system and of OpenSSL, and two phrases of releases up to 0.4.0',
   'src/node/api/diagnosis/replica-report.ts': 'shows a cause only once',
   'src/node/peers/contact.ts': "looks for the system's code in what any transport says",
   'src/server/input/written-object.ts': 'shortens a message of the JSON parser',

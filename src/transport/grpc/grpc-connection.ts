@@ -2,6 +2,7 @@
 // its response the peer's answers to the handshake (stream-sender.ts).
 
 import type { IncomingHttpHeaders } from 'node:http2';
+import { ConnectionFault, withFaultCode } from '../../base/connection-faults.ts';
 import type { Connection, ConnectionEvents, LaneTarget } from '../outbound/peer-lane.ts';
 import { openPeerSession } from '../outbound/peer-session.ts';
 import type { NetworkNode } from '../shared/network-node.ts';
@@ -55,9 +56,11 @@ export function connectGrpc(node: NetworkNode, target: LaneTarget, events: GrpcE
       stream.on('data', take);
     });
     stream.on('error', (error: Error) => lost(error.message));
-    stream.on('end', () => lost('the peer ended the stream'));
+    stream.on('end', () =>
+      lost(withFaultCode('the peer ended the stream', ConnectionFault.closed)),
+    );
     stream.on('close', () => {
-      lost('the stream was closed');
+      lost(withFaultCode('the stream was closed', ConnectionFault.closed));
       session.close();
     });
   }
@@ -67,7 +70,12 @@ export function connectGrpc(node: NetworkNode, target: LaneTarget, events: GrpcE
     const status = Number(headers[':status']);
     const contentType = String(headers['content-type'] ?? 'no content type').slice(0, 64);
     if (status !== 200 || !contentType.startsWith('application/grpc'))
-      return lost(`answered with HTTP status ${status}, ${contentType}: not a node`);
+      return lost(
+        withFaultCode(
+          `answered with HTTP status ${status}, ${contentType}: not a node`,
+          ConnectionFault.notANode,
+        ),
+      );
     const offer = headers[offerHeader];
     if (typeof offer === 'string') events.offered?.(offer);
   }

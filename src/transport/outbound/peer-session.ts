@@ -1,6 +1,7 @@
 // Opens the HTTP/2 session of a connection to another node, on a socket of peer-socket.ts.
 
 import { type ClientHttp2Session, connect as connectHttp2, constants } from 'node:http2';
+import { ConnectionFault, withFaultCode } from '../../base/connection-faults.ts';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import {
   bodyBytesMax,
@@ -61,6 +62,8 @@ export function openPeerSession(
     else events.lost('the peer is going away');
   });
   destroyWithSecret(node, session);
-  session.on('close', () => events.lost('the connection was closed'));
+  session.on('close', () =>
+    events.lost(withFaultCode('the connection was closed', ConnectionFault.closed)),
+  );
   return session;
 }

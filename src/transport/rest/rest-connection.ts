@@ -4,6 +4,7 @@
 
 import type { ClientHttp2Session, OutgoingHttpHeaders } from 'node:http2';
 import { must } from '../../base/assert.ts';
+import { ConnectionFault, withFaultCode } from '../../base/connection-faults.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { Timestamp } from '../../ports/clock.ts';
 import type { Frame, FrameItem } from '../../ports/transport.ts';
@@ -79,7 +80,12 @@ export function connectRest(
   async function ask(body: string): Promise<HandshakeAnswer> {
     const { status, bytes } = await post(session, authority, { route: handshakeRoute, body });
     if (status === 200 || status === 403) return decodeAnswer(bytes);
-    throw malformed(`answered with HTTP status ${status}: not a node that speaks REST`);
+    throw malformed(
+      withFaultCode(
+        `answered with HTTP status ${status}: not a node that speaks REST`,
+        ConnectionFault.notANode,
+      ),
+    );
   }
 
   function proofFor(nonce: string): string {
@@ -258,7 +264,8 @@ function post(
   return new Promise((resolve, reject) => {
     const fail = (reason: string): void =>
       reject(new KommanderError(`${route}: ${reason}`, { code: 'ABORTED' }));
-    if (session.destroyed || session.closed) return fail('the connection was closed');
+    if (session.destroyed || session.closed)
+      return fail(withFaultCode('the connection was closed', ConnectionFault.closed));
     const request = session.request({
       ':method': 'POST',
       ':path': route,
@@ -278,7 +285,9 @@ function post(
     });
     request.on('end', () => resolve({ status, bytes: Buffer.concat(chunks) }));
     request.on('error', (error: Error) => fail(error.message));
-    request.on('close', () => fail('the connection was closed'));
+    request.on('close', () =>
+      fail(withFaultCode('the connection was closed', ConnectionFault.closed)),
+    );
     request.end(body);
   });
 }

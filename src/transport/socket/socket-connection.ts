@@ -2,6 +2,7 @@
 // carries a stream of frames (grpc/stream-sender.ts).
 
 import { request as requestHttp } from 'node:http';
+import { ConnectionFault, withFaultCode } from '../../base/connection-faults.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import type { Timer } from '../../ports/clock.ts';
 import { handshakeHeaders } from '../grpc/grpc-framing.ts';
@@ -47,7 +48,9 @@ export function connectSocket(
   socket.on(security.tls === undefined ? 'connect' : 'secureConnect', ask);
   destroyWithSecret(node, socket);
   socket.on('error', fail);
-  socket.on('close', () => lose('the connection was closed'));
+  socket.on('close', () =>
+    lose(withFaultCode('the connection was closed', ConnectionFault.closed)),
+  );
 
   return {
     finish() {

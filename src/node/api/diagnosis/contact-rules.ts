@@ -11,22 +11,22 @@ import type { Facts } from './facts.ts';
 import { isExpired } from './node-rules.ts';
 
 /**
- * Our own error codes, and the texts of the system and of OpenSSL. The first pattern that fits
- * counts.
+ * What tells the causes apart: our own codes (`error-catalogue.ts` and `connection-faults.ts`), and
+ * the texts of the system and of OpenSSL. The first pattern that fits counts.
  */
 const signs = [
   [/^NOT_AUTHENTICATED/, 'wrong-secret'],
   [
-    /^(WRONG_CLUSTER|WRONG_NODE|PROTOCOL_VERSION)|not a node|wrong version number|Protocol error/,
+    /^(WRONG_CLUSTER|WRONG_NODE|PROTOCOL_VERSION)|NOT_A_NODE|wrong version number|Protocol error/,
     'node-mismatched',
   ],
   [/certificate has expired/, 'certificate-expired'],
   [/^WRONG_CERTIFICATE|\bcertificate\b|unknown ca/, 'certificate-refused'],
   [/ECONNREFUSED/, 'node-down'],
-  [
-    /ECONNRESET|EPIPE|socket (disconnected|hang up)|was closed|ended the stream/,
-    'connection-dropped',
-  ],
+  [/ECONNRESET|EPIPE|socket (disconnected|hang up)|CONNECTION_CLOSED/, 'connection-dropped'],
+  // Nodes up to release 0.4.0 report these two faults without a code.
+  [/not a node/, 'node-mismatched'],
+  [/was closed|ended the stream/, 'connection-dropped'],
 ] as const;
 
 type ContactCause =
