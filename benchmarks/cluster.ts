@@ -1,11 +1,12 @@
-// How much does a cluster of three processes on one machine commit? Durable stores, gRPC on
+// How much does a cluster of three processes on one machine commit? Durable stores,
 // loopback, a closed loop of callers in the process of each partition's leader.
 // benchmarks/README.md explains the options and the method.
 //
 //   npm run bench -- cluster [--table] [--in-flight 1,64,512,4096] [--partitions 1,16] [--bytes 16,1024] [--forward] [--read]
 //     [--taught] [--round-trip MS] [--cases PART] [--wal default|rocksdb|segment|sqlite|memory] [--leaders spread|one] [--compare COMMIT|PACKAGE.tgz]
 //     [--peer all|etcd,hashicorp,hashicorp-bolt,c-raft,c-raft-batched,floor] [--worker] [--snapshots]
-//     [--busy THREADS] [--warm-up 5] [--seconds 1] [--repeat 3] [--histogram] [--profile DIR] [--json]
+//     [--busy THREADS] [--runs 1] [--warm-up-calls 3000] [--warm-up 5] [--seconds 1] [--repeat 3]
+//     [--histogram] [--profile DIR] [--json]
 
 import { basename, join } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -20,7 +21,7 @@ import {
 } from './support/arguments.ts';
 import { type Candidate, type Case, caseName } from './support/candidate.ts';
 import { compiledEntry } from './support/cluster-processes.ts';
-import { comparisonsOf, headLine, outcomeLines } from './support/cluster-report.ts';
+import { comparisonsOf, headLine, medianLines, outcomeLines } from './support/cluster-report.ts';
 import { printProfiles } from './support/cpu-profile.ts';
 import { libraryCandidate } from './support/library-candidate.ts';
 import { describeMachine, occupyCores } from './support/machine-load.ts';
@@ -28,8 +29,9 @@ import { walEngines } from './support/node-requests.ts';
 import { entryOfRelease } from './support/other-release.ts';
 import { peerCandidate, peerNames } from './support/peers.ts';
 import { withStoreRoot } from './support/store-root.ts';
-import { markdownTable, tableCases } from './support/table.ts';
+import { markdownTable, runsByCase, tableCases } from './support/table.ts';
 import { taughtBytes } from './support/taught.ts';
+import { usualWarmUpCalls } from './support/turns.ts';
 
 const { values } = parseArgs({
   options: {
@@ -50,6 +52,8 @@ const { values } = parseArgs({
     compare: { type: 'string' },
     busy: { type: 'string', default: '0' },
     'warm-up': { type: 'string', default: '5' },
+    'warm-up-calls': { type: 'string', default: `${usualWarmUpCalls}` },
+    runs: { type: 'string', default: '1' },
     seconds: { type: 'string', default: '1' },
     repeat: { type: 'string' },
     histogram: { type: 'boolean', default: false },
@@ -64,11 +68,13 @@ async function main(root: string): Promise<void> {
   const repeat = values.repeat ?? (candidates.length > 1 ? '6' : '3');
   const schedule = {
     warmUpMs: durationMsOf('warm-up', values['warm-up']),
+    warmUpCalls: numberOf('warm-up-calls', values['warm-up-calls'], { min: 0, max: 1_000_000 }),
     measureMs: durationMsOf('seconds', values.seconds),
     roundCount: numberOf('repeat', repeat, { min: 1, max: 1_000 }),
     profileDirectory: values.profile,
     directory: join(root, 'stores'),
   };
+  const runCount = numberOf('runs', values.runs, { min: 1, max: 99 });
   const busyCount = numberOf('busy', values.busy, { min: 0, max: 256 });
   const machine =
     describeMachine(root) +
@@ -78,13 +84,18 @@ async function main(root: string): Promise<void> {
   if (!values.json) console.log(`${machine}\n${headLine()}`);
   const outcomes: Outcome[] = [];
   const clusterOf = ({ operation, partitions }: Case) => `${operation === 'taught'} ${partitions}`;
-  for (const group of Map.groupBy(cases, clusterOf).values()) {
+  const groups = [...Map.groupBy(cases, clusterOf).values()];
+  for (const group of Array.from({ length: runCount }, () => groups).flat()) {
     for await (const outcome of alternate(candidates, group, schedule)) {
       outcomes.push(outcome);
       if (!values.json) console.log(outcomeLines(outcome, values.histogram).join('\n'));
     }
   }
   if (values.json) return printJson(machine, outcomes);
+  if (runCount > 1) {
+    const lines = runsByCase(outcomes).flatMap(medianLines);
+    console.log(`\nThe median of ${runCount} runs\n${lines.join('\n')}`);
+  }
   if (values.table) console.log(`\n${markdownTable(outcomes)}`);
   if (values.profile !== undefined) printProfiles(values.profile);
 }
@@ -170,6 +181,7 @@ function printJson(machine: string, outcomes: readonly Outcome[]): void {
     name: caseName(outcome.asked),
     ...outcome.asked,
     rounds: Object.fromEntries(outcome.rounds),
+    firstRates: Object.fromEntries(outcome.firstRates),
     comparisons: comparisonsOf(outcome),
   }));
   const report = { benchmark: 'cluster', machine, options: values, cases };

@@ -4,11 +4,12 @@
 
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { OutcomeLine } from '../../src/client/protocol/batch.ts';
-import { joinOthers, write } from './floor-replica.ts';
+import { FloorReplica } from './floor-replica.ts';
 
+const replica = new FloorReplica(process.argv.slice(2));
 let index = 0;
 
-await joinOthers();
+await replica.joinOthers();
 createServer(take).listen(Number(process.env.FLOOR_HTTP_PORT), '127.0.0.1');
 
 function take(request: IncomingMessage, response: ServerResponse): void {
@@ -17,7 +18,7 @@ function take(request: IncomingMessage, response: ServerResponse): void {
   request.on('end', () => {
     if (request.method === 'GET') return void response.end();
     const body = Buffer.concat(pieces);
-    void write(body.length > 0 ? body : Buffer.of(0)).then(() => {
+    void replica.write(body.length > 0 ? body : Buffer.of(0)).then(() => {
       const answer = request.method === 'POST' ? lineFor(body) : written(0);
       response.end(`${JSON.stringify(answer)}\n`);
     });

@@ -6,8 +6,10 @@ import { createInterface } from 'node:readline';
 import { CallRecord } from '../support/call-record.ts';
 import { ClosedLoop } from '../support/closed-loop.ts';
 import type { PeerReading } from '../support/peer-cluster.ts';
-import { isLeader, joinOthers, synced, write } from './floor-replica.ts';
+import { FloorReplica } from './floor-replica.ts';
 
+const replica = new FloorReplica(process.argv.slice(2));
+const { isLeader, synced } = replica;
 const record = new CallRecord();
 let data = randomBytes(1);
 let loadStart = { syncedBytes: 0, appliedCount: 0 };
@@ -22,10 +24,10 @@ process.exit(0);
 
 async function setLoad(inFlight: number, bytes: number): Promise<void> {
   await loop?.stop();
-  await joinOthers();
+  await replica.joinOthers();
   loadStart = { syncedBytes: synced.bytes, appliedCount: appliedCount() };
   data = randomBytes(bytes);
-  loop = inFlight > 0 ? new ClosedLoop(record, inFlight, () => write(data)) : undefined;
+  loop = inFlight > 0 ? new ClosedLoop(record, inFlight, () => replica.write(data)) : undefined;
 }
 
 function appliedCount(): number {

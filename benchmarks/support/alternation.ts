@@ -6,9 +6,12 @@ import { join } from 'node:path';
 import { must } from '../../src/base/assert.ts';
 import { type Candidate, type Case, caseName, type RunningCluster } from './candidate.ts';
 import { disturbancesOf, measureRound, type Round, type Timing } from './round.ts';
+import { firstCallCount } from './turns.ts';
 
 export interface Schedule extends Timing {
   readonly roundCount: number;
+  /** Calls with which each case warms up, even if that takes longer than `warmUpMs`. */
+  readonly warmUpCalls?: number;
   /** Directory of the stores; removed at the end. */
   readonly directory: string;
 }
@@ -17,12 +20,15 @@ export interface Outcome {
   readonly asked: Case;
   /** By the name of the candidate, in the order of the candidates. */
   readonly rounds: ReadonlyMap<string, readonly Round[]>;
+  /** The rates of the first calls of the warm-up, if that counts its calls. */
+  readonly firstRates: ReadonlyMap<string, number>;
 }
 
 interface Turn {
   readonly name: string;
   readonly cluster: RunningCluster;
-  readonly warmUpMs: number;
+  /** What is left of it. */
+  warmUpMs: number;
   readonly rounds: Round[];
 }
 
@@ -57,6 +63,7 @@ export async function* alternate(
         const warmUpMs = share * Math.min(schedule.warmUpMs, warmUpMsMax);
         turns.push({ name, cluster, warmUpMs, rounds: [] });
       }
+      const firstRates = await warmUpByCalls(turns, asked, schedule.warmUpCalls ?? 0);
       await warmUp(turns, asked);
       for (let round = 0; round < schedule.roundCount; round++) {
         // Forward and backward, so that a drift of the machine favours nobody.
@@ -70,12 +77,32 @@ export async function* alternate(
           turn.rounds.push(await undisturbed(turn, asked, timing));
         }
       }
-      yield { asked, rounds: new Map(turns.map(({ name, rounds }) => [name, rounds])) };
+      const rounds = new Map(turns.map((turn) => [turn.name, turn.rounds]));
+      yield { asked, rounds, firstRates };
     }
   } finally {
     for (const cluster of clusters.values()) await cluster[Symbol.asyncDispose]();
     rmSync(schedule.directory, { recursive: true, force: true });
   }
+}
+
+/** @returns the rate of each candidate's first calls */
+async function warmUpByCalls(
+  turns: readonly Turn[],
+  asked: Case,
+  callCount: number,
+): Promise<Outcome['firstRates']> {
+  const firstRates = new Map<string, number>();
+  for (let restCount = callCount; restCount > 0; restCount -= firstCallCount) {
+    const timing = { warmUpMs: 0, measureMs: 0, callCountMin: Math.min(restCount, firstCallCount) };
+    for (const turn of turns) {
+      const startMs = performance.now();
+      const { perSecond } = await measureRound(turn.cluster, asked, timing);
+      turn.warmUpMs -= performance.now() - startMs;
+      if (restCount === callCount) firstRates.set(turn.name, perSecond);
+    }
+  }
+  return firstRates;
 }
 
 /**

@@ -5,9 +5,10 @@ import { must } from '../../src/base/assert.ts';
 import { type Outcome, ourRounds } from './alternation.ts';
 import { caseName } from './candidate.ts';
 import { type Comparison, compareRounds, othersCoresMax } from './comparison.ts';
+import { shown } from './figures.ts';
 import { histogramLines, type Latencies, mergeLatencies, quantileMs } from './latencies.ts';
 import { disturbancesOf, type Round } from './round.ts';
-import { median, rounded } from './statistics.ts';
+import { median, rounded, spreadOf } from './statistics.ts';
 
 type Rounds = readonly Round[];
 type Figure = { [Name in keyof Round]: Round[Name] extends number ? Name : never }[keyof Round];
@@ -16,10 +17,11 @@ const nameWidth = 16;
 const columns: readonly (readonly [
   title: string,
   width: number,
-  value: (rounds: Rounds) => number | string,
+  value: (rounds: Rounds, firstRate: number) => number | string,
 ])[] = [
   ['per second', 10, (rounds) => medianOf(rounds, 'perSecond')],
-  ['spread', 6, spreadOf],
+  ['spread', 6, (rounds) => spreadOf(rounds.map(({ perSecond }) => perSecond))],
+  ['at first', 8, (_, firstRate) => firstRate],
   ['p50 ms', 7, (rounds) => quantileMs(latenciesOf(rounds), 0.5)],
   ['p99', 6, (rounds) => quantileMs(latenciesOf(rounds), 0.99)],
   ['p99.9', 6, (rounds) => quantileMs(latenciesOf(rounds), 0.999)],
@@ -42,7 +44,10 @@ export function headLine(): string {
 export function outcomeLines(outcome: Outcome, hasHistogram: boolean): readonly string[] {
   const lines = [caseName(outcome.asked)];
   for (const [name, rounds] of outcome.rounds) {
-    const cells = columns.map(([, width, value]) => shown(value(rounds)).padStart(width));
+    const firstRate = outcome.firstRates.get(name) ?? Number.NaN;
+    const cells = columns.map(([, width, value]) =>
+      shown(value(rounds, firstRate)).padStart(width),
+    );
     const label = `  ${name}`.slice(0, nameWidth).padEnd(nameWidth);
     lines.push([label, ...cells, doubtsOf(rounds).join(', ')].join(' ').trimEnd());
     if (hasHistogram) lines.push(...histogramLines(latenciesOf(rounds)));
@@ -53,6 +58,35 @@ export function outcomeLines(outcome: Outcome, hasHistogram: boolean): readonly 
     lines.push(`    ${ratio.toFixed(2)} times the rate of ${name} (${spread}): ${verdict}`);
   }
   return lines;
+}
+
+/** @param runs the outcomes of one case in several runs */
+export function medianLines(runs: readonly Outcome[]): readonly string[] {
+  const { asked, rounds } = must(runs[0], 'there was a run');
+  const lines = [...rounds.keys()].map((name) => {
+    const { rates, firstRate, ratios } = overRuns(runs, name);
+    const figures = [shown(rounded(median(rates))), spreadOf(rates), shown(firstRate)];
+    const cells = figures.map((figure, at) => figure.padStart(columns[at]?.[1] ?? 0));
+    const range = `${Math.min(...ratios).toFixed(2)} to ${Math.max(...ratios).toFixed(2)}`;
+    const ratio =
+      ratios.length > 0 ? ` ours is ${median(ratios).toFixed(2)} times it (${range})` : '';
+    return [`  ${name}`.slice(0, nameWidth).padEnd(nameWidth), ...cells, ratio].join(' ').trimEnd();
+  });
+  return [caseName(asked), ...lines];
+}
+
+/** What several runs of one case say of a candidate. The lists have a figure for each run. */
+export function overRuns(
+  runs: readonly Outcome[],
+  name: string,
+): { rounds: Rounds[]; rates: number[]; ratios: number[]; firstRate: number } {
+  const rounds = runs.map((run) => run.rounds.get(name) ?? []);
+  return {
+    rounds,
+    rates: rounds.map((each) => medianOf(each, 'perSecond')),
+    ratios: runs.flatMap((run) => comparisonsOf(run)[name]?.median ?? []),
+    firstRate: rounded(median(runs.map((run) => run.firstRates.get(name) ?? Number.NaN))),
+  };
 }
 
 /** Of the first candidate with each other one, by the name of that. */
@@ -79,19 +113,6 @@ export function doubtsOf(rounds: Rounds): readonly string[] {
   const others = medianOf(rounds, 'othersCores');
   const doubts = rounds.flatMap(disturbancesOf);
   return others > othersCoresMax ? [...doubts, `others used ${others} cores`] : doubts;
-}
-
-/** A cell of a table; a dash for a figure that is not known. */
-export function shown(value: number | string): string {
-  if (typeof value === 'string') return value;
-  return Number.isFinite(value) ? value.toLocaleString('en', { maximumFractionDigits: 5 }) : '–';
-}
-
-/** From the slowest round to the fastest, as a share of the median. */
-function spreadOf(rounds: Rounds): string {
-  if (rounds.length === 1) return '–';
-  const rates = rounds.map(({ perSecond }) => perSecond);
-  return `${Math.round((100 * (Math.max(...rates) - Math.min(...rates))) / median(rates))} %`;
 }
 
 function cpuByNode(rounds: Rounds): string {

@@ -7,11 +7,11 @@ import { mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { freePorts } from '../../test/support/ports.ts';
+import type { Servers } from './process-sides.ts';
+import { diskBytesOf } from './traffic.ts';
 
-export interface HttpCluster extends AsyncDisposable {
+export interface HttpCluster extends Servers, AsyncDisposable {
   readonly urls: readonly string[];
-  /** Of all three processes since their start. It needs Linux. */
-  cpuMs(): number;
 }
 
 export interface ServerSettings {
@@ -114,19 +114,22 @@ async function start(
       spawn(program, flags, { stdio: ['pipe', 'ignore', 'inherit'] }),
     );
   const ends = children.map((child) => once(child, 'exit'));
-  process.once('exit', () => {
+  const killAll = (): void => {
     for (const child of children) child.kill('SIGKILL');
-  });
+  };
+  process.once('exit', killAll);
   const urls = members.map(({ http }) => `http://${http}`);
   if (readyPath !== undefined) for (const url of urls) await untilReady(url + readyPath);
   return {
     urls,
     cpuMs: () => children.reduce((sum, child) => sum + cpuMsOf(child), 0),
+    diskBytes: () => children.reduce((sum, { pid }) => sum + diskBytesOf(Number(pid)), 0),
     async [Symbol.asyncDispose]() {
       // A profile is written at an orderly end. That of etcd would wait for a new leader.
       for (const child of children)
         child.kill(child.spawnfile === process.execPath ? 'SIGTERM' : 'SIGKILL');
       await Promise.all(ends);
+      process.off('exit', killAll);
     },
   };
 }

@@ -10,14 +10,14 @@ import process from 'node:process';
 import { setTimeout as pause } from 'node:timers/promises';
 import { freePorts } from '../../test/support/ports.ts';
 import { UsageError } from './arguments.ts';
+import type { Servers } from './process-sides.ts';
 import { sum } from './statistics.ts';
+import { diskBytesOf } from './traffic.ts';
 
-export interface Postgres {
+export interface Postgres extends Servers {
   /** Of the primary. */
   readonly url: string;
   readonly version: string;
-  /** Of all processes of the three servers since their start. */
-  readonly cpuMs: () => number;
 }
 
 const startMsMax = 30_000;
@@ -48,8 +48,12 @@ export async function startPostgres(stack: AsyncDisposableStack, cwd: string): P
     const flags = ['-D', name, ...settings.flatMap((setting) => ['-c', setting])];
     const server = spawn('postgres', flags, { ...options, stdio: 'ignore' });
     const end = once(server, 'exit');
-    process.once('exit', () => server.kill('SIGQUIT'));
-    stack.defer(async () => void (server.kill('SIGQUIT') && (await end)));
+    const quit = (): boolean => server.kill('SIGQUIT');
+    process.once('exit', quit);
+    stack.defer(async () => {
+      if (quit()) await end;
+      process.off('exit', quit);
+    });
     servers.push(server);
   };
   const untilStandbys = async (count: number): Promise<void> => {
@@ -69,18 +73,26 @@ export async function startPostgres(stack: AsyncDisposableStack, cwd: string): P
   }
   await untilStandbys(2);
   run('sync', '--file-system', '.');
-  return { url, version: version.trim(), cpuMs: () => sum(servers.map(cpuMsOf)) };
+  const pids = (): number[] => servers.flatMap(withChildren);
+  return {
+    url,
+    version: version.trim(),
+    cpuMs: () => sum(pids().map(cpuMsOf)),
+    diskBytes: () => sum(pids().map((pid) => diskBytesOf(pid) || 0)),
+  };
 }
 
-function cpuMsOf({ pid }: ChildProcess): number {
+function withChildren({ pid }: ChildProcess): number[] {
   const children = readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').match(/\d+/g) ?? [];
-  const ticksOf = (each: number | string | undefined): number => {
-    try {
-      // Its own time, and that of its children that have ended.
-      return sum(readFileSync(`/proc/${each}/stat`, 'utf8').split(' ').slice(13, 17).map(Number));
-    } catch {
-      return 0;
-    }
-  };
-  return 10 * sum([pid, ...children].map(ticksOf));
+  return [pid, ...children].map(Number);
+}
+
+/** Its own time, and that of its children that have ended. */
+function cpuMsOf(pid: number): number {
+  try {
+    return 10 * sum(readFileSync(`/proc/${pid}/stat`, 'utf8').split(' ').slice(13, 17).map(Number));
+  } catch {
+    // It has ended meanwhile.
+    return 0;
+  }
 }

@@ -1,5 +1,7 @@
 // One process of the benchmark `postgres`: a node with the service, or a caller of servers.
 
+import { randomUUID } from 'node:crypto';
+import { mkdirSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
@@ -8,7 +10,13 @@ import { assert } from '../../src/base/assert.ts';
 import type * as Client from '../../src/client/with-recipes.ts';
 import type * as Kommander from '../../src/index.ts';
 import type * as Sqlite from '../../src/sqlite/index.ts';
-import { answerAsSide, importFrom, type Opened, type Opening } from './side-process.ts';
+import {
+  answerAsSide,
+  importFrom,
+  type NodeSettings,
+  type Opened,
+  type Opening,
+} from './side-process.ts';
 
 const Payment = v.object({ account: v.string(), id: v.number(), amount: v.number() });
 type Payment = v.InferOutput<typeof Payment>;
@@ -16,7 +24,7 @@ type Payment = v.InferOutput<typeof Payment>;
 interface Bank {
   open(account: string): Promise<unknown>;
   /** False if the balance is too low. */
-  pay(payment: Payment): Promise<boolean>;
+  pay(payment: Payment, options?: { idempotencyKey: string }): Promise<boolean>;
   balance(account: string, options?: { consistency: 'lease' }): Promise<number | undefined>;
 }
 
@@ -47,6 +55,7 @@ answerAsSide(async (opening) => {
     const { createClient } = await importFrom<typeof Client>(library, 'client/with-recipes.js');
     return loadsOf(createClient({ urls, token }).service<ReturnType<typeof inMemory>>('bank'));
   }
+  if (side === 'floor') return await floorLoads(settings);
   const kommander = await importFrom<typeof Kommander>(library, 'index.js');
   const http = side === 'client' ? { http: { listen: '127.0.0.1:0', tokens: [token] } } : {};
   const options = { ...settings, ...http, logger() {} };
@@ -66,11 +75,16 @@ function loadsOf(bank: Bank): Opened {
   const nextAccount = (): string => accounts[++count % accounts.length] as string;
   const checkPaid = (isPaid: boolean): void => assert(isPaid, 'the balance suffices');
   const checkFound = (balance?: number): void => assert(balance !== undefined, 'it is open');
+  const nextPayment = (): Payment => ({ account: nextAccount(), id: count, amount: 1 });
   const lease = { consistency: 'lease' } as const;
   return {
-    prepare: () => Promise.all(accounts.map((account) => bank.open(account))),
+    async prepare() {
+      for (let at = 0; at < accounts.length; at += 100)
+        await Promise.all(accounts.slice(at, at + 100).map((account) => bank.open(account)));
+    },
     calls: {
-      write: () => bank.pay({ account: nextAccount(), id: count, amount: 1 }).then(checkPaid),
+      write: () => bank.pay(nextPayment()).then(checkPaid),
+      idempotent: () => bank.pay(nextPayment(), { idempotencyKey: randomUUID() }).then(checkPaid),
       read: () => bank.balance(nextAccount()).then(checkFound),
       async lease() {
         const account = nextAccount();
@@ -79,6 +93,20 @@ function loadsOf(bank: Bank): Opened {
       },
     },
   };
+}
+
+async function floorLoads({ nodeId, members, data }: NodeSettings): Promise<Opened> {
+  const { FloorReplica } = await import('../peers/floor-replica.ts');
+  mkdirSync(data, { recursive: true });
+  const position = Object.keys(members).indexOf(nodeId);
+  const replica = new FloorReplica([`${position}`, data, ...Object.values(members)]);
+  await replica.joinOthers();
+  let id = 0;
+  const write = (): Promise<void> => {
+    const payment = { account: accounts[++id % accounts.length], id, amount: 1 };
+    return replica.write(Buffer.from(JSON.stringify(payment)));
+  };
+  return { calls: { write } };
 }
 
 function inMemory({ command, defineMachine, query }: typeof Kommander, access: { public?: true }) {

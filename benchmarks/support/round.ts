@@ -15,6 +15,8 @@ export interface Timing {
   /** How long the load runs before it is measured. */
   readonly warmUpMs: number;
   readonly measureMs: number;
+  /** The round goes on until so many calls have been answered. */
+  readonly callCountMin?: number;
   /** Directory for `.cpuprofile` files, one per node. */
   readonly profileDirectory?: string | undefined;
 }
@@ -49,6 +51,9 @@ type Counter = Exclude<keyof Reading, 'failures' | 'latencies'>;
 
 const pollMs = 20;
 const pollsMax = 1_000;
+/** A reading costs the nodes as much as a few lone calls. */
+const countPollMs = 100;
+const countPollsMax = 6_000;
 
 /** @throws Error when an acknowledged write is missing on a node, or a process fails */
 export async function measureRound(
@@ -56,7 +61,7 @@ export async function measureRound(
   asked: Case,
   timing: Timing,
 ): Promise<Round> {
-  const { warmUpMs, measureMs, profileDirectory } = timing;
+  const { warmUpMs, measureMs, callCountMin = 0, profileDirectory } = timing;
   // Bytes are counted from rest to rest: the kernel's counts cannot be taken at the moment of a
   // reading.
   const [first, takeTraffic] = [await cluster.readings(), watchTraffic(cluster)];
@@ -67,7 +72,12 @@ export async function measureRound(
     : undefined;
   const [before, machine] = [await cluster.readings(), markMachine()];
   await pause(measureMs);
-  const span: Span = [before, await cluster.readings()];
+  let span: Span = [before, await cluster.readings()];
+  for (let polls = 1; sum(growth(span, 'completedCount')) < callCountMin; polls++) {
+    if (polls > countPollsMax) throw new Error(`fewer than ${callCountMin} calls were answered`);
+    await pause(countPollMs);
+    span = [before, await cluster.readings()];
+  }
   const others = othersCores(machine, sum(growth(span, 'cpuMicros')));
   await stopProfile?.();
   await cluster.stopLoad();

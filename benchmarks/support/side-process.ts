@@ -1,7 +1,8 @@
-// What every process of a benchmark of `sides.ts` answers, whichever calls it makes.
+// What every process of a side (`process-sides.ts`) answers, whichever calls it makes.
 
 import { writeFileSync } from 'node:fs';
 import { Session } from 'node:inspector/promises';
+import { enableCompileCache } from 'node:module';
 import { join } from 'node:path';
 import process from 'node:process';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -14,8 +15,24 @@ import { noLatencies, noteLatency, quantileMs } from './latencies.ts';
 export interface Measured {
   readonly count: number;
   readonly ms: number;
-  readonly p99Ms: number;
+  /** Undefined where the calls are not timed one by one. */
+  readonly p99Ms?: number;
+  /** Of the callers' process. */
+  readonly callersCpuMs: number;
 }
+
+/** A round lasts until it has reached both. */
+export interface RoundLength {
+  readonly ms: number;
+  readonly count: number;
+}
+
+export interface RoundRequest extends RoundLength {
+  readonly load: string;
+  readonly inFlight: number;
+}
+
+type Timed = Omit<Measured, 'callersCpuMs'>;
 
 export interface NodeSettings {
   readonly nodeId: string;
@@ -32,6 +49,8 @@ export interface Opening {
   readonly node?: NodeSettings;
   /** Of the servers that it calls. */
   readonly urls?: readonly string[];
+  /** For loads that put values. */
+  readonly valueBytes?: number;
 }
 
 export interface Opened {
@@ -39,40 +58,52 @@ export interface Opened {
   /** Runs once, in the process that makes the calls. */
   prepare?(): Promise<unknown>;
   /** By the name of the load. */
-  readonly calls: Record<string, () => Promise<unknown>>;
+  readonly calls: Record<string, (caller: number) => Promise<unknown>>;
+  /** Loads that finish what another has left, and so take the time that this needs. */
+  readonly drains?: Record<string, (inFlight: number) => Promise<Timed>>;
 }
 
 type Exchange<Request, Reply = void> = { readonly request: Request; readonly reply: Reply };
 
 export interface SideRequests {
-  readonly open: Exchange<Opening, { isLeader: boolean; url: string }>;
+  /** Its reply is the URL of the node's HTTP port, if it has one. */
+  readonly open: Exchange<Opening, string>;
+  /** Waits for the leader of the last partition, which is the service's. In the floor, `a` leads. */
+  readonly leader: Exchange<undefined, string>;
   readonly prepare: Exchange<undefined>;
   readonly cpuMs: Exchange<undefined, number>;
-  readonly round: Exchange<{ load: string; inFlight: number; ms: number }, Measured>;
+  readonly round: Exchange<RoundRequest, Measured>;
   readonly startProfile: Exchange<undefined>;
   readonly stopProfile: Exchange<string>;
 }
 
 export function answerAsSide(open: (opening: Opening) => Promise<Opened>): void {
+  // A run starts dozens of processes, which all load the same modules.
+  enableCompileCache(join(import.meta.dirname, '../../.kommander/compile-cache'));
   let opened: Opened = { calls: {} };
   const profiler = new Session();
+  async function leader(): Promise<string> {
+    for (const { node } = opened; node !== undefined; await pause(50)) {
+      const found = node.status().partitions.findLast(({ partitionId }) => partitionId > 0)?.leader;
+      if (found !== undefined) return found;
+    }
+    return 'a';
+  }
   answerParent<SideRequests>({
     async open(opening) {
       opened = await open(opening);
-      const { node } = opened;
-      if (node === undefined) return { isLeader: false, url: '' };
-      const leader = (): string | undefined =>
-        node.status().partitions.find(({ partitionId }) => partitionId > 0)?.leader;
-      while (leader() === undefined) await pause(50);
-      return { isLeader: leader() === node.nodeId, url: node.http?.url ?? '' };
+      await leader();
+      return opened.node?.http?.url ?? '';
     },
+    leader,
     prepare: async () => void (await opened.prepare?.()),
-    cpuMs() {
-      const { user, system } = process.cpuUsage();
-      return (user + system) / 1_000;
+    cpuMs,
+    async round({ load, inFlight, ...length }) {
+      const beforeMs = cpuMs();
+      const timed = await (opened.drains?.[load]?.(inFlight) ??
+        closedLoop(inFlight, length, must(opened.calls[load], 'the side has the load')));
+      return { ...timed, callersCpuMs: cpuMs() - beforeMs };
     },
-    round: ({ load, inFlight, ms }) =>
-      closedLoop(inFlight, ms, must(opened.calls[load], 'the side has the load')),
     async startProfile() {
       profiler.connect();
       await profiler.post('Profiler.enable');
@@ -91,16 +122,22 @@ export function importFrom<Module>(library: string, file: string): Promise<Modul
   return import(pathToFileURL(join(library, file)).href) as Promise<Module>;
 }
 
+function cpuMs(): number {
+  const { user, system } = process.cpuUsage();
+  return (user + system) / 1_000;
+}
+
 /** Each caller begins its next call when the last one is answered. Rejects if a call fails. */
-export async function closedLoop(
+async function closedLoop(
   inFlight: number,
-  durationMs: number,
-  call: (caller: number) => Promise<unknown> | undefined,
-): Promise<Measured> {
+  length: RoundLength,
+  call: (caller: number) => Promise<unknown>,
+): Promise<Timed> {
   const [latencies, startMs] = [noLatencies(), performance.now()];
   let count = 0;
   const keepCalling = async (_: unknown, caller: number): Promise<void> => {
-    for (let nowMs = startMs; nowMs - startMs < durationMs; count++) {
+    for (let nowMs = startMs; count < length.count || nowMs - startMs < length.ms; ) {
+      count += 1;
       const sinceMs = nowMs;
       await call(caller);
       nowMs = performance.now();

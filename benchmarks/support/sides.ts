@@ -1,204 +1,222 @@
-// A product on PostgreSQL beside clusters of three nodes. All sides run at once. Case by case they
-// warm up, and then get the load in turns, in an order that is reversed after every round.
+// A product on PostgreSQL beside clusters of three nodes: which processes each side has, and which
+// cases they run. `turns.ts` measures them. An idle cluster takes a few percent of a core, so our
+// sides run one after the other, each in turns with the peer and with its earlier release.
 
-import { chmodSync, mkdirSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { chmodSync, existsSync, mkdirSync, rmSync } from 'node:fs';
+import { basename, join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { must } from '../../src/base/assert.ts';
-import { choicesOf, numberOf, reportUsage } from './arguments.ts';
-import { freeEndpoints, NodeProcess } from './cluster-processes.ts';
+import { choicesOf, reportUsage } from './arguments.ts';
 import { printProfiles } from './cpu-profile.ts';
 import { describeMachine } from './machine-load.ts';
 import { libraryOfRelease } from './other-release.ts';
 import { installedPeers } from './peer-packages.ts';
 import { startPostgres } from './postgres-cluster.ts';
-import type { Measured, SideRequests } from './side-process.ts';
-import { median, rounded, sum } from './statistics.ts';
+import { byRole, openNodes, type SideProcess, sideOf, starterOf } from './process-sides.ts';
 import { withStoreRoot } from './store-root.ts';
+import { type Case, inFlightsOf, type Side, scheduleOf, scheduleOptions } from './turns.ts';
+import { markdownTables, measureRuns, type Place } from './turns-report.ts';
 
 export interface Contest {
   /** Its processes run `NAME-process.ts`. */
   readonly name: string;
-  /** Descriptions by name. The first side is the peer; the side `client` calls from elsewhere. */
-  readonly sides: Record<string, string>;
-  readonly loads: Record<string, string>;
+  /**
+   * The first side is the peer. The callers of `client` are in a process of their own, those of
+   * `follower` in a follower, and all others in the leader. `floor` has no other release.
+   */
+  readonly sides: Record<string, { readonly title: string; readonly description: string }>;
+  readonly loads: Record<string, Load>;
   readonly peerPackages: readonly string[];
+  /** Whether `--table` has this row. Default: all. */
+  isInTable?(row: Place & { readonly inFlight: number }): boolean;
 }
 
-type Process = NodeProcess<SideRequests>;
+interface Load {
+  readonly description: string;
+  /** Sides that cannot run it. */
+  readonly notOn?: readonly string[];
+  /**
+   * A load with which its rounds alternate. Such cases come last, because what they leave in the
+   * state would slow the others.
+   */
+  readonly beside?: string;
+}
 
-interface Side {
+/** A side of the contest with one release. */
+interface Entrant {
+  readonly kind: string;
   readonly name: string;
-  /** The callers are in the first. */
-  readonly processes: readonly [Process, ...Process[]];
-  readonly serversCpuMs?: () => number;
+  readonly library: string;
 }
 
-type Round = Measured & { readonly cpuMs: number };
+interface RunningSide extends Side {
+  readonly kind: string;
+  /** Those of which `--profile` takes a profile. */
+  readonly profiled: readonly SideProcess[];
+}
 
-const warmUpSliceMs = 1_000;
+interface Run {
+  readonly contest: Contest;
+  readonly settings: Settings;
+  readonly entrants: readonly Entrant[];
+  readonly directory: string;
+}
+
+type Settings = ReturnType<typeof settingsOf>;
 
 /** Reads the command line, measures and prints. */
 export async function runContest(contest: Contest): Promise<void> {
   await withStoreRoot(contest.name, async (root) => {
-    const { names, loads, inFlights, compare, ...schedule } = settingsOf(contest);
-    await using stack = new AsyncDisposableStack();
+    const settings = settingsOf(contest);
+    const { kinds, loads, schedule, compare, profile } = settings;
     console.log(describeMachine(root));
-    for (const name of [...names, ...loads])
-      console.log(`${name}: ${contest.sides[name] ?? contest.loads[name]}`);
-    const releases = [{ suffix: '', library: join(import.meta.dirname, '../../dist') }];
-    if (compare !== undefined)
-      releases.push({
-        suffix: `@${compare}`,
-        library: libraryOfRelease(compare, join(root, 'old')),
-      });
-    const entry = join(import.meta.dirname, `${contest.name}-process.ts`);
-    const start = (id: string): Process =>
-      stack.adopt(new NodeProcess<SideRequests>(id, false, entry), (each) => each.kill());
-    const [peerName] = Object.keys(contest.sides);
-    const sides: Side[] = [];
-    for (const side of names) {
-      if (side !== peerName) {
-        // The client of 0.3.0 cannot call services.
-        for (const { suffix, library } of side === 'client' ? releases.slice(0, 1) : releases) {
-          const data = resolve(root, `${sides.length}`);
-          const processes = await openCluster(start, { side, library, data });
-          sides.push({ name: side + suffix, processes });
-        }
-        continue;
-      }
-      const { url, version, cpuMs } = await startPostgres(stack, reachable(root, side));
-      console.log(version);
-      const [driver, library] = [start(side), installedPeers(contest.peerPackages)];
-      await driver.ask('open', { side, library, urls: [url] });
-      sides.push({ name: side, processes: [driver], serversCpuMs: cpuMs });
-    }
-    for (const { processes } of sides) await processes[0].ask('prepare');
-    const head = ['load', 'in flight', 'side', 'per second', 'spread', 'p99 ms', 'CPU µs'];
-    printRow([...head, `to ${peerName}`, compare === undefined ? '' : `to ${compare}`]);
-    for (const inFlight of inFlights)
-      for (const load of loads) {
-        const rounds = await alternate(sides, { load, inFlight }, schedule);
-        for (const [name, own] of rounds) {
-          const others = [name === peerName ? '' : `${peerName}`, `${name}@${compare}`];
-          const ratios = others.map((other) => ratioOf(own, rounds.get(other)));
-          printRow([load, inFlight, name, ...figuresOf(own), ...ratios]);
-        }
-      }
-    if (schedule.profile !== undefined) printProfiles(schedule.profile);
+    for (const name of [...kinds, ...loads])
+      console.log(`${name}: ${(contest.sides[name] ?? contest.loads[name])?.description}`);
+    // The servers of PostgreSQL may run as another user.
+    chmodSync(root, 0o711);
+    const entrants = entrantsOf(contest, settings, root);
+    const rows = await measureRuns({
+      schedule,
+      casesOfRun: (stack) =>
+        casesOfRun(stack, { contest, settings, entrants, directory: resolve(root, 'stores') }),
+      othersOf: ({ side, load }) => [
+        { side: peerOf(contest), load },
+        { side: `${side}@${basename(compare ?? '')}`, load },
+        { side, load: contest.loads[load]?.beside ?? load },
+      ],
+    });
+    const titles = Object.entries(contest.sides).map(([kind, { title }]) => [kind, title] as const);
+    if (settings.isTable) console.log(markdownTables(rows, Object.fromEntries(titles)));
+    if (profile !== undefined) printProfiles(profile);
   }).catch(reportUsage);
 }
 
 function settingsOf({ sides, loads }: Contest) {
   const { values } = parseArgs({
     options: {
+      ...scheduleOptions,
       sides: { type: 'string', default: Object.keys(sides).join() },
       loads: { type: 'string', default: Object.keys(loads).join() },
-      'in-flight': { type: 'string', default: '1,64,512' },
-      milliseconds: { type: 'string', default: '500' },
-      'warm-up': { type: 'string', default: '2000' },
-      repeat: { type: 'string', default: '6' },
       compare: { type: 'string' },
       profile: { type: 'string' },
     },
   });
   return {
-    names: choicesOf('sides', values.sides, Object.keys(sides)),
+    kinds: choicesOf('sides', values.sides, Object.keys(sides)),
     loads: choicesOf('loads', values.loads, Object.keys(loads)),
-    inFlights: values['in-flight']
-      .split(',')
-      .map((each) => numberOf('in-flight', each, { min: 1, max: 4_096 })),
-    roundMs: numberOf('milliseconds', values.milliseconds, { min: 50, max: 30_000 }),
-    warmUpMs: numberOf('warm-up', values['warm-up'], { min: 0, max: 600_000 }),
-    repeat: numberOf('repeat', values.repeat, { min: 1, max: 1_000 }),
+    inFlights: inFlightsOf(values),
+    schedule: scheduleOf(values, { roundMs: 500, roundCount: 6 }),
+    isTable: values.table === true,
     compare: values.compare,
     profile: values.profile,
   };
 }
 
-/** The servers of PostgreSQL may run as another user. */
-function reachable(root: string, name: string): string {
-  chmodSync(root, 0o711);
-  return resolve(root, name);
+function peerOf({ sides }: Contest): string {
+  return must(Object.keys(sides)[0], 'a contest has a peer');
 }
 
-async function openCluster(
-  start: (id: string) => Process,
-  { side, library, data }: Record<'side' | 'library' | 'data', string>,
-): Promise<Side['processes']> {
-  const nodes = ['a', 'b', 'c'].map(start);
-  const endpoints = await freeEndpoints(nodes.length);
-  const members = Object.fromEntries(nodes.map(({ nodeId }, at) => [nodeId, `${endpoints[at]}`]));
-  const opened = await Promise.all(
-    nodes.map((each) => {
-      const { nodeId } = each;
-      const node = { nodeId, listen: `${members[nodeId]}`, members, data: join(data, nodeId) };
-      return each.ask('open', { side, library, node });
+/** Builds and downloads what all runs share. */
+function entrantsOf(contest: Contest, { kinds, compare }: Settings, root: string): Entrant[] {
+  const library = join(import.meta.dirname, '../../dist');
+  const earlier = compare && libraryOfRelease(compare, join(root, 'old'));
+  return kinds.flatMap((kind) => {
+    if (kind === peerOf(contest))
+      return [{ kind, name: kind, library: installedPeers(contest.peerPackages) }];
+    const own = { kind, name: kind, library };
+    if (!earlier || kind === 'floor') return [own];
+    // The client of 0.3.0 cannot call services.
+    if (kind === 'client' && !existsSync(join(earlier, 'client/services'))) return [own];
+    return [own, { kind, name: `${kind}@${basename(compare)}`, library: earlier }];
+  });
+}
+
+async function* casesOfRun(stack: AsyncDisposableStack, run: Run): AsyncGenerator<Case> {
+  const { contest, settings, entrants, directory } = run;
+  mkdirSync(directory, { mode: 0o711 });
+  stack.defer(() => rmSync(directory, { recursive: true, force: true }));
+  const entrant = entrants.find(({ kind }) => kind === peerOf(contest));
+  const peer = entrant && (await openPeer(stack, run, entrant));
+  const others = entrants.filter((each) => each !== entrant);
+  const heats = others.length > 0 ? Map.groupBy(others, ({ kind }) => kind).values() : [[]];
+  const seen = new Set<string>();
+  for (const heat of heats) {
+    await using ours = new AsyncDisposableStack();
+    const all = peer ? [peer] : [];
+    for (const each of heat) all.push(await openOurs(ours, run, each));
+    for (const asked of casesOf(run, all)) {
+      if (heat.length > 0 && asked.sides.every((side) => side === peer)) continue;
+      const name = `${asked.loads.join()} ${asked.inFlight}`;
+      yield { ...asked, warmSide: seen.has(name) ? peer : undefined };
+      seen.add(name);
+      for (const side of asked.sides) await takeProfiles(side, asked, settings);
+    }
+  }
+}
+
+async function openPeer(
+  stack: AsyncDisposableStack,
+  { contest, directory }: Run,
+  { kind, library }: Entrant,
+): Promise<RunningSide> {
+  const postgres = await startPostgres(stack, join(directory, kind));
+  console.log(postgres.version);
+  const driver = starterOf(stack, contest.name)(kind);
+  await driver.ask('open', { side: kind, library, urls: [postgres.url] });
+  await driver.ask('prepare');
+  return { ...sideOf(kind, [driver], postgres), kind, profiled: [] };
+}
+
+async function openOurs(
+  stack: AsyncDisposableStack,
+  { contest, directory }: Run,
+  { kind, name, library }: Entrant,
+): Promise<RunningSide> {
+  const start = starterOf(stack, contest.name);
+  const data = join(directory, name);
+  const { nodes, urls } = await openNodes(start, { side: kind, library, data });
+  const processes = await byRole(nodes);
+  const leader = must(processes[0], 'a node leads');
+  if (kind === 'follower') processes.unshift(...processes.splice(1, 1));
+  if (kind === 'client') {
+    processes.unshift(start('client'));
+    await processes[0]?.ask('open', { side: kind, library, urls });
+  }
+  await processes[0]?.ask('prepare');
+  return {
+    ...sideOf(name, processes),
+    kind,
+    hasNewLeader: async () => (await leader.ask('leader')) !== leader.nodeId,
+    // The last process is a second follower.
+    profiled: name === kind && kind !== 'floor' ? processes.slice(0, -1) : [],
+  };
+}
+
+function casesOf({ contest, settings }: Run, all: readonly RunningSide[]) {
+  const cases = settings.inFlights.flatMap((inFlight) =>
+    settings.loads.map((load) => {
+      const { notOn = [], beside } = must(contest.loads[load], 'the load was checked');
+      const isWanted = ({ kind: side }: RunningSide): boolean =>
+        !notOn.includes(side) &&
+        (!settings.isTable || (contest.isInTable?.({ side, load, inFlight }) ?? true));
+      return { inFlight, loads: beside ? [beside, load] : [load], sides: all.filter(isWanted) };
     }),
   );
-  const leader = must(nodes[opened.findIndex(({ isLeader }) => isLeader)], 'a node leads');
-  const followers = nodes.filter((node) => node !== leader);
-  if (side !== 'client') return [leader, ...followers];
-  const client = start('client');
-  await client.ask('open', { side, library, urls: opened.map(({ url }) => url) });
-  return [client, leader, ...followers];
+  return cases.toSorted((a, b) => a.loads.length - b.loads.length);
 }
 
-async function alternate(
-  sides: readonly Side[],
-  asked: { readonly load: string; readonly inFlight: number },
-  schedule: Pick<ReturnType<typeof settingsOf>, 'warmUpMs' | 'roundMs' | 'repeat' | 'profile'>,
-): Promise<Map<string, Round[]>> {
-  const { warmUpMs, roundMs, repeat, profile } = schedule;
-  const measure = async ({ processes, serversCpuMs }: Side, ms: number): Promise<Round> => {
-    const cpuMs = async (): Promise<number> =>
-      sum(await Promise.all(processes.map((each) => each.ask('cpuMs')))) + (serversCpuMs?.() ?? 0);
-    const beforeMs = await cpuMs();
-    const measured = await processes[0].ask('round', { ...asked, ms });
-    return { ...measured, cpuMs: (await cpuMs()) - beforeMs };
-  };
-  for (let restMs = warmUpMs; restMs > 0; restMs -= warmUpSliceMs)
-    for (const side of sides) await measure(side, Math.min(restMs, warmUpSliceMs));
-  const rounds = new Map(sides.map(({ name }): [string, Round[]] => [name, []]));
-  for (let round = 0; round < repeat; round++)
-    for (const side of round % 2 === 0 ? sides : sides.toReversed())
-      rounds.get(side.name)?.push(await measure(side, roundMs));
-  if (profile === undefined) return rounds;
+async function takeProfiles(
+  side: RunningSide,
+  { loads, inFlight }: Case,
+  { profile, schedule }: Settings,
+): Promise<void> {
+  if (profile === undefined || side.profiled.length === 0) return;
+  const ms = schedule.roundMs * schedule.roundCount;
+  const load = must(loads.at(-1), 'a case has a load');
   mkdirSync(profile, { recursive: true });
-  for (const side of sides.filter(({ name, serversCpuMs }) => !serversCpuMs && !/@/.test(name))) {
-    // The last process is a second follower.
-    const some = side.processes.slice(0, -1);
-    const name = `${asked.load}-${asked.inFlight}-${side.name}`;
-    for (const each of some) await each.ask('startProfile');
-    await measure(side, roundMs * repeat);
-    for (const [at, each] of some.entries())
-      await each.ask('stopProfile', resolve(profile, `${name}-${at}.cpuprofile`));
-  }
-  return rounds;
-}
-
-function rateOf({ count, ms }: Round): number {
-  return (1_000 * count) / ms;
-}
-
-function figuresOf(rounds: readonly Round[]): (string | number)[] {
-  const rates = rounds.map(rateOf);
-  return [
-    Math.round(median(rates)),
-    `${Math.round((100 * (Math.max(...rates) - Math.min(...rates))) / median(rates))} %`,
-    rounded(median(rounds.map(({ p99Ms }) => p99Ms))),
-    rounded(
-      (1_000 * sum(rounds.map(({ cpuMs }) => cpuMs))) / sum(rounds.map(({ count }) => count)),
-    ),
-  ];
-}
-
-/** The median of the rounds' ratios. */
-function ratioOf(own: readonly Round[], others: readonly Round[] | undefined): string {
-  const ratios = others?.map((other, at) => rateOf(own[at] as Round) / rateOf(other));
-  return ratios ? `${median(ratios).toFixed(2)} ×` : '';
-}
-
-function printRow(cells: readonly (string | number)[]): void {
-  console.log(cells.map((cell, at) => String(cell).padStart(at === 2 ? 18 : 12)).join(''));
+  for (const each of side.profiled) await each.ask('startProfile');
+  await side.round({ load, inFlight, ms, count: 1 });
+  const name = `${load}-${inFlight}-${side.name}`;
+  for (const [at, each] of side.profiled.entries())
+    await each.ask('stopProfile', resolve(profile, `${name}-${at}.cpuprofile`));
 }

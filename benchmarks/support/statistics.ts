@@ -15,3 +15,9 @@ export function sum(values: readonly number[]): number {
 export function rounded(value: number): number {
   return value >= 1_000 ? Math.round(value) : Number(value.toPrecision(3));
 }
+
+/** From the lowest value to the highest, as a share of the median. */
+export function spreadOf(values: readonly number[]): string {
+  if (values.length < 2) return '–';
+  return `${Math.round((100 * (Math.max(...values) - Math.min(...values))) / median(values))} %`;
+}

@@ -1,14 +1,16 @@
 // The cases of the table in docs/reference/performance.md, and that table.
 
-import { type Outcome, ourRounds } from './alternation.ts';
-import type { Case } from './candidate.ts';
-import { comparisonsOf, doubtsOf, latenciesOf, medianOf, shown } from './cluster-report.ts';
+import { must } from '../../src/base/assert.ts';
+import type { Outcome } from './alternation.ts';
+import { type Case, caseName } from './candidate.ts';
+import { doubtsOf, latenciesOf, overRuns } from './cluster-report.ts';
+import { markdownOf, shown } from './figures.ts';
 import { quantileMs } from './latencies.ts';
-import type { Round } from './round.ts';
+import { median, rounded } from './statistics.ts';
 import { taughtBytes } from './taught.ts';
 
 export const tableCases: readonly Case[] = [
-  ...[1, 64, 512].map((inFlight) => ({
+  ...[1, 8, 64, 512].map((inFlight) => ({
     operation: 'taught' as const,
     inFlight,
     bytes: taughtBytes,
@@ -18,29 +20,34 @@ export const tableCases: readonly Case[] = [
   { inFlight: 16_384, partitions: 16, bytes: 16 },
 ].map((row) => ({ operation: 'write', caller: 'leader', partitions: 1, ...row }));
 
-/** In Markdown. Behind the rate of another candidate stands the ratio of ours to it. */
+/** The outcomes of each case, one for each run. */
+export function runsByCase(outcomes: readonly Outcome[]): readonly Outcome[][] {
+  return [...Map.groupBy(outcomes, ({ asked }) => caseName(asked)).values()];
+}
+
+/**
+ * In Markdown, with the median of the runs. Behind the rate of another candidate stands the ratio
+ * of ours to it.
+ */
 export function markdownTable(outcomes: readonly Outcome[]): string {
-  const [ourName, ...others] = new Set(outcomes.flatMap(({ rounds }) => [...rounds.keys()]));
-  const head = ['in flight', 'partitions, payload', ourName, 'p99 ms', ...others];
-  const rows = outcomes.map((outcome) => {
-    const { asked, rounds } = outcome;
-    const [ours, comparisons] = [ourRounds(outcome), comparisonsOf(outcome)];
+  const [ourName = '', ...others] = new Set(outcomes.flatMap(({ rounds }) => [...rounds.keys()]));
+  const rows = runsByCase(outcomes).map((runs) => {
+    const { asked, rounds: candidates } = must(runs[0], 'a group has a member');
     const cellOf = (name: string): string => {
-      const [theirs, ratio] = [rounds.get(name), comparisons[name]?.median.toFixed(2)];
-      return theirs ? `${rateOf(theirs)} (${ratio}×)` : '–';
+      if (!candidates.has(name)) return '–';
+      const { rounds, rates, ratios } = overRuns(runs, name);
+      const mark = doubtsOf(rounds.flat()).length > 0 ? '?' : '';
+      const rate = shown(Number(median(rates).toPrecision(3))) + mark;
+      return ratios.length > 0 ? `${rate} (${median(ratios).toFixed(2)}×)` : rate;
     };
+    const p99sMs = overRuns(runs, ourName).rounds.map((run) => quantileMs(latenciesOf(run), 0.99));
     return [
       shown(asked.inFlight),
       `${asked.partitions}, ${asked.operation === 'taught' ? 'taught' : `${shown(asked.bytes)} B`}`,
-      rateOf(ours),
-      shown(quantileMs(latenciesOf(ours), 0.99)),
+      cellOf(ourName),
+      shown(rounded(median(p99sMs))),
       ...others.map(cellOf),
     ];
   });
-  return [head, head.map(() => '---'), ...rows].map((row) => `| ${row.join(' | ')} |`).join('\n');
-}
-
-function rateOf(rounds: readonly Round[]): string {
-  const rate = shown(Number(medianOf(rounds, 'perSecond').toPrecision(3)));
-  return doubtsOf(rounds).length > 0 ? `${rate}?` : rate;
+  return markdownOf(['in flight', 'partitions, payload', ourName, 'p99 ms', ...others], rows);
 }

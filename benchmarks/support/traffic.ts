@@ -2,7 +2,7 @@
 // every candidate. A figure that the system does not give is NaN.
 
 import { spawnSync } from 'node:child_process';
-import { existsSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import type { RunningCluster } from './candidate.ts';
 import { sum } from './statistics.ts';
 
@@ -18,13 +18,13 @@ export interface Traffic {
 
 /** The result gives the traffic since this call. */
 export function watchTraffic({ pids, endpoints }: RunningCluster): () => Traffic {
-  const [before, diskBefore] = [bytesBySocket(endpoints), sum(pids.map(diskBytes))];
+  const [before, diskBefore] = [bytesBySocket(endpoints), sum(pids.map(diskBytesOf))];
   return () => {
     const after = bytesBySocket(endpoints);
     const isWhole = after.size > 0 && [...before.keys()].every((socket) => after.has(socket));
     return {
       sentBytes: isWhole ? sum([...after.values()]) - sum([...before.values()]) : Number.NaN,
-      diskBytes: sum(pids.map(diskBytes)) - diskBefore,
+      diskBytes: sum(pids.map(diskBytesOf)) - diskBefore,
     };
   };
 }
@@ -38,8 +38,12 @@ function bytesBySocket(endpoints: readonly string[]): ReadonlyMap<string, number
   return new Map(sockets.map(([, from, to, bytes]) => [`${from} ${to}`, Number(bytes)]));
 }
 
-function diskBytes(pid: number): number {
-  const file = `/proc/${pid}/io`;
-  if (!existsSync(file)) return Number.NaN;
-  return Number(/^write_bytes: (\d+)/m.exec(readFileSync(file, 'utf8'))?.[1]);
+/** Since the start of the process, with those of its children that have ended. */
+export function diskBytesOf(pid: number): number {
+  try {
+    return Number(/^write_bytes: (\d+)/m.exec(readFileSync(`/proc/${pid}/io`, 'utf8'))?.[1]);
+  } catch {
+    // The system is not Linux, or the process has ended.
+    return Number.NaN;
+  }
 }
