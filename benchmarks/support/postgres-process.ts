@@ -62,12 +62,12 @@ answerAsSide(async (opening) => {
   if (side === 'sqlite') {
     const bank = inSqlite(kommander, await importFrom(library, 'sqlite/index.js'));
     const node = await kommander.openNode({ ...options, machines: { bank } });
-    return { node, ...loadsOf(node.service(bank)) };
+    return { node, machine: 'bank', ...loadsOf(node.service(bank)) };
   }
   // 0.3.0 does not know this option.
   const bank = inMemory(kommander, side === 'client' ? { public: true } : {});
   const node = await kommander.openNode({ ...options, machines: { bank } });
-  return { node, ...loadsOf(node.service(bank)) };
+  return { node, machine: 'bank', ...loadsOf(node.service(bank)) };
 });
 
 function loadsOf(bank: Bank): Opened {

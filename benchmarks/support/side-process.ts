@@ -55,6 +55,8 @@ export interface Opening {
 
 export interface Opened {
   readonly node?: KommanderNode;
+  /** The name that the load's machine has in the node's option `machines`. */
+  readonly machine?: string;
   /** Runs once, in the process that makes the calls. */
   prepare?(): Promise<unknown>;
   /** By the name of the load. */
@@ -68,7 +70,7 @@ type Exchange<Request, Reply = void> = { readonly request: Request; readonly rep
 export interface SideRequests {
   /** Its reply is the URL of the node's HTTP port, if it has one. */
   readonly open: Exchange<Opening, string>;
-  /** Waits for the leader of the last partition, which is the service's. In the floor, `a` leads. */
+  /** Waits for the leader of the partition that gets the calls. In the floor, `a` leads. */
   readonly leader: Exchange<undefined, string>;
   readonly prepare: Exchange<undefined>;
   readonly cpuMs: Exchange<undefined, number>;
@@ -84,7 +86,9 @@ export function answerAsSide(open: (opening: Opening) => Promise<Opened>): void 
   const profiler = new Session();
   async function leader(): Promise<string> {
     for (const { node } = opened; node !== undefined; await pause(50)) {
-      const found = node.status().partitions.findLast(({ partitionId }) => partitionId > 0)?.leader;
+      // A new cluster has a partition without a machine at first, which another node may lead.
+      const own = node.partitionMap().partitions.find(({ machine }) => machine === opened.machine);
+      const found = own && node.leaderOf(own.partitionId);
       if (found !== undefined) return found;
     }
     return 'a';

@@ -47,7 +47,7 @@ answerAsSide(async (opening) => {
   const http = side === 'client' ? { http: { listen: '127.0.0.1:0', tokens: [token] } } : {};
   const machines = { workflows: workflowMachine };
   const node = await openNode({ ...settings, ...http, machines, logger() {} });
-  return { node, ...loadOf(openWorkflows(node)) };
+  return { node, machine: 'workflows', ...loadOf(openWorkflows(node)) };
 });
 
 function callsOf(checkout: Checkout): Opened['calls'] {
