@@ -1,5 +1,6 @@
-// The leader of a service is called in bursts, without options. So its commands and queries take
-// the direct path, and it holds appends and heartbeats back from the slower followers.
+// A service is called in bursts, without options, on its leader and on followers. So its commands
+// and queries take the direct path, and the leader holds appends and heartbeats back from the
+// followers that it does not need.
 
 import { command, defineMachine, query } from '../../../src/index.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
@@ -11,6 +12,7 @@ import { serviceParts } from './support/service-model.ts';
 
 const counters = {
   streak: 'a caller has had 100 commands answered within half a second',
+  followerStreak: 'the same on a follower',
   read: 'queries that were answered',
   sqlite: 'runs with the state in SQLite',
 } as const;
@@ -77,13 +79,15 @@ export const model: Model<StateMachine, keyof typeof counters> = {
     return {
       ...serviceParts(() => service),
       async actor(process) {
-        const { node, random } = process;
+        const { random } = process;
         while (!run.isOver) {
           await Promise.race([process.sleep(random.below(400)), process.over]);
           const known = oneOf(random, keys);
-          // A caller on a follower ends the holding, so there are few.
-          const isLeader = node.partitionIds().some((id) => id > 0 && node.isLeader(id));
-          if (isLeader) await Promise.all([0, 1].map(() => burst(story, process, known)));
+          // Nothing is held back from a follower with callers, so most have none at a time.
+          if (isLeader(process)) {
+            if (random.below(2) === 0)
+              await Promise.all([0, 1].map(() => burst(story, process, known)));
+          } else if (random.below(8) === 0) await burst(story, process, known);
           else if (random.below(10) === 0) await add(story, process, known);
           else if (random.below(5) === 0) await read(story, process, known, 'linearizable');
         }
@@ -109,7 +113,11 @@ async function burst(story: Story, process: ModelProcess, known: Known): Promise
     const mayLease = run.settings.profile.hasUnevenClocks === true && random.below(2) === 0;
     await read(story, process, known, mayLease ? 'lease' : 'linearizable');
   }
-  run.count('streak');
+  run.count(isLeader(process) ? 'streak' : 'followerStreak');
+}
+
+function isLeader({ node }: ModelProcess): boolean {
+  return node.partitionIds().some((id) => id > 0 && node.isLeader(id));
 }
 
 async function add({ run, service }: Story, { node }: ModelProcess, known: Known): Promise<void> {
