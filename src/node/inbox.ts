@@ -28,6 +28,7 @@ export function receiveFrame(layers: Layers, from: NodeId, frame: Frame): void {
       handleItemError(layers, from, item, error);
     }
   }
+  if (!layers.replicas.turns.isScheduled) layers.peers.outbox.flush();
 }
 
 /**

@@ -76,8 +76,9 @@ export function confirmRounds(state: RaftState): void {
   const confirmed = quorumIndex(state.confState, (id) =>
     id === state.id ? lastRound : (ackedRounds.get(id) ?? 0),
   );
-  const open = reads.rounds.findIndex(({ round }) => round > confirmed);
-  for (const pending of reads.rounds.splice(0, open === -1 ? reads.rounds.length : open)) {
+  let count = 0;
+  for (const { round } of reads.rounds) if (round <= confirmed) count += 1;
+  for (const pending of reads.rounds.splice(0, count)) {
     for (const request of pending.requests) respond(state, request, pending.index);
     reads.waitingCount -= pending.requests.length;
     if (pending.round > reads.leaseFloorRound) reads.leaseFromTick = pending.sentAtTick;

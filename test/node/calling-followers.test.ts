@@ -154,13 +154,32 @@ test('a read gets the commit index that was kept from the quorum, while the next
   await Promise.all([hanging, reading]);
 });
 
-test('a lone read on a follower of three voters takes two frames', async () => {
+test('a lone read on a follower of three voters takes two frames (slow)', async () => {
   await using cluster = await busyCluster();
   await cluster.run(20);
   assert.deepEqual((await costOf(cluster, () => read(cluster, 10, 'c'))).frames, {
     'c>a readIndex': 10,
     'a>c readIndexResponse': 10,
   });
+});
+
+test('a lone read takes one turn, on the node of its caller (slow)', async (t) => {
+  await using cluster = await busyCluster();
+  await cluster.run(20);
+  for (const reader of 'ac') await read(cluster, 2, reader);
+  const defers = [...cluster.seats.values()].map(
+    ({ clock }) => t.mock.method(must(clock, 'the node runs'), 'defer').mock,
+  );
+  for (const reader of 'ac') {
+    for (const defer of defers) defer.resetCalls();
+    const { frames } = await costOf(cluster, () => read(cluster, 10, reader));
+    // The network defers each frame too.
+    const frameCount = Object.values(frames).reduce((sum, count) => sum + count);
+    assert.equal(
+      defers.reduce((sum, defer) => sum + defer.callCount(), 0),
+      frameCount + 10,
+    );
+  }
 });
 
 test('the reads on a follower of five voters ask two followers after the first (slow)', async () => {

@@ -23,6 +23,7 @@ import { noteAcknowledged } from '../ticks/calling-followers.ts';
 import { tryOutbid } from '../ticks/campaigns.ts';
 import { noteCandidate } from '../ticks/sleeping.ts';
 import { markIfWorking, stepPartition } from '../turns.ts';
+import { tryStepForRead } from './read-messages.ts';
 
 export function receiveForPartition(
   replicas: Replicas,
@@ -78,6 +79,9 @@ function receiveMessage(
   const isResponse = message.type === 'appendEntriesResponse';
   if (!isResponse) noteLeaderPosition(replicas, partition, message);
   if (!canTake(replicas, partition, message)) return;
+  if (message.type !== 'appendEntries' && message.type !== 'appendEntriesResponse') {
+    if (tryStepForRead(replicas, partition, message)) return;
+  }
   const isVote = message.type === 'requestVote' || message.type === 'requestVoteResponse';
   if (isVote && isUnheard(replicas.peers, from)) return;
   if (isVote && breaksPromise(replicas, partition, message)) return;

@@ -74,7 +74,8 @@ function gather(replicas: Replicas, partition: Partition): void {
   if (hasReady(partition.raft)) handOut(replicas, partition);
 }
 
-function handOut(replicas: Replicas, partition: Partition): void {
+/** Passes on the work that a core has. */
+export function handOut(replicas: Replicas, partition: Partition): void {
   const ready = takeReady(partition.raft);
   noteCommitted(replicas, partition);
   if (ready.readStates.length > 0) noteRoundConfirmed(replicas, partition);

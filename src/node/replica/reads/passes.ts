@@ -48,11 +48,11 @@ export function submitQuery(
 function runPass(replicas: Replicas, partition: Partition): void {
   const queries = partition.reads.readable.splice(0);
   const instance = instanceOf(partition.machine);
-  const runAll = (): void => {
-    for (const query of queries) run(replicas, partition, instance, query);
-  };
-  if (queries.length > 1 && instance?.direct !== undefined) instance.direct.inOnePass(runAll);
-  else runAll();
+  if (queries.length > 1 && instance?.direct !== undefined) {
+    instance.direct.inOnePass(() => {
+      for (const query of queries) run(replicas, partition, instance, query);
+    });
+  } else for (const query of queries) run(replicas, partition, instance, query);
 }
 
 /** Never throws. */

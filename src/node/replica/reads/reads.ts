@@ -93,7 +93,8 @@ function checkRoom(replicas: Replicas, partition: Partition): void {
 /** Requests a read index for all queued reads. */
 export function requestReadIndex(replicas: Replicas, partition: Partition): void {
   const { raft, reads } = partition;
-  if (reads.queued.length === 0 || countRequests(reads) >= requestsMax) return;
+  if (reads.queued.length === 0) return;
+  if (reads.rounds.length >= requestsMax && countRequests(reads) >= requestsMax) return;
   const context = reads.nextContext;
   const leader =
     reads.needsQuorum || raft.role === Role.leader ? undefined : leaderNode(replicas, partition);
@@ -184,10 +185,11 @@ export function noteReadState(replicas: Replicas, partition: Partition, state: R
 export function settleReads(partition: Partition): void {
   const { reads } = partition;
   if (reads.rounds.length === 0) return;
-  const isApplied = ({ index }: ReadRound): boolean => isReadable(partition, index);
-  const applied = reads.rounds.filter(isApplied);
-  if (applied.length === 0) return;
-  reads.rounds = reads.rounds.filter((round) => !isApplied(round));
+  const applied: ReadRound[] = [];
+  const waiting: ReadRound[] = [];
+  for (const round of reads.rounds)
+    (isReadable(partition, round.index) ? applied : waiting).push(round);
+  reads.rounds = waiting;
   for (const { askedAt, reads: waits } of applied) {
     const knownMs = reads.currentAt?.monotonicMs ?? -Infinity;
     if (askedAt !== undefined && askedAt.monotonicMs >= knownMs) reads.currentAt = askedAt;

@@ -79,8 +79,8 @@ export function sendPaced(replicas: Replicas, partition: Partition, message: Pee
     else if (pace !== undefined) dropSuperseded(pace, message);
     if (tryBatch(replicas, partition, message) || tryHold(replicas, partition, message)) return;
   } else if (message.type === 'heartbeat') {
-    if (isSpared(replicas, partition, message)) return;
-    if (message.readRound !== undefined && tryHoldRound(replicas, partition, message)) return;
+    const isLeftOut = message.readRound === undefined ? isSpared : tryHoldRound;
+    if (isLeftOut(replicas, partition, message)) return;
   } else if (message.type === 'readIndexResponse') {
     const { reads } = partition.raft;
     if (reads.leaseFromTick === reads.leaderTicks) noteRoundConfirmed(replicas, partition);
@@ -128,7 +128,7 @@ function sparsePeriod({ turns, settings }: Replicas): number {
 
 function isSpared(replicas: Replicas, partition: Partition, message: Heartbeat): boolean {
   const period = sparsePeriod(replicas);
-  if (period === 0 || message.readRound !== undefined) return false;
+  if (period === 0) return false;
   const { pace, raft } = partition;
   if (pace === undefined || !isFollowing(partition, message)) return false;
   // Partitions take turns, so that every tick has the same work.
