@@ -11,8 +11,10 @@ export const paceLimits = {
   openMs: 250,
   /** After so long without a batch, the transaction is committed. */
   pauseMs: 20,
-  /** A state is busy after so many batches. Each `pauseMs` of a pause makes up for one of them. */
+  /** A state is busy after so many batches. */
   burstCount: 128,
+  /** So much of a pause makes up for one of them. A slow answer to a lone caller is shorter. */
+  restMs: 100,
 };
 
 type Home = Pick<StoreHome, 'clock' | 'isRealTime' | 'directory'>;
@@ -44,11 +46,11 @@ export class CommitPace {
   tryPostpone(): boolean {
     const clock = this.#clock;
     if (clock === undefined) return false;
-    const { openMs, pauseMs, burstCount } = paceLimits;
+    const { openMs, pauseMs, burstCount, restMs } = paceLimits;
     const nowMs = clock.monotonicMs();
     if (this.#isRealTime) {
-      const pauseCount = Math.floor((nowMs - this.#lastMs) / pauseMs);
-      const leftCount = Math.min(burstCount, this.#burstCount + pauseCount);
+      const restCount = Math.floor((nowMs - this.#lastMs) / restMs);
+      const leftCount = Math.min(burstCount, this.#burstCount + restCount);
       this.#lastMs = nowMs;
       this.#burstCount = Math.max(0, leftCount - 1);
       if (leftCount > 0) return false;
@@ -67,8 +69,8 @@ export class CommitPace {
 
   /** Setting the timer anew for each batch would cost more. */
   #awaitPause(clock: Clock): void {
-    const restMs = this.#lastMs + paceLimits.pauseMs - clock.monotonicMs();
-    this.#timer = restMs > 0 ? clock.setTimer(restMs, () => this.#awaitPause(clock)) : undefined;
-    if (restMs <= 0) this.#onPause();
+    const leftMs = this.#lastMs + paceLimits.pauseMs - clock.monotonicMs();
+    this.#timer = leftMs > 0 ? clock.setTimer(leftMs, () => this.#awaitPause(clock)) : undefined;
+    if (leftMs <= 0) this.#onPause();
   }
 }

@@ -35,9 +35,14 @@ export interface Summary {
   otherKeyChange?: { readonly version: number; readonly table: string };
 }
 
-export interface StoredResult {
+interface StoredResult {
   readonly index: LogIndex;
   readonly bytes: Uint8Array;
+}
+
+interface UnsavedResult {
+  readonly index: LogIndex;
+  readonly bytes: Uint8Array | (() => Uint8Array);
 }
 
 const format = 1;
@@ -84,7 +89,7 @@ export class OwnTables {
   settledIndex: LogIndex = 0;
   /** Of the results that `save` has yet to write. */
   unsavedResultBytes = 0;
-  #unsavedResults: StoredResult[] = [];
+  #unsavedResults: UnsavedResult[] = [];
   readonly #connection: Connection;
   /** The first timer, if it was looked up since the timers last changed. */
   #first: { readonly timer: Timer | undefined } | undefined;
@@ -107,7 +112,8 @@ export class OwnTables {
 
   /** Writes what is kept in memory, before a commit. */
   save(): void {
-    this.#saveResults(this.#takeResults());
+    this.#saveResults(this.#unsavedResults.map(withBytes));
+    this.#forgetResults();
     this.#connection.own(ownStatements.saveSummary).run(JSON.stringify(this.summary));
   }
 
@@ -123,7 +129,7 @@ export class OwnTables {
     const known = new Map(stored.sums);
     this.#connection.sums = sums.map(([name]) => known.get(name) ?? 0);
     Object.assign(this.summary, stored, { logId, sums });
-    this.#takeResults();
+    this.#forgetResults();
     this.journal.forgetTally();
     this.#timerCount = undefined;
     this.#first = undefined;
@@ -153,16 +159,15 @@ export class OwnTables {
     );
   }
 
-  keepResult(result: StoredResult): void {
-    this.#unsavedResults.push(result);
-    this.unsavedResultBytes += result.bytes.byteLength;
+  /** @param bytes for a result of a few bytes, may be the function that makes them */
+  keepResult(index: LogIndex, bytes: UnsavedResult['bytes']): void {
+    this.#unsavedResults.push({ index, bytes });
+    if (typeof bytes !== 'function') this.unsavedResultBytes += bytes.byteLength;
   }
 
-  #takeResults(): readonly StoredResult[] {
-    const results = this.#unsavedResults;
+  #forgetResults(): void {
     this.#unsavedResults = [];
     this.unsavedResultBytes = 0;
-    return results;
   }
 
   /** Writes the results of one transaction, and drops some that are settled. */
@@ -199,7 +204,8 @@ export class OwnTables {
 
   /** The results of some entries, and of others near them. `undefined` is not stored. */
   results(fromIndex: LogIndex, throughIndex: LogIndex): Map<LogIndex, Uint8Array> {
-    const found = new Map(this.#unsavedResults.map(({ index, bytes }) => [index, bytes]));
+    const unsaved = this.#unsavedResults.map(withBytes);
+    const found = new Map(unsaved.map(({ index, bytes }) => [index, bytes]));
     const rows = this.#connection
       .own('SELECT last_index, results FROM _kommander_results WHERE last_index >= ? ORDER BY 1')
       .iterate(fromIndex);
@@ -279,6 +285,10 @@ export function decodeSummary(bytes: Uint8Array): Summary {
 /** @throws MalformedBytesError */
 export function decodeResults(bytes: Uint8Array): readonly StoredResult[] {
   return decode(resultsCodec, bytes);
+}
+
+function withBytes({ index, bytes }: UnsavedResult): StoredResult {
+  return { index, bytes: typeof bytes === 'function' ? bytes() : bytes };
 }
 
 function storedSummary(connection: Connection): Summary {

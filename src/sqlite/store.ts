@@ -2,7 +2,7 @@
 // `transaction.ts`. `database-file.ts` opens and closes the file.
 
 import { FreeKommanderError } from '../base/errors.ts';
-import type { MigrationKind } from '../ports/service-steps.ts';
+import { type MigrationKind, serviceStepType } from '../ports/service-steps.ts';
 import type { Codec, CommittedEntry, KeyRange, SnapshotData } from '../ports/state-machine.ts';
 import type { LogIndex } from '../raft/types.ts';
 import type { CommandContext, QueryContext } from '../typed/commands/operations.ts';
@@ -97,40 +97,42 @@ export class SqliteStore implements ServiceStore {
     };
     instance.store = this.#file;
     instance.slowStatement = () => {
-      const connection = this.#found()?.connection;
+      const connection = this.#file.found()?.connection;
       return connection?.slowest && describedStatement(connection.raw, connection.slowest.sql);
     };
   }
 
   get header(): Header {
     return (
-      this.#found()?.own.summary.header ?? this.#file.lastHeader ?? this.#blank().own.summary.header
+      this.#file.found()?.own.summary.header ??
+      this.#file.lastHeader ??
+      this.#blank().own.summary.header
     );
   }
 
   get timers(): TimerTable {
-    return (this.#found()?.tables ?? this.#blank().own).timers;
+    return (this.#file.found()?.tables ?? this.#blank().own).timers;
   }
 
   get journal(): JournalTable {
-    return (this.#found()?.tables ?? this.#blank().own).journal;
+    return (this.#file.found()?.tables ?? this.#blank().own).journal;
   }
 
   get splitObstacle(): string | undefined {
-    const database = this.#found();
+    const database = this.#file.found();
     return database && splitObstacleOf(database.own.summary);
   }
 
   get changeSum(): number {
-    return this.#found()?.connection.changeSum ?? 0;
+    return this.#file.found()?.connection.changeSum ?? 0;
   }
 
   get fileBytes(): number | undefined {
-    return this.#found()?.log.usedBytes();
+    return this.#file.found()?.log.usedBytes();
   }
 
   get misfitCount(): number {
-    return this.#found()?.connection.misfitCount ?? 0;
+    return this.#file.found()?.connection.misfitCount ?? 0;
   }
 
   get migrationStep(): string | undefined {
@@ -145,26 +147,33 @@ export class SqliteStore implements ServiceStore {
     entries: readonly CommittedEntry[],
     outcomeOf: OutcomeOf,
   ): unknown[] | Promise<unknown[]> {
-    const apply = (): unknown[] | Promise<unknown[]> => {
-      const database = this.#created();
-      database.transaction.mend();
-      const obstacle = database.log.hold ?? database.transaction.stall;
-      // A failed batch must be undone at once, before a query can meet what it has left.
-      if (obstacle !== undefined) return obstacle.then(() => this.applying(entries, outcomeOf));
-      const batch = { entries, outcomeOf, apply: () => this.#applyBatch(entries, outcomeOf) };
-      return this.#migrator.applying(database, batch);
-    };
+    const retry = (error: unknown): Promise<unknown[]> =>
+      this.#file.retry(error, () => this.#applyInTurn(entries, outcomeOf));
     try {
-      const outcomes = apply();
-      if (Array.isArray(outcomes)) return outcomes;
-      return outcomes.catch((error: unknown) => this.#file.retry(error, apply));
+      const outcomes = this.#applyInTurn(entries, outcomeOf);
+      return Array.isArray(outcomes) ? outcomes : outcomes.catch(retry);
     } catch (error) {
-      return this.#file.retry(error, apply);
+      return retry(error);
     }
   }
 
+  #applyInTurn(
+    entries: readonly CommittedEntry[],
+    outcomeOf: OutcomeOf,
+  ): unknown[] | Promise<unknown[]> {
+    const database = this.#file.created();
+    const { log, transaction } = database;
+    transaction.mend();
+    const obstacle = log.hold ?? transaction.stall;
+    // A failed batch must be undone at once, before a query can meet what it has left.
+    if (obstacle !== undefined) return obstacle.then(() => this.applying(entries, outcomeOf));
+    if (entries[0]?.type !== serviceStepType) return this.#applyBatch(entries, outcomeOf);
+    const batch = { entries, outcomeOf, apply: () => this.#applyBatch(entries, outcomeOf) };
+    return this.#migrator.applying(database, batch);
+  }
+
   running<Result>(sources: CommandContext, run: () => Result): Result {
-    const database = this.#created();
+    const database = this.#file.created();
     const { connection, own } = database;
     own.resetCounters();
     const scope: Scope = { role: 'command', sources };
@@ -175,7 +184,7 @@ export class SqliteStore implements ServiceStore {
   }
 
   reading<Result>({ timeMs }: QueryContext, read: () => Result): Result {
-    const database = this.#found();
+    const database = this.#file.found();
     this.#check();
     const { connection } =
       database !== undefined && this.header.version > 0 ? database : this.#blank();
@@ -185,7 +194,7 @@ export class SqliteStore implements ServiceStore {
   /** Under the clock of a test, a query runs to its end, so that the test stays deterministic. */
   querying<Result>(job: QueryJob<Result>): Result | Promise<Result> {
     const { home } = this.#instance;
-    const database = this.#found();
+    const database = this.#file.found();
     if (home?.isRealTime !== true || database === undefined || this.header.version === 0) {
       const run = job.prepare();
       return this.reading(run, run.read);
@@ -211,7 +220,7 @@ export class SqliteStore implements ServiceStore {
 
   /** One transaction spares each statement the system calls that lock the database. */
   readingAll(run: () => void): void {
-    const database = this.#found();
+    const database = this.#file.found();
     if (database === undefined || database.transaction.isOpen) return run();
     const { connection } = database;
     const isIdle = connection.failure === undefined && !connection.raw.isTransaction;
@@ -239,7 +248,7 @@ export class SqliteStore implements ServiceStore {
   }
 
   changeRows(changes: RowChanges, sources: Sources): void {
-    changeRows(this.#created(), changes, sources);
+    changeRows(this.#file.created(), changes, sources);
   }
 
   canMigrationFail(version: Version): boolean {
@@ -248,7 +257,7 @@ export class SqliteStore implements ServiceStore {
 
   switchTo(version: Version, sources: Sources): void {
     if (this.#migrator.standIn !== undefined) return this.#migrator.standIn(sources);
-    const database = this.#created();
+    const database = this.#file.created();
     // The first version is chosen by a command, which runs in the same entry and needs them.
     this.#areForeignKeysOff = this.header.version > 0;
     const isHistory = this.header.version === 0 && schemaOf(version).isHistory;
@@ -258,7 +267,7 @@ export class SqliteStore implements ServiceStore {
   }
 
   #applyBatch(entries: readonly CommittedEntry[], outcomeOf: OutcomeOf): unknown[] {
-    const { own, files, connection, transaction } = this.#created();
+    const { own, files, connection, transaction } = this.#file.created();
     const run: Run = (database, entry, isRepeated) =>
       this.#applyEntry(database, entry, outcomeOf, isRepeated);
     const lastIndex = files.isKept ? own.summary.index : 0;
@@ -289,8 +298,12 @@ export class SqliteStore implements ServiceStore {
     // SQLite may have ended the transaction, after which a write would be committed alone.
     connection.check();
     own.summary.index = index;
-    if (files.isKept && outcome !== undefined)
-      own.keepResult({ index, bytes: this.#encoded(index, outcome) });
+    if (files.isKept && outcome !== undefined) {
+      // No caller can change such a result, and encoding many in a row is quicker.
+      const isLater = typeof outcome === 'number' || typeof outcome === 'boolean';
+      const encoded = (): Uint8Array => this.#encoded(index, outcome);
+      own.keepResult(index, isLater ? encoded : encoded());
+    }
     if (this.#areForeignKeysOff) open.setForeignKeys(database, 'ON');
     return outcome;
   }
@@ -308,15 +321,7 @@ export class SqliteStore implements ServiceStore {
   /** Called before a read. */
   #check(): void {
     this.#file.check();
-    this.#found()?.transaction.checkCurrent();
-  }
-
-  #found(): ReturnType<DatabaseFile['found']> {
-    return this.#file.found();
-  }
-
-  #created(): ReturnType<DatabaseFile['created']> {
-    return this.#file.created();
+    this.#file.found()?.transaction.checkCurrent();
   }
 
   #blank(): Blank {
@@ -336,7 +341,7 @@ export class SqliteStore implements ServiceStore {
   async #durableIndex(settledIndex: LogIndex = 0): Promise<LogIndex> {
     this.#settledIndex = settledIndex;
     // Only a start can afford to rewrite a large database.
-    if (this.#isStarting) await this.#found()?.upkeep.shrink(Number.POSITIVE_INFINITY);
+    if (this.#isStarting) await this.#file.found()?.upkeep.shrink(Number.POSITIVE_INFINITY);
     this.#isStarting = false;
     for (;;) {
       const database = await this.#file.insist(() => this.#file.attached());
@@ -348,7 +353,7 @@ export class SqliteStore implements ServiceStore {
         index = transaction.tryCommit() ? own.summary.index : own.storedIndex();
         await database.log.sync();
       } catch (error) {
-        if (database !== this.#found()) continue;
+        if (database !== this.#file.found()) continue;
         this.#file.noteFailure(database.connection);
         throw error;
       }
@@ -359,7 +364,7 @@ export class SqliteStore implements ServiceStore {
 
   /** @throws DISK_FULL, which like damage fails only this snapshot */
   async *#snapshot(): AsyncGenerator<Uint8Array> {
-    const { log, files } = (await this.#file.attached()) ?? this.#created();
+    const { log, files } = (await this.#file.attached()) ?? this.#file.created();
     try {
       yield* log.snapshot();
     } catch (cause) {
@@ -420,17 +425,17 @@ export class SqliteStore implements ServiceStore {
     } finally {
       await disk.removeScratch(files);
     }
-    await insist(() => this.#created().connection.check());
+    await insist(() => this.#file.created().connection.check());
   }
 
   async *#snapshotRange(range: KeyRange): AsyncGenerator<Uint8Array> {
-    const { files } = await this.#file.insist(() => this.#created());
+    const { files } = await this.#file.insist(() => this.#file.created());
     try {
       await this.#file.insist(async () => {
         await disk.removeScratch(files);
         await inlineDisk.run(files.scratchPath, ['PRAGMA synchronous = OFF', shrinkable]);
         // The part is read through a connection of its own.
-        const database = (await this.#file.attached()) ?? this.#created();
+        const database = (await this.#file.attached()) ?? this.#file.created();
         await database.log
           .reading(() => open.writePart(database, range))
           .catch((error: unknown) => {
@@ -451,7 +456,7 @@ export class SqliteStore implements ServiceStore {
     const insist: disk.Insisting = (step) => this.#file.insist(step);
     if (data === undefined && range.fromHash === 0 && range.endHash >= hashEnd)
       return insist(() => this.#file.empty());
-    const { files } = this.#found() ?? (await insist(() => this.#created()));
+    const { files } = this.#file.found() ?? (await insist(() => this.#file.created()));
     const change = { range, sourceIndex: data && sourceIndex, index, timestamp };
     try {
       if (data !== undefined) await disk.receive(files, data, insist);
@@ -467,10 +472,10 @@ export class SqliteStore implements ServiceStore {
 
   async #changeRange(change: open.RangeChange): Promise<void> {
     for (let isDone = false; !isDone; ) {
-      const database = this.#created();
+      const database = this.#file.created();
       isDone = await database.log.exclusively(async () => {
         // The database was opened again while this change waited for its turn.
-        if (database !== this.#found()) return false;
+        if (database !== this.#file.found()) return false;
         database.transaction.commit();
         await open.changeRange(database, change).catch((error: unknown) => {
           throw abandon(database.connection, error);
@@ -483,7 +488,7 @@ export class SqliteStore implements ServiceStore {
 
   /** The digest, or with `focus` an outline, of an object with the hash of each table. */
   *#described(focus: Uint8Array | undefined): Generator<Uint8Array> {
-    const { connection, own } = this.#found() ?? this.#blank();
+    const { connection, own } = this.#file.found() ?? this.#blank();
     this.#check();
     connection.check();
     let hashes: [string, string][];

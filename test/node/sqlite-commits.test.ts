@@ -74,7 +74,7 @@ async function opened(
   const troubles: (string | undefined)[] = [];
   (instance.home as StoreHome).onTrouble = (_, trouble) => troubles.push(trouble?.kind);
   await replica.switchTo(1);
-  clock.advance(paceLimits.pauseMs);
+  clock.advance(paceLimits.restMs);
   await replica.write(add);
   /** The rows that another program sees. */
   const stored = (): unknown => {
@@ -130,7 +130,7 @@ test('the file has each write before it is answered, until the state is busy, an
   assert.equal(stored(), 4);
   clock.advance(1);
   assert.equal(stored(), 6);
-  clock.advance(paceLimits.pauseMs);
+  clock.advance(2 * paceLimits.restMs);
   assert.deepEqual(await seen(3), [7, 8, 8]);
 });
 
@@ -206,7 +206,7 @@ test('a slow query sees the entries that were applied while it waited for its re
   const { read, write, stored, clock } = await busy(t);
   // On a clock that stands, only this makes a statement slow.
   lowerLimits(t, guardLimits, { sliceMs: -1 });
-  lowerLimits(t, paceLimits, { openMs: 2 ** 30, pauseMs: 2 ** 30 });
+  lowerLimits(t, paceLimits, { openMs: 2 ** 30, pauseMs: 2 ** 30, restMs: 2 ** 30 });
   const numbers = 'WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 9000)';
   const sql = `${numbers} SELECT max(i) + (SELECT count(*) FROM t) AS n FROM n`;
   let isAnswered = false;
@@ -265,7 +265,7 @@ test('after a crash, the file ends at its last commit, and recalls the results u
   for (const end of ['', '-wal'])
     copyFileSync(path + end, join(directory, `partition-1.sqlite${end}`));
   await using restarted = sqliteReplica(plain, directory);
-  assert.equal(await restarted.machine.appliedIndex(), 5);
+  assert.equal(await restarted.machine.appliedIndex(), 4);
   assert.deepEqual(await restarted.machine.apply(entries), [2, 3, 4, 5]);
 });
 
