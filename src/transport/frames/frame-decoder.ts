@@ -15,7 +15,7 @@ import { FrameItemSchema } from '../generated/kommander/v1/raft_pb.ts';
 import { malformed } from '../protocol/errors.ts';
 import { decodeItem } from './generated-items.ts';
 import { readHeartbeatRun } from './heartbeat-runs.ts';
-import { bytesTag, frameField, itemField, varintTag, wireType } from './wire-fields.ts';
+import { commonTag, itemField, wireType } from './wire-fields.ts';
 import {
   checkListed,
   checkPartition,
@@ -76,8 +76,8 @@ export class FrameDecoder {
     try {
       while (reader.at < reader.end) {
         const tag = reader.varint();
-        if (tag === bytesTag(frameField.items)) this.#decodeItem(bytes, reader);
-        else if (tag === varintTag(frameField.timestamp)) timestamp = reader.varint();
+        if (tag === commonTag.items) this.#decodeItem(bytes, reader);
+        else if (tag === commonTag.timestamp) timestamp = reader.varint();
         else reader.skipField(tag);
       }
     } catch (error) {
@@ -125,7 +125,7 @@ export class FrameDecoder {
     let bodyEnd = 0;
     while (reader.at < reader.end) {
       const tag = reader.varint();
-      if (tag === varintTag(itemField.partitionId)) {
+      if (tag === commonTag.partitionId) {
         partitionId = reader.varint();
       } else if (tag % 8 === wireType.bytes) {
         const length = reader.varint();
@@ -143,47 +143,42 @@ export class FrameDecoder {
     if (field === itemField.heartbeats) return readHeartbeatRun('heartbeat', fields, this.#items);
     if (field === itemField.heartbeatResponses)
       return readHeartbeatRun('heartbeatResponse', fields, this.#items);
-    const item =
-      readFrequentItem(field, partitionId, fields) ??
-      decodeItem(viewOf(reader.bytes, itemStart, reader.end));
+    const message = readMessage(field, fields);
+    const item: FrameItem | undefined =
+      message === undefined
+        ? (readProposal(field, partitionId, fields) ??
+          decodeItem(viewOf(reader.bytes, itemStart, reader.end)))
+        : { kind: 'raft', partitionId, message };
     if (item === undefined) return 0;
-    if (item.kind === 'raft') {
-      // Every message of a group has its sender and receiver in these fields.
-      checkReplica(fields.number(1));
-      checkReplica(fields.number(2));
-    }
     this.#items.push(item);
-    return 1 + listedIn(item);
+    if (item.kind !== 'raft') return 1 + listedIn(item);
+    checkReplica(item.message.from);
+    checkReplica(item.message.to);
+    return item.message.type === 'appendEntries' ? 1 + item.message.entries.length : 1;
   }
 }
 
-/** The item whose message is in `fields`; undefined when it is left to the generated code. */
-function readFrequentItem(
+/** A forwarded proposal or its answer; undefined for what is left to the generated code. */
+function readProposal(
   field: number,
   partitionId: PartitionId,
   fields: FieldReader,
 ): FrameItem | undefined {
+  const requestId = fields.number(1);
   if (field === itemField.propose) {
-    const [requestId, payloads] = [fields.number(1), fields.repeatedBytes(2)];
+    const payloads = fields.repeatedBytes(2);
     const rangeVersion = fields.number(3) || undefined;
     return { kind: 'propose', partitionId, requestId, payloads, rangeVersion };
   }
-  if (field === itemField.proposeResponse) return readProposeResponse(partitionId, fields);
-  const message = readMessage(field, fields);
-  if (message === undefined) return undefined;
-  return { kind: 'raft', partitionId, message };
-}
-
-function readProposeResponse(partitionId: PartitionId, fields: FieldReader): FrameItem | undefined {
   // A refusal is rare, and has texts.
-  if (fields.has(3)) return undefined;
-  const requestId = fields.number(1);
+  if (field !== itemField.proposeResponse || fields.has(3)) return undefined;
   const appended = fields.tryEnter(2)
     ? { firstIndex: fields.number(1), term: fields.number(2) }
     : undefined;
   return { kind: 'proposeResponse', partitionId, requestId, appended, refused: undefined };
 }
 
+/** A message of the core; undefined for another item, or one left to the generated code. */
 function readMessage(field: number, fields: FieldReader): PeerMessage | undefined {
   const from = fields.number(1);
   const to = fields.number(2);
@@ -209,7 +204,7 @@ function readMessage(field: number, fields: FieldReader): PeerMessage | undefine
         to,
         term,
         index: fields.number(4),
-        rejected: fields.flag(5),
+        rejected: fields.number(5) !== 0,
         hintIndex: fields.number(6),
         hintTerm: fields.number(7),
       };
@@ -219,10 +214,10 @@ function readMessage(field: number, fields: FieldReader): PeerMessage | undefine
         from,
         to,
         term,
-        preVote: fields.flag(4),
+        preVote: fields.number(4) !== 0,
         lastLogIndex: fields.number(5),
         lastLogTerm: fields.number(6),
-        leadershipTransfer: fields.flag(7),
+        leadershipTransfer: fields.number(7) !== 0,
       };
     case itemField.requestVoteResponse:
       return {
@@ -230,8 +225,8 @@ function readMessage(field: number, fields: FieldReader): PeerMessage | undefine
         from,
         to,
         term,
-        preVote: fields.flag(4),
-        rejected: fields.flag(5),
+        preVote: fields.number(4) !== 0,
+        rejected: fields.number(5) !== 0,
         lastLogIndex: fields.number(6),
         lastLogTerm: fields.number(7),
         commitIndex: fields.number(8),
@@ -254,7 +249,7 @@ function readMessage(field: number, fields: FieldReader): PeerMessage | undefine
   }
 }
 
-/** The number of entries, payloads or members that an item lists. */
+/** The number of payloads or members that an item lists. */
 function listedIn(item: FrameItem): number {
   if (item.kind === 'propose') return item.payloads.length;
   if (item.kind === 'genesis') {
@@ -262,8 +257,7 @@ function listedIn(item: FrameItem): number {
     const earlierCount = starts.reduce((sum, { earlier }) => sum + earlier.length, 0);
     return acceptances.length + addresses.length + starts.length + earlierCount;
   }
-  const isAppend = item.kind === 'raft' && item.message.type === 'appendEntries';
-  return isAppend ? item.message.entries.length : 0;
+  return 0;
 }
 
 function readEntries(fields: FieldReader, prevLogIndex: LogIndex): readonly Entry[] {
@@ -278,19 +272,16 @@ function readEntries(fields: FieldReader, prevLogIndex: LogIndex): readonly Entr
   let entries: Entry[] = [];
   for (const run of runs) {
     const decoded = decodeRun(ownedRun(run, byteLength));
-    checkNext(decoded[0] as Entry, entries.at(-1), prevLogIndex);
+    // The other entries of a run follow its first one, in the same term.
+    const { index, term } = decoded[0] as Entry;
+    const nextIndex = prevLogIndex + entries.length + 1;
+    const lastTerm = entries.at(-1)?.term ?? 0;
+    if (index !== nextIndex)
+      throw new MalformedBytesError(`entry ${index} where ${nextIndex} is next`);
+    if (term < lastTerm) throw new MalformedBytesError(`term ${term} after ${lastTerm}`);
     if (entries.length === 0) entries = decoded;
     // A loop, since spreading a large array into `push` can exceed the stack.
     else for (const entry of decoded) entries.push(entry);
   }
   return entries;
-}
-
-/** Checks the first entry of a run. The others follow it, in the same term. */
-function checkNext(entry: Entry, previous: Entry | undefined, prevLogIndex: LogIndex): void {
-  const index = (previous?.index ?? prevLogIndex) + 1;
-  const term = previous?.term ?? 0;
-  if (entry.index !== index)
-    throw new MalformedBytesError(`entry ${entry.index} where ${index} is next`);
-  if (entry.term < term) throw new MalformedBytesError(`term ${entry.term} after ${term}`);
 }

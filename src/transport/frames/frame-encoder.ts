@@ -6,31 +6,14 @@
 // write, read, tick or election may need one. The generated code writes other items and refusals of
 // proposals (generated-items.ts).
 
-import { assert, unreachable } from '../../base/assert.ts';
+import { assert } from '../../base/assert.ts';
 import { varintBytes, writeVarint } from '../../base/bytes.ts';
 import { encodeRuns } from '../../ports/run.ts';
-import type {
-  Frame,
-  FrameItem,
-  ProposeItem,
-  ProposeResponseItem,
-  RaftItem,
-} from '../../ports/transport.ts';
-import type { PartitionId } from '../../ports/wal.ts';
-import type {
-  AppendEntries,
-  AppendEntriesResponse,
-  Heartbeat,
-  HeartbeatResponse,
-  PeerMessage,
-  ReadIndex,
-  ReadIndexResponse,
-  RequestVote,
-  RequestVoteResponse,
-} from '../../raft/types.ts';
+import type { Frame, FrameItem, ProposeResponseItem } from '../../ports/transport.ts';
+import type { PeerMessage } from '../../raft/types.ts';
 import { encodeItem } from './generated-items.ts';
-import { encodeHeartbeatRun, heartbeatRunAt, runRowsIn } from './heartbeat-runs.ts';
-import { bytesTag, frameField, itemField, varintTag } from './wire-fields.ts';
+import { encodeHeartbeatRun, heartbeatRunAt, runRowsIn, runRowsMin } from './heartbeat-runs.ts';
+import { bytesTag, commonTag, frameField, itemField, wireType } from './wire-fields.ts';
 
 const slabBytes = 65_536;
 /**
@@ -38,8 +21,14 @@ const slabBytes = 65_536;
  * the copy.
  */
 const copyBytesMax = 4_096;
-/** Room for an item that holds a few numbers: its lengths then take one byte each. */
-const shortItemBytesMax = 128;
+/** Room for all numbers of one item, with their tags and the lengths around them. */
+const numbersBytesMax = 128;
+/** The tags of the repeated bytes of an append and of a proposal. */
+const runTag: number = bytesTag(7);
+const payloadTag: number = bytesTag(2);
+/** The tag of `ProposeResponse.appended`. */
+const appendedTag: number = bytesTag(2);
+const noParts: readonly Uint8Array[] = [];
 
 export interface FrameEncoderOptions {
   /** Bytes of one encoded frame; a single item that does not fit is left out. */
@@ -70,11 +59,14 @@ export class FrameEncoder {
   #at = 0;
   /** Where the open segment of the slab begins: what is written but not yet a chunk. */
   #segmentStart = 0;
+  /** The frames that are complete, and the chunks of the open one. */
+  #frames: EncodedFrame[] = [];
   #chunks: Uint8Array[] = [];
   #chunkBytes = 0;
   #timestamp = 0;
   #isFrameOpen = false;
-  readonly #scratch: Uint8Array = new Uint8Array(shortItemBytesMax);
+  /** The numbers of an item, which are encoded before its length is known. */
+  readonly #numbers: Uint8Array = new Uint8Array(numbersBytesMax);
   readonly #runRowsMax: number;
 
   constructor(options: FrameEncoderOptions) {
@@ -87,260 +79,160 @@ export class FrameEncoder {
    * @param version the protocol that the receiver speaks: with version 1, heartbeats are not
    *   combined into runs
    */
-  encode(frame: Frame, version: number): EncodeResult {
-    const frames: EncodedFrame[] = [];
+  encode({ timestamp, items }: Frame, version: number): EncodeResult {
+    // A call that threw may have left an open frame behind.
+    this.#frames = [];
+    this.#isFrameOpen = false;
+    this.#timestamp = timestamp;
     let oversizedCount = 0;
-    this.#timestamp = frame.timestamp;
-    this.#abandon();
-    this.#openFrame();
-    const { items } = frame;
-    const runRowsMax = version < 2 ? 0 : this.#runRowsMax;
+    const mayCombine = version >= 2 && items.length >= runRowsMin;
     for (let at = 0; at < items.length; ) {
-      const run = heartbeatRunAt(items, at, runRowsMax);
+      const run = mayCombine ? heartbeatRunAt(items, at, this.#runRowsMax) : undefined;
       if (run === undefined) {
-        if (!this.#tryItem(items[at] as FrameItem, frames)) oversizedCount += 1;
+        if (!this.#tryItem(items[at] as FrameItem)) oversizedCount += 1;
         at += 1;
       } else {
-        const isWritten = this.#tryEncoded(encodeHeartbeatRun(run), frames);
+        const isWritten = this.#tryEncoded(encodeHeartbeatRun(run));
         assert(isWritten, 'a run of heartbeats fits into a frame');
         at += run.items.length;
       }
     }
-    if (this.#isFrameOpen) frames.push(this.#closeFrame());
-    return { frames, oversizedCount };
-  }
-
-  /** Forgets what a call that threw has left behind. */
-  #abandon(): void {
-    this.#chunks = [];
-    this.#chunkBytes = 0;
-    this.#segmentStart = this.#at;
-    this.#isFrameOpen = false;
-  }
-
-  #openFrame(): void {
-    assert(!this.#isFrameOpen, 'one frame is written at a time');
-    const { headroomBytes } = this.#options;
-    this.#reserve(headroomBytes + shortItemBytesMax);
-    this.#segmentStart = this.#at;
-    this.#at = putNumber(
-      this.#slab,
-      this.#at + headroomBytes,
-      frameField.timestamp,
-      this.#timestamp,
-    );
-    this.#isFrameOpen = true;
-  }
-
-  #closeFrame(): EncodedFrame {
-    this.#cut();
-    const encoded = { chunks: this.#chunks, byteLength: this.#chunkBytes };
-    this.#chunks = [];
-    this.#chunkBytes = 0;
-    this.#isFrameOpen = false;
-    return encoded;
-  }
-
-  get #frameBytes(): number {
-    return this.#chunkBytes + this.#at - this.#segmentStart - this.#options.headroomBytes;
-  }
-
-  /** Makes the open segment of the slab a chunk. */
-  #cut(): void {
-    if (this.#at === this.#segmentStart) return;
-    this.#push(this.#slab.subarray(this.#segmentStart, this.#at));
-    this.#segmentStart = this.#at;
-  }
-
-  #push(chunk: Uint8Array): void {
-    this.#chunks.push(chunk);
-    this.#chunkBytes += chunk.byteLength;
-  }
-
-  #reserve(length: number): void {
-    if (this.#at + length <= this.#slab.byteLength) return;
-    this.#cut();
-    this.#slab = Buffer.allocUnsafeSlow(Math.max(slabBytes, length));
-    this.#at = 0;
-    this.#segmentStart = 0;
+    // Without items, a frame still carries its timestamp.
+    if (!this.#isFrameOpen) this.#openFrame();
+    this.#closeFrame();
+    return { frames: this.#frames, oversizedCount };
   }
 
   /**
-   * Ends the open frame when `itemBytes` more would be too many, or when it has reached its target.
+   * An item that is written by hand consists of numbers, of parts (the runs of an append or the
+   * payloads of a proposal), and perhaps of more numbers.
    */
-  #makeRoom(itemBytes: number, frames: EncodedFrame[]): void {
-    if (this.#isFrameOpen) {
-      const { frameBytesTarget, frameBytesMax } = this.#options;
-      const bytes = this.#frameBytes;
-      if (bytes < frameBytesTarget && bytes + itemBytes <= frameBytesMax) return;
-      frames.push(this.#closeFrame());
-    }
-    this.#openFrame();
-  }
+  #tryItem(item: FrameItem): boolean {
+    const numbers = this.#numbers;
+    let headEnd: number | undefined;
+    let tailEnd: number | undefined;
+    let parts = noParts;
+    if (item.kind === 'raft') {
+      headEnd = putMessage(numbers, item.message);
+      if (item.message.type === 'appendEntries') parts = encodeRuns(item.message.entries);
+    } else if (item.kind === 'propose') {
+      headEnd = putNumber(numbers, 0, 1, item.requestId);
+      parts = item.payloads;
+      tailEnd = putNumber(numbers, headEnd, 3, item.rangeVersion ?? 0);
+    } else if (item.kind === 'proposeResponse') headEnd = putProposeResponse(numbers, item);
+    else return this.#tryEncoded(encodeItem(item));
+    if (headEnd === undefined) return this.#tryEncoded(encodeItem(item));
 
-  #tryItem(item: FrameItem, frames: EncodedFrame[]): boolean {
-    if (item.kind === 'propose') return this.#tryLong(proposeParts(item, this.#scratch), frames);
-    if (item.kind === 'raft' && item.message.type === 'appendEntries') {
-      const { partitionId, message } = item;
-      return this.#tryLong(appendParts(partitionId, message, this.#scratch), frames);
-    }
-    if (!isShort(item)) return this.#tryEncoded(encodeItem(item), frames);
-    this.#addShort(item, frames);
-    return true;
-  }
-
-  #addShort(item: ShortItem, frames: EncodedFrame[]): void {
-    this.#makeRoom(shortItemBytesMax, frames);
-    this.#reserve(shortItemBytesMax);
-    const bytes = this.#slab;
-    const start = this.#at;
-    bytes[start] = bytesTag(frameField.items);
-    let at = putNumber(bytes, start + 2, itemField.partitionId, item.partitionId);
-    bytes[at++] = bytesTag(itemField[item.kind === 'raft' ? item.message.type : item.kind]);
-    const bodyStart = at + 1;
-    const end =
-      item.kind === 'raft'
-        ? putMessage(bytes, bodyStart, item.message)
-        : putProposeResponse(bytes, bodyStart, item);
-    bytes[at] = end - bodyStart;
-    bytes[start + 1] = end - start - 2;
-    assert(end - start <= shortItemBytesMax, 'the lengths of a short item take one byte each');
-    this.#at = end;
-  }
-
-  #tryLong(item: LongItem, frames: EncodedFrame[]): boolean {
-    const { partitionId, head, parts, tail } = item;
-    let bodyBytes = head.byteLength + (tail?.byteLength ?? 0);
+    let bodyBytes = tailEnd ?? headEnd;
     for (const part of parts) bodyBytes += 1 + varintBytes(part.byteLength) + part.byteLength;
+    const { partitionId } = item;
     const partitionBytes = partitionId === 0 ? 0 : 1 + varintBytes(partitionId);
-    const itemBytes = partitionBytes + 1 + varintBytes(bodyBytes) + bodyBytes;
-    if (!this.#tryBegin(itemBytes, frames)) return false;
-    this.#at = putNumber(this.#slab, this.#at, itemField.partitionId, partitionId);
-    this.#putLength(bytesTag(item.field), bodyBytes);
-    this.#write(head);
-    for (const part of parts) {
-      this.#reserve(shortItemBytesMax);
-      this.#putLength(bytesTag(item.partField), part.byteLength);
-      this.#write(part);
-    }
-    if (tail !== undefined) this.#write(tail);
+    if (!this.#tryBegin(partitionBytes + 1 + varintBytes(bodyBytes) + bodyBytes)) return false;
+    const slab = this.#slab;
+    let at = putNumber(slab, this.#at, itemField.partitionId, partitionId);
+    const name = item.kind === 'raft' ? item.message.type : item.kind;
+    slab[at] = itemField[name as keyof typeof itemField] * 8 + wireType.bytes;
+    at = writeVarint(slab, at + 1, bodyBytes);
+    // For so few bytes, a loop is faster than a view and `set`.
+    for (let from = 0; from < headEnd; from++) slab[at++] = numbers[from] as number;
+    this.#at = at;
+    for (const part of parts) this.#write(part, item.kind === 'raft' ? runTag : payloadTag);
+    if (tailEnd !== undefined && tailEnd > headEnd) this.#write(numbers.subarray(headEnd, tailEnd));
     return true;
   }
 
   /** @param encoded a `FrameItem` */
-  #tryEncoded(encoded: Uint8Array, frames: EncodedFrame[]): boolean {
-    if (!this.#tryBegin(encoded.byteLength, frames)) return false;
+  #tryEncoded(encoded: Uint8Array): boolean {
+    if (!this.#tryBegin(encoded.byteLength)) return false;
     this.#write(encoded);
     return true;
   }
 
   /**
-   * Begins an item whose size is known, in this frame or in another one. There is room for its
-   * first fields.
+   * Begins an item in the open frame, or in another one if the item does not fit or the frame has
+   * reached its target. The slab then has room for the item's numbers.
+   *
+   * @returns false if it fits into no frame
    */
-  #tryBegin(itemBytes: number, frames: EncodedFrame[]): boolean {
+  #tryBegin(itemBytes: number): boolean {
+    const { frameBytesTarget, frameBytesMax, headroomBytes } = this.#options;
     const totalBytes = 1 + varintBytes(itemBytes) + itemBytes;
-    if (totalBytes + shortItemBytesMax > this.#options.frameBytesMax) return false;
-    this.#makeRoom(totalBytes, frames);
-    this.#reserve(shortItemBytesMax);
-    this.#putLength(bytesTag(frameField.items), itemBytes);
+    const isLong = totalBytes > numbersBytesMax;
+    if (isLong && totalBytes + numbersBytesMax > frameBytesMax) return false;
+    if (this.#isFrameOpen) {
+      const bytes = this.#chunkBytes + this.#at - this.#segmentStart - headroomBytes;
+      if (bytes >= frameBytesTarget || bytes + totalBytes > frameBytesMax) this.#closeFrame();
+    }
+    if (!this.#isFrameOpen) this.#openFrame();
+    if (this.#at + numbersBytesMax > this.#slab.byteLength) this.#renewSlab();
+    this.#slab[this.#at] = commonTag.items;
+    this.#at = writeVarint(this.#slab, this.#at + 1, itemBytes);
     return true;
   }
 
-  #putLength(tag: number, byteLength: number): void {
-    this.#slab[this.#at] = tag;
-    this.#at = writeVarint(this.#slab, this.#at + 1, byteLength);
+  #openFrame(): void {
+    const { headroomBytes } = this.#options;
+    this.#chunks = [];
+    this.#chunkBytes = 0;
+    this.#segmentStart = this.#at;
+    if (this.#at + headroomBytes + numbersBytesMax > this.#slab.byteLength) this.#renewSlab();
+    const start = this.#at + headroomBytes;
+    this.#at = putNumber(this.#slab, start, frameField.timestamp, this.#timestamp);
+    this.#isFrameOpen = true;
   }
 
-  #write(bytes: Uint8Array): void {
-    if (bytes.byteLength > copyBytesMax) {
-      this.#cut();
-      this.#push(bytes);
-      return;
+  #closeFrame(): void {
+    this.#cut();
+    this.#frames.push({ chunks: this.#chunks, byteLength: this.#chunkBytes });
+    this.#isFrameOpen = false;
+  }
+
+  /** Copies small bytes, and makes large ones a chunk. With `tag`, they are a field. */
+  #write(bytes: Uint8Array, tag?: number): void {
+    const { byteLength } = bytes;
+    const isCopied = byteLength <= copyBytesMax;
+    const roomBytes = numbersBytesMax + (isCopied ? byteLength : 0);
+    if (this.#at + roomBytes > this.#slab.byteLength) this.#renewSlab();
+    if (tag !== undefined) {
+      this.#slab[this.#at] = tag;
+      this.#at = writeVarint(this.#slab, this.#at + 1, byteLength);
     }
-    this.#reserve(bytes.byteLength);
-    this.#slab.set(bytes, this.#at);
-    this.#at += bytes.byteLength;
+    if (isCopied) {
+      this.#slab.set(bytes, this.#at);
+      this.#at += byteLength;
+    } else {
+      this.#cut();
+      this.#chunks.push(bytes);
+      this.#chunkBytes += byteLength;
+    }
+  }
+
+  /** Makes the open segment of the slab a chunk. */
+  #cut(): void {
+    if (this.#at === this.#segmentStart) return;
+    this.#chunks.push(this.#slab.subarray(this.#segmentStart, this.#at));
+    this.#chunkBytes += this.#at - this.#segmentStart;
+    this.#segmentStart = this.#at;
+  }
+
+  #renewSlab(): void {
+    this.#cut();
+    this.#slab = Buffer.allocUnsafeSlow(slabBytes);
+    this.#at = 0;
+    this.#segmentStart = 0;
   }
 }
 
-/**
- * A message with a repeated field of bytes, which are written without copying if they are large.
- */
-interface LongItem {
-  readonly partitionId: PartitionId;
-  readonly field: number;
-  /** The encoded fields before the repeated one. */
-  readonly head: Uint8Array;
-  readonly partField: number;
-  readonly parts: readonly Uint8Array[];
-  /** The encoded fields after it. */
-  readonly tail: Uint8Array | undefined;
-}
-
-function appendParts(
-  partitionId: PartitionId,
-  message: AppendEntries,
-  scratch: Uint8Array,
-): LongItem {
-  let at = putEnvelope(scratch, 0, message);
-  at = putNumber(scratch, at, 4, message.prevLogIndex);
-  at = putNumber(scratch, at, 5, message.prevLogTerm);
-  const head = scratch.subarray(0, putNumber(scratch, at, 6, message.leaderCommit));
-  const parts = encodeRuns(message.entries);
-  return {
-    partitionId,
-    field: itemField.appendEntries,
-    head,
-    partField: 7,
-    parts,
-    tail: undefined,
-  };
-}
-
-function proposeParts(item: ProposeItem, scratch: Uint8Array): LongItem {
-  const { partitionId, requestId, payloads: parts, rangeVersion = 0 } = item;
-  const end = putNumber(scratch, 0, 1, requestId);
-  const head = scratch.subarray(0, end);
-  const tail =
-    rangeVersion === 0
-      ? undefined
-      : scratch.subarray(end, putNumber(scratch, end, 3, rangeVersion));
-  return { partitionId, field: itemField.propose, head, partField: 2, parts, tail };
-}
-
-type ShortMessage =
-  | AppendEntriesResponse
-  | Heartbeat
-  | HeartbeatResponse
-  | ReadIndex
-  | ReadIndexResponse
-  | RequestVote
-  | RequestVoteResponse;
-
-/** Items written by hand whose encoded size has a small bound. */
-type ShortItem = (RaftItem & { readonly message: ShortMessage }) | ProposeResponseItem;
-
-function isShort(item: FrameItem): item is ShortItem {
-  // A refusal has texts.
-  if (item.kind !== 'raft') return item.kind === 'proposeResponse' && item.refused === undefined;
-  switch (item.message.type) {
-    case 'appendEntriesResponse':
-    case 'heartbeat':
-    case 'heartbeatResponse':
-    case 'readIndex':
-    case 'readIndexResponse':
-    case 'requestVote':
-    case 'requestVoteResponse':
-      return true;
-    default:
-      return false;
-  }
-}
-
-function putMessage(bytes: Uint8Array, offset: number, message: ShortMessage): number {
-  let at = putEnvelope(bytes, offset, message);
+/** @returns the end of the message's numbers; undefined if it is left to the generated code */
+function putMessage(bytes: Uint8Array, message: PeerMessage): number | undefined {
+  let at = putNumber(bytes, 0, 1, message.from);
+  at = putNumber(bytes, at, 2, message.to);
+  at = putNumber(bytes, at, 3, message.term);
   switch (message.type) {
+    case 'appendEntries':
+      at = putNumber(bytes, at, 4, message.prevLogIndex);
+      at = putNumber(bytes, at, 5, message.prevLogTerm);
+      return putNumber(bytes, at, 6, message.leaderCommit);
     case 'appendEntriesResponse':
       at = putNumber(bytes, at, 4, message.index);
       at = putNumber(bytes, at, 5, Number(message.rejected));
@@ -369,41 +261,40 @@ function putMessage(bytes: Uint8Array, offset: number, message: ShortMessage): n
       at = putNumber(bytes, at, 8, message.commitIndex);
       return putNumber(bytes, at, 9, message.commitTerm);
     default:
-      return unreachable(message);
+      return undefined;
   }
 }
 
-function putProposeResponse(bytes: Uint8Array, offset: number, item: ProposeResponseItem): number {
-  const at = putNumber(bytes, offset, 1, item.requestId);
+/** As `putMessage`. A refusal has texts, and is left to the generated code. */
+function putProposeResponse(bytes: Uint8Array, item: ProposeResponseItem): number | undefined {
+  if (item.refused !== undefined) return undefined;
+  const at = putNumber(bytes, 0, 1, item.requestId);
   if (item.appended === undefined) return at;
   const start = at + 2;
   let end = putNumber(bytes, start, 1, item.appended.firstIndex);
   end = putNumber(bytes, end, 2, item.appended.term);
-  bytes[at] = bytesTag(2);
+  bytes[at] = appendedTag;
   bytes[at + 1] = end - start;
   return end;
 }
 
-function putEnvelope(bytes: Uint8Array, offset: number, message: PeerMessage): number {
-  let at = putNumber(bytes, offset, 1, message.from);
-  at = putNumber(bytes, at, 2, message.to);
-  return putNumber(bytes, at, 3, message.term);
-}
-
-/** Fields 1 … 15, whose tags take one byte. */
+/** Fields 1 … 15, whose tags take one byte. Zero is left out. */
 function putNumber(bytes: Uint8Array, at: number, field: number, value: number): number {
-  return value === 0 ? at : putOptional(bytes, at, field, value);
+  if (value === 0) return at;
+  assert(value > 0, 'numbers on the wire are not negative');
+  assert(value <= Number.MAX_SAFE_INTEGER, 'numbers on the wire are safe integers');
+  bytes[at] = field * 8 + wireType.varint;
+  return writeVarint(bytes, at + 1, value);
 }
 
+/** For a field in which zero is not the same as none. */
 function putOptional(
   bytes: Uint8Array,
   at: number,
   field: number,
   value: number | undefined,
 ): number {
-  if (value === undefined) return at;
-  assert(value >= 0, 'numbers on the wire are not negative');
-  assert(value <= Number.MAX_SAFE_INTEGER, 'numbers on the wire are safe integers');
-  bytes[at] = varintTag(field);
-  return writeVarint(bytes, at + 1, value);
+  if (value !== 0) return putNumber(bytes, at, field, value ?? 0);
+  bytes[at] = field * 8 + wireType.varint;
+  return writeVarint(bytes, at + 1, 0);
 }

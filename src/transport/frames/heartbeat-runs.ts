@@ -12,7 +12,7 @@ import { checkPartition, checkReplica, type FieldReader, WireReader } from './wi
 /** Heartbeats per run: a damaged run loses no more, and a run fits into the smallest frame. */
 export const runRowsMax = 1_024;
 /** Fewer heartbeats than this are sent one by one: a run would not be smaller. */
-const runRowsMin = 4;
+export const runRowsMin = 4;
 /** Bytes of a number below 2^53. */
 const numberBytesMax = 8;
 const rowBytesMax = 4 * numberBytesMax;

@@ -25,6 +25,13 @@ export const itemField = {
   heartbeatResponses: 20,
 } as const;
 
+/** The tags that every frame has, computed once. */
+export const commonTag: Readonly<Record<'timestamp' | 'items' | 'partitionId', number>> = {
+  timestamp: varintTag(frameField.timestamp),
+  items: bytesTag(frameField.items),
+  partitionId: varintTag(itemField.partitionId),
+};
+
 export function varintTag(field: number): number {
   return field * 8 + wireType.varint;
 }

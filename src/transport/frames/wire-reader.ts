@@ -195,10 +195,6 @@ export class FieldReader {
     return (this.#presentBits & (1 << field)) === 0 ? undefined : this.#numbers[field];
   }
 
-  flag(field: number): boolean {
-    return this.number(field) !== 0;
-  }
-
   /** Whether a byte field of this number is present. */
   has(field: number): boolean {
     return this.#lastRange(field) !== undefined;
