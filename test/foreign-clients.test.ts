@@ -19,8 +19,8 @@ import { credentials } from '@grpc/grpc-js';
 import { dynamicDiscovery } from '../src/discovery/dynamic.ts';
 import { openNode } from '../src/node/node.ts';
 import { Node } from '../src/transport/generated/kommander/v1/client_pb.ts';
-import { grpcTransport } from '../src/transport/grpc.ts';
 import type { SecurityOptions } from '../src/transport/security/security-options.ts';
+import { socketTransport } from '../src/transport/socket.ts';
 import { memoryWal } from '../src/wal/memory.ts';
 import { type CertificatesOf, testCertificates } from './support/certificates.ts';
 import { plainClient } from './support/grpc-client.ts';
@@ -52,7 +52,7 @@ async function open(t: TestContext, mode: Mode): Promise<OpenNode> {
     members: ['a'],
     discovery: dynamicDiscovery(),
     wal: memoryWal(),
-    transport: grpcTransport({ security: securityOf(mode, filesOf) }),
+    transport: socketTransport({ security: securityOf(mode, filesOf) }),
   });
   t.after(() => node.close());
   await node.waitForLeader(1);

@@ -17,8 +17,8 @@ import { writeCertificates } from '../src/cli/certificates/certificates.ts';
 import { staticDiscovery } from '../src/discovery/static.ts';
 import { openNode } from '../src/node/node.ts';
 import type { KommanderNode } from '../src/node/shared/api/node.ts';
-import { grpcTransport } from '../src/transport/grpc.ts';
 import type { SecurityOptions } from '../src/transport/security/security-options.ts';
+import { socketTransport } from '../src/transport/socket.ts';
 import { memoryWal } from '../src/wal/memory.ts';
 import type { HostileOptions, HostileReport } from './fixtures/hostile-callers.ts';
 import { freePorts } from './support/ports.ts';
@@ -76,7 +76,7 @@ for (const isEncrypted of sized([true], [false, true])) {
     });
     const endpoints = (await freePorts(nodeIds.length)).map((port) => `127.0.0.1:${port}`);
     const members = Object.fromEntries(nodeIds.map((nodeId, at) => [nodeId, endpoints[at] ?? '']));
-    const transports = nodeIds.map((nodeId) => grpcTransport({ security: securityOf(nodeId) }));
+    const transports = nodeIds.map((nodeId) => socketTransport({ security: securityOf(nodeId) }));
     const nodes = await Promise.all(
       nodeIds.map((nodeId, at) =>
         openNode({

@@ -1,5 +1,6 @@
 // The gRPC transport's own rules, beyond the contract of all transports: options, bounds, pauses
 // between attempts, peers that stop responding, and that nothing is left when it is closed.
+// Plain sockets share some of these rules.
 
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
@@ -22,22 +23,28 @@ import { appendFrame, numberedFrame } from '../testing/contracts/transport/sampl
 import { systemClock } from '../time/system-clock.ts';
 import { acceptedEvent } from './grpc/grpc-framing.ts';
 import { grpcTransport, type NetworkTransport, type NetworkTransportOptions } from './grpc.ts';
+import { socketTransport } from './socket.ts';
 
 interface GrpcBench extends TransportBench {
   readonly transports: NetworkTransport[];
+}
+
+interface RuleParts {
+  readonly clock?: Clock;
+  readonly make?: typeof grpcTransport;
 }
 
 function rule(
   name: string,
   options: NetworkTransportOptions,
   body: (bench: GrpcBench) => Promise<void>,
-  clock: Clock = systemClock,
+  { clock = systemClock, make = grpcTransport }: RuleParts = {},
 ): void {
   test(name, { timeout: 20_000 }, async () => {
     const transports: NetworkTransport[] = [];
     const bench = transportBench({
       make: () => {
-        const transport = grpcTransport({
+        const transport = make({
           backoffMsMin: 5,
           backoffMsMax: 20,
           seed: 1,
@@ -56,6 +63,16 @@ function rule(
       await bench.close();
     }
   });
+}
+
+/** A rule that holds for plain sockets too. */
+function streamRule(
+  name: string,
+  options: NetworkTransportOptions,
+  body: (bench: GrpcBench) => Promise<void>,
+): void {
+  rule(name, options, body);
+  rule(`over a plain socket, ${name}`, options, body, { make: socketTransport });
 }
 
 function refusesOption(option: string): (error: unknown) => boolean {
@@ -114,7 +131,7 @@ rule('an endpoint that is not host:port is refused', {}, async (bench) => {
   await assert.rejects(bench.node({ nodeId: 'c', listen: 'nonsense' }), refusesOption('listen'));
 });
 
-rule('frames are counted on both sides', {}, async (bench) => {
+streamRule('frames are counted on both sides', {}, async (bench) => {
   const [a, b] = await bench.connected('a', 'b');
   for (let i = 0; i < 10; i++) a.transport.send('b', Lane.control, numberedFrame(i));
   a.transport.send('nobody', Lane.control, numberedFrame(1));
@@ -127,7 +144,7 @@ rule('frames are counted on both sides', {}, async (bench) => {
   assert.equal(sent?.connectsSucceeded, 2);
 });
 
-rule(
+streamRule(
   'the callback of a frame is called once when it was sent, and never when it was dropped',
   {},
   async (bench) => {
@@ -154,7 +171,7 @@ for (const [protocolVersionMax, lane] of [
   [2, Lane.snapshot],
   [1, Lane.bulk],
 ] as const) {
-  rule(
+  streamRule(
     `snapshots go to a peer of protocol ${protocolVersionMax} in the lane ${lane}`,
     { protocolVersionMax },
     async (bench) => {
@@ -225,7 +242,7 @@ async function openProxy(target: string) {
   };
 }
 
-rule(
+streamRule(
   'a peer that stops responding is detected by unanswered PINGs',
   { keepAliveMs: 25 },
   async (bench) => {
@@ -245,7 +262,7 @@ rule(
   },
 );
 
-rule('each reason why a peer is unreachable is logged once', {}, async (bench) => {
+streamRule('each reason why a peer is unreachable is logged once', {}, async (bench) => {
   const a = await bench.node({ nodeId: 'a' });
   const reasons = (): readonly unknown[] =>
     a.events.flatMap(({ name, fields }) => (name === 'peer-unreachable' ? [fields.reason] : []));
@@ -266,7 +283,7 @@ rule('each reason why a peer is unreachable is logged once', {}, async (bench) =
   }
 });
 
-rule(
+streamRule(
   'an attempt to connect times out when the peer never answers, and is repeated',
   { connectTimeoutMs: 15 },
   async (bench) => {
@@ -317,10 +334,10 @@ rule(
     assert.ok(pauses.slice(-6).every((pauseMs) => pauseMs >= 8));
     assert.ok(new Set(pauses).size > pauses.length / 2, 'pauses are jittered');
   },
-  clock,
+  { clock },
 );
 
-rule(
+streamRule(
   'a node connects at once to a peer that connects to it, without waiting for its next attempt',
   { backoffMsMin: 60_000, backoffMsMax: 60_000 },
   async (bench) => {
@@ -476,7 +493,7 @@ async function assertLeft(bench: GrpcBench, server: Server, reason: RegExp): Pro
   server.close();
 }
 
-rule('connections beyond the limit are refused', { inboundSessionsMax: 2 }, async (bench) => {
+streamRule('connections beyond the limit are refused', { inboundSessionsMax: 2 }, async (bench) => {
   const a = await bench.node({ nodeId: 'a' });
   const b = await bench.node({ nodeId: 'b' });
   b.transport.setPeer('a', a.endpoint);
@@ -491,9 +508,10 @@ rule('connections beyond the limit are refused', { inboundSessionsMax: 2 }, asyn
 test('a process can exit once its transports are closed (slow)', { timeout: 20_000 }, async () => {
   const script = `
     import { grpcTransport } from '${import.meta.resolve('./grpc.ts')}';
+    import { socketTransport } from '${import.meta.resolve('./socket.ts')}';
     import { systemClock } from '${import.meta.resolve('../time/system-clock.ts')}';
     const open = async (nodeId, reachable) => {
-      const transport = grpcTransport();
+      const transport = nodeId === 'c' ? grpcTransport() : socketTransport();
       const endpoint = await transport.open({
         identity: { clusterId: 'exit', nodeId, incarnation: 1, startId: 'one' }, listen: '127.0.0.1:0',
         clock: systemClock, observer() {}, calls: {}, receive() {}, reachable, refused() {},
@@ -501,13 +519,19 @@ test('a process can exit once its transports are closed (slow)', { timeout: 20_0
       return { transport, endpoint };
     };
     const connected = Promise.withResolvers();
-    const a = await open('a', (_, isReachable) => isReachable && connected.resolve());
+    const missing = new Set(['b', 'c']);
+    const a = await open('a', (peer, isReachable) => {
+      if (isReachable && missing.delete(peer) && missing.size === 0) connected.resolve();
+    });
+    const c = await open('c', () => {});
+    a.transport.setPeer('c', c.endpoint);
+    c.transport.setPeer('a', a.endpoint);
     const b = await open('b', () => {});
     a.transport.setPeer('b', b.endpoint);
     b.transport.setPeer('a', a.endpoint);
     a.transport.setPeer('down', '127.0.0.1:1');
     await connected.promise;
-    await Promise.all([a.transport.close(), b.transport.close()]);
+    await Promise.all([a, b, c].map(({ transport }) => transport.close()));
     process.on('exit', () => console.log('left over:', process.getActiveResourcesInfo()
       .filter((name) => !name.includes('Pipe') && !name.includes('TTY')).join()));
   `;

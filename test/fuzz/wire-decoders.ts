@@ -2,6 +2,7 @@
 
 import { createHmac } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http2';
+import type { Socket } from 'node:net';
 import { MalformedBytesError } from '../../src/base/bytes.ts';
 import { protocolVersionMax } from '../../src/base/release.ts';
 import {
@@ -47,6 +48,8 @@ import {
   encodeProof,
 } from '../../src/transport/rest/handshake-json.ts';
 import { nonceBytes } from '../../src/transport/security/challenge.ts';
+import { SocketLink } from '../../src/transport/socket/socket-link.ts';
+import { signalFlags } from '../../src/transport/socket/socket-wire.ts';
 import { BrokenRuleError, type Decoder, decoderOf, textSample } from './decoder.ts';
 
 const frameDecoder = new FrameDecoder();
@@ -91,6 +94,22 @@ function messagesOf(chunks: readonly Uint8Array[]): Uint8Array[] {
   const splitter = new MessageSplitter(messageBytesMax, (message) => messages.push(message));
   for (const chunk of chunks) splitter.push(chunk);
   return messages;
+}
+
+/** What a plain socket makes of its bytes: messages, and between them its answers to PINGs. */
+function socketMessagesOf(chunks: readonly Uint8Array[]): Uint8Array[] {
+  const seen: Uint8Array[] = [];
+  const write = (bytes: Uint8Array, written: () => void): void => {
+    seen.push(bytes);
+    written();
+  };
+  const link = new SocketLink({ writable: true, write } as unknown as Socket, new Uint8Array(0));
+  link.ping();
+  const splitter = new MessageSplitter(messageBytesMax, (message) => seen.push(message), {
+    takeSignal: (flags) => link.takeSignal(flags),
+  });
+  for (const chunk of chunks) splitter.push(chunk);
+  return seen;
 }
 
 function chunksOf(bytes: Uint8Array, chunkBytes: number): Uint8Array[] {
@@ -244,6 +263,27 @@ export const wireDecoders: readonly Decoder[] = [
       const pieces = messagesOf(chunksOf(bytes, 1 + ((bytes.at(-1) ?? 0) % 13)));
       if (Buffer.compare(stream(whole), stream(pieces)) !== 0)
         throw new BrokenRuleError('messages depend on how their bytes arrive');
+    },
+    throws: ['MALFORMED_MESSAGE'],
+    bytesPerByte: 600,
+  }),
+  decoderOf({
+    name: 'socket-stream',
+    covers: [],
+    form: 'bytes',
+    samples: [
+      Buffer.concat([
+        Uint8Array.of(signalFlags.ping, 0, 0, 0, 0),
+        stream([new Uint8Array(40).fill(1), new Uint8Array(0)]),
+        Uint8Array.of(signalFlags.pong, 0, 0, 0, 0),
+      ]),
+      stream([new Uint8Array(60).fill(5)]),
+    ],
+    decode(bytes) {
+      const whole = socketMessagesOf([bytes]);
+      const pieces = socketMessagesOf(chunksOf(bytes, 1 + ((bytes.at(-1) ?? 0) % 13)));
+      if (Buffer.compare(stream(whole), stream(pieces)) !== 0)
+        throw new BrokenRuleError('messages and PINGs depend on how their bytes arrive');
     },
     throws: ['MALFORMED_MESSAGE'],
     bytesPerByte: 600,

@@ -16,8 +16,8 @@ import {
   openNode,
   type StartOptions,
 } from '../../src/index.ts';
-import { grpcTransport } from '../../src/transport/grpc.ts';
 import { signRequest } from '../../src/transport/security/signed-request.ts';
+import { socketTransport } from '../../src/transport/socket.ts';
 import { testCertificates } from '../support/certificates.ts';
 import { callFailure, plainClient } from '../support/grpc-client.ts';
 
@@ -142,7 +142,7 @@ test('the hook gets the certificate and the metadata of a gRPC call (slow)', asy
 
 test('a hook that would have no effect is refused, and one that peers can bypass is reported', async (t) => {
   const authenticate = (): boolean => false;
-  await assert.rejects(openNode({ data: 'unused', transport: grpcTransport(), authenticate }), {
+  await assert.rejects(openNode({ data: 'unused', transport: socketTransport(), authenticate }), {
     message: /authenticate has no effect/,
   });
   const { events } = await open(t, { authenticate, security: { mode: 'insecure' } });

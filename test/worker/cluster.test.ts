@@ -17,7 +17,7 @@ import {
   saveBackup,
 } from '../../src/index.ts';
 import { openRecipes, recipeMachine } from '../../src/recipes/index.ts';
-import { grpcTransport } from '../../src/transport/grpc.ts';
+import { socketTransport } from '../../src/transport/socket.ts';
 import { durableWal } from '../../src/wal/durable.ts';
 import { freePorts } from '../support/ports.ts';
 import { until } from '../support/until.ts';
@@ -33,7 +33,7 @@ const opening = Object.entries(members).map(([nodeId, listen]) =>
     listen,
     worker: nodeId !== 'c',
     wal: durableWal({ path: path.join(directory, nodeId) }),
-    transport: grpcTransport(),
+    transport: socketTransport(),
     discovery: staticDiscovery(members),
     stateMachine: (id) => (id === recipesId ? recipeMachine : counts)(),
     proposalTimeoutMs: 30_000,

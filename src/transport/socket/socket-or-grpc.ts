@@ -20,7 +20,7 @@ import { connectSocket } from './socket-connection.ts';
 interface Choice {
   /** Why the last socket was declined; undefined if the next attempt begins with a socket. */
   declinedFor: string | undefined;
-  /** The offer that was tried last, unless a socket was accepted since. */
+  /** The offer that was tried last, unless the peer has answered on a socket since. */
   triedOffer: string | undefined;
   /** What the log has said last. A socket is what operators expect without a word. */
   told: 'socket' | 'grpc';
@@ -52,6 +52,10 @@ function connect(lane: ChoosingLane, events: ConnectionEvents): Connection {
         choice.triedOffer = undefined;
         tell(lane, 'socket');
         events.accepted(answer, sender);
+      },
+      refused(error) {
+        choice.triedOffer = undefined;
+        events.refused(error);
       },
       declined(reason) {
         choice.declinedFor = reason;
