@@ -4,9 +4,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { must } from '../../src/base/assert.ts';
+import { sleep } from '../../src/base/sleep.ts';
 import type { FrameItem } from '../../src/ports/transport.ts';
 import { busyCluster, busyCount, read, timed, write } from '../support/busy-cluster.ts';
-import type { NodeCluster } from '../support/node-cluster.ts';
+import { type NodeCluster, text } from '../support/node-cluster.ts';
 
 const tickMs = 500;
 
@@ -53,6 +54,30 @@ test('a lone write on the leader takes two frames and two syncs (slow)', async (
     },
     syncs: [60, 60, 3],
   });
+});
+
+test('so does a write of a client, which has a key and leaves the leader idle in between (slow)', async () => {
+  await using cluster = await calledOn('a');
+  const calls = async (): Promise<void> => {
+    for (let i = 0; i < 40; i++) {
+      await sleep(cluster.time, 1);
+      await cluster.node('a').replicate(1, 'put', text('x'), { idempotencyKey: `key ${i}` });
+    }
+  };
+  assert.deepEqual((await costOf(cluster, () => timed(cluster, calls))).frames, {
+    'a>b appendEntries': 40,
+    'b>a appendEntriesResponse': 40,
+    'a>c appendEntries': 4,
+    'c>a appendEntriesResponse': 4,
+  });
+});
+
+test('a checkpoint reaches all followers at once, and the batches go on after it (slow)', async () => {
+  await using cluster = await calledOn('c');
+  assert.equal(await timed(cluster, () => cluster.node('a').checkpoint(1)), 1);
+  assert.equal(cluster.journal('b').entries.length, 2 * busyCount);
+  await write(cluster, 5, 'c');
+  assert.deepEqual((await costOf(cluster, () => write(cluster, 60, 'c'))).syncs, [60, 3, 60]);
 });
 
 for (const [caller, other] of ['bc', 'cb']) {
@@ -175,10 +200,8 @@ test('a lone read takes one turn, on the node of its caller (slow)', async (t) =
     const { frames } = await costOf(cluster, () => read(cluster, 10, reader));
     // The network defers each frame too.
     const frameCount = Object.values(frames).reduce((sum, count) => sum + count);
-    assert.equal(
-      defers.reduce((sum, defer) => sum + defer.callCount(), 0),
-      frameCount + 10,
-    );
+    const turnCount = defers.reduce((sum, defer) => sum + defer.callCount(), 0) - frameCount;
+    assert.equal(turnCount, 10);
   }
 });
 

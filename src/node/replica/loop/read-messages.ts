@@ -14,14 +14,15 @@ export function tryStepForRead(
   partition: Partition,
   message: PeerMessage,
 ): boolean {
-  const { turns, writer, pacing } = replicas;
+  const { turns, writer } = replicas;
   if (turns.isScheduled || !isOnlyForRead(partition, message)) return false;
   guard(replicas, partition, () => {
     step(partition.raft, message);
     if (hasReady(partition.raft)) handOut(replicas, partition);
   });
   // Only a turn starts writes, applies entries and sends held notices.
-  if (writer.queue.length + turns.toApply.size + pacing.holders.length > 0) scheduleTurn(replicas);
+  const heldCount = partition.pace?.held.length ?? 0;
+  if (writer.queue.length + turns.toApply.size + heldCount > 0) scheduleTurn(replicas);
   return true;
 }
 
