@@ -11,8 +11,9 @@ interface Marked {
 
 /** The message with the list of its Buffers, if it has any. */
 export function markBuffers<Message>(message: Message): Message {
+  if (!hasBuffers(message)) return message;
   const buffers = bytesIn(message).flatMap((bytes, at) => (Buffer.isBuffer(bytes) ? at : []));
-  return buffers.length === 0 ? message : { ...message, buffers };
+  return { ...message, buffers };
 }
 
 /** The message without its list. The listed byte arrays become Buffers in place. */
@@ -25,9 +26,14 @@ export function restoreBuffers<Message>(message: Message): Message {
   return rest as Message;
 }
 
-/** Whether a value has a Buffer anywhere. */
+/** Whether a value has a Buffer anywhere. Every write asks this, so it builds no list. */
 export function hasBuffers(value: unknown): boolean {
-  return bytesIn(value).some((bytes) => Buffer.isBuffer(bytes));
+  if (typeof value !== 'object' || value === null) return false;
+  if (ArrayBuffer.isView(value)) return Buffer.isBuffer(value);
+  if (Symbol.iterator in value) {
+    for (const item of value as unknown[]) if (hasBuffers(item)) return true;
+  } else for (const name in value) if (hasBuffers(Reflect.get(value, name))) return true;
+  return false;
 }
 
 /** Properties are sorted, because a schema may change their order. The value must have no cycle. */

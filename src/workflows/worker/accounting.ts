@@ -48,13 +48,15 @@ function mayHaveEffect({ records, fresh }: Replay, task: Task): boolean {
  */
 export function unusedOf(replay: Replay, removed: readonly string[] = []): string[] {
   const { records, effects, outcomeRounds } = replay;
-  const losers = new Set(
-    effects.filter(({ answer }) => isUnheard(answer.trace)).map(({ task }) => task.name),
-  );
-  return records.entries
-    .filter((entry) => hasEffect(entry) && entry.state === 'done' && !isUndo(entry.name))
-    .map(({ name }) => name)
-    .filter((name) => losers.has(name) || !(outcomeRounds.has(name) || removed.includes(name)));
+  const losers = new Set<string>();
+  for (const { task, answer } of effects) if (isUnheard(answer.trace)) losers.add(task.name);
+  const unused: string[] = [];
+  for (const entry of records.entries) {
+    const { name, state } = entry;
+    if (!hasEffect(entry) || state !== 'done' || isUndo(name)) continue;
+    if (losers.has(name) || !(outcomeRounds.has(name) || removed.includes(name))) unused.push(name);
+  }
+  return unused;
 }
 
 /** A sentence for each effect that should have been undone, and whose undo has not been tried. */

@@ -73,14 +73,17 @@ export class StepAttempt {
     const present = { task: task as Task | undefined, fail };
     presentStep
       .run(present, async () => await task.work?.(context))
-      .finally(() => {
-        present.task = undefined;
-      })
       .then(
-        (value) =>
-          this.outcome === undefined ? this.#end({ value }) : this.#owner.onLate(task, value),
-        // Whatever an aborted step throws, its request may have been on its way.
-        (error: unknown) => this.#end({ error: this.#aborting?.signal.reason ?? error }),
+        (value) => {
+          present.task = undefined;
+          if (this.outcome === undefined) this.#end({ value });
+          else this.#owner.onLate(task, value);
+        },
+        (error: unknown) => {
+          present.task = undefined;
+          // Whatever an aborted step throws, its request may have been on its way.
+          this.#end({ error: this.#aborting?.signal.reason ?? error });
+        },
       );
   }
 

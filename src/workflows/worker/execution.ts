@@ -139,7 +139,8 @@ export class Execution implements Hold {
         this.steps.beginFresh();
         this.#planner.limitSteps();
       }
-      await this.#giveOutcomes();
+      // Without an outcome no write may follow, so an `await` here could miss the end of a step.
+      if (this.steps.hasOutcomes) await this.#giveOutcomes();
       if (this.#isLost) break;
       const next =
         this.#planner.parting() ?? (this.#mustWrite() ? { status: 'running' } : undefined);

@@ -19,6 +19,8 @@ export class Microtask {
   readonly #made: Trace[] = [];
   /** The innermost function has read a `then`. Unless it calls that next, it has returned. */
   #mayHaveReturned = false;
+  /** The next promise is that of an asynchronous function which the worker itself calls. */
+  #expectsFunction = false;
 
   constructor(base: Trace) {
     this.base = base;
@@ -36,8 +38,29 @@ export class Microtask {
     return this.#made.findLast(({ isSettled }) => !isSettled);
   }
 
-  /** A promise without a parent has been made. @returns its trace */
-  noteMade(caller: Caller): Trace {
+  /** Runs `call`, which calls an asynchronous function at once. No stack need tell that. */
+  enter<Result>(call: () => Result): Result {
+    this.running();
+    const depth = this.#calls.length;
+    this.#expectsFunction = true;
+    try {
+      return call();
+    } finally {
+      this.#expectsFunction = false;
+      this.#mayHaveReturned = false;
+      this.#calls.splice(depth);
+    }
+  }
+
+  /**
+   * A promise without a parent has been made.
+   *
+   * @param maker asked only if it matters, because it reads the stack
+   * @returns its trace
+   */
+  noteMade(maker: () => Caller): Trace {
+    const caller: Caller = this.#expectsFunction ? { kind: 'function' } : maker();
+    this.#expectsFunction = false;
     const { kind } = caller;
     const trace = newTrace(kind === 'function' ? 'function' : 'other', this.running());
     if (kind === 'function') this.#calls.push({ trace, caller });
@@ -60,7 +83,8 @@ export class Microtask {
   noteThenRead(reader: () => Caller): void {
     this.hasReadThen = true;
     const call = this.running() === this.base ? undefined : this.#calls.at(-1);
-    this.#mayHaveReturned = call !== undefined && isSameFunction(reader(), call.caller);
+    this.#mayHaveReturned =
+      call?.caller.site !== undefined && isSameFunction(reader(), call.caller);
   }
 
   /** The `then` of this promise is called. */

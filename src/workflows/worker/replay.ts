@@ -2,6 +2,7 @@
 // order of the history, and runs until it waits again; so races end as they first did. Nothing here
 // runs a step or writes.
 
+import { types } from 'node:util';
 import { must } from '../../base/assert.ts';
 import type { Workflow } from '../definition.ts';
 import { errorOf, type Problem, problemOf } from '../problems.ts';
@@ -133,8 +134,9 @@ export class Replay {
   async advance(): Promise<void> {
     const script = this.#script;
     this.#script = undefined;
+    const tracer = this.#tracer;
     if (script !== undefined)
-      await this.#tracer.runRound(() => this.#tracer.awaits(this.#run(script)));
+      await tracer.runRound(() => tracer.awaits(tracer.enter(() => this.#run(script))));
     while (!this.isOver) {
       const entry = this.#nextOutcome();
       if (entry === undefined) {
@@ -220,7 +222,10 @@ export class Replay {
       const { value: input } = stored('the input', script.input);
       if (workflow.concurrency !== undefined && !flow.hasPassed(placeName))
         await this.#guarded(placeName, () => this.#ask(placeName, () => placeOf(workflow, input)));
-      const result = await workflow.body(flow, input as never);
+      const call = (): unknown => workflow.body(flow, input as never);
+      const result = await (types.isAsyncFunction(workflow.body)
+        ? this.#tracer.enter(call)
+        : call());
       this.#checkAwaited();
       this.result = stored('the result of the workflow', result);
     } catch (error) {

@@ -3,10 +3,11 @@
 
 import { systemClock } from '../../index.ts';
 
+const resolved = Promise.resolve();
+
 /** Node.js runs a tick only when no microtask is left, unless it is in a tick already. */
-export async function drained(): Promise<void> {
-  await Promise.resolve();
-  await new Promise((resolve) => process.nextTick(resolve));
+export function drained(): Promise<void> {
+  return new Promise((resolve) => void resolved.then(() => process.nextTick(resolve)));
 }
 
 /** One listener serves all runs of the process, because Node.js warns of more than ten. */

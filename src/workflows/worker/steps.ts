@@ -47,6 +47,11 @@ export class Steps {
     return this.#running.size + this.#ended.length === 0;
   }
 
+  /** Whether an outcome waits for the function. */
+  get hasOutcomes(): boolean {
+    return this.#ended.length > 0;
+  }
+
   /** Begins all fresh steps. All that the function has seen must be durable. */
   beginFresh(): void {
     const { fresh, records } = this.#replay;
@@ -87,7 +92,7 @@ export class Steps {
 
   /** The oldest steps that run, and those that are about to, for a renewal or a write. */
   show(): readonly Running[] {
-    const nowMs = this.#owner.clock.monotonicMs();
+    const nowMs = this.#running.size === 0 ? 0 : this.#owner.clock.monotonicMs();
     const shown: Running[] = [];
     const show = ({ name, options }: Task, ageMs: number): void =>
       void shown.push([name, Math.floor(ageMs), options?.timeout !== undefined]);

@@ -8,7 +8,7 @@
 
 import { must } from '../../base/assert.ts';
 import { Microtask } from './microtask.ts';
-import { callerOf, PromiseHooks } from './promise-hooks.ts';
+import { type Caller, callerOf, PromiseHooks } from './promise-hooks.ts';
 import { drained } from './rounds.ts';
 import { newTrace, type Trace } from './traces.ts';
 
@@ -81,6 +81,12 @@ export class Tracer {
       this.isInRound = false;
       hooks.release();
     }
+  }
+
+  /** Runs `call`, which only calls an `async` function. That spares reading the stack. */
+  enter<Result>(call: () => Result): Result {
+    const microtask = microtaskOf(this);
+    return microtask === undefined ? call() : microtask.enter(call);
   }
 
   /** Notes that the worker itself waits for a promise. */
@@ -187,14 +193,17 @@ function onInit(promise: Marked, parent: Marked | undefined): void {
   if (work === undefined || isQuiet) return;
   const { tracer, microtask } = work;
   now.read = undefined;
-  if (parent === undefined)
-    return void tracer.follow(promise, microtask.noteMade(callerOf(onInit)));
+  if (parent === undefined) return void tracer.follow(promise, microtask.noteMade(callerOfInit));
   const awaited = parent[markKey];
   // The `await` of a plain value first wraps it in a promise, whose parent is the function's own.
   if (awaited !== undefined && parent !== read) return;
   const by = microtask.noteAwait();
   promise[markKey] = { tracer, trace: by };
   if (awaited?.tracer === tracer) awaited.trace.uses.push({ kind: 'await', by });
+}
+
+function callerOfInit(): Caller {
+  return callerOf(onInit);
 }
 
 function onBefore(promise: Marked): void {

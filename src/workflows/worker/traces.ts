@@ -93,6 +93,7 @@ export function hasCodeBehind({ uses }: Trace): boolean {
  * function that awaits it gets the outcome, even if that function has lost.
  */
 export function isUnheard(start: Trace): boolean {
+  if (start.uses[0]?.kind === 'await') return false;
   const traces = [start];
   for (const trace of traces) {
     dropLostUses(trace);
