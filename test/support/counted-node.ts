@@ -15,12 +15,14 @@ export interface CountedTask {
   readonly members: Record<string, string>;
   readonly data: string;
   readonly isDurable: boolean;
+  /** Where the wall clocks of all nodes begin. */
+  readonly wallMs: number;
 }
 
 export type LoneCall = 'command' | 'keyed' | 'query';
 
 export type CountedRequest =
-  | { readonly kind: 'lead' | 'stopClock' | 'begin' }
+  | { readonly kind: 'open' | 'lead' | 'step' | 'begin' }
   | { readonly kind: 'call'; readonly call: LoneCall; readonly times: number }
   | { readonly kind: 'end'; readonly timesMin: number };
 
@@ -46,29 +48,33 @@ const bank = defineMachine({
   },
 });
 
-/** Ticks and time-outs would add functions, and more of them on a slow computer. */
-let stopped: { readonly monotonicMs: number; readonly wallMs: number } | undefined;
+/**
+ * The time passes only when the parent says so. Ticks and time-outs would add functions, and more
+ * of them on a slow computer.
+ */
+const stepMs = 50;
+const timers = new Set<{ readonly dueMs: number; readonly callback: () => void }>();
+let nowMs = 0;
 const clock: Kommander.Clock = {
-  monotonicMs: () => stopped?.monotonicMs ?? performance.now(),
-  wallMs: () => stopped?.wallMs ?? Date.now(),
+  monotonicMs: () => nowMs,
+  wallMs: () => task.wallMs + nowMs,
   setTimer(delayMs, callback) {
-    const timeout = setTimeout(() => stopped === undefined && callback(), Math.ceil(delayMs));
-    return { cancel: () => clearTimeout(timeout) };
+    const timer = { dueMs: nowMs + delayMs, callback };
+    timers.add(timer);
+    return { cancel: () => void timers.delete(timer) };
   },
   defer: (callback) => void setImmediate(callback),
 };
 
+function passTime(): void {
+  nowMs += stepMs;
+  for (const timer of [...timers])
+    if (timer.dueMs <= nowMs && timers.delete(timer)) timer.callback();
+}
+
 const { nodeId, members, data, isDurable } = task;
-const node = await openNode({
-  nodeId,
-  members,
-  data,
-  clock,
-  machines: { bank },
-  logger() {},
-  ...(!isDurable && { wal: memoryWal() }),
-});
-const service = node.service(bank);
+let node: Kommander.KommanderNode;
+let service: Kommander.ServiceHandle<typeof bank>;
 let keyCount = 0;
 const calls: Record<LoneCall, () => Promise<unknown>> = {
   command: () => service.pay({ account: 'ada', amount: 1 }),
@@ -82,12 +88,18 @@ inspector.connect();
 
 async function answer(request: CountedRequest): Promise<unknown> {
   switch (request.kind) {
+    case 'open':
+      node = await openNode({
+        ...{ nodeId, members, data, clock, machines: { bank }, logger() {} },
+        ...(!isDurable && { wal: memoryWal() }),
+      });
+      service = node.service(bank);
+      return undefined;
     case 'lead':
       await calls.command();
       return await node.transferLeadership(node.route('ada', bank).partitionId, nodeId);
-    case 'stopClock':
-      stopped = { monotonicMs: performance.now(), wallMs: Date.now() };
-      return undefined;
+    case 'step':
+      return passTime();
     case 'begin':
       await inspector.post('Profiler.enable');
       return await inspector.post('Profiler.startPreciseCoverage', { callCount: true });
@@ -117,7 +129,7 @@ async function functionsThatRan(timesMin: number): Promise<string[]> {
 }
 
 process.on('disconnect', () => process.exit(0));
-process.on('message', (request: CountedRequest) => {
-  void answer(request).then((reply) => process.send?.(reply ?? 'done'));
+process.on('message', ({ id, request }: { id: number; request: CountedRequest }) => {
+  void answer(request).then((reply) => process.send?.({ id, reply }));
 });
-process.send?.('open');
+process.send?.({ id: 0 });

@@ -4,6 +4,7 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
 import type { CountedRequest, CountedTask, LoneCall } from './counted-node.ts';
 import { freePorts } from './ports.ts';
 
@@ -11,6 +12,8 @@ export type { LoneCall };
 
 /** A function counts if it has run for at least every second call. */
 const callCount = 64;
+/** Ticks with a few calls each, after which the leader has forgotten how slow the start was. */
+const settlingTicks = 24;
 
 /** Each function is given as `file:offset name`. */
 export interface Functions {
@@ -23,14 +26,15 @@ export interface CountedCluster extends AsyncDisposable {
   count(call: LoneCall, from: 'leader' | 'follower'): Promise<Functions>;
 }
 
-/** Starts three nodes, and stops their clocks once the first one leads. */
+/** Starts three nodes, of which the first leads. Their clocks stand still during a count. */
 export async function countedCluster(
   setting: Pick<CountedTask, 'library' | 'isDurable'> & { readonly directory: string },
 ): Promise<CountedCluster> {
   const ports = await freePorts(3);
   const members = Object.fromEntries(ports.map((port, at) => [`n${at}`, `127.0.0.1:${port}`]));
+  const wallMs = Date.now();
   const nodes = Object.keys(members).map((nodeId) =>
-    start({ ...setting, nodeId, members, data: join(setting.directory, nodeId) }),
+    start({ ...setting, nodeId, members, wallMs, data: join(setting.directory, nodeId) }),
   );
   const [leader, follower] = nodes as [ChildProcess, ChildProcess];
   const askAll = (request: CountedRequest) => Promise.all(nodes.map((node) => ask(node, request)));
@@ -38,11 +42,16 @@ export async function countedCluster(
     const running = nodes.filter((node) => node.kill('SIGKILL'));
     await Promise.all(running.map((node) => once(node, 'exit')));
   };
+  /** Lets the time pass until the work is done. */
+  const inTime = async (work: Promise<unknown>): Promise<void> => {
+    const done = work.then(() => true);
+    while (!(await Promise.race([done, pause(10, false)]))) await askAll({ kind: 'step' });
+  };
   try {
-    await Promise.all(nodes.map(nextReply));
-    await ask(leader, { kind: 'lead' });
-    await askAll({ kind: 'call', call: 'command', times: 1 });
-    await askAll({ kind: 'stopClock' });
+    await Promise.all(nodes.map((node) => replyTo(node, 0)));
+    await inTime(askAll({ kind: 'open' }));
+    await inTime(ask(leader, { kind: 'lead' }));
+    await inTime(askAll({ kind: 'call', call: 'keyed', times: 1 }));
   } catch (error) {
     await stop();
     throw error;
@@ -50,6 +59,10 @@ export async function countedCluster(
   return {
     async count(call, from) {
       const caller = from === 'leader' ? leader : follower;
+      for (let tick = 0; tick < settlingTicks; tick++) {
+        await askAll({ kind: 'step' });
+        await ask(caller, { kind: 'call', call, times: 2 });
+      }
       await ask(caller, { kind: 'call', call, times: callCount });
       await askAll({ kind: 'begin' });
       await ask(caller, { kind: 'call', call, times: callCount });
@@ -67,17 +80,22 @@ function start(task: CountedTask): ChildProcess {
   return fork(join(import.meta.dirname, 'counted-node.ts'), [JSON.stringify(task)], { execArgv });
 }
 
+let requestCount = 0;
+
 function ask(node: ChildProcess, request: CountedRequest): Promise<unknown> {
-  node.send(request);
-  return nextReply(node);
+  const id = ++requestCount;
+  node.send({ id, request });
+  return replyTo(node, id);
 }
 
-function nextReply(node: ChildProcess): Promise<unknown> {
+function replyTo(node: ChildProcess, id: number): Promise<unknown> {
   return new Promise((resolve, reject) => {
     const ended = (): void => reject(new Error('a node has ended; its error stands above'));
-    node.once('exit', ended).once('message', (reply) => {
-      node.off('exit', ended);
-      resolve(reply);
-    });
+    const received = (message: { id: number; reply?: unknown }): void => {
+      if (message.id !== id) return;
+      node.off('exit', ended).off('message', received);
+      resolve(message.reply);
+    };
+    node.on('exit', ended).on('message', received);
   });
 }
