@@ -125,11 +125,8 @@ export class ByteReader {
 
   /** A safe integer in 8 bytes. @throws MalformedBytesError beyond 2^53 - 1 */
   uint53(): number {
-    const low = this.uint32();
-    const high = this.uint32();
-    if (high > 0x1f_ffff) throw new MalformedBytesError('integer above 2^53 - 1');
-    // V8 would box a sum, and from then on every term and index of every core.
-    return high === 0 ? low : high * 0x1_0000_0000 + low;
+    this.skip(8);
+    return readUint53(this.bytes, this.at - 8);
   }
 
   varint(): number {
@@ -292,18 +289,19 @@ export function writeUint53(target: Uint8Array, offset: number, value: number): 
  * @throws MalformedBytesError above 2^53 - 1
  */
 export function readUint53(bytes: Uint8Array, offset: number): number {
-  const value = tryReadUint53(bytes, offset);
-  if (value === undefined) throw new MalformedBytesError('integer above 2^53 - 1');
-  return value;
+  const low = readUint32(bytes, offset);
+  const high = readUint32(bytes, offset + 4);
+  if (high > highWordMax) throw new MalformedBytesError('integer above 2^53 - 1');
+  // V8 would box a sum, and from then on every term and index of every core.
+  return high === 0 ? low : high * 0x1_0000_0000 + low;
 }
 
 /** As `readUint53`, but returns undefined when the integer is above 2^53 - 1. */
 export function tryReadUint53(bytes: Uint8Array, offset: number): number | undefined {
-  const high = readUint32(bytes, offset + 4);
-  // As in `ByteReader.uint53`.
-  if (high === 0) return readUint32(bytes, offset);
-  return high > 0x1f_ffff ? undefined : high * 0x1_0000_0000 + readUint32(bytes, offset);
+  return readUint32(bytes, offset + 4) > highWordMax ? undefined : readUint53(bytes, offset);
 }
+
+const highWordMax = 0x1f_ffff;
 
 /** The 4 bytes at `offset`, which must exist. */
 export function readUint32(bytes: Uint8Array, offset: number): number {

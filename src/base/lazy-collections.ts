@@ -5,14 +5,13 @@ const none: readonly never[] = [];
 
 /** The part of `Map` that partitions need. It takes memory from the first `set` until `clear`. */
 export class LazyMap<Key, Value> {
+  /** A field, since most callers only learn from it that there is nothing to do. Never write it. */
+  size: number;
   #map: Map<Key, Value> | undefined;
 
   constructor(entries?: Iterable<readonly [Key, Value]>) {
     this.#map = entries && new Map(entries);
-  }
-
-  get size(): number {
-    return this.#map?.size ?? 0;
+    this.size = this.#map?.size ?? 0;
   }
 
   has(key: Key): boolean {
@@ -25,17 +24,20 @@ export class LazyMap<Key, Value> {
 
   set(key: Key, value: Value): void {
     this.#map ??= new Map();
-    this.#map.set(key, value);
+    this.size = this.#map.set(key, value).size;
   }
 
   delete(key: Key): boolean {
-    return this.#map?.delete(key) ?? false;
+    const isDeleted = this.#map?.delete(key) ?? false;
+    if (isDeleted) this.size -= 1;
+    return isDeleted;
   }
 
   clear(): void {
     // Ends running iterations too.
     this.#map?.clear();
     this.#map = undefined;
+    this.size = 0;
   }
 
   keys(): Iterable<Key> {
@@ -53,11 +55,9 @@ export class LazyMap<Key, Value> {
 
 /** The part of `Set` that partitions need. It takes memory from the first `add` on. */
 export class LazySet<Value> {
+  /** As in `LazyMap`. */
+  size = 0;
   #set: Set<Value> | undefined;
-
-  get size(): number {
-    return this.#set?.size ?? 0;
-  }
 
   has(value: Value): boolean {
     return this.#set?.has(value) ?? false;
@@ -65,15 +65,18 @@ export class LazySet<Value> {
 
   add(value: Value): void {
     this.#set ??= new Set();
-    this.#set.add(value);
+    this.size = this.#set.add(value).size;
   }
 
   delete(value: Value): boolean {
-    return this.#set?.delete(value) ?? false;
+    const isDeleted = this.#set?.delete(value) ?? false;
+    if (isDeleted) this.size -= 1;
+    return isDeleted;
   }
 
   clear(): void {
     this.#set?.clear();
+    this.size = 0;
   }
 
   [Symbol.iterator](): Iterator<Value> {

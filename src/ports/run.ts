@@ -64,13 +64,15 @@ export function layOutRun(
   bytes: Uint8Array = roomFor(payloads),
 ): ProposedEntry[] {
   let at = runHeaderBytes;
-  return payloads.map((payload) => {
+  const entries: ProposedEntry[] = [];
+  for (const payload of payloads) {
     bytes[at] = payload.kind;
     const start = writeVarint(bytes, at + 1, payload.byteLength);
     payload.write(bytes, start);
     at = start + payload.byteLength;
-    return new LaidOutEntry(payload.kind, bytes, start, at);
-  });
+    entries.push(new LaidOutEntry(payload.kind, bytes, start, at));
+  }
+  return entries;
 }
 
 function roomFor(payloads: readonly RunPayload[]): Uint8Array {
@@ -196,7 +198,8 @@ function wholeRunAt(
   const last = entries[end - 1] as Entry;
   if (last.end !== bytes.byteLength || last.term !== first.term) return undefined;
   if (isBlankRun(entries, from, end)) sealRun(bytes, first, end - from);
-  return isSealedRun(bytes, first, end - from) ? { bytes, end } : undefined;
+  else if (!isSealedRun(bytes, first, end - from)) return undefined;
+  return { bytes, end };
 }
 
 /**

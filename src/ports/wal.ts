@@ -122,7 +122,8 @@ export function statsAfter(
   { writes, sync }: WalBatch,
   byteLength: number,
 ): WalStats {
-  const entryCount = writes.reduce((sum, { entries }) => sum + entries.length, 0);
+  let entryCount = 0;
+  for (const { entries } of writes) entryCount += entries.length;
   return {
     writeCount: stats.writeCount + 1,
     syncCount: stats.syncCount + (sync ? 1 : 0),

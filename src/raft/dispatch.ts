@@ -188,6 +188,7 @@ export function handleStorageAppended(state: RaftState, message: StorageAppended
 export function handleStorageApplied(state: RaftState, message: StorageApplied): void {
   const appliedBefore = state.log.appliedIndex;
   markApplied(state, message.index, message.bytes);
+  if (state.uncommittedBytes === 0) return;
   const entryCount = Math.max(0, state.log.appliedIndex - appliedBefore);
   reduceUncommitted(state, Math.max(0, message.bytes - entryCount * entryOverheadBytes));
 }
@@ -195,7 +196,7 @@ export function handleStorageApplied(state: RaftState, message: StorageApplied):
 function markApplied(state: RaftState, index: LogIndex, bytes: number): void {
   // A snapshot may have been installed while earlier entries were still being applied.
   noteApplied(state.log, Math.max(index, state.log.appliedIndex), bytes);
-  tryAutoLeave(state);
+  if (state.confState.autoLeave) tryAutoLeave(state);
 }
 
 export function startOrForwardTransfer(state: RaftState, transferee: ReplicaId): void {

@@ -20,7 +20,7 @@ import {
 export function noteLeader(state: RaftState, leader: ReplicaId): void {
   state.electionElapsed = 0;
   if (state.config.reads === 'lease') state.voteEmbargoTicks = state.config.electionTicks;
-  setLeader(state, leader);
+  if (state.leader !== leader) setLeader(state, leader);
 }
 
 export function handleAppendEntries(state: RaftState, message: AppendEntries): void {

@@ -139,6 +139,8 @@ export function firstIndex(log: RaftLog): LogIndex {
 export function termAt(log: RaftLog, index: LogIndex): Term | undefined {
   if (index > log.lastIndex || index < log.compactedIndex) return undefined;
   if (index === log.compactedIndex) return log.compactedTerm;
+  const last = log.termRuns.at(-1);
+  if (last !== undefined && last.firstIndex <= index) return last.term;
   return must(log.termRuns[runAt(log, index)], 'every entry of the log has a term').term;
 }
 
@@ -435,15 +437,11 @@ export function checkLog(log: RaftLog): void {
   assert(previous.firstIndex <= log.lastIndex, 'Invariant: every run of a term has an entry');
 }
 
-/**
- * Position of the run that holds `index` (compactedIndex < index ≤ lastIndex). It is usually the
- * last one.
- */
+/** Position of the run that holds `index` (compactedIndex < index ≤ lastIndex). */
 function runAt(log: RaftLog, index: LogIndex): number {
   const runs = log.termRuns;
   let low = 0;
   let high = runs.length - 1;
-  if (high >= 0 && (runs[high] as TermRun).firstIndex <= index) return high;
   while (low < high) {
     const middle = (low + high + 1) >>> 1;
     if ((runs[middle] as TermRun).firstIndex <= index) low = middle;

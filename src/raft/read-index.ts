@@ -35,7 +35,7 @@ export function handleReadIndex(state: RaftState, request: ReadRequest): boolean
 /** Starts the postponed reads, once the leader has committed an entry of its own term. */
 export function startPostponedReads(state: RaftState): void {
   const { reads } = state;
-  if (reads.postponed.length === 0 || !hasCommittedInTerm(state)) return;
+  if (!hasCommittedInTerm(state)) return;
   const requests = reads.postponed;
   reads.postponed = [];
   if (isSingleVoter(state)) {

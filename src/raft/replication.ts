@@ -222,7 +222,7 @@ function advance(state: RaftState, progress: Progress, message: AppendEntriesRes
   const isPeer = message.from !== state.id;
   // An acknowledgement at or below the commit index cannot commit anything new.
   if (progress.matchIndex > state.log.commitIndex && tryAdvanceCommitIndex(state)) {
-    startPostponedReads(state);
+    if (state.reads.postponed.length > 0) startPostponedReads(state);
     sendAppends(state);
   } else if (isPeer && canBumpCommit(progress, state.log.commitIndex)) {
     trySendAppend(state, message.from, progress, true);

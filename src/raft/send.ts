@@ -4,7 +4,7 @@
 
 import { assert } from '../base/assert.ts';
 import { isFull } from './inflights.ts';
-import { entriesBetween, type RaftLog, termAt } from './log.ts';
+import { entriesBetween, termAt } from './log.ts';
 import {
   becomeSnapshot,
   isHeldBack,
@@ -13,13 +13,7 @@ import {
   type Progress,
 } from './progress.ts';
 import type { RaftState } from './state.ts';
-import {
-  type Entry,
-  type LogIndex,
-  type PeerMessage,
-  payloadBytesOf,
-  type ReplicaId,
-} from './types.ts';
+import { type PeerMessage, payloadBytesOf, type ReplicaId } from './types.ts';
 
 export function send(state: RaftState, message: PeerMessage): void {
   assert(message.term > 0 || message.type === 'appendEntriesResponse', 'messages carry a term');
@@ -68,7 +62,8 @@ export function trySendAppend(
   // Only empty appends pass a full window: their response shows whether all messages in flight were
   // lost.
   const isWindowFull = progress.state === 'replicate' && isFull(progress.inflights);
-  const entries = isWindowFull ? [] : entriesToSend(log, progress.nextIndex, config.appendBytesMax);
+  const endIndex = isWindowFull ? progress.nextIndex : log.lastIndex + 1;
+  const entries = entriesBetween(log, progress.nextIndex, endIndex, config.appendBytesMax);
   if (entries === undefined) return false;
   if (entries.length === 0 && !sendIfEmpty) return false;
   send(state, {
@@ -84,16 +79,6 @@ export function trySendAppend(
   noteAppendSent(progress, entries.length, payloadBytesOf(entries));
   noteCommitSent(progress, log.commitIndex);
   return true;
-}
-
-function entriesToSend(
-  log: RaftLog,
-  fromIndex: LogIndex,
-  bytesMax: number,
-): readonly Entry[] | undefined {
-  return fromIndex > log.lastIndex
-    ? []
-    : entriesBetween(log, fromIndex, log.lastIndex + 1, bytesMax);
 }
 
 export function trySendSnapshot(state: RaftState, to: ReplicaId, progress: Progress): boolean {

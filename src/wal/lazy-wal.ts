@@ -15,7 +15,11 @@ export function lazyWal(path: string, choose: () => Promise<Wal>): Wal {
 
   function current(): Wal {
     if (chosen !== undefined) return chosen;
-    throw new KommanderError(`the log store ${path} is not open`, { code: 'NODE_CLOSED' });
+    throw notOpen();
+  }
+
+  function notOpen(): KommanderError {
+    return new KommanderError(`the log store ${path} is not open`, { code: 'NODE_CLOSED' });
   }
 
   return {
@@ -33,7 +37,8 @@ export function lazyWal(path: string, choose: () => Promise<Wal>): Wal {
       }
       return chosen.open(events);
     },
-    write: async (batch) => current().write(batch),
+    // An `async` function would delay every write by two more microtasks.
+    write: (batch) => chosen?.write(batch) ?? Promise.reject(notOpen()),
     read: async (range) => current().read(range),
     stats: () => chosen?.stats() ?? noWalStats,
     space: () => chosen?.space?.(),

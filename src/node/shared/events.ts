@@ -29,12 +29,19 @@ export interface EventHub {
   readonly off: <Name extends keyof NodeEvents>(name: Name, listener: Listener<Name>) => void;
   /** Whether the event has listeners. If it has none, its data need not be created. */
   has(name: keyof NodeEvents): boolean;
+  /** Whether `entryReplicated` or `entryRestored` has listeners, which every batch asks. */
+  readonly hasEntryListeners: boolean;
   emit<Name extends keyof NodeEvents>(name: Name, event: NodeEvents[Name]): void;
 }
 
 export function eventHub(observe: Observer): EventHub {
   const listeners = new Map<keyof NodeEvents, Set<(event: never) => void>>();
-  return {
+  const has = (name: keyof NodeEvents): boolean => (listeners.get(name)?.size ?? 0) > 0;
+  const noteChange = (): void => {
+    hub.hasEntryListeners = has('entryReplicated') || has('entryRestored');
+  };
+  const hub: EventHub & { hasEntryListeners: boolean } = {
+    hasEntryListeners: false,
     on(name, listener) {
       if (!eventNames.has(name)) {
         throw badArgument('name', `${name}; the events are ${[...eventNames].join(', ')}`);
@@ -43,13 +50,13 @@ export function eventHub(observe: Observer): EventHub {
       const known = listeners.get(name);
       if (known === undefined) listeners.set(name, new Set([listener]));
       else known.add(listener);
+      noteChange();
     },
     off(name, listener) {
       listeners.get(name)?.delete(listener);
+      noteChange();
     },
-    has(name) {
-      return (listeners.get(name)?.size ?? 0) > 0;
-    },
+    has,
     emit(name, event) {
       const report = (error: unknown): void => {
         observe({ level: 'error', name: 'listener-failed', fields: { event: name, error } });
@@ -64,4 +71,5 @@ export function eventHub(observe: Observer): EventHub {
       }
     },
   };
+  return hub;
 }

@@ -25,9 +25,9 @@ export function noteOutcome(outcomes: Outcomes, index: LogIndex, outcome: unknow
   const { refused } = outcomes;
   if (outcomes.endIndex === 0) outcomes.fromIndex = index;
   outcomes.endIndex = index + 1;
+  if (typeof outcome !== 'object' || !(outcome instanceof Failure)) return;
   // A command whose result cannot be kept has taken effect.
-  if (!(outcome instanceof Failure) || Reflect.get(outcome.error.details, 'bug') === 'result')
-    return;
+  if (Reflect.get(outcome.error.details, 'bug') === 'result') return;
   // A store may apply a batch again after a rollback.
   if (index <= (refused.at(-1) ?? 0)) return;
   if (refused.push(index) < 2 * refusedCountMin) return;

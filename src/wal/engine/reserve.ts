@@ -16,9 +16,7 @@ const metadataBytesMax = 524_288;
  * that a node on a full disk can continue to serve reads.
  */
 export function isEssential({ writes, meta }: WalBatch): boolean {
-  return (
-    !writes.some((write) => logBytesOf([write]) > 0) && metadataBytes(meta) <= metadataBytesMax
-  );
+  return logBytesOf(writes) === 0 && metadataBytes(meta) <= metadataBytesMax;
 }
 
 function metadataBytes(meta: WalBatch['meta']): number {

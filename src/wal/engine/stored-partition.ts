@@ -70,13 +70,15 @@ export function afterBatch(
   batch: WalBatch,
 ): StoredPartition[] {
   const pending = new Map<PartitionId, StoredPartition>();
-  return batch.writes.map((write) => {
+  const states: StoredPartition[] = [];
+  for (const write of batch.writes) {
     const { partitionId } = write;
     const before = pending.get(partitionId) ?? storedOf(partitionId) ?? emptyPartition(partitionId);
     const after = afterWrite(before, write);
     pending.set(partitionId, after);
-    return after;
-  });
+    states.push(after);
+  }
+  return states;
 }
 
 /**

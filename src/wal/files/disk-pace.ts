@@ -55,9 +55,12 @@ export async function shortCall(pace: DiskPace, call: DiskCall, isFirst: boolean
     inline !== undefined && pace.quickMs <= quickMsMax && pace.averageMs <= averageMsMax;
   if (isInline && isFirst) await new Promise(setImmediate);
   const startMs = performance.now();
-  if (isInline) blocking(pace, inline);
+  if (isInline) inline();
   else await call.pooled();
-  return performance.now() - startMs;
+  const tookMs = performance.now() - startMs;
+  // Unlike `blocking`, this leaves `turnMs` alone: a batch has had a turn of its own.
+  if (isInline) pace.blockedMs += tookMs;
+  return tookMs;
 }
 
 export function noteShortSync(pace: DiskPace, tookMs: number): void {

@@ -233,7 +233,7 @@ export class Machines {
       // A wrong number of results is the machine's fault, which the node reports.
       if (results !== undefined && results.length !== entries.length) return sent;
       this.noteIndex(id, entries.at(-1)?.index ?? 0);
-      if (events.has('entryReplicated') || events.has('entryRestored'))
+      if (events.hasEntryListeners)
         for (const entry of entries.filter(({ type }) => type !== serviceStepType))
           events.emit(entry.restored ? 'entryRestored' : 'entryReplicated', { entry });
       return sent;

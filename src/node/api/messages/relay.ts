@@ -32,9 +32,8 @@ import type { Recipient, Relay, WantedMessages } from '../state/messages.ts';
 import { drain, isCurrent, isDue, noteSettled, stepBytesOf } from './batches.ts';
 import { pageOf, parsedLater } from './outbox.ts';
 
-/** Called when a leader has applied entries, among them the first one of its term. */
+/** Called when the leader of a service with a name has applied entries, or its term's first one. */
 export function relayMessages(api: Api, partition: Partition): void {
-  if (partition.versioning?.facts.hasName !== true) return;
   // Only a machine in this thread can tell at once.
   if (!api.relays.has(partition.id) && instanceOf(partition.machine)?.hasUnsent?.() === false)
     return;

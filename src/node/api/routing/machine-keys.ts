@@ -96,6 +96,8 @@ function machineKeys(source: KeySource, machine: object): MachineKeys {
     await source.awaitPlaced(name, options);
     return await call(time.rest());
   };
+  // What was found in the last map. A map never changes; it is replaced.
+  let placed: { readonly map: PartitionMap; readonly space: number | undefined } | undefined;
   let listed: { readonly map: PartitionMap; readonly ranges: readonly MachineRange[] } | undefined;
   const keys: MachineKeys = {
     frozen: settings.frozenMachines.get(machine)?.definition,
@@ -108,11 +110,11 @@ function machineKeys(source: KeySource, machine: object): MachineKeys {
     routeAt: (hash) =>
       keys.isPlaced() ? placedRoute(hash) : earlyRoute(keys, () => placedRoute(hash)),
     destinationOf(key) {
-      const space = spaceNow();
-      if (space === undefined) return undefined;
-      const { keyRouting, ranges } = source.map();
-      const hash = space * hashEnd + hashOfKey(key, keyRouting);
-      return { partitionId: partitionOfHash(ranges, hash), hash };
+      const map = source.map();
+      if (placed?.map !== map) placed = { map, space: spaceNow() };
+      if (placed.space === undefined) return undefined;
+      const hash = placed.space * hashEnd + hashOfKey(key, map.keyRouting);
+      return { partitionId: partitionOfHash(map.ranges, hash), hash };
     },
     hashOf: (key) => hashOfKey(checkedKey(key), source.map().keyRouting),
     ranges() {

@@ -41,7 +41,7 @@ export function deliverPlain(
   entries: readonly Entry[],
   done: Done,
 ): Promise<void> | undefined {
-  const isWanted = partition.machine !== undefined || hasListeners(replicas);
+  const isWanted = partition.machine !== undefined || replicas.events.hasEntryListeners;
   const committed = isWanted ? committedEntries(partition, entries) : [];
   return deliver(replicas, partition, committed, done);
 }
@@ -158,7 +158,7 @@ function deliver(
     if (results !== undefined && results.length !== entries.length)
       throw wrongResultCount(partition, entries, results.length);
     // Emit the entries before `done`, which may emit `restoreFinished`.
-    if (hasListeners(replicas)) emitEntries(replicas, entries);
+    if (replicas.events.hasEntryListeners) emitEntries(replicas, entries);
     noteMachineAt(partition, Math.max(partition.applying.machineIndex, lastIndex));
     const confirming = noteOutcomes(replicas, partition, entries);
     if (confirming === undefined) return void done(results);
@@ -186,10 +186,6 @@ function deliverUnskipped(
     let at = 0;
     done(commands.map((command) => (isSkipped(command) ? skipped : results?.[at++])));
   });
-}
-
-function hasListeners({ events }: Replicas): boolean {
-  return events.has('entryReplicated') || events.has('entryRestored');
 }
 
 function committedEntries(

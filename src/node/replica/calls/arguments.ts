@@ -24,6 +24,7 @@ import {
   OutgoingPayload,
   reservedPrefix,
   retryingMs,
+  retryingMsOf,
   typeBytes,
   typeBytesMax,
 } from '../../shared/index.ts';
@@ -75,8 +76,8 @@ export function ownWrite(
   checkOpen(replicas);
   const once = options === noOptions ? retried : checkedWriteOptions(replicas, options);
   assert(once !== undefined, 'the write is retried');
-  const limits = limitsOf(replicas, options, retryingMs(replicas));
-  const { entryBytesMax } = replicas.settings;
+  const { entryBytesMax, proposalTimeoutMs } = replicas.settings;
+  const limits = limitsOf(replicas, options, retryingMsOf(proposalTimeoutMs));
   if (data.length > entryBytesMax) throw tooLarge(data.length, entryBytesMax);
   const payloads = listOf(new OutgoingPayload(typeBytes(type), data));
   return new CheckedWrite(payloads, false, options, once, limits);

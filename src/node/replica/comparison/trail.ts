@@ -48,13 +48,14 @@ export function recordOutcomes(
   if (!hashes?.length || !hasOutcomes(partition) || partition.raft.progress.size < 2) return;
   partition.outcomes ??= newOutcomes();
   const { outcomes } = partition;
-  const isTold = tellerOf(partition, entries);
+  const isAwaited = partition.proposals.pending.length > 0;
+  const isTold = isAwaited ? tellerOf(partition, entries) : undefined;
   let chunk = outcomes.trail.at(-1);
   let suspectIndex: LogIndex | undefined;
   for (let at = 0; at < hashes.length; at += 3) {
     const index = hashes[at] as LogIndex;
     if (index <= outcomes.lastIndex) continue;
-    const mark = (hashes[at + 1] as number) | (isTold(index) ? markBits.told : 0);
+    const mark = (hashes[at + 1] as number) | (isTold?.(index) ? markBits.told : 0);
     if (chunk === undefined || (index - chunk.fromIndex) * outcomeBytes >= chunk.view.byteLength)
       chunk = addChunk(replicas, outcomes.trail, index);
     const offset = (index - chunk.fromIndex) * outcomeBytes;
@@ -62,7 +63,7 @@ export function recordOutcomes(
     chunk.view.setInt32(offset + 4, hashes[at + 2] as number, true);
     chunk.count = index - chunk.fromIndex + 1;
     outcomes.lastIndex = index;
-    if (isToldSuccess(mark)) outcomes.toldIndex = index;
+    if (isAwaited && isToldSuccess(mark)) outcomes.toldIndex = index;
     if (!(mark & markBits.misfit) && (mark & markBits.status) !== statuses.bug) continue;
     if (mark & markBits.told) suspectIndex = index;
     if (mark & markBits.misfit) outcomes.misfitIndex = index;

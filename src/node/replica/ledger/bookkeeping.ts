@@ -149,7 +149,7 @@ export function halfOf(
     ...newLedger(),
     index: place.index,
     forgottenStamp,
-    writes: new LazyMap(ledger.writes),
+    writes: new Map(ledger.writes),
     decided: new LazyMap(ledger.decided),
     resultBytes,
     marks: [...ledger.marks],
@@ -184,12 +184,13 @@ export function receiptsOf({ writes, decided }: Ledger): Receipt[] {
 
 /** Adds a receipt, in place of an earlier one of its session or ticket. */
 export function keep(ledger: Ledger, given: Receipt): void {
-  const table = tableOf(ledger, given);
-  const name = nameOf(given);
+  const { id, ticket = '' } = given;
+  const table = id === undefined ? ledger.decided : ledger.writes;
+  const name = id === undefined ? ticket : id.session;
   const former = table.get(name);
   const receipt = former === undefined ? given : successor(former, given);
   table.set(name, receipt);
-  if (former === undefined && given.id !== undefined) countSession(ledger, given.id.session, 1);
+  if (former === undefined && id !== undefined) countSession(ledger, name, 1);
   ledger.resultBytes += resultBytesOf(receipt) - resultBytesOf(former);
   if (ledger.resultBytes > resultBytesMax) dropResults(ledger);
   if (ledger.decided.size <= decidedMax) return;
@@ -244,7 +245,7 @@ function smallnessOf({ length }: KeptResult): number {
   return Math.clz32(resultOverheadBytes + length);
 }
 
-function tableOf({ writes, decided }: Ledger, { id }: Receipt): LazyMap<string, Receipt> {
+function tableOf({ writes, decided }: Ledger, { id }: Receipt): Ledger['writes' | 'decided'] {
   return id === undefined ? decided : writes;
 }
 

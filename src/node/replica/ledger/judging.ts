@@ -140,8 +140,10 @@ export function endClaim(ledger: Ledger, entry: LedgerEntry): void {
   if (isChange(entry)) ledger.claimed.delete(subjectOf(entry));
   if (!('id' in entry)) return;
   // A deposed leader may have claimed the session for another kind of entry.
-  ledger.opening.delete(entry.id.session);
-  if (ledger.arriving.delete(entry.id.session)) countSession(ledger, entry.id.session, -1);
+  const { opening, arriving } = ledger;
+  const { session } = entry.id;
+  if (opening.size > 0) opening.delete(session);
+  if (arriving.size > 0 && arriving.delete(session)) countSession(ledger, session, -1);
 }
 
 /**

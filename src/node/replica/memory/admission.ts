@@ -43,7 +43,8 @@ export function checkRoom(replicas: Replicas, partition: Partition, write: Write
   const { admittedBytes, status } = memory;
   if (admittedBytes >= measureAfterBytes && admittedBytes >= roomShare * roomBytesOf(status))
     measureMemory(replicas);
-  if (write.isFreeing) return;
+  const mayBeShort = memory.shortages.size > 0 || partition.proposals.bytes >= measureAfterBytes;
+  if (write.isFreeing || !mayBeShort) return;
   const refusal = refusalOf(replicas, partition);
   if (refusal === undefined || isRepeated(partition, write)) return;
   if (!isFreeing(partition.machine, write)) throw refusal();

@@ -18,7 +18,7 @@ import { tickMigrations } from './under-way.ts';
 export function noteServiceChanged({ serviceSteps, owner }: Replicas, partition: Partition): void {
   if (partition.raft.role !== Role.leader || partition.machine?.agenda === undefined) return;
   serviceSteps.changed.add(partition);
-  owner.onServiceApplied(partition);
+  if (partition.versioning?.facts.hasName === true) owner.onServiceApplied(partition);
 }
 
 /** Called at every tick. It wakes a sleeping partition only to append a step. */

@@ -66,7 +66,7 @@ export class MachineWatch implements CommandWatch {
 
   enter(entry: CommandEntry, command?: string, timer?: RunningTimer): void {
     // An entry of timers or messages has several commands.
-    if (timer !== undefined && timer.ordinal > 0) this.#noteEnd();
+    if (timer !== undefined && timer.ordinal > 0) this.leave();
     this.#entry = entry;
     this.#command = command;
     this.#timer = timer;
@@ -80,15 +80,15 @@ export class MachineWatch implements CommandWatch {
   }
 
   leave(): void {
-    this.#noteEnd();
+    if (this.#entry !== undefined) {
+      const heldMs = this.#clock.monotonicMs() - this.#enteredMs;
+      if (heldMs >= thresholds.slowMs) this.#noteSlow(heldMs);
+    }
     this.#entry = undefined;
     this.#switchTo = undefined;
   }
 
-  #noteEnd(): void {
-    if (this.#entry === undefined) return;
-    const heldMs = this.#clock.monotonicMs() - this.#enteredMs;
-    if (heldMs < thresholds.slowMs) return;
+  #noteSlow(heldMs: number): void {
     const what =
       this.#switchTo === undefined
         ? ({ kind: 'command', name: this.#command ?? 'apply' } as const)

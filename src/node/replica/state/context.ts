@@ -47,7 +47,7 @@ export interface ReplicaOwner {
   readonly onTurn: () => void;
   /** The first entry of a leader was applied. */
   readonly onTermBegun: (partition: Partition) => void;
-  /** A leader has applied entries of a service. */
+  /** A leader has applied entries of a service that has a name, and so may send messages. */
   readonly onServiceApplied: (partition: Partition) => void;
   /** The replica of partition 0 lags, so that this node's map may be old. */
   readonly onSystemLagging: () => void;

@@ -83,7 +83,7 @@ export interface Ledger {
   /** The last run of placeholders. */
   placeholders: IndexRun;
   /** By session. */
-  readonly writes: LazyMap<string, Receipt>;
+  readonly writes: Map<string, Receipt>;
   /** By ticket, oldest first. */
   readonly decided: LazyMap<string, Receipt>;
   readonly open: LazyMap<string, Ticket>;
@@ -101,7 +101,7 @@ export interface Ledger {
   /**
    * The sessions and tickets for which that leader has appended an entry that is not applied yet.
    */
-  readonly claimed: LazySet<string>;
+  readonly claimed: Set<string>;
   /** The claimed sessions that had no receipt. */
   readonly arriving: LazySet<string>;
   /** The bytes of the tickets that the claimed entries open, by session. */
@@ -120,14 +120,14 @@ export function newLedger(): Ledger {
     index: 0,
     forgottenStamp: 0,
     placeholders: { fromIndex: 1, throughIndex: 0 },
-    writes: new LazyMap(),
+    writes: new Map(),
     decided: new LazyMap(),
     open: new LazyMap(),
     resultBytes: 0,
     sessionCounts: new LazyMap(),
     fenceTerm: 0,
     fenceIndex: 0,
-    claimed: new LazySet(),
+    claimed: new Set(),
     arriving: new LazySet(),
     opening: new LazyMap(),
     marks: [],

@@ -67,7 +67,7 @@ export class LogPages {
 
   /** Drops the pages' entries from `fromIndex` on, because the log now has others there. */
   replaced(fromIndex: LogIndex): void {
-    if (this.#loading.length === 0 && this.isEmpty()) return;
+    if (this.#loading.length === 0 && this.#pages.length === 0) return;
     if (this.#loading.some(({ endIndex }) => endIndex > fromIndex)) this.#generation += 1;
     if (!this.#pages.some((page) => (page.at(-1)?.index ?? 0) >= fromIndex)) return;
     this.#pages = this.#pages

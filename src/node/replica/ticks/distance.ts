@@ -53,6 +53,7 @@ export function roundTripMsOf({ pace }: Partition): number {
 
 /** Whether distance makes up much of the time of a write. */
 export function isFar(partition: Partition): boolean {
+  if ((partition.pace?.commitMsMin ?? 0) < farMsMin) return false;
   const roundTripMs = roundTripMsOf(partition);
   return (
     roundTripMs >= farMsMin && (partition.pace?.commitMs ?? 0) <= farRoundTripsMax * roundTripMs

@@ -146,7 +146,6 @@ const commands = { isBatch: flag, commands: commandsCodec };
 const formatVersion = 1;
 /** The position of `write` among the kinds of `anyEntryCodec`. */
 const writeTag = 0;
-const flags = [false, true];
 
 /** Nearly all entries are writes, which therefore go past the general `anyEntryCodec`. */
 export const ledgerEntryCodec: Codec<LedgerEntry> = {
@@ -164,8 +163,9 @@ export const ledgerEntryCodec: Codec<LedgerEntry> = {
       return anyEntryCodec.read(reader);
     reader.skip(2);
     const id = writeIdCodec.read(reader);
-    const isBatch = reader.choice(flags);
-    return { kind: 'write', id, isBatch, commands: commandsCodec.read(reader) };
+    const batchFlag = reader.uint8();
+    if (batchFlag > 1) throw new MalformedBytesError(`a flag of ${batchFlag}`);
+    return { kind: 'write', id, isBatch: batchFlag === 1, commands: commandsCodec.read(reader) };
   },
 };
 
