@@ -14,17 +14,17 @@ export interface WaitLimits {
 }
 
 export class Wait<Result> {
-  deadlineMs: number;
-  isSettled = false;
+  declare deadlineMs: number;
+  declare isSettled: boolean;
   /** Whether the request was submitted, so that it may take effect even if the caller gives up. */
-  mayTakeEffect = false;
-  readonly mayMove: boolean;
-  readonly trace: WriteTrace | undefined;
-  readonly #probe: Probe | undefined;
-  readonly #resolve: (result: Result) => void;
-  readonly #reject: (error: Error) => void;
+  declare mayTakeEffect: boolean;
+  declare readonly mayMove: boolean;
+  declare readonly trace: WriteTrace | undefined;
+  declare private readonly probe: Probe | undefined;
+  declare private readonly resolve: (result: Result) => void;
+  declare private readonly reject: (error: Error) => void;
   /** Removes the listener from the caller's signal, if there is one. */
-  #forgetSignal: (() => void) | undefined;
+  declare private forgetSignal: (() => void) | undefined;
 
   constructor(
     resolve: (result: Result) => void,
@@ -32,38 +32,38 @@ export class Wait<Result> {
     limits: WaitLimits,
     probe?: Probe,
   ) {
+    this.isSettled = false;
+    this.mayTakeEffect = false;
+    this.forgetSignal = undefined;
     this.mayMove = limits.mayMove === true;
     this.trace = limits.trace;
-    this.#probe = probe;
-    this.#resolve = resolve;
-    this.#reject = reject;
+    this.probe = probe;
+    this.resolve = resolve;
+    this.reject = reject;
     this.deadlineMs = limits.deadlineMs;
     if (limits.signal !== undefined) this.#watchSignal(limits.signal);
   }
 
   succeed(result: Result): void {
     if (this.isSettled) return;
-    this.#settle();
-    this.#probe?.succeed(result);
-    this.#resolve(result);
+    this.isSettled = true;
+    this.forgetSignal?.();
+    this.probe?.succeed(result);
+    this.resolve(result);
   }
 
   fail(error: Error): void {
     if (this.isSettled) return;
-    this.#settle();
-    this.#probe?.fail(error);
-    this.#reject(error);
-  }
-
-  #settle(): void {
     this.isSettled = true;
-    this.#forgetSignal?.();
+    this.forgetSignal?.();
+    this.probe?.fail(error);
+    this.reject(error);
   }
 
   #watchSignal(signal: AbortSignal): void {
     const abort = (): void => this.fail(aborted(signal, this.mayTakeEffect));
     signal.addEventListener('abort', abort);
-    this.#forgetSignal = () => signal.removeEventListener('abort', abort);
+    this.forgetSignal = () => signal.removeEventListener('abort', abort);
     if (signal.aborted) abort();
   }
 }

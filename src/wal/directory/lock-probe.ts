@@ -22,7 +22,7 @@ export function openLockProbe(file: string): LockProbe | undefined {
       if (!isDescriptorOf(Number(name), { dev, ino })) continue;
       const info = openSync(`/proc/self/fdinfo/${name}`, 'r');
       const isHeld = (): boolean =>
-        text.subarray(0, readSync(info, text, 0, text.length, 0)).includes('\nlock:');
+        text.toString('latin1', 0, readSync(info, text, 0, text.length, 0)).includes('\nlock:');
       if (isHeld()) return { isHeld, close: () => closeSync(info) };
       closeSync(info);
     }

@@ -28,37 +28,39 @@ export interface Ending {
 
 /** A write of a session, and its caller. */
 export class SessionWrite implements Destination {
-  readonly write: Write;
-  readonly partitionId: PartitionId;
-  readonly hash: number | undefined;
+  declare readonly write: Write;
+  declare readonly partitionId: PartitionId;
+  declare readonly hash: number | undefined;
   /** The version of the partition's range when the call began. */
-  readonly rangeVersion: number;
+  declare readonly rangeVersion: number;
   /** Resolves with the commit, or with what `ending` makes of it. */
-  readonly promise: Promise<unknown>;
-  isAnswered = false;
-  ending: Ending | undefined;
-  readonly #probe: Probe;
-  readonly #resolve: (result: unknown) => void;
-  readonly #reject: (error: unknown) => void;
+  declare readonly promise: Promise<unknown>;
+  declare isAnswered: boolean;
+  declare ending: Ending | undefined;
+  declare private readonly probe: Probe;
+  declare private readonly resolve: (result: unknown) => void;
+  declare private readonly reject: (error: unknown) => void;
 
   constructor(write: Write, to: Destination, rangeVersion: number, probe: Probe) {
+    this.isAnswered = false;
+    this.ending = undefined;
     const { promise, resolve, reject } = Promise.withResolvers();
     this.write = write;
     this.partitionId = to.partitionId;
     this.hash = to.hash;
     this.rangeVersion = rangeVersion;
     this.promise = promise;
-    this.#probe = probe;
-    this.#resolve = resolve;
-    this.#reject = reject;
+    this.probe = probe;
+    this.resolve = resolve;
+    this.reject = reject;
   }
 
   succeed(commit: RoutedCommit): void {
     if (this.isAnswered) return;
     this.isAnswered = true;
-    this.#probe.succeed(commit);
+    this.probe.succeed(commit);
     try {
-      this.#resolve(this.ending === undefined ? commit : this.ending.finish(commit));
+      this.resolve(this.ending === undefined ? commit : this.ending.finish(commit));
     } catch (error) {
       this.#end(error);
     }
@@ -67,13 +69,13 @@ export class SessionWrite implements Destination {
   fail(error: unknown): void {
     if (this.isAnswered) return;
     this.isAnswered = true;
-    this.#probe.fail(error);
+    this.probe.fail(error);
     this.#end(error);
   }
 
   #end(error: unknown): void {
     this.ending?.noteFailure(error);
-    this.#reject(error);
+    this.reject(error);
   }
 }
 
