@@ -57,6 +57,8 @@ export class Transaction {
   /** The entries in which ranked searches fail without being run. */
   readonly #searching = new Set<LogIndex>();
   #isApplying = false;
+  /** An error of the disk must not pass for a lack of room once the disk is full too. */
+  #hasFailed = false;
   /** Set while the connection lacks the entries, because even running them has found no room. */
   #behind: PromiseWithResolvers<void> | undefined;
 
@@ -126,8 +128,9 @@ export class Transaction {
     if (this.#entries.length === 0 || this.#isApplying || this.#behind !== undefined) return;
     const { connection, files } = this.#database;
     const { failure, isSpoiled, raw } = connection;
-    if (failure === undefined ? raw.isTransaction && !isSpoiled : !isFull(failure, files)) return;
-    this.#redo();
+    if (failure === undefined && raw.isTransaction && !isSpoiled) return;
+    this.#hasFailed ||= failure !== undefined && !isFull(failure, files);
+    if (!this.#hasFailed) this.#redo();
   }
 
   /** Called before a read. @throws DISK_FULL the connection lacks entries that are answered */

@@ -2,7 +2,7 @@
 // SQLite undoes their transaction. The replica uses threads as on a node, but its clock stands.
 
 import assert from 'node:assert/strict';
-import { copyFileSync } from 'node:fs';
+import { copyFileSync, existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import type { StatementSync } from 'node:sqlite';
 import { after, type TestContext, test } from 'node:test';
@@ -203,6 +203,8 @@ for (const [what, countOf] of Object.entries<(replica: Busy, t: TestContext) => 
   });
 
 test('a slow query sees the entries that were applied while it waited for its reader (slow)', async (t) => {
+  // A scan would get a commit too.
+  lowerLimits(t, upkeepLimits, { firstScanMs: 2 ** 30 });
   const { read, write, stored, clock } = await busy(t);
   // On a clock that stands, only this makes a statement slow.
   lowerLimits(t, guardLimits, { sliceMs: -1 });
@@ -225,13 +227,17 @@ for (const [how, migrate] of Object.entries({
     const initial = sqlite({ schema: `${table}; CREATE UNIQUE INDEX one ON t (a)` });
     const previous = defineMachine({ initial: sqlite({ schema: table }), ...anything });
     const second = defineMachine({ version: 2, previous, initial, migrate, ...anything });
-    const { machine, write, switchTo, stored } = await busy(t, second);
+    const { machine, write, switchTo, stored, path } = await busy(t, second);
     await assert.rejects(async () => machine.tryVersion(2, false), /UNIQUE/);
     await write((db) => db.run('UPDATE t SET a = rowid'));
     await machine.tryVersion(2, true);
     await write(add);
     await switchTo(2);
     assert.equal(stored(), 4);
+    // Only without an open transaction does another connection get the lock.
+    const other = new (loadSqlite().DatabaseSync)(path);
+    t.after(() => other.close());
+    other.exec('BEGIN IMMEDIATE; ROLLBACK');
     await assert.rejects(write(add), /UNIQUE/);
   });
 
@@ -251,6 +257,14 @@ test('checkpoints and the release of free pages go on beside a busy state (slow)
   await write(add);
   assert.equal(await restoredCount(t, machine.snapshot()), 1);
   assert.deepEqual([troubles, instance.restoring], [[], undefined]);
+});
+
+test('answered entries outlast the deletion of the write-ahead log', async (t) => {
+  const { read, clock, path, stored } = await busy(t);
+  lowerLimits(t, paceLimits, { pauseMs: 2 ** 30 });
+  rmSync(`${path}-wal`);
+  await clock.run(upkeepLimits.tickMs);
+  assert.deepEqual([existsSync(`${path}-wal`), await read(count), stored()], [true, 3, 3]);
 });
 
 test('after a crash, the file ends at its last commit, and recalls the results up to there', async (t) => {
@@ -295,7 +309,7 @@ test('entries that run again after a full disk give the same state, and tell nob
   refused.clear();
   await clock.run(1_000);
   assert.deepEqual([stored(), await replica.digest(), heard()], [2, digest, before]);
-  assert.equal(machine.agenda().splitObstacle?.includes('another key'), true);
+  assert.equal((await machine.agenda()).splitObstacle?.includes('another key'), true);
   assert.deepEqual(await machine.apply(entries.slice(0, 2)), [1, 2]);
 });
 
