@@ -3,6 +3,7 @@
 // a replica is rarely past the index. Nothing is written to the log: a comparison wakes no
 // partition, needs no room on a disk, and is invisible to earlier releases.
 
+import { assert } from '../../../base/assert.ts';
 import { MalformedBytesError } from '../../../base/bytes.ts';
 import { choice, flag, list, optional, record, text, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -58,6 +59,7 @@ export async function compareReplicas(work: Work, occasion: Occasion): Promise<C
   const round = await (occasion.kind === 'checkpoint'
     ? sampleAt(work, nodeIds, { ...wanted, ...occasion, comparisonId: checkpointComparisonId })
     : sampleSoon(work, nodeIds, wanted));
+  assert(round.samples.size === nodeIds.length, 'each replica is compared or skipped, once');
   const verdict = await verdictOf(work, round, occasion);
   await Promise.all(verdict.groups.flat().map((nodeId) => tell(replicas, nodeId, verdict)));
   const skipped = [...round.samples].flatMap(([nodeId, sample]) =>

@@ -3,6 +3,7 @@
 // replica, it keeps its log and its vote and applies entries, but leaves its callers and the
 // leadership to others.
 
+import { assert } from '../../../base/assert.ts';
 import { doubled } from '../../../base/backoff.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { listed } from '../../../base/wording.ts';
@@ -18,13 +19,13 @@ import { settleReads } from '../reads/reads.ts';
 import { isLeading } from '../replicas.ts';
 import { comparisonsOf } from '../state/comparison.ts';
 import type { Replicas } from '../state/context.ts';
-import type { Difference, Doubt, Outcomes } from '../state/outcomes.ts';
+import type { Difference, Doubt } from '../state/outcomes.ts';
 import { isRunning, type Partition } from '../state/partition.ts';
 import { markDirty } from '../turns.ts';
 import { compareTopic, verifyMsMax } from './comparing.ts';
 import { areAllAlone, type Circle, isOverruled, isWorse, judge, sourcesOf } from './judging.ts';
 import { smallMsMax } from './schedule.ts';
-import { outcomeAt } from './trail.ts';
+import { outcomeAt, outcomesOf } from './trail.ts';
 import { replicaNodes } from './verdicts.ts';
 
 /** The pause after a comparison doubles, and keeps comparisons within 2 % of the time. */
@@ -41,7 +42,8 @@ export interface Evidence {
 /** Takes the worst difference in a peer's outcomes. `reviewDoubt` must follow. */
 export function raiseDoubt(replicas: Replicas, partition: Partition, evidence: Evidence): void {
   const { difference, index, dissenter, isTold } = evidence;
-  const outcomes = partition.outcomes as Outcomes;
+  assert(dissenter !== replicas.settings.nodeId, 'a dissenter is another replica');
+  const outcomes = outcomesOf(partition);
   const verdict = comparisonsOf(replicas.comparisons, partition.id).difference;
   outcomes.isErratic = verdict !== undefined && (outcomes.isErratic || areAllAlone(verdict.groups));
   if (outcomes.isErratic && difference !== 'misfit') return;
@@ -98,6 +100,7 @@ export function reviewDoubt(replicas: Replicas, partition: Partition): void {
   if (outcomes === undefined || doubt === undefined || partition.stopped !== undefined) return;
   if (replicas.partitions.get(partition.id) !== partition || !isRunning(partition))
     return forgetOutcomes(replicas, partition);
+  assert(replicas.outcomes.doubted.has(partition), 'every doubt is listed, and so is stored');
   const circle = circleOf(replicas, partition);
   takeVerdict(replicas, partition, doubt);
   for (const dissenter of doubt.dissenters)
@@ -137,7 +140,10 @@ export function isUndecided({ outcomes }: Partition): boolean {
 export function trustedSources(replicas: Replicas, partition: Partition): NodeId[] {
   const { outcomes } = partition;
   if (outcomes?.doubt === undefined || !replicas.settings.rebuildReplicas) return [];
-  return sourcesOf(outcomes, circleOf(replicas, partition));
+  const sources = sourcesOf(outcomes, circleOf(replicas, partition));
+  assert(sources.length === 0 || outcomes.doubt.isFenced, 'only a fenced replica is replaced');
+  assert(!sources.includes(replicas.settings.nodeId), 'a replica is not its own source');
+  return sources;
 }
 
 export function doubtText({ difference, index, dissenters }: Doubt): string {
@@ -175,7 +181,7 @@ function circleOf(replicas: Replicas, partition: Partition): Circle {
 
 /** Learns from the last comparison of states, whoever has asked for it. */
 function takeVerdict(replicas: Replicas, partition: Partition, doubt: Doubt): void {
-  const outcomes = partition.outcomes as Outcomes;
+  const outcomes = outcomesOf(partition);
   const { index = -1, groups = [] } = comparisonsOf(replicas.comparisons, partition.id).last ?? {};
   const own = groups.find((group) => group.includes(replicas.settings.nodeId));
   if (own === undefined || index < doubt.sinceIndex) return;
@@ -208,7 +214,8 @@ async function compareStates(
   partition: Partition,
   doubt: Doubt,
 ): Promise<void> {
-  const outcomes = partition.outcomes as Outcomes;
+  const outcomes = outcomesOf(partition);
+  assert(!outcomes.isAsking, 'a replica asks for one comparison at a time');
   const known = comparisonsOf(replicas.comparisons, partition.id);
   const ask = (isOnlyIfSmall: boolean): Promise<unknown> => {
     const timeoutMs = isOnlyIfSmall ? smallMsMax : verifyMsMax;

@@ -2,6 +2,7 @@
 // itself. So a replica that catches up or replays is compared too, and no leader is needed. One
 // call to a peer serves all partitions, wakes none, and ends when nothing is new.
 
+import { assert } from '../../../base/assert.ts';
 import { block, flag, list, optional, record, text, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
@@ -255,6 +256,7 @@ async function exchangeWith(replicas: Replicas, peer: NodeId, due: Set<Partition
 
 /** @returns whether the answer has reached its limit */
 async function ask(replicas: Replicas, peer: NodeId, asked: readonly Subject[]): Promise<boolean> {
+  assert(asked.length <= exchangeLimits.partitionsMax, 'the peer can decode the questions');
   const request = asked.map(({ partition, outcomes, throughIndex }) => ({
     partitionId: partition.id,
     afterIndex: Math.max(

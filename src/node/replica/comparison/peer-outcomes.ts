@@ -1,6 +1,7 @@
 // Compares what a peer has told of its outcomes with this replica's, and raises the doubts that
 // follow.
 
+import { assert } from '../../../base/assert.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -17,6 +18,7 @@ import {
   outcomeAt,
   outcomeBytes,
   outcomeIn,
+  outcomesOf,
   type Stretch,
   stretchesOf,
   viewOf,
@@ -51,7 +53,9 @@ interface Reply {
 
 export function takeAnswer(replicas: Replicas, partition: Partition, reply: Reply): void {
   const { peer, question, answer } = reply;
-  const outcomes = partition.outcomes as Outcomes;
+  assert(peer !== replicas.settings.nodeId, 'a replica does not ask itself');
+  assert(answer.partitionId === partition.id, 'an answer is taken by its own partition');
+  const outcomes = outcomesOf(partition);
   const { comparedIndexes, weights, contradicted } = outcomes;
   if (contradicted.has(peer) && hasBecomeEqual(replicas, partition, peer))
     contradicted.delete(peer);
@@ -78,14 +82,14 @@ export function takeAnswer(replicas: Replicas, partition: Partition, reply: Repl
 }
 
 function noteContradiction(partition: Partition, peer: NodeId): void {
-  const outcomes = partition.outcomes as Outcomes;
+  const outcomes = outcomesOf(partition);
   outcomes.contradicted.add(peer);
   outcomes.contradictedIndex = partition.applying.lastApplied;
 }
 
 /** Whether the peer had this replica's state after the last contradiction, as after a rebuild. */
 function hasBecomeEqual(replicas: Replicas, partition: Partition, peer: NodeId): boolean {
-  const { contradictedIndex } = partition.outcomes as Outcomes;
+  const { contradictedIndex } = outcomesOf(partition);
   const { last } = comparisonsOf(replicas.comparisons, partition.id);
   if (contradictedIndex === undefined || last === undefined || last.index < contradictedIndex)
     return false;
@@ -102,7 +106,7 @@ function lacksForgotten({ settings }: Replicas, partition: Partition, answer: An
   const { doubt, isChecked } = answer;
   if (!isChecked || !doubt?.isTold || !doubt.dissenters.includes(settings.nodeId)) return false;
   if (2 * doubt.dissenters.length > partition.raft.confState.voters.length) return false;
-  return outcomeAt((partition.outcomes as Outcomes).trail, doubt.index) === undefined;
+  return outcomeAt(outcomesOf(partition).trail, doubt.index) === undefined;
 }
 
 /** A dissenter forgets its outcomes when it restarts, which is what a deployment does to it. */
@@ -119,7 +123,7 @@ function indirectEvidence({ trail, misfitIndex }: Outcomes, reply: Reply): Evide
 
 /** The first of the worst differences. Notes whether the peer contradicts a caller's success. */
 function worstDifference(partition: Partition, { peer, answer }: Reply): Evidence | undefined {
-  const outcomes = partition.outcomes as Outcomes;
+  const outcomes = outcomesOf(partition);
   let worst: Evidence | undefined;
   for (const theirs of answer.stretches) {
     const peerView = viewOf(theirs);

@@ -2,6 +2,7 @@
 // takes a digest or an outline of its state there.
 
 import { createHash } from 'node:crypto';
+import { assert } from '../../../base/assert.ts';
 import { block, flag, optional, record, text, variant, whole } from '../../../base/codec.ts';
 import { isCaptured } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -120,6 +121,7 @@ export function sampleOf(
     miss();
   };
   samplings.push({ comparisonId, pause, sample, cancel });
+  assert(samplings.length <= samplingsMax, 'a replica keeps a bounded number of samples');
   addPause(replicas, partition, pause);
   return sample;
 }

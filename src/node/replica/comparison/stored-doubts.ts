@@ -1,6 +1,7 @@
 // Stores the doubts of replicas that are fenced, or may yet be: a restart keeps a wrong state, but
 // not the outcomes that have shown it.
 
+import { must } from '../../../base/assert.ts';
 import {
   type Codec,
   choice,
@@ -22,7 +23,7 @@ import { type Doubt, differences, newOutcomes } from '../state/outcomes.ts';
 import { storeMeta } from '../storage/queue.ts';
 import { scheduleTurn } from '../turns.ts';
 import { newDoubt } from './doubts.ts';
-import { hasOutcomes } from './trail.ts';
+import { hasOutcomes, outcomesOf } from './trail.ts';
 
 /** What a fenced replica stores of its doubt, and tells its peers. */
 export interface DoubtFacts extends Pick<Doubt, 'difference' | 'index' | 'isTold'> {
@@ -72,12 +73,13 @@ export function storeDoubts(replicas: Replicas): void {
   if (!replicas.outcomes.isUnstored) return;
   replicas.outcomes.isUnstored = false;
   for (const { key, isFenced } of kinds) {
-    const stored = [...replicas.outcomes.doubted].flatMap(({ id: partitionId, outcomes }) => {
-      if (outcomes?.doubt?.isFenced !== isFenced || !(isFenced || outcomes.doubt.isKept)) return [];
-      const { doubt } = outcomes;
+    const stored = [...replicas.outcomes.doubted].flatMap((partition) => {
+      const outcomes = outcomesOf(partition);
+      const doubt = must(outcomes.doubt, 'only a replica with a doubt is listed');
+      if (doubt.isFenced !== isFenced || !(isFenced || doubt.isKept)) return [];
       const contradicted = [...outcomes.contradicted].slice(-memberCountMax);
       const facts = factsOf(replicas, doubt);
-      return { partitionId, sinceIndex: doubt.sinceIndex, facts, contradicted };
+      return { partitionId: partition.id, sinceIndex: doubt.sinceIndex, facts, contradicted };
     });
     storeMeta(replicas, key, encode(doubtsCodec, stored));
   }

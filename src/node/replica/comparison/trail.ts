@@ -1,12 +1,13 @@
 // Keeps the hashes of a replica's latest outcomes, and which of them a caller got from this node.
 
+import { assert, must } from '../../../base/assert.ts';
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { instanceOf } from '../../../typed/machine.ts';
 import { markBits, statuses } from '../../../typed/service/outcome-hashes.ts';
 import { originalIndex } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
-import { type Chunk, newOutcomes } from '../state/outcomes.ts';
+import { type Chunk, newOutcomes, type Outcomes } from '../state/outcomes.ts';
 import type { Partition } from '../state/partition.ts';
 
 export const outcomeBytes = 8;
@@ -32,6 +33,11 @@ export function hasOutcomes({ machine }: Partition): boolean {
   return machine?.stateDigest !== undefined && instanceOf(machine)?.hasher !== undefined;
 }
 
+/** Of a replica that has recorded an outcome, or has resumed a doubt. */
+export function outcomesOf({ outcomes }: Partition): Outcomes {
+  return must(outcomes, 'only a replica with outcomes is compared');
+}
+
 /**
  * Takes the hashes of the entries that the machine has just applied, before their callers are
  * answered.
@@ -46,6 +52,7 @@ export function recordOutcomes(
 ): LogIndex | undefined {
   const hashes = instanceOf(partition.machine)?.hasher?.hashes;
   if (!hashes?.length || !hasOutcomes(partition) || partition.raft.progress.size < 2) return;
+  assert(hashes.length % 3 === 0, 'each outcome has an index, a mark and a hash');
   partition.outcomes ??= newOutcomes();
   const { outcomes } = partition;
   const isAwaited = partition.proposals.pending.length > 0;
@@ -68,6 +75,7 @@ export function recordOutcomes(
     if (mark & markBits.told) suspectIndex = index;
     if (mark & markBits.misfit) outcomes.misfitIndex = index;
   }
+  assert(outcomes.toldIndex <= outcomes.lastIndex, 'a success that was told has its outcome');
   replicas.outcomes.changed.add(partition);
   return suspectIndex;
 }
@@ -101,7 +109,9 @@ function tellerOf(
 
 function addChunk({ outcomes: all }: Replicas, trail: Chunk[], fromIndex: LogIndex): Chunk {
   const { bytesMax, chunkCountMin, chunkCountMax } = trailLimits;
-  const count = Math.min(chunkCountMax, Math.max(chunkCountMin, 2 * (trail.at(-1)?.count ?? 0)));
+  const last = trail.at(-1) ?? { fromIndex, count: 0 };
+  assert(last.fromIndex + last.count <= fromIndex, 'the chunks of a trail do not overlap');
+  const count = Math.min(chunkCountMax, Math.max(chunkCountMin, 2 * last.count));
   const chunk = {
     fromIndex,
     count: 0,
@@ -112,8 +122,9 @@ function addChunk({ outcomes: all }: Replicas, trail: Chunk[], fromIndex: LogInd
   all.chunks.push(chunk);
   all.byteCount += chunkBytes + chunk.view.byteLength;
   while (all.byteCount > bytesMax) {
-    const oldest = all.chunks.shift() as Chunk;
-    oldest.trail.shift();
+    const oldest = must(all.chunks.shift(), 'only chunks are counted');
+    const first = oldest.trail.shift();
+    assert(first === oldest, 'the oldest chunk of the node is the first of its trail');
     all.byteCount -= chunkBytes + oldest.view.byteLength;
   }
   return chunk;
