@@ -8,7 +8,8 @@ import { type BackupRecord, recordCodec, recordName } from '../../src/backup/for
 import { type Merging, merge, mergeLimits, newMerging } from '../../src/backup/merging.ts';
 import { putObject } from '../../src/backup/objects.ts';
 import { RecordReader } from '../../src/backup/record-reader.ts';
-import { missingObject } from '../../src/backup/retention.ts';
+import { deleteBefore, missingObject } from '../../src/backup/retention.ts';
+import { fromCut } from '../../src/backup/spans.ts';
 import { must } from '../../src/base/assert.ts';
 import { encode } from '../../src/base/codec.ts';
 import { seededRandom } from '../../src/base/random.ts';
@@ -227,6 +228,64 @@ test('a bundle and a pass have their bounds, and large records stay as they are'
     await mergeAll(script, merging, { ...head, sequence: 10 });
     assert.equal(shapeOf(store), shape);
     assert.equal(await restoredCount(store), 14);
+  }
+});
+
+test('a bundle that reaches beyond another does not replace it', async (t) => {
+  lowerLimits(t);
+  const { script, store, head } = await unmerged(10);
+  const objects = objectsOf(script, store);
+  const reader = new RecordReader(objects);
+  for (const sequences of [
+    [1, 2, 3, 4, 5, 6],
+    [5, 6, 7, 8],
+  ]) {
+    const row = { fromSequence: Math.min(...sequences), throughSequence: Math.max(...sequences) };
+    const records = await Promise.all(sequences.map((sequence) => reader.encoded(sequence)));
+    await putObject(objects, bundleOf(row, 1).name, bundleCodec, records);
+  }
+  await mergeAll(script, newMerging(objects), head);
+  assert.equal(shapeOf(store), '1-6 5-8 9 10');
+});
+
+test('a deposed shipper deletes none of the records that it takes for the newest', async (t) => {
+  lowerLimits(t);
+  const { script, store, head } = await unmerged(10);
+  const objects = objectsOf(script, store);
+  await merge(newMerging(objects), head);
+  await mergeAll(script, newMerging(objects), { ...head, sequence: 9 });
+  assert.equal(shapeOf(store), '1-4 5-8 5 6 7 8 9 10');
+});
+
+test('merging begins with what the first kept cut needs', async (t) => {
+  lowerLimits(t);
+  const [script, store] = [newScript(), memoryStore()];
+  using shipper = await scriptedShipper(script, store, 16_000);
+  for (let count = 0; count < 14; count++) await shipper.write();
+  const { objects, head = assert.fail() } = shipper.chain;
+  const { neededSequence } = await new RecordReader(objects).get(10);
+  await deleteBefore(objects, 10);
+  const spans = fromCut(head.spans, { sequence: 10, timeMs: 0 });
+  assert.equal(await merge(newMerging(objects), { ...head, spans }), undefined);
+  assert.ok(neededSequence > 1 && neededSequence < 10);
+  assert.equal((await listBundles(objects))[0]?.fromSequence, neededSequence);
+});
+
+test('a wide bundle stays within its block and its bound, and a settled pass is free', async (t) => {
+  lowerLimits(t, { wideBlockRecords: 16 });
+  const { script, store, head } = await unmerged(34, { ...newScript(), entryBytes: 1_000 });
+  for (const [bytesMax, shape] of [
+    [100_000, '1-16 17-32 33 34'],
+    [15_000, '1-12 13-16 17-28 29-32 33 34'],
+  ] as const) {
+    mergeLimits.bytesMax = bytesMax;
+    let callCount = 0;
+    const counted = memoryStore(() => void callCount++, new Map(store.objects));
+    const merging = newMerging(objectsOf(script, counted));
+    await mergeAll(script, merging, head);
+    callCount = 0;
+    await merge(merging, head);
+    assert.deepEqual([shapeOf(counted), callCount], [shape, 0]);
   }
 });
 
