@@ -1,6 +1,7 @@
 // Reads a replica's unsent messages for its leader's relay, with what the receivers' schemas make
 // of them.
 
+import { assert } from '../../../base/assert.ts';
 import { isWhole } from '../../../base/hash-spans.ts';
 import { systemClock } from '../../../time/system-clock.ts';
 import type { AnyDefinition } from '../../definition.ts';
@@ -110,7 +111,8 @@ function messagesIn(source: Source, records: readonly JournalRecord[]): OutboxPa
   const outcomes = source.schemas.parseAtOnce(known).values();
   return all.map(({ service, receiver, message }) => {
     if (receiver === undefined) return { service, message };
-    const { value: parsed } = outcomes.next();
+    const { value: parsed, done } = outcomes.next();
+    assert(done !== true, 'each message to a known service has its outcome');
     return { service, receiver, message: parsed ?? message, ...(!parsed && { isPending: true }) };
   });
 }

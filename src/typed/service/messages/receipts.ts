@@ -2,6 +2,7 @@
 // message was received if its position is not above the mark for the hashes of its two keys. Marks
 // only grow and never expire, and there are as many as there are ranges.
 
+import { assert } from '../../../base/assert.ts';
 import {
   allHashes,
   evenSpans,
@@ -61,7 +62,17 @@ export function raised(receipts: readonly Receipt[], added: Receipt): Receipt[] 
     else next.push({ space, fromHash, endHash, positions });
   }
   const before = receipts.filter((each) => each.space < space);
-  return [...before, ...next, ...receipts.filter((each) => each.space > space)];
+  const all = [...before, ...next, ...receipts.filter((each) => each.space > space)];
+  assert(areAscending(all), 'a hash has one receipt for each service');
+  return all;
+}
+
+function areAscending(receipts: readonly Receipt[]): boolean {
+  return receipts.every(({ space, fromHash }, at) => {
+    const before = receipts[at - 1];
+    if (before === undefined) return true;
+    return before.space === space ? before.endHash <= fromHash : before.space < space;
+  });
 }
 
 /** The marks of the hashes in `range`, or with `isRest` of all others. */
@@ -105,5 +116,5 @@ export function isMessageMarks(value: unknown): boolean {
   const { senders, receipts } = Object(value) as MessageMarks;
   const isReceipt = (receipt: Receipt): boolean =>
     isRange(receipt) && isWhole(receipt.space) && isSpans(receipt.positions);
-  return isListOf(senders, isKey) && isListOf(receipts, isReceipt);
+  return isListOf(senders, isKey) && isListOf(receipts, isReceipt) && areAscending(receipts);
 }

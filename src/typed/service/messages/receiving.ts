@@ -2,6 +2,7 @@
 // marks, so it may be repeated. A message that cannot run yet holds back only the later ones from
 // the same hash. One that fails is answered or kept, in the same entry.
 
+import { assert } from '../../../base/assert.ts';
 import { type Spans, update } from '../../../base/hash-spans.ts';
 import { thresholds } from '../../../base/thresholds.ts';
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
@@ -102,6 +103,9 @@ function receive(arrival: Arrival, batch: Batch): Failure | undefined {
   }
   const { fromHash, endHash } = range;
   marks.receipts = raised(marks.receipts, { space, fromHash, endHash, positions });
+  // No leader sends the position 0, which every mark includes.
+  for (const held of report.held.map((at) => messages[at] as Relayed))
+    assert(held.position === 0 || !isReceived(marks, space, held), 'a held message can still run');
   return report.held.length + report.answered.length === 0 ? undefined : failureWith(report);
 }
 

@@ -1,0 +1,60 @@
+// The store of a service that sends and receives messages, without a node. Its commands are not
+// run: a test says what each returns.
+
+import type { CommittedEntry } from '../../src/ports/state-machine.ts';
+import { timestampAt } from '../../src/time/timestamp.ts';
+import { command } from '../../src/typed/commands/operations.ts';
+import type { AnyDefinition } from '../../src/typed/definition.ts';
+import type { Instance } from '../../src/typed/instance.ts';
+import { MemoryStore } from '../../src/typed/memory/memory-store.ts';
+import type { Occasion } from '../../src/typed/service/context.ts';
+import { encodeValue } from '../../src/typed/service/formats.ts';
+import { upgradeMarks } from '../../src/typed/service/marks.ts';
+import type { Relayed } from '../../src/typed/service/messages/formats.ts';
+import type { Arrival } from '../../src/typed/service/messages/receiving.ts';
+import type { Timer } from '../../src/typed/service/store.ts';
+import { type Versions, versionsOf } from '../../src/typed/service/versions.ts';
+
+export interface MessageStore extends Arrival {
+  readonly versions: Versions;
+  /** The commands that were run. */
+  readonly runs: (Occasion & Timer)[];
+  readonly logged: unknown[];
+  /** What a command returns, by its encoded input. */
+  readonly outcomes: Map<string, unknown>;
+  /** The data of the records of one kind. */
+  recorded(kind: 'message' | 'failed'): Record<string, unknown>[];
+}
+
+export const timestamp = timestampAt(Date.UTC(2030, 0, 1));
+
+/** The service "bank", with the keyed command `pay` and the command `note`. */
+export function messageStore(more: object = {}): MessageStore {
+  const commands = { pay: command({ key: () => 'bob' }, () => {}), note: () => {} };
+  const definition = { name: 'bank', initial: () => new Map(), commands, ...more };
+  const versions = versionsOf(definition as unknown as AnyDefinition);
+  const store = new MemoryStore(versions);
+  upgradeMarks(store.header.marks);
+  const [runs, logged, outcomes] = [[] as MessageStore['runs'], [] as unknown[], new Map()];
+  return {
+    ...{ store, versions, runs, logged, outcomes, version: versions.newest },
+    entry: { partitionId: 1, index: 1, timestamp } as CommittedEntry,
+    instance: { observe: (event: unknown) => logged.push(event) } as unknown as Instance<object>,
+    run(occasion, cause) {
+      runs.push({ ...cause, ...occasion });
+      return outcomes.get(cause.input) as unknown;
+    },
+    recorded: (kind) =>
+      Array.from(
+        store.journal.after(0, kind),
+        ({ data }) => JSON.parse(data) as Record<string, unknown>,
+      ),
+  };
+}
+
+/** A payment from "ann" to "bob", whose input is its position. */
+export function relayed(position: number, more: Partial<Relayed> = {}): Relayed {
+  const keys = { from: 'ann', fromHash: 10, key: 'bob', hash: 20 };
+  const input = encodeValue(position);
+  return { command: 'pay', input, position, timestamp, firstVersion: 1, ...keys, ...more };
+}
