@@ -8,7 +8,6 @@
 
 import { existsSync, globSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import process from 'node:process';
 import { parseArgs } from 'node:util';
 import { fail, note, root } from './bootstrap.mjs';
 import { folder, instrument, type Mutant } from './mutation/mutants.ts';

@@ -1,7 +1,7 @@
 // Which of the waiting cuts a record gets, with which bases and entries, and which are dropped.
 
 import assert from 'node:assert/strict';
-import { type TestContext, test } from 'node:test';
+import { test } from 'node:test';
 import {
   begun,
   type Drafting,
@@ -10,6 +10,7 @@ import {
   mergedMap,
   rowsOf,
 } from '../../test/support/drafted-backup.ts';
+import { lowerLimits } from '../../test/support/lower-limits.ts';
 import { timestampAt } from '../time/timestamp.ts';
 import type { BackupRecord } from './format.ts';
 import type { HeldBase, WantedBase } from './origin.ts';
@@ -17,12 +18,6 @@ import { draftRecord, hasEndedUpload, recordLimits, tryRenew } from './records.t
 
 function cutsOf({ cuts }: BackupRecord): string[] {
   return cuts.map(({ indexes }) => indexes.join());
-}
-
-function lowerLimits(t: TestContext, more: Partial<Record<keyof typeof recordLimits, number>>) {
-  const usual = { ...recordLimits };
-  Object.assign(recordLimits, more);
-  t.after(() => Object.assign(recordLimits, usual));
 }
 
 /** Changes the copies that the cluster gives from now on. @returns what it is asked for */
@@ -68,7 +63,7 @@ test('a cut that an earlier shipper has passed is dropped, and then another is t
 });
 
 test('a record has a bounded number of cuts', async (t) => {
-  lowerLimits(t, { cutsMax: 2 });
+  lowerLimits(t, recordLimits, { cutsMax: 2 });
   const rig = await begun();
   for (const index of [4, 5, 6]) rig.cut([index, 3]);
   assert.deepEqual([cutsOf(await rig.ship()), cutsOf(await rig.ship())], [['4,3', '5,3'], ['6,3']]);
@@ -76,7 +71,7 @@ test('a record has a bounded number of cuts', async (t) => {
 
 test('a cut with too many entries for a record is written with the last of them', async (t) => {
   const rig = await begun();
-  lowerLimits(t, { bytes: rig.chain.tails.get(1)?.byteLength ?? 0 });
+  lowerLimits(t, recordLimits, { bytes: rig.chain.tails.get(1)?.byteLength ?? 0 });
   rig.cut([5, 5]);
   const first = await rig.ship();
   assert.deepEqual([cutsOf(first), logsOf(rig.chain)], [[], '1-5 1-3']);
@@ -156,7 +151,7 @@ test('the upload of a base that was replaced meanwhile does not bring it back', 
 
 test('a change dates from the first entry that is a write', async (t) => {
   const rig = await begun();
-  lowerLimits(t, { bytes: 1 });
+  lowerLimits(t, recordLimits, { bytes: 1 });
   const writtenMs = rig.script.clock.wallMs() + 500;
   rig.origin.timestampOf = ({ index }) => (index === 5 ? timestampAt(writtenMs) : undefined);
   rig.cut([6, 3]);
@@ -296,7 +291,7 @@ test('a base is renewed when its entries exceed both a minimum and twice its siz
     await rig.ship();
     return asked;
   };
-  lowerLimits(t, {});
+  lowerLimits(t, recordLimits, { tailBytesMin: 0 });
   assert.deepEqual([await askedWith(1.1, 0), await askedWith(1, 0.6)], [[], []]);
   assert.deepEqual(await askedWith(1, 0.5), ['1@4', '2@3']);
 });

@@ -6,7 +6,7 @@ import type { TestContext } from 'node:test';
 export function lowerLimits<Limits extends object>(
   t: TestContext,
   limits: Limits,
-  lower: Partial<Limits>,
+  lower: { readonly [Name in keyof Limits]?: Limits[Name] extends number ? number : Limits[Name] },
 ): void {
   const usual = Object.fromEntries(Object.entries(limits).filter(([name]) => name in lower));
   t.after(() => Object.assign(limits, usual));

@@ -2,7 +2,8 @@
 // peer, is thinned, and reaches the disk.
 
 import assert from 'node:assert/strict';
-import { type TestContext, test } from 'node:test';
+import { test } from 'node:test';
+import { lowerLimits } from '../../../../test/support/lower-limits.ts';
 import { sampleLayout } from '../../../../test/support/sample-backup.ts';
 import type { KeptCut } from '../../../backup/memory.ts';
 import { timestampAt, timestampWallMs } from '../../../time/timestamp.ts';
@@ -39,12 +40,6 @@ function newNode() {
 
 function secondOf({ timestamp }: KeptCut): number {
   return (timestampWallMs(timestamp) - startMs) / 1_000;
-}
-
-function lowerLimits(t: TestContext, lower: { cutsMax?: number; weightMax?: number }): void {
-  const usual = { ...memoryLimits };
-  Object.assign(memoryLimits, lower);
-  t.after(() => Object.assign(memoryLimits, usual));
 }
 
 test('stamps rise across cuts, summaries and terms, and stored cuts are forgotten', () => {
@@ -93,7 +88,7 @@ test('each map is kept once while a cut has it, and the last one for the next cu
 });
 
 test('too many cuts are thinned evenly, and the first and the last stay', (t) => {
-  lowerLimits(t, { cutsMax: 8 });
+  lowerLimits(t, memoryLimits, { cutsMax: 8 });
   const node = newNode();
   node.take(8);
   assert.equal(node.seconds().length, 8);
@@ -104,7 +99,7 @@ test('too many cuts are thinned evenly, and the first and the last stay', (t) =>
 });
 
 test('indexes and maps count towards the limit too, which two cuts may exceed', (t) => {
-  lowerLimits(t, { weightMax: 2 * 8 + 4 * 2 });
+  lowerLimits(t, memoryLimits, { weightMax: 2 * 8 + 4 * 2 });
   const node = newNode();
   node.take(4);
   assert.deepEqual(node.seconds(), [1, 2, 3, 4]);

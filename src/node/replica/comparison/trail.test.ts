@@ -13,6 +13,7 @@ import {
   success,
   told,
 } from '../../../../test/support/compared-replica.ts';
+import { lowerLimits } from '../../../../test/support/lower-limits.ts';
 import {
   outcomeAt,
   outcomeBytes,
@@ -77,10 +78,8 @@ test('stretches have exactly the indexes that are asked for, across chunks', () 
 });
 
 test('the oldest chunks give way when the trails have reached their bound', (t) => {
-  const usual = { ...trailLimits };
-  t.after(() => Object.assign(trailLimits, usual));
   const bytesMax = 2 * (256 + 8 * outcomeBytes);
-  Object.assign(trailLimits, { chunkCountMax: 8, bytesMax });
+  lowerLimits(t, trailLimits, { chunkCountMax: 8, bytesMax });
   const replica = comparedReplica();
   replica.apply(...successes(1, 32));
   const { trail } = outcomesOf(replica.partition);
