@@ -1,4 +1,4 @@
-// An object counts as lost only if the newest cut needs it, and the place is otherwise the right one.
+// An object counts as lost only if the newest cut needs it, and the place is the right one.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

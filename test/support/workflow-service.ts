@@ -242,7 +242,7 @@ export function place(target: string, limit: number): Change {
   return changeOf('place', 'waiting')('place', { target, value: limit });
 }
 
-/** @param sequels what the function has done since the step failed; undefined as in release 0.4.0 */
+/** @param sequels what the function has done since the step failed; release 0.4.0 has none */
 export function failure(target?: string, sequels?: readonly string[]): Change {
   return changeOf('failure', 'failed', thrown)('', { target, value: sequels });
 }

@@ -21,7 +21,7 @@ import {
 import { factsOf, resumeDoubts, storeDoubts } from './stored-doubts.ts';
 import { outcomesOf } from './trail.ts';
 
-/** The replica refuses a command, by default at index 5, and a caller got another outcome of "b". */
+/** The replica refuses a command, by default at index 5. A caller got another outcome from "b". */
 function differ(replica: ComparedReplica, difference: Difference, more: Partial<Evidence> = {}) {
   const evidence = { difference, index: 5, dissenter: 'b', isTold: true, ...more };
   replica.apply([evidence.index, refusal]);
