@@ -5,7 +5,14 @@ import { test } from 'node:test';
 import { encode } from '../../../base/codec.ts';
 import type { StateMachine } from '../../../ports/state-machine.ts';
 import { defineMachine } from '../../../typed/machine.ts';
-import { keptResult, lostResult, packedResult, packResult, unpackResults } from './results.ts';
+import {
+  keptResult,
+  keptResults,
+  lostResult,
+  packedResult,
+  packResult,
+  unpackResults,
+} from './results.ts';
 
 const place = { partitionId: 1, index: 7 };
 
@@ -74,4 +81,19 @@ test("a service's small result is packed late, to the bytes that it had when it 
     kept.map((each) => encode(packedResult, each)),
     bytes,
   );
+});
+
+test('receipts share a list only if its result and its codec are the same', () => {
+  const machine = machineWith([]);
+  const first = keptResults(machine, [true]);
+  assert.equal(keptResults(machine, [true]), first);
+  assert.notEqual(keptResults(undefined, [true]), first);
+  for (const results of [[0], [-0], ['0'], [undefined], [null], [null, 1], [{ seat: 1 }]]) {
+    const expected = results.map((result) => keptResult(undefined, result));
+    assert.deepEqual(keptResults(undefined, results), expected);
+  }
+  const seat = { row: 1 };
+  keptResults(undefined, [seat]);
+  seat.row = 2;
+  assert.deepEqual(unpackResults(undefined, keptResults(undefined, [seat]), place), [{ row: 2 }]);
 });

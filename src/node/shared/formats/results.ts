@@ -86,12 +86,25 @@ export const packedResult: Codec<KeptResult> = {
   },
 };
 
+/** The last list of one small result. Many commands return the same, such as nothing or `true`. */
+let lastSingle:
+  | { readonly codec: unknown; readonly result: unknown; readonly kept: readonly KeptResult[] }
+  | undefined;
+
+/** The results of a receipt. Receipts may share the list, since each key keeps one for minutes. */
 export function keptResults(
   machine: StateMachine | undefined,
   results: readonly unknown[],
-): KeptResult[] {
+): readonly KeptResult[] {
+  const codec = machine?.resultCodec;
+  const result = results[0];
+  const isSingle = results.length === 1 && (result === undefined || isSmall(result));
+  const last = lastSingle;
+  if (isSingle && last !== undefined && Object.is(last.result, result) && last.codec === codec)
+    return last.kept;
   const kept = new Array<KeptResult>(results.length);
   for (let at = 0; at < kept.length; at++) kept[at] = keptResult(machine, results[at]);
+  if (isSingle) lastSingle = { codec, result, kept };
   return kept;
 }
 
