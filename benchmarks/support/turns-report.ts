@@ -107,7 +107,8 @@ export function markdownTables(rows: readonly Row[], titles: Record<string, stri
   };
   const lone = rows.filter(({ inFlight }) => inFlight === 1);
   const first = tableOf(lone, (row) => digits(firstRateOf(row), 3));
-  return `\n${tableOf(rows, withRatio)}\n\nThe first calls of each case:\n\n${first}`;
+  const rates = `\n${tableOf(rows, withRatio)}`;
+  return lone.length > 0 ? `${rates}\n\nThe first calls of each case:\n\n${first}` : rates;
 }
 
 function rateOf(row: Row): number {
