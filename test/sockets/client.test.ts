@@ -89,6 +89,29 @@ test('one socket carries the calls, batches and live queries of a client, until 
   await until(() => proxy.tunnels.size === 0);
 });
 
+test('a lone call leaves at once, but calls that have had company wait for it (slow)', async (t) => {
+  const ports = await openPorts({ machines: { shop } });
+  t.after(() => ports.close());
+  const proxy = await openProxy(t, ports.urls[0] ?? '');
+  const client = createClient({ urls: [proxy.url], token: fullToken, attemptMs: 30_000 });
+  t.after(() => client.close());
+  const call = (): Promise<unknown> => client.service<typeof shop>('shop').free('hamlet');
+  await untilOnSocket(proxy, call);
+  const { mock } = t.mock.method(WebSocket.prototype, 'send');
+  /** The messages before the end of the turn, and in all. */
+  const messagesOf = async (callCount: number): Promise<number[]> => {
+    mock.resetCalls();
+    const calls = Promise.all(Array.from({ length: callCount }, call));
+    await new Promise((resolve) => process.nextTick(resolve));
+    const earlyCount = mock.callCount();
+    await calls;
+    return [earlyCount, mock.callCount()];
+  };
+  const counts: number[][] = [];
+  for (const callCount of [1, 8, 8, 1, 1]) counts.push(await messagesOf(callCount));
+  assert.equal(counts.join(' '), '1,1 1,2 0,1 0,1 1,1');
+});
+
 test('a stream that begins over HTTP moves to the socket, or stays if the upgrade fails (slow)', async (t) => {
   const ports = await openPorts({ machines: { shop } });
   t.after(() => ports.close());

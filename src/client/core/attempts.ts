@@ -120,7 +120,7 @@ export function makeAttempt<Result>(
   const { caller, credentials, signal } = call;
   const { server } = attempt;
   const request = requestOf(call, attempt);
-  if (!request.operation || !caller.joinBatch || !takesBatches(server))
+  if (!request.operation || !caller.joinBatch || !takesBatches(server) || isLone(call, server))
     return void outcomeAlone(call, attempt, undefined).then(onOutcome);
   const operation = request.operation(doubtAgeMs(call, attempt));
   const part = { operation, credentials, limitMs: limitMsOf(call), signal };
@@ -132,6 +132,15 @@ export function makeAttempt<Result>(
       void outcomeAlone(call, attempt, undefined).then(onOutcome);
     } else onOutcome(request.takeOutcome?.(joined) ?? strangeAnswer(server.url, 200));
   });
+}
+
+/**
+ * Whether an attempt is not worth holding until the end of the turn, in case others join it. A
+ * wrong guess costs one message on the socket, and the batch of the others corrects it.
+ */
+function isLone<Result>({ caller, request }: Attempts<Result>, server: Server): boolean {
+  if (server.wasBatched || caller.admission.callCount > 1) return false;
+  return request.path !== undefined && server.sockets.shared?.isIdle === true;
 }
 
 /** Makes a request of its own where that can help. Never rejects. @param failure in a batch */

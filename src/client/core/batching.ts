@@ -167,6 +167,7 @@ async function sendBatch(batcher: Batcher, batch: Batch): Promise<void> {
   batch.members = batch.members.filter(isWaiting);
   const op = batch.members[0]?.operation.op;
   const isWorthwhile = batch.members.length > 1 || op === 'group' || op === 'commands';
+  batch.server.wasBatched = isWorthwhile;
   const failure = isWorthwhile ? await exchange(batcher, batch) : undefined;
   for (const member of batch.members) settle(member, failure);
 }

@@ -4,6 +4,7 @@
 // `mayHaveCommitted` if any attempt may have, not only the last one.
 
 import { must } from '../../base/assert.ts';
+import { doubled } from '../../base/backoff.ts';
 import {
   isBlockedSwitch,
   isKommanderError,
@@ -119,7 +120,7 @@ export function callServers<Result>(
 
 /** Milliseconds after a round in which all servers have failed. @param round from 0 */
 export function pauseMsOf(round: number): number {
-  return Math.min(25 * 2 ** round, 1_000);
+  return doubled(25, round, 1_000);
 }
 
 /**

@@ -2,6 +2,7 @@
 // none that has just failed. Answers name leaders by node id, so a server cannot send the client,
 // and its token, to another address.
 
+import { doubled } from '../../base/backoff.ts';
 import type { KeyLeaders } from './key-leaders.ts';
 import { stopwatch } from './runtime.ts';
 import type { ClientSocket } from './socket.ts';
@@ -24,6 +25,8 @@ export interface Server {
   isKeyless?: true;
   /** Resolves when the next batch may be sent. */
   batchGate?: Promise<void>;
+  /** Its last batch had more than a lone call. */
+  wasBatched?: boolean;
   /** What is to be called before the next batch is sent. */
   readonly joining: Set<() => void>;
   /**
@@ -89,8 +92,9 @@ export function noteFailure(server: Server, wasSilent = true): void {
   server.sockets.shared?.retire();
   // Calls that fail together count once.
   if (isAvoided(server)) return;
-  const avoidedMs = server.failure ? 2 * server.failure.avoidedMs : avoidedMsMin;
-  server.failure = { ageMs: stopwatch(), avoidedMs: Math.min(avoidedMs, avoidedMsMax) };
+  const { failure } = server;
+  const avoidedMs = failure ? doubled(failure.avoidedMs, 1, avoidedMsMax) : avoidedMsMin;
+  server.failure = { ageMs: stopwatch(), avoidedMs };
 }
 
 /** Each closes after its last answer. */

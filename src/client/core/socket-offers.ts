@@ -2,6 +2,7 @@
 // has offered it. So no call waits for an upgrade, an earlier release is never asked for one, and
 // an upgrade that fails was refused: the node has just been heard.
 
+import { doubled } from '../../base/backoff.ts';
 import { type Carried, socketPath } from '../protocol/socket.ts';
 import { stopwatch } from './runtime.ts';
 import type { Server } from './servers.ts';
@@ -39,7 +40,7 @@ export function takeOffer(
   const isDue = isShared && sockets.offerCount > 1 && !(openedAgeMs && openedAgeMs() < reopeningMs);
   if (!streamTarget && !isDue) return undefined;
   const onRefused = (): void => {
-    const forMs = refusal ? Math.min(2 * refusal.forMs, refusedMsMax) : refusedMsMin;
+    const forMs = refusal ? doubled(refusal.forMs, 1, refusedMsMax) : refusedMsMin;
     sockets.refusal = { ageMs: stopwatch(), forMs };
   };
   const onHello = (carried: Carried): void => {

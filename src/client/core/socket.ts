@@ -77,6 +77,11 @@ export class ClientSocket {
     this.#cancelOpening = backgroundAlarm(openingMsMax, () => this.#break());
   }
 
+  /** It is open, and carries nothing. */
+  get isIdle(): boolean {
+    return this.#heardMs > 0 && !this.isRetired && this.#exchanges.size === 0;
+  }
+
   /**
    * @param sendByHttp called if the node says that it has not begun the request
    * @returns undefined if the socket cannot take the message
