@@ -38,7 +38,11 @@ test('every token of a file is accepted, and nothing that only resembles one', (
   assert.equal(tokens.grantOf(first)?.access, 'full');
   assert.equal(tokens.grantOf(second)?.access, 'full');
   const others = ['', first.slice(0, -1), `${first}x`, first.toUpperCase(), '# made in May'];
-  for (const token of others) assert.equal(tokens.grantOf(token)?.access, undefined, token);
+  for (const token of [...others, first + first]) {
+    // The token that was accepted last is compared in another way.
+    assert.equal(tokens.grantOf(first)?.access, 'full');
+    assert.equal(tokens.grantOf(token)?.access, undefined, token);
+  }
 });
 
 test('a token is read-only if any of its lines says so, and a misspelt word gives no access', (t) => {

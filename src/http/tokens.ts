@@ -91,8 +91,16 @@ interface Digests {
 }
 
 function tokensOf(present: () => Digests, clock: Clock): Tokens {
+  // A digest costs as much as the rest of a request's checks, and most requests repeat a token.
+  let last: { readonly grant: Grant; readonly digests: Digests } | undefined;
   return {
-    grantOf: (token) => grantAmong(present().byDigest, token),
+    grantOf(token) {
+      const digests = present();
+      if (last?.digests === digests && isSameToken(token, last.grant.token)) return last.grant;
+      const grant = grantAmong(digests.byDigest, token);
+      if (grant !== undefined) last = { grant, digests };
+      return grant;
+    },
     claimsOf: (token) => claimsOf(token, present().signingKeys, clock.wallMs()),
   };
 }
@@ -116,6 +124,14 @@ export function readTokenFile(file: string): string {
 /** All digests have the same length, and do not reveal where two tokens differ. */
 function digestOf(token: string): Buffer {
   return hash('sha256', token, 'buffer');
+}
+
+/** Its time depends only on the length of `given`, and so says nothing about `known`. */
+function isSameToken(given: string, known: string): boolean {
+  let difference = given.length ^ known.length;
+  for (let at = 0; at < given.length; at++)
+    difference |= given.charCodeAt(at) ^ known.charCodeAt(at % known.length);
+  return difference === 0;
 }
 
 /** A token that is listed twice has the lesser access. */

@@ -20,6 +20,7 @@ import type { Caller } from '../caller.ts';
 import type { Served } from '../group.ts';
 import { writeTimeoutMs } from '../idempotency.ts';
 import { Leaders } from '../leaders.ts';
+import type { FirstBeats } from './first-beats.ts';
 
 /** A service of the node. */
 export interface ServedService {
@@ -37,6 +38,7 @@ export interface ServedService {
 export interface ServedServices extends Served {
   /** Those that have anything public. */
   readonly services: ReadonlyMap<string, ServedService>;
+  readonly firstBeats: FirstBeats;
   /** Their document, once it has been asked for. */
   openApi?: string;
 }
@@ -53,7 +55,7 @@ export interface Admitted {
   readonly key: string;
 }
 
-export function serveServices(served: Served): ServedServices {
+export function serveServices(served: Served, firstBeats: FirstBeats): ServedServices {
   const services = new Map<string, ServedService>();
   for (const [name, factory] of Object.entries(served.namedMachines)) {
     const { definition } = factory as { readonly definition?: AnyDefinition };
@@ -67,7 +69,7 @@ export function serveServices(served: Served): ServedServices {
     const leaders = new Leaders(served.node, name);
     services.set(name, { served, name, machine, definition, access, methods, leaders });
   }
-  return { ...served, services };
+  return { ...served, services, firstBeats };
 }
 
 /** @throws ROUTE_NOT_FOUND */

@@ -18,6 +18,7 @@ import {
 import { packValue } from '../../client/protocol/values.ts';
 import { type Answer, jsonOf, parseInteger, parseQuery } from '../../net/index.ts';
 import type { WorkOptions } from '../../node/shared/api/calls.ts';
+import type { PartitionId } from '../../ports/wal.ts';
 import { isQueryError } from '../../typed/service/query-errors.ts';
 import { countAs } from '../batch.ts';
 import type { Caller } from '../caller.ts';
@@ -33,7 +34,7 @@ import {
 } from './access.ts';
 import { parseGroup, writeGroup } from './command-groups.ts';
 import { answerText, givenIn, refusalIn, runCommand, runQuery, verdictOf } from './running.ts';
-import { beatsUntil, isRunning, settlesSoon, slowQueryLimits } from './slow-queries.ts';
+import { beatsUntil, isRunning, slowQueryLimits } from './slow-queries.ts';
 
 const callRules = new Map(
   Object.entries<Rule>({
@@ -47,13 +48,18 @@ const callRules = new Map(
   }),
 );
 
-/** How an operation has come. Only one in a request of its own has the last two. */
+type Outcome = ServiceOutcome | CommandGroupOutcome;
+
+/** How an operation has come. */
 interface Way {
   /** Learns how many requests a group counts as. */
   readonly onCount: (count: number) => void;
-  readonly signal?: AbortSignal;
-  /** Called when a query has begun. */
-  readonly onQuery?: (admitted: Admitted, answer: Promise<unknown>) => Promise<void>;
+  /** Present if it has a request of its own. */
+  readonly alone?: {
+    readonly context: HttpContext;
+    /** Called if it is a query that is still running after a beat. */
+    readonly onSlow: () => void;
+  };
 }
 
 export function serviceOperations(state: ServedServices): BatchOperations {
@@ -86,14 +92,11 @@ export async function callAlone(state: ServedServices, context: HttpContext): Pr
   try {
     const onCount = (count: number): void => countAs(context, part, count);
     const fields = ageMs ? { ...given, ageMs } : given;
-    const { signal } = context;
-    const slow = Promise.withResolvers<undefined>();
-    const onQuery: Way['onQuery'] = async (admitted, answer) => {
-      if (!(await settlesSoon(state, answer)) && (await isRunning(admitted, signal)))
-        slow.resolve(undefined);
-    };
-    const running = runOperation(state, context.caller, fields, { onCount, signal, onQuery });
-    const outcome = await Promise.race([running, slow.promise]);
+    const slowOrDone = Promise.withResolvers<Outcome | undefined>();
+    const alone = { context, onSlow: () => slowOrDone.resolve(undefined) };
+    const running = runOperation(state, context.caller, fields, { onCount, alone });
+    running.then(slowOrDone.resolve, slowOrDone.reject);
+    const outcome = await slowOrDone.promise;
     const headers = { 'kommander-node': state.node.nodeId };
     if (outcome !== undefined)
       return { status: 200, headers, body: `${harmless(JSON.stringify(outcome))}\n` };
@@ -110,7 +113,7 @@ async function runOperation(
   caller: Caller,
   fields: Fields,
   way: Way,
-): Promise<ServiceOutcome | CommandGroupOutcome | undefined> {
+): Promise<Outcome | undefined> {
   if (typeof fields.service !== 'string')
     throw invalidArgument('service', '"service" must be text');
   const service = serviceNamed(state, fields.service);
@@ -134,10 +137,9 @@ async function runOperation(
   const isQuery = admitted.method.kind === 'queries';
   const keyPath = keyPathOf(admitted);
   if (isQuery) {
-    const result = await queryVerdict(admitted, operation, way);
+    const result = await queryVerdict(state, admitted, operation, way);
     if (result === undefined) return undefined;
-    const hint = service.leaders.hintOf(service.access.keys.route(admitted.key).partitionId);
-    return { result, isQuery, keyPath, hint };
+    return { result, isQuery, keyPath, hint: service.leaders.hintOf(partitionOf(admitted)) };
   }
   if (operation.idempotencyKey === undefined)
     throw invalidArgument('idempotencyKey', `${name} is a command, and needs "idempotencyKey"`);
@@ -151,20 +153,39 @@ async function runOperation(
 }
 
 async function queryVerdict(
+  { firstBeats }: ServedServices,
   admitted: Admitted,
   { consistency, maxStalenessMs, isBrief }: Partial<ServiceOperation>,
-  { signal, onQuery }: Way,
+  { alone }: Way,
 ): Promise<Verdict | undefined> {
-  const timeoutMs = signal === undefined ? slowQueryLimits.batchedMs : slowQueryLimits.aloneMs;
+  const timeoutMs = alone ? slowQueryLimits.aloneMs : slowQueryLimits.batchedMs;
+  const signal = alone?.context.signal;
   const options = { consistency, maxStalenessMs, signal, _work: { timeoutMs, isBrief } };
-  const answer = runQuery(admitted, options as WorkOptions, signal ? undefined : isOutOfTime);
+  const answer = runQuery(admitted, options as WorkOptions, alone ? undefined : isOutOfTime);
   // If this fails, the client gets no signs of life, and asks another node too.
-  if (onQuery !== undefined) watch(onQuery(admitted, answer), () => {});
+  const onBeat = alone && (() => watch(tellIfRunning(admitted, alone), () => {}));
+  if (onBeat) firstBeats.add(onBeat);
   try {
     return answerText(await answer, packValue);
   } catch (error) {
-    return signal === undefined && isOutOfTime(error) ? undefined : refusalIn(error, packValue);
+    return !alone && isOutOfTime(error) ? undefined : refusalIn(error, packValue);
+  } finally {
+    if (onBeat) firstBeats.delete(onBeat);
   }
+}
+
+async function tellIfRunning(
+  admitted: Admitted,
+  { context, onSlow }: NonNullable<Way['alone']>,
+): Promise<void> {
+  if (await isRunning(admitted, context.signal)) onSlow();
+}
+
+/** Most services have one partition, and then no key needs to be routed. */
+function partitionOf({ service, key }: Admitted): PartitionId {
+  const ranges = service.leaders.ranges();
+  const only = ranges.size === 1 ? ranges.keys().next().value : undefined;
+  return only ?? service.access.keys.route(key).partitionId;
 }
 
 function isOutOfTime(error: unknown): boolean {
@@ -178,7 +199,7 @@ function keyPathOf({ given, key }: Admitted): ServiceOutcome['keyPath'] {
   return field === undefined ? undefined : [field];
 }
 
-function charsOf(result: (ServiceOutcome | CommandGroupOutcome)['result']): number {
+function charsOf(result: Outcome['result']): number {
   let chars = 0;
   for (const verdict of Array.isArray(result) ? (result as unknown[]) : [result])
     chars += (typeof verdict === 'string' ? verdict : JSON.stringify(verdict)).length;

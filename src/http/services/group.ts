@@ -4,8 +4,10 @@
 import type { RouteGroup } from '../group.ts';
 import { serveServices } from './access.ts';
 import { callAlone, serviceOperations } from './calls.ts';
+import { FirstBeats } from './first-beats.ts';
 import { getOpenApi } from './openapi.ts';
 import { callPlainly } from './plain.ts';
+import { slowQueryLimits } from './slow-queries.ts';
 import { livePlainly, openOrChange, type ServedStreams, withStreams } from './streams.ts';
 
 export const serviceRoutes: RouteGroup<ServedStreams> = {
@@ -17,6 +19,7 @@ export const serviceRoutes: RouteGroup<ServedStreams> = {
     'GET /v1/services/{service}/{operation}/live': { answer: livePlainly, openTo: 'key-holders' },
   },
   parameters: { service: '[^/]+', operation: '[^/]+' },
-  open: (served) => withStreams(serveServices(served)),
+  open: (served) =>
+    withStreams(serveServices(served, new FirstBeats(served.clock, slowQueryLimits))),
   operationsOf: serviceOperations,
 };

@@ -20,10 +20,7 @@ export const slowQueryLimits = {
 };
 
 /** Whether a promise has settled within one beat. */
-export async function settlesSoon(
-  { clock }: ServedServices,
-  promise: Promise<unknown>,
-): Promise<boolean> {
+async function settlesSoon({ clock }: ServedServices, promise: Promise<unknown>): Promise<boolean> {
   const { promise: result, resolve } = Promise.withResolvers<boolean>();
   const timer: Timer = clock.setTimer(slowQueryLimits.beatMs, () => resolve(false));
   const settle = (): void => resolve(true);

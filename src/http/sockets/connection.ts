@@ -183,7 +183,7 @@ export class SocketConnection {
       headers: Object.assign(own, terms.headers),
       socket: this.#socket,
       body,
-      signal: exchange.clientGone.signal,
+      clientGone: exchange.clientGone,
       send: (answer) => this.#answer(exchange, method === 'HEAD' ? headOf(answer) : answer),
     });
   }

@@ -9,7 +9,12 @@ import { stackOf } from '../../base/thrown.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Observer } from '../../ports/observer.ts';
 import { type Answer, type AnswerHeaders, errorAnswer, sendAnswer } from './answers.ts';
-import { falsePrecondition, parsePreconditions, preconditionFailed } from './preconditions.ts';
+import {
+  falsePrecondition,
+  type Preconditions,
+  parsePreconditions,
+  preconditionFailed,
+} from './preconditions.ts';
 import {
   discardBody,
   type HeldBodies,
@@ -74,11 +79,14 @@ export interface RouteContext<Caller = unknown> {
   readonly parts: { begin(): void; end(): void };
 }
 
+/** Node.js makes the signal when it is first asked for, which is slow. Most routes never ask. */
+type ClientGone = Pick<AbortController, 'signal'>;
+
 /** A request that has come whole, among others on its connection. */
 export interface CarriedRequest extends RequestHead {
   readonly body: Uint8Array;
-  /** Fires when the client is gone, or has given the request up. */
-  readonly signal: AbortSignal;
+  /** Its signal fires when the client is gone, or has given the request up. */
+  readonly clientGone: ClientGone;
   /** Called once. @throws what a stream throws before it has ended */
   readonly send: (answer: Answer) => Promise<void> | undefined;
 }
@@ -180,7 +188,7 @@ export class RouteServer<Route extends BoundedRoute, Caller = void> {
       return body;
     };
     try {
-      const answer = await this.#answerOf(request, { readBody, signal: clientGone.signal });
+      const answer = await this.#answerOf(request, readBody, clientGone);
       if (body === undefined) invite?.();
       await this.#send(request, response, answer);
     } catch (error) {
@@ -198,7 +206,7 @@ export class RouteServer<Route extends BoundedRoute, Caller = void> {
 
   /** As `take`, with the same checks, routes and limits. Never rejects. */
   async takeCarried(request: CarriedRequest): Promise<void> {
-    const { body, signal } = request;
+    const { body, clientGone } = request;
     this.#requestCount += 1;
     let isHeld = false;
     const readBody: ReadBody = async (bytesMax, subject) => {
@@ -208,11 +216,12 @@ export class RouteServer<Route extends BoundedRoute, Caller = void> {
     };
     let answer: Answer | undefined;
     try {
-      answer = await this.#answerOf(request, { readBody, signal });
+      answer = await this.#answerOf(request, readBody, clientGone);
       await request.send(answer);
     } catch (error) {
       if (answer !== undefined) this.#report(request, error);
-      else if (!isEndedBy(signal, error)) await request.send(this.#refusalOf(request, error));
+      else if (!isEndedBy(clientGone.signal, error))
+        await request.send(this.#refusalOf(request, error));
     } finally {
       this.#parts.end();
       if (isHeld) this.#held.bytes -= body.byteLength;
@@ -240,14 +249,15 @@ export class RouteServer<Route extends BoundedRoute, Caller = void> {
 
   async #answerOf(
     request: RequestHead,
-    { readBody, signal }: Pick<RouteContext, 'readBody' | 'signal'>,
+    readBody: ReadBody,
+    clientGone: ClientGone,
   ): Promise<Answer> {
     const { router, authorize, answer, limits } = this.#options;
     const caller = await authorize(request, readBody);
     const { path, query } = parseTarget(request.url);
     const { method = '', headers } = request;
     const { route, captured, further } = router(method, path);
-    const context: RouteContext<Caller> = {
+    const context = Object.assign(new LazySignal(clientGone), {
       caller,
       method,
       captured,
@@ -256,14 +266,14 @@ export class RouteServer<Route extends BoundedRoute, Caller = void> {
       headers,
       address: () => request.socket.remoteAddress ?? '',
       readBody,
-      signal,
       parts: this.#parts,
       authorize: () => authorize(request, readBody),
-    };
+    });
     try {
       if (!route.isForOperators) this.#checkRoom(limits.requestsMax);
-      if (route.hasTags) return await answer(route, context);
-      return await withoutTags(context, () => answer(route, context));
+      const preconditions = route.hasTags ? undefined : parsePreconditions(headers);
+      if (preconditions === undefined) return await answer(route, context);
+      return await withoutTags(preconditions, method, () => answer(route, context));
     } catch (error) {
       const own = isKommanderError(error) ? route.answerError?.(error, request) : undefined;
       if (own === undefined) throw error;
@@ -299,6 +309,19 @@ export class RouteServer<Route extends BoundedRoute, Caller = void> {
   }
 }
 
+/** A class, because a getter in a literal would make all properties of a context slow. */
+class LazySignal {
+  readonly #clientGone: ClientGone;
+
+  constructor(clientGone: ClientGone) {
+    this.#clientGone = clientGone;
+  }
+
+  get signal(): AbortSignal {
+    return this.#clientGone.signal;
+  }
+}
+
 /** Whether work has failed only because its client is gone, which is no error of the server. */
 function isEndedBy({ aborted, reason }: AbortSignal, thrown: unknown): boolean {
   return aborted && (thrown === reason || (thrown instanceof Error && thrown.cause === reason));
@@ -309,11 +332,10 @@ function isEndedBy({ aborted, reason }: AbortSignal, thrown: unknown): boolean {
  * @throws CONDITION_FAILED
  */
 async function withoutTags(
-  { method, headers }: RouteContext,
+  preconditions: Preconditions,
+  method: string,
   answer: () => Answer | Promise<Answer>,
 ): Promise<Answer> {
-  const preconditions = parsePreconditions(headers);
-  if (preconditions === undefined) return await answer();
   const isRead = method === 'GET' || method === 'HEAD';
   // Whoever sends `*` with an action or a batch means something else than its path, so neither form
   // passes.

@@ -1,0 +1,46 @@
+// Tells which queries have had no answer for one beat. Nearly all are answered long before, and a
+// timer of its own would cost such a query more than its work, so they share one.
+
+import type { Clock } from '../../ports/clock.ts';
+
+export class FirstBeats {
+  readonly #clock: Clock;
+  readonly #limits: { readonly beatMs: number };
+  /** When each is due, the earliest first. There is at most one for each request under way. */
+  readonly #waiting = new Map<() => void, number>();
+  #hasTimer = false;
+
+  constructor(clock: Clock, limits: { readonly beatMs: number }) {
+    this.#clock = clock;
+    this.#limits = limits;
+  }
+
+  /** Calls `onBeat` once after a beat, unless it is deleted before. */
+  add(onBeat: () => void): void {
+    const { beatMs } = this.#limits;
+    this.#waiting.set(onBeat, this.#clock.monotonicMs() + beatMs);
+    if (!this.#hasTimer) this.#setTimer(beatMs);
+  }
+
+  delete(onBeat: () => void): void {
+    this.#waiting.delete(onBeat);
+  }
+
+  #setTimer(delayMs: number): void {
+    this.#hasTimer = true;
+    this.#clock.setTimer(delayMs, () => this.#beat());
+  }
+
+  #beat(): void {
+    const nowMs = this.#clock.monotonicMs();
+    for (const [onBeat, dueMs] of this.#waiting) {
+      if (dueMs > nowMs) {
+        this.#setTimer(dueMs - nowMs);
+        return;
+      }
+      this.#waiting.delete(onBeat);
+      onBeat();
+    }
+    this.#hasTimer = false;
+  }
+}
