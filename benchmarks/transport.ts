@@ -14,6 +14,9 @@
 // each, 5 M entries/s at 100 × 16 B, and at least 300 MB/s with entries of 1 KiB. Measured on such
 // a machine, otherwise idle: 251,000 messages/s (4.1 µs of CPU each, answer included), 11.5 M
 // entries/s, 590 to 750 MB/s at 100 × 1 KiB.
+//
+// A plain socket makes a system call for each frame, where HTTP/2 joins those of one turn, so it
+// loses with the smallest frames. A node joins the messages of a turn in one frame itself.
 
 import { fork } from 'node:child_process';
 import { parseArgs } from 'node:util';

@@ -113,7 +113,7 @@ for (const isEncrypted of sized([true], [false, true])) {
     t.diagnostic(`${written} writes; thrown out: ${JSON.stringify(report)}`);
     assert.ok(written > 100);
 
-    assert.equal(Object.keys(report).length, 9, 'every attacker was thrown out');
+    assert.equal(Object.keys(report).length, 11, 'every attacker was thrown out');
     for (const transport of transports) {
       const { connectionsDropped, peersRefused, peersMalformed } = transport.stats();
       assert.ok(connectionsDropped > 0 && peersRefused > 0 && peersMalformed > 0);

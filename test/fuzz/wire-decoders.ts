@@ -276,6 +276,7 @@ export const wireDecoders: readonly Decoder[] = [
         Uint8Array.of(signalFlags.ping, 0, 0, 0, 0),
         stream([new Uint8Array(40).fill(1), new Uint8Array(0)]),
         Uint8Array.of(signalFlags.pong, 0, 0, 0, 0),
+        Uint8Array.of(signalFlags.receiving, 0, 0, 0, 0),
       ]),
       stream([new Uint8Array(60).fill(5)]),
     ],

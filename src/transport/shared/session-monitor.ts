@@ -23,8 +23,11 @@ export const idleTurnsMax = 60;
 /** Milliseconds that sessions have to close when the transport closes. */
 const farewellMsMax = 1_000;
 
-/** A plain socket. Whatever arrives on it counts as an answer, so its PINGs need no callback. */
+/** A plain socket, which notes the answers to its PINGs itself. */
 interface WatchedSocket extends Link {
+  begin(): void;
+  /** Whether the connection has worked since `begin` or the last call. */
+  review(): boolean;
   ping(): void;
 }
 
@@ -59,19 +62,13 @@ export class SessionMonitor {
     });
   }
 
-  /**
-   * Watches a plain socket until it closes. Its PINGs and their answers wait behind frames, on a
-   * slow network for seconds. So any bytes are a sign of life: the frames for their receiver, and
-   * the receiver's own PINGs for their sender.
-   */
+  /** Watches a plain socket until it closes. */
   addSocket(link: WatchedSocket): void {
-    const { socket } = link;
-    let { bytesRead } = socket;
-    const watched: Watched = this.#watch(link, socket, {
+    link.begin();
+    const watched: Watched = this.#watch(link, link.socket, {
       connection: undefined,
       listen() {
-        if (socket.bytesRead > bytesRead) watched.unansweredCount = 0;
-        bytesRead = socket.bytesRead;
+        if (link.review()) watched.unansweredCount = 0;
       },
       probe() {
         watched.unansweredCount += 1;

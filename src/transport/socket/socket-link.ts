@@ -2,6 +2,7 @@
 // hands over what it reads. Which side sends frames is not decided here.
 
 import type { Socket } from 'node:net';
+import { prefixBytes } from '../grpc/grpc-framing.ts';
 import { malformed } from '../protocol/errors.ts';
 import type { Link } from '../shared/link.ts';
 import { signalFlags } from './socket-wire.ts';
@@ -14,6 +15,7 @@ export const unsentSignalsMax = 4_096;
 
 const ping: Buffer = Buffer.from([signalFlags.ping, 0, 0, 0, 0]);
 const pong: Buffer = Buffer.from([signalFlags.pong, 0, 0, 0, 0]);
+const receiving: Buffer = Buffer.from([signalFlags.receiving, 0, 0, 0, 0]);
 
 /** One plain socket, on either side. */
 export class SocketLink implements Link {
@@ -24,12 +26,22 @@ export class SocketLink implements Link {
   /** Who waits for the answer to the PING of this number. */
   #waiting: { readonly number: number; readonly answered: (error: null) => void } | undefined;
   #unsentCount = 0;
+  /** The socket's `bytesRead` at the last `review`, and the bytes of signals since. */
+  #reviewedBytes = 0;
+  /** Since the last `review`, a PING has come; the peer has shown that it hears us. */
+  #isPinged = false;
+  #isHeard = false;
 
   /** @param head what was read together with the end of the HTTP headers */
   constructor(socket: Socket, head: Uint8Array) {
     this.socket = socket;
     // A copy, since the buffer of the HTTP parser is not ours to keep or to free.
     if (head.byteLength > 0) socket.unshift(new Uint8Array(head));
+  }
+
+  /** The handshake is over: what was read for it is no sign of life for the next `review`. */
+  begin(): void {
+    this.#reviewedBytes = this.socket.bytesRead;
   }
 
   get destroyed(): boolean {
@@ -48,16 +60,37 @@ export class SocketLink implements Link {
   }
 
   /**
+   * Whether the connection has worked since the last call. Call it once for every keep-alive.
+   *
+   * A PING and its answer cannot overtake a frame, which on a slow network takes seconds. So the
+   * receiver counts the bytes of frames as answers, and tells the sender that they are arriving. A
+   * PING of the peer proves nothing: the peer may be deaf.
+   */
+  review(): boolean {
+    const hasReceived = this.socket.bytesRead > this.#reviewedBytes;
+    const hasWorked = hasReceived || this.#isHeard;
+    if (hasReceived && !this.#isPinged) this.#signal(receiving);
+    this.#reviewedBytes = this.socket.bytesRead;
+    this.#isPinged = false;
+    this.#isHeard = false;
+    return hasWorked;
+  }
+
+  /**
    * Handles an empty message with flags.
    *
-   * @throws MALFORMED_MESSAGE it is no PING and no answer to one, or the peer does not read
+   * @throws MALFORMED_MESSAGE it is unknown or answers nothing, or the peer does not read
    */
   takeSignal(flags: number): void {
+    this.#reviewedBytes += prefixBytes;
     if (flags === signalFlags.ping) {
+      this.#isPinged = true;
       if (this.#unsentCount >= unsentSignalsMax)
         throw malformed(`${unsentSignalsMax} answers to PINGs were not read`);
       return this.#signal(pong);
     }
+    this.#isHeard = true;
+    if (flags === signalFlags.receiving) return;
     if (flags !== signalFlags.pong) throw malformed(`a message has the unknown flags ${flags}`);
     if (this.#pongCount === this.#pingCount) throw malformed('an answer came without a PING');
     this.#pongCount += 1;

@@ -27,9 +27,10 @@ const example = (beginning: string): string =>
 const headOf = (text: string): string => `${text.replaceAll('\n', '\r\n')}\r\n\r\n`;
 const request = headOf(example('CONNECT '));
 const answer = headOf(example('HTTP/1.1 200'));
-const [accepted, frame, ping, pong] = example('00 00 00 00')
+const [accepted, frame, ping, pong, receiving] = example('00 00 00 00')
   .split('\n')
   .map((line) => Buffer.from(line.replace(/ {2,}.*$/, '').replaceAll(' ', ''), 'hex')) as [
+  Buffer,
   Buffer,
   Buffer,
   Buffer,
@@ -206,6 +207,33 @@ test('a peer whose answers wait behind a large frame is alive while its bytes ar
   clock.advance(1_000);
   assert.equal(link.destroyed, true);
 });
+
+test('the sender of a slow frame hears that its bytes arrive', { timeout }, async (t) => {
+  const { clock, node, call } = await openNode(t);
+  const caller = call(request);
+  await caller.hear(accepted);
+  caller.socket.write(Buffer.concat([frame, frame.subarray(0, 7)]));
+  await node.until(() => node.received.length === 1);
+  clock.advance(1_000);
+  await caller.hear(receiving);
+});
+
+for (const [what, flags, isLost] of [
+  ['only sends PINGs is deaf, and is given up', 2, true],
+  ['says that frames arrive is kept', 4, false],
+] as const) {
+  test(`a peer that ${what}`, () => {
+    const clock = virtualClock();
+    const { stream, link } = stalledLink();
+    new SessionMonitor(clock, 1_000).addSocket(link);
+    for (let turn = 0; turn < 4; turn++) {
+      stream.bytesRead += 5;
+      link.takeSignal(flags);
+      clock.advance(1_000);
+    }
+    assert.equal(link.destroyed, isLost);
+  });
+}
 
 test('the answer to an earlier PING does not prove that a process still lives', (t) => {
   const { link } = stalledLink();

@@ -21,5 +21,8 @@ export function isForSocket(headers: IncomingHttpHeaders): boolean {
   return headers[versionHeader] === version;
 }
 
-/** The flags of the two messages that gRPC lacks. Both are empty. */
-export const signalFlags = { ping: 2, pong: 3 } as const;
+/**
+ * The flags of the empty messages that gRPC lacks: a PING, its answer, and the word that frames are
+ * arriving, behind which a PING may be waiting.
+ */
+export const signalFlags = { ping: 2, pong: 3, receiving: 4 } as const;
