@@ -171,12 +171,13 @@ test('a read gets the commit index that was kept from the quorum, while the next
   await using cluster = await calledOn('a');
   await write(cluster, 5);
   for (const { disk } of cluster.seats.values()) disk.latencyMs = 50;
-  const hanging = write(cluster, 1);
+  const hanging = cluster.node('a').replicate(1, 'put', text('x'));
   await cluster.time.settle();
+  assert.ok(cluster.journal('b').entries.length < 2 * busyCount + 5);
   const reading = cluster.node('b').read(1);
   await cluster.time.settle();
   assert.equal(cluster.journal('b').entries.length, 2 * busyCount + 5);
-  await Promise.all([hanging, reading]);
+  await cluster.drive(Promise.all([hanging, reading]));
 });
 
 test('a lone read on a follower of three voters takes two frames (slow)', async () => {
