@@ -1,4 +1,4 @@
-// What a node with a data directory gets without asking: its address, a durable log, gRPC, a log on
+// What a node with a data directory gets without asking: its address, a durable log, TCP, a log on
 // standard error, and the folders inside the directory, which `kommander serve` has too. Without an
 // id it is a cluster of one. An adapter is loaded only if the options do not replace it.
 

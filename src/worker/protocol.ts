@@ -157,7 +157,7 @@ export interface ThreadHandlers {
   discovered(nodes: readonly DiscoveredNode[]): void;
 }
 
-/** What the gRPC and the REST transport do for a server, beyond the interface of all transports. */
+/** What the network transports do for a server, beyond the interface of all transports. */
 export interface TwinnedTransport {
   prepareCredentials(security: object | undefined): Promise<(() => void) | undefined>;
 }

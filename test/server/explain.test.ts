@@ -22,9 +22,9 @@ import {
 import { findingCauses } from '../../src/node/shared/api/causes.ts';
 import { openServerApi } from '../../src/server/api.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
-import { grpcTransport } from '../../src/transport/grpc.ts';
 import { restTransport } from '../../src/transport/rest.ts';
 import type { SecurityOptions } from '../../src/transport/security/security-options.ts';
+import { socketTransport } from '../../src/transport/socket.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { testCertificates } from '../support/certificates.ts';
 import { runCommand } from '../support/command-line.ts';
@@ -49,7 +49,7 @@ async function opener(t: TestContext): Promise<Open> {
   const members: Record<string, string> = { a, b, c };
   return async (nodeId, security, more) => {
     const options = { backoffMsMax: 200, ...(security && { security }) };
-    const transport = (nodeId === 'c' ? restTransport : grpcTransport)(options);
+    const transport = (nodeId === 'c' ? restTransport : socketTransport)(options);
     const listen = members[nodeId] ?? '';
     const node = await openNode({
       nodeId,

@@ -14,7 +14,7 @@ export function serveOptions(
     listen: members[nodeId] ?? '',
     advertise: members[nodeId] ?? '',
     discovery: 'static',
-    transport: 'grpc',
+    transport: 'socket',
     insecure: false,
     http: '127.0.0.1:0',
     httpKeepAliveMs: 60_000,

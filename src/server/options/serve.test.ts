@@ -167,7 +167,7 @@ test('a bad value is refused with its name, the value, where it came from and wh
     [{ snapshotsFrom: 'b' }, /--snapshots-from: "b" .* expected one of leader, followers/],
     [{ logLevel: 'loud' }, /--log-level: "loud" .* debug, info, warn, error, silent/],
     [{ data: '' }, /--data: "" is not valid/],
-    [{ transport: 'pigeon' }, /--transport: "pigeon" .* expected one of grpc, rest/],
+    [{ transport: 'pigeon' }, /--transport: "pigeon" .* expected one of socket, grpc, rest/],
     [{ security: 'none' }, /--security: "none" .* expected one of mtls, shared-secret, tls/],
     [{ httpSecurity: 'x' }, /--http-security: "x" .* expected one of tls, mtls/],
     [{ insecure: 'maybe' }, /--insecure: "maybe" .* expected true or false/],
