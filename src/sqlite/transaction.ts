@@ -18,8 +18,8 @@ import * as open from './open-database.ts';
 
 /** A transaction that has reached one of these is committed before its last batch is answered. */
 export const transactionLimits = {
-  /** Half of the cache, so that running the entries again seldom needs the disk. */
-  pagesMax: 512,
+  /** Less than the cache holds, so that running the entries again seldom needs the disk. */
+  pagesMax: 896,
   /** Of the entries and their results. */
   bytesMax: 4_194_304,
 };
