@@ -2,6 +2,7 @@
 // fenced by the range for which it was made. It has all messages for that range that are not known
 // to be received, up to its positions, so batches may be repeated, late or out of order.
 
+import { assert } from '../../../base/assert.ts';
 import { doubled } from '../../../base/backoff.ts';
 import { advance, evenSpans, update } from '../../../base/hash-spans.ts';
 import { messageOf } from '../../../base/thrown.ts';
@@ -138,7 +139,8 @@ async function askVersion(api: Api, relay: Relay, recipient: Recipient): Promise
   );
 }
 
-function nextBatch(api: Api, relay: Relay, recipient: Recipient): Batch | undefined {
+/** Takes nothing out of the queue. @returns undefined if all its messages must wait */
+export function nextBatch(api: Api, relay: Relay, recipient: Recipient): Batch | undefined {
   const { held, version, range, lastVersion } = recipient;
   const messages: Relayed[] = [];
   // A hash that waits for a schema needs no further attempt: the schema's end sends the next batch.
@@ -146,6 +148,10 @@ function nextBatch(api: Api, relay: Relay, recipient: Recipient): Batch | undefi
   let [through, roomBytes] = [0, stepBytesOf(api)];
   for (const message of recipient.queue) {
     const { position, fromHash } = message;
+    // Otherwise the positions of the batch would cover a message that it lacks.
+    assert(position >= through, 'a queue is ascending by position');
+    const firstWaiting = held.get(fromHash) ?? pending.get(fromHash) ?? 0;
+    assert(position >= firstWaiting, 'a hash waits from its first unsent message on');
     const isPending =
       pending.has(fromHash) || relay.parsing.has(message) || relay.unparsed.has(message);
     const isHeld = isPending || held.has(fromHash) || message.firstVersion > version;
@@ -214,7 +220,7 @@ function settle(api: Api, relay: Relay, sent: Sending & { readonly commit: Commi
       recipient.held.set(fromHash, Math.min(position, recipient.held.get(fromHash) ?? position));
       continue;
     }
-    recipient.queue.delete(message);
+    assert(recipient.queue.delete(message), 'a message leaves its queue once');
     if (answered.includes(at)) relay.answered.add(message);
     else {
       const place = recipient.space * hashEnd + hash;
