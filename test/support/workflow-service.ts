@@ -40,7 +40,7 @@ type Handler = ((state: State, input: unknown, context: object) => unknown) & {
   readonly options: { key(input: unknown): string };
 };
 
-const handlers = workflowMachine.definition.commands as unknown as Record<string, Handler>;
+const handlers = workflowMachine.commands as unknown as Record<string, Handler>;
 const messageLengthMax = 65_536;
 export const leaseMs = 2_000;
 

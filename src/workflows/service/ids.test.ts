@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { lowerLimits } from '../../../test/support/lower-limits.ts';
 import {
   forgetId,
   type Ids,
@@ -77,4 +78,23 @@ test('at their bound, the ids whose lives end first are dropped, and that is not
   );
   assert.deepEqual(ids.dropped, { atMs: 1, untilMs: 5_000 });
   assertSize(ids);
+});
+
+test('forgetting an id leaves the others of its page, and an unknown id changes nothing', (t) => {
+  lowerLimits(t, idLimits, { pageCount: 1 });
+  const ids = noIds();
+  const keys = ['w/1', 'w/2', 'w/3'];
+  for (const key of keys) rememberId(ids, runOf(key, { result: key }), 0);
+  for (const key of ['w/2', 'w/4']) forgetId(ids, key);
+  const outcomes = keys.map((key) => recalledId(ids, key, 0)?.outcome.result);
+  assert.deepEqual(outcomes, ['w/1', undefined, 'w/3']);
+  for (const key of keys) forgetId(ids, key);
+  rememberId(ids, runOf('w/ended'), 10_000);
+  assert.deepEqual(ids, noIds());
+});
+
+test('a result that is far too long is remembered as left out', () => {
+  const ids = noIds();
+  rememberId(ids, runOf('w/1', { result: ['x'.repeat(1_000), 1] }), 0);
+  assert.deepEqual(recalledId(ids, 'w/1', 0)?.outcome, { status: 'completed', isPartial: true });
 });

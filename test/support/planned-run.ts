@@ -1,0 +1,96 @@
+// The decisions of a worker for one run, without a service: a test gives the code and the history,
+// and sees what the worker would write.
+
+import { virtualClock } from '../../src/testing/virtual-clock.ts';
+import { defineMachine } from '../../src/typed/machine.ts';
+import { defineWorkflow, type Flow, type Workflow } from '../../src/workflows/definition.ts';
+import type { Late } from '../../src/workflows/service/inputs.ts';
+import { serviceVersion } from '../../src/workflows/service/state.ts';
+import type { Claim } from '../../src/workflows/service/views.ts';
+import type { Hold } from '../../src/workflows/worker/hold.ts';
+import { Planner } from '../../src/workflows/worker/planner.ts';
+import type { Noted } from '../../src/workflows/worker/records.ts';
+import { Replay } from '../../src/workflows/worker/replay.ts';
+import { Steps } from '../../src/workflows/worker/steps.ts';
+import { Unsaved } from '../../src/workflows/worker/unsaved.ts';
+
+type Body = (flow: Flow) => Promise<unknown>;
+
+export class PlannedRun {
+  readonly clock = virtualClock();
+  readonly claim = { run: 'w/1', uid: 'uid', version: serviceVersion } as Claim;
+  /** The results that it has handed in late. */
+  readonly handedIn: Late[] = [];
+  readonly workflow: Workflow;
+  readonly replay: Replay;
+  readonly unsaved: Unsaved;
+  readonly steps: Steps;
+  readonly planner: Planner;
+  readonly hold: Hold;
+
+  constructor(body: Body, { isFirstVersion = false, removed = [] as string[] } = {}) {
+    const workflow = defineWorkflow({ name: 'w', removed }, body);
+    const service = { late: async (given: Late) => void this.handedIn.push(given) };
+    const host = { link: { clock: this.clock, service }, reporter: { ofRun() {} } };
+    const hold = { host, claim: this.claim, isFirstVersion, wake() {} } as unknown as Hold;
+    const replay = new Replay(workflow, this.claim);
+    const [unsaved, steps] = [new Unsaved(hold, replay), new Steps(hold, replay)];
+    this.planner = new Planner({ hold, workflow, replay, unsaved, steps });
+    this.workflow = workflow;
+    this.hold = hold;
+    this.replay = replay;
+    this.unsaved = unsaved;
+    this.steps = steps;
+  }
+
+  /** Gives the function further entries, and begins nothing. */
+  async hear(...entries: Noted[]): Promise<this> {
+    for (const entry of entries) this.replay.note(entry);
+    await this.replay.advance();
+    return this;
+  }
+
+  /**
+   * Gives it further entries, and works until it must wait.
+   * @returns the status that it asks for, and its new changes: `failed: s failed, failure s`
+   */
+  async work(...entries: Noted[]): Promise<string> {
+    const { planner, steps, unsaved } = this;
+    unsaved.clear();
+    await this.hear(...entries);
+    for (;;) {
+      planner.plan();
+      steps.showInWrite();
+      if (unsaved.hasRoom) steps.beginFresh();
+      planner.limitSteps();
+      await this.clock.settle();
+      const outcome = steps.takeOutcome();
+      if (outcome === undefined) break;
+      unsaved.record(outcome);
+      await this.replay.advance();
+    }
+    const changes = unsaved.changes.map(({ name, kind, state, target }) =>
+      name === '' ? `${kind} ${target ?? ''}`.trim() : `${name} ${state}`,
+    );
+    return `${planner.parting()?.status ?? 'held'}: ${changes.join(', ')}`.trim();
+  }
+}
+
+const takeAnything = (_state: object, _input: unknown): void => {};
+
+export const { pay, refund } = defineMachine({
+  name: 'bank',
+  initial: () => ({}),
+  commands: { pay: takeAnything, refund: takeAnything },
+}).commands;
+
+/** The options of a step with an undo that does nothing. */
+export const withUndo = { undo() {}, attempts: 1 } as const;
+
+export function fail(): never {
+  throw new Error('no');
+}
+
+export function hang(): Promise<never> {
+  return new Promise(() => {});
+}
