@@ -1,4 +1,4 @@
-// Who has called a command, as tokens, the client and the log know it.
+// The rule for the id of a command's caller, which tokens, the client and the log share.
 
 import type { TestRule } from './option-table.ts';
 

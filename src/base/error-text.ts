@@ -2,7 +2,7 @@
 
 export const errorTextLengthMax = 1_024;
 
-/** The errors in one text. It also ends a cycle of causes. */
+/** The most errors in one text. The limit also ends a cycle of causes. */
 const errorCountMax = 8;
 
 /** The text of whatever was thrown, and those of its causes. Never throws. */

@@ -1,9 +1,13 @@
-// State that a higher folder keeps in an object of a lower one, which must not import its type.
+// Lets a higher folder keep state in an object of a lower folder, which must not import the state's
+// type.
 
-/** By the function that has made each. */
+/** The parts of one owner, each under the function that has made it. */
 export type Parts = Map<object, unknown>;
 
-/** The owner's one result of `make`, which must be the same function at every call. */
+/**
+ * The owner's part, which `make` makes at the first call. `make` is also its key, so it must be the
+ * same function at every call.
+ */
 export function partOf<Owner extends { readonly parts: Parts }, Part>(
   owner: Owner,
   make: (owner: Owner) => Part,

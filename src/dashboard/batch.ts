@@ -1,5 +1,6 @@
-// Does one thing to many runs, jobs, messages or events, and accounts for each of them. It goes on
-// past a refusal, which concerns one item, and stops at any other failure, which would meet all.
+// Applies one action to many runs, jobs, messages or events, and accounts for each of them. It goes
+// on after a refusal, which concerns one item, and stops at any other failure, which would affect
+// all.
 
 import { Refusal, reasonOf } from './requests.ts';
 

@@ -57,12 +57,9 @@ export function callRows(recent: readonly NodeReport[], { nodes }: ClusterOvervi
       .map((to) => ({ to, from: earlier.get(keyOf(to)), spanMs, bucketBoundsMs }));
   });
   return [...Map.groupBy(parts, ({ to }) => keyOf(to)).values()].map((own) => {
-    const [
-      {
-        to: { machine, name, duration },
-        bucketBoundsMs,
-      },
-    ] = own as [(typeof own)[number]];
+    const [first] = own as [(typeof own)[number]];
+    const { machine, name, duration } = first.to;
+    const { bucketBoundsMs } = first;
     const total = (outcome: keyof Meter['outcomes']): number =>
       sum(own.map(({ to }) => to.outcomes[outcome]));
     const timedIn = (meter: Meter | undefined, at: number): number =>

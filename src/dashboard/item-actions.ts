@@ -22,7 +22,7 @@ export interface Verb<Item> {
   readonly name: string;
   readonly participle: string;
   readonly effects: readonly string[];
-  /** It cannot be taken back, so its name has to be typed for a whole list. */
+  /** The action cannot be undone, so the user must type its name to apply it to a whole list. */
   readonly isFinal?: boolean;
   readonly suits: (item: Item) => boolean;
   /** @returns whether it has changed anything @throws Refusal */
@@ -39,7 +39,7 @@ export interface Whole<Item> {
   readonly groups: () => AsyncIterable<readonly Item[]>;
 }
 
-/** The items that an account names in each of its parts. */
+/** How many items the report of an action lists under each outcome. */
 const namedMax = 100;
 
 export function actionOn<Item>(kind: Kind<Item>, verb: Verb<Item>, items: readonly Item[]): Action {

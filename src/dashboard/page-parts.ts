@@ -67,7 +67,10 @@ export function search(label: string, hrefFor: (text: string) => string, text = 
   </form>`;
 }
 
-/** Links without an address are left out, and so is all if none has one. */
+/**
+ * The links to the other pages of a list. One without an address is disabled, and if none has one,
+ * there is no pager.
+ */
 export function pager(text: string, links: Readonly<Record<string, string | false>>): unknown {
   const given = Object.entries(links);
   if (given.every(([, href]) => href === false)) return nothing;

@@ -1,4 +1,5 @@
-// The actions on queues, jobs and schedules. Their plans have no counts, which change all the time.
+// The actions on queues, jobs and schedules. Their confirmations name no counts, because those
+// change all the time.
 
 import type { FoundItem } from '../recipes/jobs/finding.ts';
 import type { Drained } from '../recipes/queues/control.ts';
@@ -11,7 +12,9 @@ import { counted } from './words.ts';
 
 const endsWayBack = 'The first such change ends the way back to release 0.3.0.';
 
-/** Sends a call as `kommander/client` does, which suits every name, unlike a path. */
+/**
+ * Sends a call in the body, as `kommander/client` does, because not every name fits into a path.
+ */
 export async function callRecipe<Result>(call: object, signal: AbortSignal): Promise<Result> {
   return (await ask<{ result: Result }>('recipes', { body: { op: 'recipe', call }, signal }))
     .result;

@@ -52,7 +52,10 @@ function timelineFrom(run: RunDetails, question: TimelineQuestion): ShownRun {
   };
 }
 
-/** All attempts of a step as one, which begins with the last earlier change of any step. */
+/**
+ * Shows all attempts of a step as one phase, which begins at the last change of any step before
+ * this one ended.
+ */
 function phaseOf({ status, sinceMs, error }: StepSummary, run: RunDetails): Phase {
   if (status !== 'done' && status !== 'failed') return { outcome: 'open', fromMs: sinceMs };
   const earlier = run.steps.map((step) => step.sinceMs).filter((atMs) => atMs < sinceMs);

@@ -1,5 +1,5 @@
-// Places the times of a run on a line. A wait of days beside steps of milliseconds would leave
-// nothing to see of these, so the stretches that are far longer than all the rest are shortened.
+// Places the times of a run on a line. Beside a wait of days, steps of milliseconds would be
+// invisible, so the stretches that are far longer than all the rest are shortened (folded).
 
 export interface TimeScale {
   /** 0 … 1, for a time between the first and the last. */
@@ -8,7 +8,10 @@ export interface TimeScale {
   readonly folds: readonly { readonly fromMs: number; readonly untilMs: number }[];
 }
 
-/** A stretch is folded from `msMin` on, if it is `factor` times as long as all shorter ones. */
+/**
+ * A stretch is folded if it lasts at least `msMin`, and `factor` times as long as all shorter ones
+ * together. It is then drawn at most `share` times as long as those.
+ */
 const folding = { msMin: 2_000, factor: 5, share: 0.2 } as const;
 
 /** @param times at least one, in any order */

@@ -11,14 +11,15 @@ export function asStored(text: string): string {
   return text.replace(/^\uFEFF/, '').replaceAll('\r\n', '\n');
 }
 
-/** 64 bits, which is plenty against accidents. */
+/** A hash of 64 bits, which is plenty against accidental collisions. */
 export function exactHash(text: string): string {
   return hash('sha256', asStored(text)).slice(0, 16);
 }
 
 /**
- * Also ignores comments and the amount of white space. It uses no parser, so that a node can call
- * it, and may therefore misread a regular expression. Where bundles can be compared, they decide.
+ * Like `exactHash`, but ignores comments and the amount of white space. It uses no parser, so that
+ * a node can call it, and may therefore misread a regular expression. So wherever bundles can be
+ * compared instead, that comparison decides.
  */
 export function textHash(source: string): string {
   const spaced = ` ${asStored(source)} `;

@@ -1,7 +1,7 @@
-// Another Node.js or SQLite may compute another state from the same commands. So a node that stops
-// in good order stores the states of its typed machines, and a node that replays commands under
-// another runtime than before says so. Machines of bytes can tell a replay from a restore, and may
-// rely on it, so they are replayed as ever.
+// Avoids replays, because another Node.js or SQLite may compute another state from the same
+// commands. A node that stops in good order stores the states of its typed machines. A node that
+// does replay commands under another runtime than before logs a warning. Untyped machines can tell
+// a replay from a restore and may rely on that, so they are always replayed.
 
 import process from 'node:process';
 import { utf8Bytes, utf8Text } from '../base/bytes.ts';
@@ -31,7 +31,10 @@ const snapshotsAtOnce = 4;
 const refusedCountMax = 262_144;
 /** The partitions that a warning names. */
 const namedMax = 32;
-/** The stored name of a runtime is padded, so that a simulation writes as many bytes under each. */
+/**
+ * The stored name of a runtime is padded to this length, so that a simulation writes the same
+ * number of bytes under every runtime.
+ */
 const runtimeChars = 96;
 
 /** What a replay would have rebuilt, beside the state in the snapshot of a stop. */
@@ -60,7 +63,9 @@ export const stopNotesCodec: Codec<readonly StopNote[]> = list(
 );
 
 export interface Replays {
-  /** Of the last start; undefined for a new store, and one of an earlier release. */
+  /**
+   * The runtime of the last start; undefined for a new store, and for one of an earlier release.
+   */
   readonly lastRuntime: string | undefined;
   /** By the names of their snapshots. */
   readonly notes: ReadonlyMap<string, StopNote>;
@@ -80,7 +85,10 @@ export function storedReplays(meta: ReadonlyMap<string, Uint8Array>): Replays {
   }));
 }
 
-/** For the first write of a start. Another runtime is replaced only after the warning. */
+/**
+ * The metadata for the first write of a start. A stored runtime is not replaced here, but only
+ * after `restoreMachines` has logged the change.
+ */
 export function runtimeMetadata({ lastRuntime }: Replays): [string, Uint8Array][] {
   return lastRuntime === undefined ? [[metaKeys.runtime, runtimeBytes()]] : [];
 }
@@ -127,7 +135,10 @@ export async function restoreMachines({ replicas, replays }: ReplayContext): Pro
   storeMeta(replicas, metaKeys.runtime, runtimeBytes());
 }
 
-/** After a crash, acknowledged entries may lie beyond the stored commit index, and come later. */
+/**
+ * Whether this start replays commands of the application. After a crash, acknowledged entries may
+ * lie beyond the stored commit index, and are then replayed later.
+ */
 function isReplayed(partition: Partition, restoredIndex: LogIndex): boolean {
   const { id, machine, versioning, applying, raft } = partition;
   if (id === 0 || machine === undefined || versioning?.facts.isBuiltIn) return false;

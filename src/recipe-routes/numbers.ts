@@ -1,4 +1,4 @@
-// Refuses JSON values of callers that would be stored or handed out with other numbers.
+// Refuses a caller's JSON if one of its numbers would change when JavaScript reads it.
 
 import { utf8Text } from '../base/bytes.ts';
 import { invalidArgument } from '../base/errors.ts';

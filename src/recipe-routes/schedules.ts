@@ -10,7 +10,8 @@ export async function showSchedule({ recipes, name, read }: RecipeRequest): Prom
 
 export async function removeSchedule(request: RecipeRequest): Promise<object> {
   const { recipes, name, once } = request;
-  // A mistyped name must not be the first use of the recipes, which ends the way back.
+  // The first write to the recipes ends the way back to earlier releases, and a mistyped name must
+  // not cause that.
   const isUnknown =
     once.idempotencyKey === undefined && !(await scheduleMethods(recipes).scheduleStatus(name));
   return { found: !isUnknown && (await write(request, remove, { name }, once)) };

@@ -28,7 +28,7 @@ export function resizeServices(context: ServicesContext): void {
 function resizedService({ node, limits, signal }: ServicesContext, name: string): ResizedMachine {
   const { splitBytes = Number.POSITIVE_INFINITY } = limits;
 
-  /** The version of each partition's range at which this node has last had it measured. */
+  /** The version of each partition's range when this node last had its state measured. */
   const measuredVersions = new Map<PartitionId, number>();
 
   function sizeOf({ partitionId: id, rangeVersion }: PartitionInfo): Size | undefined {

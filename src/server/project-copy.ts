@@ -1,7 +1,8 @@
-// The copy of Kommander that a user's module imports, if that is not the one which runs. A node and
-// its services must be one copy: they know each other's machines by identity, and a project chooses
-// its release in its own package.json. So a command that loads a module hands over to that copy,
-// before it looks at any other option, which only the project's release may know.
+// Finds the copy of Kommander that a user's module imports, if that is not the running one. A node
+// and its services must come from one copy, because machines are recognized by identity, and a
+// project chooses its release in its own package.json. So a command that loads a module hands over
+// to the project's copy. It does so before it reads any other option, since only the project's
+// release may know that option.
 
 import { existsSync, readFileSync, realpathSync, statSync } from 'node:fs';
 import { createRequire } from 'node:module';

@@ -7,13 +7,16 @@ import type { Clock, Timer } from '../ports/clock.ts';
 import type { StoreHome } from '../typed/instance.ts';
 
 export const paceLimits = {
-  /** A transaction that is so old ends with its next batch. */
+  /** A transaction of this age is committed with its next batch. */
   openMs: 250,
   /** After so long without a batch, the transaction is committed. */
   pauseMs: 20,
-  /** A state is busy after so many batches. */
+  /** A state counts as busy after this many batches in quick succession. */
   burstCount: 128,
-  /** So much of a pause makes up for one of them. A slow answer to a lone caller is shorter. */
+  /**
+   * Each such time without a batch takes one off that count. It is longer than the pauses between
+   * the calls of a lone caller.
+   */
   restMs: 100,
 };
 
@@ -32,9 +35,9 @@ export class CommitPace {
   #timer: Timer | undefined;
 
   /**
-   * The clock of a test may never reach the pause, and a timer would change the course of the test.
-   * So there, a file that other programs can find is never behind, and a temporary one is always
-   * busy.
+   * The clock of a test may never reach a pause, and a timer would change the course of the test.
+   * So under such a clock, a database in a directory commits every batch, because other programs
+   * may read it, and a temporary database always counts as busy.
    */
   constructor(home: Home | undefined, onPause: () => void) {
     this.#isRealTime = home?.isRealTime === true;

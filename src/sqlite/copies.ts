@@ -12,13 +12,16 @@ import { quoted } from './sql.ts';
 /** A database up to this size is read at once, which is quicker than to start a thread. */
 const inlineBytesMax = 1_048_576;
 
-/** SQLITE_ERROR and SQLITE_CORRUPT_VTAB, from a generated column or a virtual table. */
-const ofRows: readonly number[] = [1, corruptVirtualTableCode];
+/**
+ * SQLITE_ERROR and SQLITE_CORRUPT_VTAB. They come from a generated column or a virtual table, not
+ * from a damaged page.
+ */
+const rowErrorCodes: readonly number[] = [1, corruptVirtualTableCode];
 
 /** The setting that lets a database give free pages back. It must precede the first table. */
 export const shrinkable = 'PRAGMA auto_vacuum = INCREMENTAL';
 
-/** The disk on which to read all of the database. */
+/** How to read the whole database: on the event loop if it is small, and else in a thread. */
 export function readerOf({ path, disk }: Files): Disk {
   const sizeOf = (each: string): number => statSync(each, { throwIfNoEntry: false })?.size ?? 0;
   return sizeOf(path) + sizeOf(`${path}-wal`) <= inlineBytesMax ? inlineDisk : disk;
@@ -36,7 +39,7 @@ export async function checkPages(run: Disk['scan'], path: string, table?: string
     `PRAGMA quick_check(${table === undefined ? 1 : quoted(table)})`,
   ]).catch((error: unknown) => {
     // SQLite comes to the rows only when it has found the pages sound.
-    if (ofRows.includes(sqliteCodeOf(error) ?? 0)) return [];
+    if (rowErrorCodes.includes(sqliteCodeOf(error) ?? 0)) return [];
     throw error;
   });
   const verdict = String(rows.at(-1)?.quick_check);

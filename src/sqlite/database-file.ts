@@ -62,7 +62,7 @@ export class DatabaseFile implements OwnStore {
     if (this.#hasLooked || this.#failure !== undefined) return this.#database;
     const { home } = this.#instance;
     if (home?.directory === undefined || home.logIds.length === 0) return undefined;
-    // At a later look, these files may be in use.
+    // Leftover files are removed only at the first look, because later they may be in use.
     const isFirst = this.#setting === undefined;
     const { files } = this.#settled();
     try {
@@ -134,7 +134,7 @@ export class DatabaseFile implements OwnStore {
     }
   }
 
-  /** Runs `work`, and again for as long as it meets a full disk. */
+  /** Runs `work`, and repeats it for as long as it fails on a full disk. */
   insist<Result>(work: () => Result | Promise<Result>): Promise<Result> {
     const attempt = async (): Promise<Result> => {
       this.#checkOpen();
@@ -160,7 +160,10 @@ export class DatabaseFile implements OwnStore {
     return again().finally(() => this.#health.end('full'));
   }
 
-  /** Reports the failure of a connection, where no entry would stop the replica. */
+  /**
+   * Reports the failure of a connection that has happened outside of an entry, and so would not
+   * stop the replica by itself.
+   */
   noteFailure(connection: Connection): void {
     const database = this.#database;
     if (connection !== database?.connection || this.#isClosed) return;
@@ -173,7 +176,7 @@ export class DatabaseFile implements OwnStore {
     else this.#health.begin(isDamage(failure) ? 'unusable' : 'failed', files, failure);
   }
 
-  /** Takes an error of a read of the library's. @returns what to throw */
+  /** Handles the error of one of the library's own reads. @returns what to throw */
   noted(connection: Connection, error: unknown): unknown {
     if (!isDamage(error)) {
       this.#database?.transaction.mend();
@@ -184,7 +187,7 @@ export class DatabaseFile implements OwnStore {
     return failure;
   }
 
-  /** Takes an error of a snapshot or digest, without which commands and queries can go on. */
+  /** Handles the error of a snapshot or digest. Commands and queries can go on despite it. */
   noteIfDamage(error: unknown): void {
     if (isDamage(error)) this.#health.begin('damaged', this.#settled().files, error);
     this.#database?.transaction.mend();

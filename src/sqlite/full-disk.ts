@@ -10,7 +10,10 @@ import { type OpenDatabase, prepare } from './open-database.ts';
 import { OwnTables } from './own-tables.ts';
 
 const pollMs = 250;
-/** Every attempt fills the disk again. Yet a quota may be raised, which no free space shows. */
+/**
+ * The longest pause. Attempts should be rare, because each fills the disk again. But they must go
+ * on, because a raised quota does not show as free space.
+ */
 const pauseMsMax = 16_000;
 const gainBytesMin = 1_048_576;
 
@@ -32,7 +35,10 @@ export function rolledBack(failed: OpenDatabase): OpenDatabase {
   return database;
 }
 
-/** Waits until the disk has gained room, or for a time that doubles. `check` throws to end that. */
+/**
+ * Waits until the disk has gained room, at most for a time that doubles with `attempt`. `check`
+ * ends the wait by throwing.
+ */
 export async function awaitRoom(
   { files, clock }: { readonly files: Files; readonly clock: Clock },
   attempt: number,

@@ -25,7 +25,7 @@ export function fullError(message: string): Error {
   return Object.assign(new Error(message), { errcode: codes.full });
 }
 
-/** Whether the disk had no room. Ask before anything is deleted, because the disk is tried. */
+/** Whether the disk had no room. This may try a write, so call it before anything is deleted. */
 export function isFull(error: unknown, files: Files): boolean {
   const root = rootOf(error);
   const code = sqliteCodeOf(root);

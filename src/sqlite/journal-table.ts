@@ -1,5 +1,5 @@
-// The journal of a state in SQLite. The table is that of earlier releases, so the kind of a record
-// is only in its JSON.
+// The journal of a state in SQLite. The table has the same columns as in earlier releases, so the
+// kind of a record is only in its JSON.
 
 import { recordBytes } from '../typed/service/journal.ts';
 import { JournalTally, type RecordKind } from '../typed/service/journal-tally.ts';
@@ -109,7 +109,10 @@ export class SqliteJournal implements JournalTable {
     this.#tally?.count(record, bytes, sign);
   }
 
-  /** The condition for a kind. It is left out if there is no other, because it parses each row. */
+  /**
+   * The SQL condition for a kind. It parses each row, so it is left out if all records are of that
+   * kind.
+   */
   #only(kind: RecordKind | undefined): string {
     if (kind === undefined || this.tally.bytes[kind] === this.byteCount) return '';
     return ` AND ${kindOfRow} = '${kind}'`;

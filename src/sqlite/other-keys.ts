@@ -1,5 +1,6 @@
-// A command that updates or deletes the row of another key works until a split takes that row away.
-// It keeps its effect, but is reported as a bug, and its partition is not split in this version.
+// Reports a command that updates or deletes the row of another key. Such a command works only until
+// a split takes that row away. It keeps its effect, but counts as a bug, and its partition is not
+// split in this version.
 
 import type { CommandEntry } from '../typed/definition.ts';
 import type { Instance } from '../typed/instance.ts';
@@ -7,7 +8,7 @@ import { noteChangeOfAnyKey } from '../typed/service/changes.ts';
 import type { OpenDatabase } from './open-database.ts';
 import type { Summary } from './own-tables.ts';
 
-/** Called when a command has succeeded. @param instance undefined if it has been told before */
+/** Called when a command has succeeded. @param instance undefined if the bug was reported before */
 export function reportOtherKey(
   { connection, own: { summary } }: OpenDatabase,
   instance: Instance<object> | undefined,

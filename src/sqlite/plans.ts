@@ -14,7 +14,7 @@ export function planOf(database: DatabaseSync, sql: string): string[] {
   return rows.map(({ detail }) => String(detail));
 }
 
-/** It has no values of parameters, which may be personal data. */
+/** Describes a statement without the values of its parameters, which may be personal data. */
 export function describedStatement(database: DatabaseSync, sql: string): SlowStatement {
   const statement = shortened(sql.trim().replace(/\s+/g, ' '));
   // A migration may fill a table that this connection does not have, from one that it has.

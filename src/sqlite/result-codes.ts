@@ -6,7 +6,8 @@ import { sqliteCodeOf } from '../wal/directory/node-sqlite.ts';
 import { quoted } from './sql.ts';
 
 /**
- * The primary codes that are shared with all their extended codes. The others belong to the node:
+ * The primary codes that every replica gets, including all their extended codes. The other codes
+ * belong to one node:
  *
  * - IOERR, FULL, CANTOPEN, READONLY, PERM, NOLFS, CORRUPT and NOTADB to its disk. AUTOINCREMENT
  *   reports FULL too, but only after the last rowid, which no table may reach;

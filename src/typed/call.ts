@@ -10,6 +10,9 @@ export interface Call {
   readonly lastVersion: number;
   /** One input for all these versions, or one for each. */
   readonly inputs: readonly unknown[];
-  /** Of a command. Earlier releases take such an entry for damaged: see the feature `callers`. */
+  /**
+   * Only a command has one. Earlier releases take an entry with a caller for damaged: see the
+   * feature `callers`.
+   */
   readonly caller?: string | undefined;
 }

@@ -25,7 +25,7 @@ export function deployedOf(machine: unknown): Deployed | undefined {
 }
 
 /**
- * The application would call what its nodes do not have.
+ * Makes sure that the application cannot call anything that its nodes do not have.
  *
  * @throws INVALID_OPTION the source has a command or query that was not frozen
  */
@@ -42,7 +42,7 @@ export function checkFrozen(name: string, source: AnyDefinition, frozen: AnyDefi
   }
 }
 
-/** What `explain` says of a node that leaves these edits aside. */
+/** The finding of a node that runs the frozen version although these files were edited since. */
 export function unfrozenEdit(files: readonly string[], { version }: AnyDefinition): MachineFinding {
   return {
     cause: 'edit-not-frozen',

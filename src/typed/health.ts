@@ -23,8 +23,9 @@ export interface MachineFinding {
 }
 
 /**
- * The metric `kommander.service.gauge` has the sum over a node's replicas, with the name and
- * further texts as its label. The machines that come with Kommander name metrics of their own.
+ * One measurement. The metric `kommander.service.gauge` shows its sum over a node's replicas,
+ * labelled with the name and the label values. The machines that come with Kommander have metrics
+ * of their own.
  */
 export type Gauge = readonly [name: string, value: number, ...labelValues: string[]];
 

@@ -14,7 +14,7 @@ export interface SlowStatement {
 export interface SlowWork extends SlowStatement {
   readonly kind: 'query' | 'command' | 'migration';
   readonly partitionId: PartitionId;
-  /** Of a migration, the version to which it leads. */
+  /** The name of the query or command. For a migration, the version to which it leads. */
   readonly name: string;
   /** Without the time for which it has waited for its turn. */
   readonly elapsedMs: number;

@@ -31,7 +31,10 @@ const ranges = new Map([
   ['day', 24 * hourMs],
 ]);
 const listedMax = 100;
-/** The node keeps its list for some seconds, so a shorter end without cuts means nothing. */
+/**
+ * The node caches its list of cuts for some seconds, so a shorter time since the last cut is not
+ * shown as missing.
+ */
 const lackMsMin = 15_000;
 const names = { restorable: 'can be restored', gap: 'gap', lacks: 'not in the backup' } as const;
 

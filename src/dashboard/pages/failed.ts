@@ -177,7 +177,10 @@ async function oldestOf<Item>(
   return lists[`${noun}s`] ?? [];
 }
 
-/** What fails from now on is left alone, or the retries of a broken command would never end. */
+/**
+ * All failed items, in groups. Those that fail from now on are left out, or the retries of a broken
+ * command would never end.
+ */
 async function* groupsOf<Item extends Failed>(source: Source<Item>): AsyncGenerator<Item[]> {
   const seen = new Set<string>();
   const startMs = clusterMs();

@@ -26,7 +26,7 @@ interface Jobs {
   readonly jobs: readonly FoundItem[];
 }
 
-/** The last two are those of the node. */
+/** `listedMax` and `offsetMax` repeat the node's limits. */
 const limits = { shownMax: 20, valueLengthMax: 300, listedMax: 1_000, offsetMax: 100_000 } as const;
 
 export function queuePage(name: string, query: Query): Page<Jobs | 'absent'> {
@@ -37,7 +37,7 @@ export function queuePage(name: string, query: Query): Page<Jobs | 'absent'> {
     async read(signal) {
       const queue = await statusOf(name, signal);
       if (queue === undefined) return 'absent';
-      // A list that is emptied by a retry must not give way to another under the user's hands.
+      // Keeps the tab, so that it does not change by itself when a retry empties its list.
       const earlier = (state.reading.answer as Partial<Jobs> | undefined)?.shown;
       const shown =
         jobStates.find((each) => each === query.state) ??
@@ -60,7 +60,10 @@ export function queuePage(name: string, query: Query): Page<Jobs | 'absent'> {
   };
 }
 
-/** The overview may be filled by queues in trouble whose names begin with this one. */
+/**
+ * The overview lists only a few queues with a prefix, and may leave this one out. Then the list of
+ * queues is asked.
+ */
 async function statusOf(name: string, signal: AbortSignal): Promise<QueueStatus | undefined> {
   const prefix = new URLSearchParams({ prefix: name });
   const { first, count } = (await ask<Overview>(`recipes?${prefix}`, { signal })).queues;

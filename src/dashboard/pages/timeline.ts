@@ -15,7 +15,7 @@ import { counted, dateAndTime, duration, timeOfDay, whole } from '../words.ts';
 
 interface Drawing {
   readonly scale: TimeScale;
-  /** Where the phases end that still last, or did when the run ended. */
+  /** Where to draw the end of an unfinished phase: now, or at the end of the run. */
   readonly endMs: number;
   readonly isOver: boolean;
 }

@@ -27,11 +27,14 @@ const nodeNames = /DNS:|URI:urn:kommander:node:/;
 export const checkLimits = {
   /** The different certificates of open connections that are kept. */
   callersMax: 256,
-  /** Those of them that are named as problems. */
+  /** How many of those are named as problems. */
   namedCallersMax: 4,
-  /** Certificates of another's chain that are looked at. */
+  /** How many certificates of the other side's chain are examined. */
   chainLengthMax: 8,
-  /** The HTTP port may lose a name or change its authority on purpose: that is told for a day. */
+  /**
+   * The HTTP port may lose a name or change its authority on purpose, so that is reported only for
+   * this long.
+   */
   clientLossMs: 86_400_000,
 } as const;
 
@@ -49,7 +52,10 @@ interface Caller {
 export class CertificateChecks implements PeerCertificates {
   readonly #context: ChecksContext;
   #present: Inspection;
-  /** The last files that had lost nothing. */
+  /**
+   * The last files that had lost neither a name nor their authority. New files are compared with
+   * these.
+   */
   #baseline: Inspection;
   #losses: readonly CertificateProblem[] = [];
   #lostAtMs = 0;
@@ -147,7 +153,7 @@ export class CertificateChecks implements PeerCertificates {
     };
   }
 
-  /** The file may hold more than certificates, such as the key. */
+  /** The chain as PEM. It is not the file's text, because the file may also hold the key. */
   shownChain(): string {
     return this.#present.contents.shown.slice(0, checkLimits.chainLengthMax).join('');
   }
@@ -220,7 +226,10 @@ export class CertificateChecks implements PeerCertificates {
     ]);
   }
 
-  /** After its end, nobody is accepted. An earlier authority may be left over, and of no use. */
+  /**
+   * The end of the authority that expires last, after which nobody is accepted. One that expires
+   * earlier may be an unused leftover.
+   */
   #lastAuthority(): CertificateEnd | undefined {
     const { mode, isForClients } = this.#context;
     const { files, contents } = this.#present;

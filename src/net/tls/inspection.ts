@@ -1,6 +1,7 @@
-// Judges files that fit together: whether the certificate can work, and whether it has lost what
-// made its predecessor work. Only that loss is a sure sign of a mistake, for a port need not know
-// its own authority: `caFile` lists those of the others.
+// Examines a certificate and its key: whether the certificate can work, and whether it has lost
+// something that made its predecessor work. Only such a loss is a sure sign of a mistake. An
+// unknown authority is not, because `caFile` lists the authorities of the other side, and need not
+// have the port's own.
 
 import { X509Certificate } from 'node:crypto';
 import * as nodeTls from 'node:tls';
@@ -53,7 +54,7 @@ export async function inspect(
   return { files, contents, path, caFile, usageProblem };
 }
 
-/** The port between nodes reports what is wrong with its own file. */
+/** Empty if the file is unusable. The port between nodes, which owns the file, reports that. */
 async function authoritiesIn(caFile: string): Promise<readonly X509Certificate[]> {
   try {
     return await certificatesIn('caFile', caFile);
@@ -71,7 +72,7 @@ export function lossesOf(
 ): CertificateProblem[] {
   const { path, caFile, files } = next;
   if (path === undefined || former.path === undefined) return [];
-  // This spares a start the reading of all public authorities.
+  // Returning here spares a start from reading all public authorities.
   if (former.contents.chain === next.contents.chain && !former.path.isTrusted) return [];
   const losses: CertificateProblem[] = [];
   const isTrusted = (each: Inspection): boolean =>

@@ -7,8 +7,8 @@ import { connect, createServer, type TLSSocket } from 'node:tls';
 import { type TlsContents, tlsVersions } from './contents.ts';
 
 /**
- * Dates and signers are judged apart. A server of Node.js trusts no chain without its root, which
- * a port need not know.
+ * The errors that a trial ignores, because dates and signers are checked elsewhere. A server of
+ * Node.js trusts no chain without its root, which a port need not know.
  */
 const otherCodes = [
   'CERT_HAS_EXPIRED',

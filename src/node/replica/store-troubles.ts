@@ -30,7 +30,7 @@ export function noteStoreTrouble(
 ): void {
   const partition = replicas.partitions.get(partitionId);
   if (partition === undefined || partition.stopped !== undefined) return;
-  // Entries may have been skipped, which only a restore makes up for.
+  // An unusable replica may have skipped entries, so it stays unusable until it is restored.
   if (isUnusable(partition)) return;
   if (trouble?.kind === 'failed') {
     partition.trouble = trouble;
@@ -55,7 +55,10 @@ export function noteStoreTrouble(
   attendUnusable(replicas, partition);
 }
 
-/** Called when a restore begins, too: the store reports anew what outlasts it. */
+/**
+ * Also called when a restore begins. If the trouble outlasts the restore, the store reports it
+ * again.
+ */
 export function endStoreTrouble({ stores }: Replicas, partition: Partition): void {
   partition.trouble = undefined;
   stores.troubled.delete(partition);
@@ -88,7 +91,10 @@ export function damageOf(partition: Partition): KommanderError {
   });
 }
 
-/** A store waits for room, which a start must not. @throws DISK_FULL */
+/**
+ * Runs a node's start, and fails it if a store is full: the store itself would wait for room.
+ * @throws DISK_FULL
+ */
 export async function startUnlessFull(
   { stores }: Replicas,
   start: () => Promise<void>,

@@ -61,7 +61,8 @@ export function openNote(
 export function readNotes(directory: string | undefined): Stop[] {
   if (directory === undefined) return [];
   const names = attempt(() => readdirSync(directory)) ?? [];
-  // The rest of a longer note may follow, and a power cut may have left anything.
+  // Only the beginning is read, because the end of an earlier, longer note may follow. After a
+  // power cut, the file may hold anything.
   const read = (name: string): readonly Stop[] =>
     stopsCodec.read(new ByteReader(readFileSync(join(directory, name))));
   return names

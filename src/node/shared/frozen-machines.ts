@@ -22,8 +22,9 @@ interface Setting extends MachineOptions, Pick<NodeOptions, 'nodeId' | 'listen'>
 }
 
 /**
- * The frozen code by the value in `machines` or `stateMachine`. A node that nobody can join and
- * that has no backup shares its log with no other code, so it may run the source.
+ * The frozen code of each machine, keyed by its value in `machines` or `stateMachine`. A node that
+ * nobody can join and that has no backup shares its log with no other code, so it may run the
+ * source.
  *
  * @throws INVALID_OPTION
  */

@@ -1,4 +1,4 @@
-// What the library's own parts need of a node for its end, and the public type leaves out.
+// Reaches two things that the library needs to close a node, and that its public type leaves out.
 
 import { must } from '../../base/assert.ts';
 import type { KommanderNode, OwnNode } from './api/node.ts';

@@ -1,6 +1,7 @@
-// Since when the first ready job of a queue has waited. Jobs have no time in the replicated state,
-// which must stay that of earlier releases, so each replica notes beside its state how long the
-// queue was at which time. After a snapshot it counts from its first look.
+// Tracks how long the first ready job of a queue has waited. Jobs have no time in the replicated
+// state, which must stay as earlier releases have it. So each replica notes, beside its state, how
+// long the queue was at which time. After a restore from a snapshot, ages count from the moment at
+// which the replica first looks at the queue.
 
 import type { StoredQueue } from '../state.ts';
 import { countReady } from './store.ts';
@@ -32,7 +33,9 @@ export function noteReady(queue: StoredQueue, nowMs: number): void {
   else if (marks.push({ end, sinceMs: nowMs }) > marksMax) joinNearest(marks, nowMs);
 }
 
-/** The jobs behind a position have moved up. */
+/**
+ * Called when the ready job at `position` was removed, so that the jobs behind it have moved up.
+ */
 export function noteRemoved(queue: StoredQueue, position: number): void {
   for (const mark of marksOf.get(queue) ?? []) if (mark.end > position) mark.end -= 1;
 }

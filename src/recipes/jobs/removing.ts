@@ -1,4 +1,4 @@
-// Takes jobs out of a queue before a worker gets them, which only version 3 does.
+// Takes jobs out of a queue before a worker gets them. Only version 3 of the recipes does that.
 
 import { type Log, runAt } from '../operation.ts';
 import type { ItemList, StoredItem, StoredQueue } from '../state.ts';
@@ -74,8 +74,9 @@ function removeReady(queue: StoredQueue, item: StoredItem): void {
 }
 
 /**
- * Removes jobs from the list of one time. Its timer follows its first job, whose id would otherwise
- * name two timers once that job is delayed again.
+ * Removes jobs from the list of those that are delayed until `atMs`. The list's timer is named
+ * after its first job, and is renamed when that job leaves. Otherwise the job's id would name two
+ * timers once the job is delayed again.
  */
 function changeDelayed(
   { name, queue: { extension }, log }: Writable,

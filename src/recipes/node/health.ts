@@ -15,15 +15,19 @@ import { fullnessFindings, queueFindings, scheduleFindings } from './findings.ts
 type Gauge = NonNullable<Health['gauges']>[number];
 
 /**
- * So many queues have series of their own, and the others share one. A queue keeps its series until
- * it has been empty for `keptMs`, so that passing names cannot fill a monitoring system.
+ * The first `queuesMax` queues have metric series of their own, and the others share one. A queue
+ * keeps its series until it has been empty for `keptMs`, so that short-lived names cannot fill a
+ * monitoring system.
  */
 export const seriesLimits = { queuesMax: 100, keptMs: 3_600_000 } as const;
 
 /** When each queue with its own series was last seen. */
 const labelledOf = new WeakMap<State, Map<string, number>>();
 
-/** Beyond this many queues an answer is kept, so that their number does not add to the load. */
+/**
+ * With more queues than this, an answer is cached for `keptMsPerQueue` per queue, so that the load
+ * does not grow with their number.
+ */
 const freshQueuesMax = 1_000;
 const keptMsPerQueue = 0.5;
 

@@ -50,7 +50,7 @@ export const listJobs: Operation<
   },
 );
 
-/** A text is a `uniqueId`. */
+/** Finds one job. An `id` that is a text stands for its `uniqueId`. */
 export const find: Operation<Named & { id: number | string }, FoundItem | undefined> = operation(
   'queue.find',
   { name: aName, id: v.union([aNumber(), aName]) },
@@ -73,10 +73,10 @@ export const promote: Operation<Named & { id: number }, boolean> = jobOperation(
   enqueue,
 );
 
-/** The result is whether that has changed anything. */
+/** Pauses or resumes a queue. The result is whether that has changed anything. */
 export const pause: Operation<Named & { isPaused: boolean }, boolean> = {
   ...laterOperation('queue.pause', { name: aName, isPaused: v.boolean() }, (state, fields) => {
-    if (isSo(state, fields)) return false;
+    if (isAlreadySet(state, fields)) return false;
     state.pausedQueues ??= new Set();
     if (!fields.isPaused) return state.pausedQueues.delete(fields.name);
     if (state.pausedQueues.size >= limits.pausedQueuesMax) throw stateFull('pausedQueuesMax');
@@ -84,7 +84,7 @@ export const pause: Operation<Named & { isPaused: boolean }, boolean> = {
     return true;
   }),
   since: 3,
-  idle: (state, fields) => (isSo(state, fields) ? { result: false } : undefined),
+  idle: (state, fields) => (isAlreadySet(state, fields) ? { result: false } : undefined),
 };
 
 /** One step of a drain. Unless it is the last, the next one is written with its `throughId`. */
@@ -127,14 +127,14 @@ export async function drainWhole(
 
 const commands = [cancel, promote, pause, drain];
 
-/** They work while memory is full, when an operator needs them most. */
+/** These commands work even while memory is full, when an operator needs them most. */
 export const controlOperations: Operations = {
   commands,
   freeing: commands,
   queries: [listJobs, find],
 };
 
-function isSo(state: State, { name, isPaused }: Named & { isPaused: boolean }): boolean {
+function isAlreadySet(state: State, { name, isPaused }: Named & { isPaused: boolean }): boolean {
   return (state.pausedQueues?.has(name) ?? false) === isPaused;
 }
 

@@ -43,7 +43,9 @@ export interface Page<Entry> {
   readonly next: string | undefined;
 }
 
-/** The entries of a page. A schedule may have a hundred runs. */
+/**
+ * The most entries in a page. Pages of schedules are shorter, because each may list a hundred runs.
+ */
 export const pageMax: Readonly<Record<keyof Listed, number>> = {
   queues: 1_000,
   locks: 1_000,

@@ -28,11 +28,11 @@ export interface Overview {
 
 interface Shown<Entry> {
   readonly first: readonly Entry[];
-  /** Of all that have the prefix. */
+  /** The number of all entries that have the prefix. */
   readonly count: number;
 }
 
-/** The entries of each kind. */
+/** How many entries of each kind are shown. */
 export const shownMax = 50;
 
 export const overview: Operation<{ prefix: string; nowMs: number }, Overview> = operation(
@@ -72,10 +72,13 @@ export const overview: Operation<{ prefix: string; nowMs: number }, Overview> = 
 
 const queries = [queuePage, lockPage, overview];
 
-/** They go by no name, so their routes check what a caller may see. */
+/** These queries concern no single name, so their routes check what a caller may see. */
 export const listOperations: Operations = { commands: [], freeing: [], queries, own: queries };
 
-/** A schedule whose callers ended before they computed its first time counts as due since then. */
+/**
+ * The status of all schedules. One whose processes ended before they had computed its first due
+ * time counts as due from when it was stored.
+ */
 export function schedulesIn(state: State): ScheduleStatus[] {
   return Array.from(state.schedules ?? [], ([name, stored]) =>
     statusIn(viewOf(state, name, { ...stored, nextMs: stored.nextMs ?? stored.nowMs })),

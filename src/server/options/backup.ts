@@ -34,7 +34,7 @@ export function backupAccessOf(
   try {
     return { key: readWrittenText(path), endpoint };
   } catch (error) {
-    // Whoever has mistaken the flag has typed the key.
+    // A user who has misunderstood the flag has typed the key itself, which must not be shown.
     const isKey = /^[\w+/-]{43,64}=?$/.test(path) && /^[^/]/.test(path);
     throw bad(`it cannot be read: ${isKey ? 'it names a file, not the key' : messageOf(error)}`);
   }

@@ -4,13 +4,13 @@
 import { developmentId } from '../../base/node-limits.ts';
 import { flagOf, type GivenOption, type OptionProblem } from './table.ts';
 
-/** Where a node listens that neither its options nor the list of members place. */
+/** Where a node listens if neither its options nor the list of members give an address. */
 export const usualListen = '127.0.0.1:8001';
 const origin = 'the default for development';
 const clusterNames = ['nodeId', 'members', 'join', 'bootstrapExpect', 'discovery', 'nodes'];
 const keyStoreNames = ['watchesMax', 'watchHistoryBytes'];
 
-/** A file of services alone makes a cluster of one. */
+/** Given a file of services and no option for a cluster, the node becomes a cluster of one. */
 export function addDevelopmentDefaults(given: Map<string, GivenOption>): void {
   if (!given.has('machines') || clusterNames.some((name) => given.has(name))) return;
   const named = (given.get('advertise') ?? given.get('listen'))?.value;

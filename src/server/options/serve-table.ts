@@ -39,7 +39,8 @@ export const walNames = ['rocksdb', 'segment', 'sqlite', 'memory'] as const;
 export type WalName = (typeof walNames)[number];
 
 /**
- * In the order of the help. What goes to the library has the library's limits, or stricter ones.
+ * The rows are in the order of the help. An option that is passed on to the library has the
+ * library's limits, or stricter ones.
  */
 export const serveOptionTable = {
   nodeId: { value: nodeId, help: 'id of this node', isRequired: true },

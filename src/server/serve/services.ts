@@ -14,7 +14,10 @@ import type { ServeOptions } from '../options/serve.ts';
 import { projectCopyOf } from '../project-copy.ts';
 import { copyAdvice, isCopy } from './restored-copy.ts';
 
-/** Milliseconds for running steps at a stop. The node needs the rest for an orderly end. */
+/**
+ * How long a stopping server waits for running steps of workflows. The node needs the rest of the
+ * time for an orderly end.
+ */
 const stepsMsMax = 8_000;
 
 interface Warning {
@@ -77,7 +80,8 @@ async function withWorkflows(
   if (workflowsIn(exported).length === 0) return machines;
   const { workflowMachine } = await import('../../workflows/index.ts');
   const [name] = Object.entries(machines).find(([, each]) => keepsWorkflows(each)) ?? [];
-  // A bundle has a service of its own copy of the package, and the worker needs that of this one.
+  // A bundled module brings the workflows' service of its own copy of the package, but the worker
+  // needs that of this copy.
   return name === undefined
     ? { workflows: workflowMachine, ...machines }
     : { ...machines, [name]: workflowMachine };
@@ -128,7 +132,8 @@ export async function workFor(
       observer({ level: 'warn', name: 'workflow-error', fields: { ...run, error } }),
   });
   return async () => {
-    // A time given to the first call would be waited for even without a quorum.
+    // The limit is a timer, because `close({ timeoutMs })` would wait that long even without a
+    // quorum.
     const timer = systemClock.setTimer(stepsMsMax, () => void workflows.close({ timeoutMs: 0 }));
     await workflows.close();
     timer.cancel();

@@ -38,12 +38,12 @@ export class Changes {
   #isReplacing = false;
   #unread: Iterable<string>;
 
-  /** @param definitions the `CREATE` statements of the version before */
+  /** @param definitions the `CREATE` statements of the previous version */
   constructor(definitions: Iterable<string>) {
     this.#unread = definitions;
   }
 
-  /** Takes a statement that is about to run, however often. */
+  /** Notes a statement that is about to run. It does not matter how often it runs. */
   note({ tokens, effect }: SqlStatement): void {
     if (effect === 'read' || effect === 'none') return;
     if (effect === 'write') return this.#noteWrite(tokens);

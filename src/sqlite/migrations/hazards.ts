@@ -2,7 +2,7 @@
 
 import { type SqlStatement, type Token, wordOf } from '../sql.ts';
 
-/** In doubt, it can. */
+/** Whether some rows could make the statement fail. In doubt, the answer is yes. */
 export function canFailOnRows({ tokens, effect }: SqlStatement): boolean {
   if (effect === 'none') return false;
   const words = tokens.map(wordOf);

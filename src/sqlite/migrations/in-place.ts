@@ -42,7 +42,8 @@ export async function inPlace(
         await remote.run(ownStatements.resetCounters);
         await work(remote);
       } catch (error) {
-        // Once the room is given back, a quota would look like a damaged disk.
+        // Decides now that the disk was full. After the room is given back, the error of a quota
+        // would look like damage.
         if (!isFull(error, files)) throw error;
         throw fullError((error as Error).message);
       }

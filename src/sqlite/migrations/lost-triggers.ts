@@ -1,5 +1,5 @@
-// A table that is rebuilt loses its triggers without a word, and drizzle-kit, which knows no
-// triggers, rebuilds a table for as little as a changed default.
+// Finds the triggers that a migration loses. A table that is rebuilt loses its triggers silently,
+// and drizzle-kit, which knows no triggers, rebuilds a table for as little as a changed default.
 
 import { Connection } from '../connection.ts';
 import { statementsOf, wordOf } from '../sql.ts';

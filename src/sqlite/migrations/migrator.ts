@@ -31,7 +31,7 @@ import { tryRemotely } from './trial.ts';
 export const migratorLimits = {
   /** The processes that may be killed before a trial fails, or a switch stops its replica. */
   attemptsMax: 5,
-  /** Before the second attempt. It doubles. */
+  /** The pause before the second attempt. It doubles for each further one. */
   pauseMs: 100,
 };
 
@@ -85,7 +85,8 @@ export class Migrator {
   }
 
   /**
-   * Entries may be applied meanwhile, unless it `isLast`.
+   * Tries the migration to version `to`. Entries may be applied meanwhile, except in the last
+   * trial.
    * @throws what the switch would throw; PARTITION_BUSY if the database has changed under the trial
    */
   async tryVersion(to: number, isLast = false): Promise<void> {
@@ -111,7 +112,10 @@ export class Migrator {
     }
   }
 
-  /** Applies a batch. If that is a switch for a process, entries and the caller wait for it. */
+  /**
+   * Applies a batch. If it is a switch whose migration runs in a process, the result is a promise,
+   * and later entries wait for it.
+   */
   applying(database: Opened, batch: Batch): unknown[] | Promise<unknown[]> {
     const span = this.#switchIn(database, batch.entries);
     if (span === undefined) return batch.apply();
@@ -119,7 +123,10 @@ export class Migrator {
     return this.#switch(span, batch);
   }
 
-  /** The node gives a step to its machine alone. */
+  /**
+   * The versions between which the batch migrates, if it does. A switch always comes as a batch of
+   * its own.
+   */
   #switchIn({ own: { summary } }: Opened, entries: readonly CommittedEntry[]): Span | undefined {
     const [entry] = entries;
     if (entries.length !== 1 || entry?.type !== serviceStepType || entry.index <= summary.index)
@@ -127,7 +134,7 @@ export class Migrator {
     const step = decode(serviceStepCodec, entry.data);
     const from = summary.header.version;
     if (step.kind !== 'switch' || from === 0 || step.version <= from) return undefined;
-    // For lack of the code, the entry fails in the usual way.
+    // If this node lacks the version's code, the entry fails in the usual way.
     if (step.version > this.#versions.newest.number) return undefined;
     const span = { from, to: step.version };
     return this.#kindsOf(span).some((kind) => kind !== 'none') ? span : undefined;
@@ -163,7 +170,7 @@ export class Migrator {
   }
 
   /**
-   * Runs `attempt` until its process has lived to the end.
+   * Runs `attempt`, and repeats it if its process is killed.
    * @returns false if the migration must run on the event loop
    */
   async #remotely(

@@ -18,7 +18,10 @@ export const remoteLimits = {
   /** SQLite sorts in files, so only huge values need more than the cache. */
   residentBytesMax: 4_294_967_296,
   cacheKib: 65_536,
-  /** For so long a process waits for the next migration, which is mostly the next partition's. */
+  /**
+   * How long an idle process waits for the next migration, which is usually that of the next
+   * partition.
+   */
   idleMs: 2_000,
 };
 

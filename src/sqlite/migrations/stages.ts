@@ -34,7 +34,7 @@ export const temporaryCheck: Check = {
     row && `"${String(row.name)}" is temporary, and would be gone after a restart`,
 };
 
-/** It reads every row of the table, or without one of all tables. */
+/** The check reads every row of the table, or of all tables if none is given. */
 export function foreignKeyCheck(table?: string): Check {
   const argument = table === undefined ? '' : `('${table.replaceAll("'", "''")}')`;
   return {

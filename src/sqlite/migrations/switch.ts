@@ -1,7 +1,7 @@
 // Applies a switch whose migration runs in a process. The tables, the timers and the summary must
-// change in one transaction, and that is the process's. So the entry is applied twice: first as a
-// rehearsal without the SQL, which shows what else the process must write, and again after the
-// commit, which brings what is in memory up to date.
+// change in one transaction, and that transaction belongs to the process. So the entry is applied
+// twice. First comes a rehearsal without the SQL, which shows what else the process must write.
+// After the commit, the entry is applied again, to bring the state in memory up to date.
 
 import { assert, must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
@@ -49,7 +49,8 @@ export function switchRemotely(job: Job, given: SwitchEntry): Promise<void> {
   return log.lending(async (dropUncommitted) => {
     const rehearsal = rehearsed(job, given);
     const moment = { entry: given.entry, timeMs: rehearsal.timeMs };
-    // The triggers of a table that another connection has dropped could not be removed any more.
+    // Removes our triggers now. That is no longer possible once the process has dropped their
+    // table.
     unwatch(connection, own.summary);
     let isWatched = false;
     const adopt: StandIn = () => {
@@ -113,7 +114,7 @@ function rehearsed({ database, span }: Job, given: SwitchEntry): Rehearsal {
     summary.index = given.entry.index;
     return { summary, timers, timeMs: must(timeMs, 'the entry is a switch') };
   } catch (error) {
-    // The entry will add its own words once more.
+    // Unwraps the error, because applying the entry will wrap it again.
     throw isKommanderError(error, 'APPLY_FAILED') ? (error.cause ?? error) : error;
   } finally {
     if (connection.raw.isTransaction) connection.raw.exec('ROLLBACK');

@@ -8,7 +8,7 @@ import type { Instance } from '../../typed/instance.ts';
 import type { Connection } from '../connection.ts';
 import { describedStatement } from '../plans.ts';
 
-/** Of one trial or switch. It begins when it is made. */
+/** The timing of one trial or switch. It starts at construction. */
 export class MigrationTiming {
   readonly #connection: Connection;
   readonly #beganMs = systemClock.monotonicMs();

@@ -1,5 +1,6 @@
-// Finds what a statement needs of each partition, so that it can run once on the rows of all. It
-// may ask for too much, but never for too little: a name counts wherever it stands.
+// Finds the rows and columns that a statement needs from each partition, so that it can run once on
+// the rows of all. It may ask for too much, but never for too little: a table or column counts as
+// needed wherever its name appears in the statement.
 
 import { rowidNames } from '../ranges.ts';
 import type { Schema, Table } from '../schema.ts';
@@ -11,7 +12,10 @@ import { clausesOf, isNamed, isOneTable, isSign } from './statements.ts';
 export interface Extract {
   readonly definition: string;
   readonly insert: string;
-  /** Each gives these as its last columns. The first that SQLite accepts gives the fewest rows. */
+  /**
+   * Alternative statements that give the needed columns as their last ones. Those that give the
+   * fewest rows come first, and the first that SQLite accepts is used.
+   */
   readonly selects: readonly string[];
   readonly columnCount: number;
 }
@@ -90,7 +94,8 @@ function isInTable(tokens: readonly Token[], at: number): boolean {
 
 /**
  * A statement that reads one table once needs only the rows that meet its condition. With a limit,
- * it needs only the first of each partition, unless a function might join rows.
+ * it needs only the first rows of each partition, unless it calls a function that might aggregate
+ * rows.
  */
 function singleTableOf(
   schema: Schema,
@@ -128,7 +133,10 @@ function singleTableOf(
 /** A cache: the tables of a schema never change. */
 const knownColumns = new WeakMap<Table, readonly Column[]>();
 
-/** With the generated ones. Only an index tells the collation of a column. */
+/**
+ * The columns of a table, including generated ones. An index is made over them, because only an
+ * index tells their collations.
+ */
 export function columnsOf(schema: Schema, table: Table): readonly Column[] {
   const known = knownColumns.get(table);
   if (known !== undefined) return known;

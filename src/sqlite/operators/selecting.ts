@@ -98,7 +98,7 @@ async function bestSelect(reading: SqlReading, { selects }: Extract): Promise<st
       await prepared(reading, sql);
       return sql;
     } catch (error) {
-      // The condition uses an alias of the answer.
+      // The condition uses an alias of a result column, so the next statement is tried.
       if (!isKommanderError(error, 'REQUEST_REFUSED')) throw error;
     }
   }

@@ -79,8 +79,8 @@ export function readingIn(sql: string): SqlStatement {
 }
 
 /**
- * Divides tokens at some words or signs outside of parentheses. Each clause comes with the one
- * that begins it, and the first with an empty text.
+ * Divides tokens at the given words or signs, outside of parentheses. Each clause comes with the
+ * divider that begins it; for the first clause, that is the empty text.
  */
 export function clausesOf(
   sql: string,

@@ -19,7 +19,10 @@ export interface Thrown {
   readonly errcode: number | undefined;
 }
 
-/** The text that precedes a program. Its arguments are the node's process id and the bytes. */
+/**
+ * The text that precedes a program. The process's arguments are the node's process id, and the most
+ * bytes of memory that it may use.
+ */
 export const prelude: string = `
   const { DatabaseSync } = require('node:sqlite');
   const { Worker } = require('node:worker_threads');

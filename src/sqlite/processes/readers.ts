@@ -10,9 +10,11 @@ import { SqlProcess } from './sql-process.ts';
 export const readerLimits = {
   countMax: 4,
   residentBytesMax: 1_073_741_824,
-  /** The callers of one name that may wait. */
+  /** How many callers of one query may wait. */
   waitingCountMax: 10_000,
-  /** A name that has last kept its reader longer than this never gets the last free one. */
+  /**
+   * A query whose last call has kept its reader longer than this never gets the last free reader.
+   */
   briefMs: 250,
   /** For so long a process waits for further work. */
   idleMs: 30_000,
@@ -29,7 +31,7 @@ interface Party {
 class Readers {
   /** In the order of their next turns. The names come from the code, so there are few. */
   readonly #parties = new Map<string, Party>();
-  /** The last one has worked last. */
+  /** The most recently used reader is at the end. */
   readonly #idle: { readonly reader: SqlProcess; readonly timer: Timer }[] = [];
   #runningCount = 0;
 
@@ -102,7 +104,10 @@ class Readers {
     });
   }
 
-  /** The names take turns. The last reader is kept, so that a search never waits for a report. */
+  /**
+   * Gives free readers to the parties in turn. The last reader is reserved for a quick query that
+   * has none, so that it never waits behind slow ones.
+   */
   #admit(): void {
     while (this.#runningCount < readerLimits.countMax) {
       const isLast = this.#runningCount > 0 && this.#runningCount === readerLimits.countMax - 1;
@@ -154,8 +159,8 @@ export const readers: Readers = new Readers();
 const checkMs = 100;
 
 /**
- * Runs `work` with a signal that fires with what `check` throws. That is called now and then, and
- * when the time has come that it has last returned.
+ * Runs `work` with a signal that fires with whatever `check` throws. `check` returns the
+ * milliseconds that are left. It is called every `checkMs`, and when that time is over.
  */
 export async function watched<Result>(
   check: () => number,

@@ -60,7 +60,10 @@ export class SqlProcess {
     this.#child.channel?.unref();
   }
 
-  /** If it ends without this, the program has probably never run. */
+  /**
+   * Whether the process has ever answered. If it ends before that, its program has probably never
+   * run.
+   */
   get hasAnswered(): boolean {
     return this.#hasAnswered;
   }

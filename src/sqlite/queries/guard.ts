@@ -1,6 +1,7 @@
 // Runs the statements of a query on the event loop, and stops them when the query has had its time.
-// A plan does not tell a slow statement from a quick one, so each is tried. One that could not be
-// stopped is not even begun, unless it is known to be quick.
+// A plan does not tell a slow statement from a quick one, so each is tried, with the ticks of
+// `ticks.ts` that let it be stopped. A statement that cannot be stopped is not even begun, unless
+// it is known to be quick.
 
 import type { StatementSync } from 'node:sqlite';
 import type { Clock } from '../../ports/clock.ts';
@@ -15,8 +16,8 @@ export const guardLimits = {
   /** The time that the statements of a query may take in one piece. */
   sliceMs: 10,
   /**
-   * Before so many rows, only `pauseMs` stops a query. A pause of the process, or of its garbage
-   * collector, would otherwise send quick ones away.
+   * Until a query has read this many rows, it is stopped only after `pauseMs`. Otherwise a pause of
+   * the process, or of its garbage collector, would send quick queries to a reader process.
    */
   rowCountMin: 2_000,
   pauseMs: 100,
@@ -27,7 +28,10 @@ export const guardLimits = {
 /** The clock is read once in so many rows. */
 const rowsPerLook = 32;
 
-/** What a stopped statement throws. The query may catch it, so `Guard.stop` has the truth. */
+/**
+ * What a stopped statement throws. The query may catch it, so only `Guard.stop` tells reliably
+ * whether the run was stopped.
+ */
 export const stopped: Error = new Error('the query is slow, and begins again in another process');
 
 /** A statement of the application as the guard runs it. */
@@ -41,11 +45,11 @@ interface Guarded {
   readonly gap: 'none' | 'pass' | 'search' | 'any';
   /** Present if the ticks have changed the names of its columns. */
   readonly rowOf: ((cells: readonly unknown[]) => object) | undefined;
-  /** In its last run on the event loop. */
+  /** Whether its last run on the event loop was slow. */
   wasSlow?: boolean;
 }
 
-/** Of one connection. */
+/** Guards the statements of queries on one connection. */
 export class Guard implements SelectRunner {
   readonly connection: Connection;
   /** Set once the present run is stopped: at a statement, or else between two. */
@@ -55,7 +59,7 @@ export class Guard implements SelectRunner {
   /** An entry goes when the connection forgets its statement. */
   readonly #guarded = new WeakMap<Prepared, Guarded>();
   #budgetMs = 0;
-  #isPicky = true;
+  #mayRefuse = true;
   /** Of the statements of this run that have ended. */
   #spentMs = 0;
   #rowCount = 0;
@@ -71,11 +75,11 @@ export class Guard implements SelectRunner {
     connection.raw.function(rowFunction, () => this.#tick(1));
   }
 
-  /** @param isPicky a process is at hand for the statements that could not be stopped */
-  beginRun(budgetMs: number, isPicky: boolean): void {
+  /** @param mayRefuse whether a reader process can take over the statements that cannot be stopped */
+  beginRun(budgetMs: number, mayRefuse: boolean): void {
     this.stop = undefined;
     this.#budgetMs = budgetMs;
-    this.#isPicky = isPicky;
+    this.#mayRefuse = mayRefuse;
     this.#spentMs = 0;
     this.#rowCount = 0;
     this.#lookedAtRowCount = 0;
@@ -135,7 +139,7 @@ export class Guard implements SelectRunner {
     const guarded = this.#guardedFor(select.sql);
     if (this.#isOver(this.#spentMs)) throw this.#stopAt(undefined);
     this.#rowCount += guardLimits.statementRowCount;
-    if (this.#isPicky && !this.#mayBegin(guarded, select)) throw this.#stopAt(select);
+    if (this.#mayRefuse && !this.#mayBegin(guarded, select)) throw this.#stopAt(select);
     return guarded;
   }
 
@@ -263,7 +267,10 @@ function rowIn({ rowOf }: Guarded, { returnsArrays }: Select, row: object): obje
   return rowOf === undefined || returnsArrays ? plain(row) : rowOf(row as unknown[]);
 }
 
-/** A search for a rare word says nothing about that for a common one, so the values count too. */
+/**
+ * The key under which a statement is trusted. Except for a pass, it includes the values: a quick
+ * search for a rare word says nothing about one for a common word.
+ */
 function keyOf({ gap }: Guarded, { sql, values }: Select): string {
   if (gap === 'pass') return sql;
   return JSON.stringify([sql, values], (_, value: unknown) =>

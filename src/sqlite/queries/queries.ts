@@ -35,9 +35,9 @@ export const queryLimits = {
   runCountMax: 10_000,
   /** The rows that one call keeps for its later runs. */
   bytesMax: 268_435_456,
-  /** Slow statements whose rows are of no use, because the next run has other values. */
+  /** How many slow statements may run in vain, because the next run gives them other values. */
   wastedCountMax: 2,
-  /** After this time, a query is named although it has not ended. */
+  /** After this time, a query is reported as slow although it has not ended. */
   runningMs: 1_000,
 };
 
@@ -86,7 +86,7 @@ export class Queries {
   /** As `ServiceStore.querying`. */
   run<Result>(database: OpenDatabase, job: QueryJob<Result>): Result | Promise<Result> {
     if (!this.#hasProcesses) return this.#runToTheEnd(database, job);
-    // The more calls of a query have proved slow, the less time the next one gets to do so.
+    // The more calls of this query are in reader processes, the sooner the next one joins them.
     const budgetMs = guardLimits.sliceMs / (1 + readers.countOf(job.name));
     const guard = this.#guardOf(database);
     guard.beginRun(budgetMs, true);

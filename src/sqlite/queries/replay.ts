@@ -1,5 +1,6 @@
-// A query is synchronous, and so cannot wait for a process. It is run again instead, on the same
-// state, and gets the rows of its earlier runs at once. So each run gets further than the last.
+// Lets a query use the rows from a reader process. A query is synchronous, and so cannot wait for
+// them. Instead it is run again on the same state, and then gets the rows of its earlier runs at
+// once. So each run gets further than the last.
 
 import { isDeepStrictEqual } from 'node:util';
 import type { Clock } from '../../ports/clock.ts';
@@ -135,7 +136,10 @@ export class Replay implements SelectRunner {
     return this.#keep(at, this.#tried(wanted));
   }
 
-  /** The query draws random numbers, or has a memory of its own. */
+  /**
+   * Notes that the rows from a process were of no use, as happens if the query draws random numbers
+   * or keeps state of its own.
+   */
   #noteLoss({ cpuMs }: Known): void {
     if (cpuMs === undefined) return;
     // What is quick may as well run here.

@@ -1,5 +1,5 @@
-// One state of a database, which a reader process and a further connection of this process both
-// see while writes go on. Slow statements run there, and quick ones here.
+// A session holds one state of a database while writes go on. Two connections see that state: one
+// in a reader process, for slow statements, and one in this process, for quick ones.
 
 import { statSync } from 'node:fs';
 import process from 'node:process';
@@ -17,9 +17,9 @@ import type { Fetched, Wanted } from './replay.ts';
 const sessionLimits = {
   /** For so long entries wait at most, while the process begins its transaction. */
   holdMs: 20,
-  /** For so long a query that is usually brief waits for a gap. */
+  /** How long a query that is usually brief waits in `awaitGap`. */
   briefGapMs: 100,
-  /** For so long any query waits for the checkpoint in a gap. */
+  /** How long even a slow query waits there for the checkpoint. */
   checkpointMs: 1_000,
   /** A process that needs longer to close the database is ended. */
   closeMs: 1_000,

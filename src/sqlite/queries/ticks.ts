@@ -1,5 +1,5 @@
 // Rewrites a SELECT so that it can be stopped, which node:sqlite does not offer. Each of its loops
-// gets a condition that is always true, and that calls a function now and then; that function may
+// gets a tick: a condition that is always true, and that now and then calls a function which may
 // throw. SQLite has the last word: `guard.ts` uses the new text only if its plan is the same.
 
 import { ownPrefix, quoted, statementsOf, type Token, wordOf } from '../sql.ts';
@@ -9,7 +9,10 @@ export const tickFunction: string = `${ownPrefix}_tick`;
 /** Likewise for each row, where no rowid lets SQLite choose some. */
 export const rowFunction: string = `${ownPrefix}_row`;
 
-/** Two rowids in so many call the function. It is a prime, because rowids may have a stride. */
+/**
+ * Two in every `stride` rowids call `tickFunction`. It is a prime, because the rowids of a table
+ * may themselves be evenly spaced.
+ */
 const stride = 251;
 
 /** The rows that a call of `tickFunction` stands for. */
@@ -168,7 +171,8 @@ function tickOf(draft: Draft, { start, end }: Span): string | undefined {
   const alias = textAt(draft, hasAlias ? next : name);
   switch (relation.kind) {
     case 'table':
-      // The first row calls it, so that a short table has a call too, and so does a negative rowid.
+      // The remainders 0 and 1 call the function, so the first row of a short table does, and so
+      // does every negative rowid.
       return `${alias}._rowid_ % ${stride} > 1 OR ${tickFunction}()`;
     case 'tableWithoutRowid':
       // The column only puts the condition into the loop of its table.

@@ -4,23 +4,28 @@
 import type { Connection } from '../connection.ts';
 
 export const trustLimits = {
-  /** A statement is quick up to this time. */
+  /** A statement loses its trust if more rows than this have changed between two of its runs. */
   quickMs: 10,
   /** After so many changed rows between two of its runs, it has to prove itself again. */
   changeCountMax: 10_000,
-  /** The same without any ticks, where the time may grow with the square of the rows. */
+  /**
+   * The same for a statement without any ticks, whose time may grow with the square of the rows.
+   */
   blindChangeCountMax: 1_000,
   /** In a database up to this size, one pass over any table or index is quick. */
   smallBytesMax: 4_194_304,
   /** The statements that are remembered. The oldest makes room. */
   countMax: 1_024,
-  /** Characters of one, with its values. */
+  /** The most characters of a remembered statement, with its values. */
   keyLengthMax: 16_384,
 };
 
-/** Of one database in one version. */
+/** The trusted statements of one database in one version. */
 export class Trust {
-  /** The statements that have taken long without a tick. They run in a process until quick. */
+  /**
+   * The statements that have run long without reaching a tick. They run in a process until they
+   * prove quick again.
+   */
   readonly overruns: Set<string> = new Set();
   /** The connection that writes. */
   readonly #connection: Connection;

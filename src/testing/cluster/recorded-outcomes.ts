@@ -1,5 +1,5 @@
-// A replica without a node that tells what each command and each timer has come to: its result or
-// refusal, and the events and timers that it has asked for.
+// Runs a machine without a node, and records the outcome of each command and timer: its result or
+// refusal, and the events, messages and timers that it has asked for.
 
 import { must } from '../../base/assert.ts';
 import { messageOf } from '../../base/thrown.ts';

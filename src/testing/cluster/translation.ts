@@ -66,7 +66,7 @@ export function callIn(entry: CommittedEntry): Call | undefined {
   }
 }
 
-/** Otherwise the deployed version has refused the call with MACHINE_VERSION. */
+/** Whether the deployed version takes the call. If not, it has refused it with MACHINE_VERSION. */
 export function isMeant(
   { firstVersion, lastVersion }: Pick<Call, 'firstVersion' | 'lastVersion'>,
   { newest }: Versions,

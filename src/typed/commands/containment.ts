@@ -9,7 +9,10 @@ import { systemClock } from '../../time/system-clock.ts';
 import { propertyOf } from './thrown.ts';
 import { tryInTime } from './time-limit.ts';
 
-/** For so long after guarded work has made a promise, those that follow from it are handled too. */
+/**
+ * For this long after guarded work has made a promise, the promises that derive from it are guarded
+ * too.
+ */
 const lingerMs = 10_000;
 
 /**
@@ -41,7 +44,7 @@ class RejectionGuard {
     }
   }
 
-  /** The hooks slow down every promise of the thread. */
+  /** Removes the hooks, because they slow down every promise of the thread. */
   #end(): void {
     this.#stop?.();
     this.#stop = undefined;
@@ -56,7 +59,7 @@ class RejectionGuard {
       if (!this.#isInside || Object.getPrototypeOf(promise) !== Promise.prototype) return;
       this.#own.add(promise);
       this.#hasPromised = true;
-      // The handler makes a promise too.
+      // `catch` makes a promise too, which must not come back to this hook.
       this.#isInside = false;
       promise.catch(() => {});
       this.#isInside = true;
@@ -74,9 +77,9 @@ class RejectionGuard {
 /** Hooks belong to the thread, so all replicas share one guard. */
 const guard = new RejectionGuard();
 
-/** The objects of one schema that are searched for the application's functions. */
+/** How many objects of one schema are searched for the application's functions. */
 const searchedCountMax = 10_000;
-/** Under this key a schema keeps what `mayDropPromises` has found, because it never changes. */
+/** A schema never changes, so it keeps the answer of `mayDropPromises` under this key. */
 const verdictKey = Symbol('mayDropPromises');
 
 /**

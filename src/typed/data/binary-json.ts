@@ -19,7 +19,10 @@ const tags = {
   /** A varint length and that many bytes, as for `utf8`. */
   ascii: 5,
   utf8: 6,
-  /** The second text of the value once more. In a call that is the key, which most inputs have. */
+  /**
+   * Repeats the second text of the value. In a call, that text is the key, which most inputs
+   * contain again.
+   */
   again: 7,
   /** A count of one byte, and the items. */
   array: 8,
@@ -164,12 +167,15 @@ class Writer {
   }
 }
 
-/** An assignment to an inherited name may make no property: `__proto__`, or any if it is frozen. */
+/**
+ * Whether an assignment surely makes a property of this name. It does not for `__proto__`, nor for
+ * any inherited name if `Object.prototype` is frozen.
+ */
 function isPlainName(name: string): boolean {
   return name.length > 0 && name.length <= 0xff && !(name in Object.prototype);
 }
 
-/** The names of properties and commands that were read last, by a hash. */
+/** A cache of the names of properties and commands that were read last, indexed by a hash. */
 const knownNames: string[] = new Array<string>(256).fill('');
 const float = new DataView(new ArrayBuffer(8));
 /** What `toString` of a Buffer calls. It takes any bytes, so no Buffer is made for each value. */
@@ -209,7 +215,7 @@ class Reader extends ByteReader {
     return text;
   }
 
-  /** Makes a text of its own: a part of a longer one would keep all of that in memory. */
+  /** Makes a new string, because a slice of a longer one would keep the whole of that in memory. */
   #ascii(length: number): string {
     this.skip(length);
     return latin1Slice.call(this.bytes, this.at - length, this.at);

@@ -8,12 +8,12 @@ import type { Version } from './versions.ts';
 
 export interface Backlog {
   readonly name: string;
-  /** The time of the oldest event that it has not acknowledged. */
+  /** The time of the oldest event that the consumer has not acknowledged. */
   readonly pendingSinceMs: number | undefined;
-  /** The bytes from that event on, as a share of `bytesMax`; 1 if it is overtaken. */
+  /** The bytes from that event on, as a share of `bytesMax`; 1 if the consumer is overtaken. */
   readonly fullness: number;
   readonly isOvertaken: boolean;
-  /** The partition refuses commands for its sake. */
+  /** The partition refuses commands until this consumer catches up. */
   readonly isBlocking: boolean;
   readonly failedCount: number;
 }

@@ -1,6 +1,6 @@
-// Tells live queries and the subscriptions of one key which keys the commands of a replica have
-// had. The replica's own node is called at once, and other nodes ask. None of this is a part of the
-// state, and a replica that nobody has asked keeps nothing.
+// Tracks the keys for which a replica has run commands, for live queries and for subscriptions to
+// one key. The replica's own node is notified at once, and other nodes ask. None of this is a part
+// of the state, and a replica that nobody has asked keeps nothing.
 
 import type { ChangeLog, Instance } from '../instance.ts';
 import type { Occasion } from './context.ts';
@@ -8,7 +8,10 @@ import { isKey } from './formats.ts';
 import { type ServiceStore, storageOf } from './store.ts';
 import type { Version, Versions } from './versions.ts';
 
-/** A log keeps between one and two times so many characters. A key counts 16 more than it has. */
+/**
+ * A log of changes keeps between one and two times this many characters of keys. Each key counts as
+ * its length plus 16.
+ */
 export const keptLength = 262_144;
 
 interface Source {
@@ -18,7 +21,7 @@ interface Source {
 }
 
 export interface ChangesRequest {
-  /** Becomes the id of the log if the replica has none, and so is never used twice. */
+  /** Becomes the id of the replica's log of changes if it has none yet, so it must be unique. */
   readonly id: string;
   /** The `count` of the last answer. Absent: no keys are wanted. */
   readonly after?: number | undefined;
@@ -28,7 +31,7 @@ export interface Changes {
   /** Answers with different ids say nothing about what has changed between them. */
   readonly id: string;
   readonly count: number;
-  /** Of the commands since `after`; undefined if they are no longer known. */
+  /** The keys of the commands since `after`; undefined if they are no longer known. */
   readonly keys: readonly string[] | undefined;
   /** Since `after`, something may have changed other keys than these. */
   readonly isWide: boolean;
@@ -43,7 +46,10 @@ export function noteCommand({ instance, store }: Source, { version, entry, key }
   note(instance, key, key === '' || !keepsToKeys(version));
 }
 
-/** Called before a switch. Without a version, a partition answers from the newest `initial`. */
+/**
+ * Called before a switch. A partition without a version already answers from the newest `initial`,
+ * so its first switch may change no answer.
+ */
 export function noteSwitch({ instance, store, versions }: Source, version: Version): void {
   const isSame = store.header.version === 0 && version === versions.newest && keepsToKeys(version);
   if (!isSame) noteChangeOfAnyKey(instance);

@@ -7,7 +7,8 @@ import type { Header } from './header.ts';
 import { beginAnew, type Versions } from './versions.ts';
 
 /**
- * Called after every entry, so that a replica that has stopped within a switch ends as the others.
+ * Records the id of the state's version. Called after every entry, so that a replica that has
+ * stopped in the middle of a switch ends up with the same header as the others.
  */
 export function noteCode(versions: Versions, header: Header): void {
   const { version } = header;
@@ -17,9 +18,10 @@ export function noteCode(versions: Versions, header: Header): void {
 }
 
 /**
- * Called when a state is read. Unlike that of `versionAt`, the error names no version, and so ends
- * the start of a node: a wrong deployment then stops at its first node, and not after the last. A
- * definition that is written by hand is trusted.
+ * Checks that this node has the code that made the state. Called when a state is read. The error
+ * has no version in its details, unlike that of `versionAt`, and therefore ends the start of the
+ * node: a wrong deployment stops at its first node, not after the last. A definition that was never
+ * frozen is not checked.
  *
  * @throws APPLY_FAILED
  */
@@ -41,7 +43,10 @@ function problemOf(versions: Versions, { version, code }: Header): string | unde
   return `the state was made by another version ${code.version} (${code.id}) than this node has (${own}): two branches have frozen that number, or it was replaced after its switch. Nothing is lost: take the folder of versions that was deployed, freeze your edits on top of it, and deploy that`;
 }
 
-/** For the agenda. An id depends on all frozen versions before it. */
+/**
+ * The ids of the latest versions, newest first, for the agenda. Each id depends on all frozen
+ * versions before it.
+ */
 export function latestCodeIds({ all }: Versions): string[] {
   const latest = all.slice(-codeIdsMax).reverse();
   return latest.flatMap(({ definition }) => definition._code?.id ?? []);

@@ -27,11 +27,11 @@ import type { JournalRecord, ServiceStore } from './store.ts';
 import type { Version } from './versions.ts';
 
 export const deliveryLimits = {
-  /** The keys of a partition that are being handled or wait for another attempt. */
+  /** How many keys of a partition may be in a handler or wait for another attempt. */
   keyCountMax: 256,
   /** The failures in one entry. */
   reportedCountMax: 32,
-  /** The failures, and the losses, that are remembered. Only merges bring so many. */
+  /** How many failures are remembered, and how many losses. Only merges bring so many. */
   keptCountMax: 2_048,
   backoffMsMax: 86_400_000,
 } as const;
@@ -40,7 +40,7 @@ export const deliveryLimits = {
 export interface FailureReport {
   readonly hash: number;
   readonly position: number;
-  /** All failed attempts at the record, so that a repeated entry changes nothing. */
+  /** The number of all failed attempts so far, so that a repeated entry changes nothing. */
   readonly count: number;
   readonly backoffMs: number;
   /** Present if it was the last attempt. */
@@ -99,7 +99,10 @@ function addLoss(consumer: Consumer, { fromHash, endHash, after, through }: Stre
   consumer.deliveries = { failures, losses: [...losses.filter((it) => it !== same), loss] };
 }
 
-/** Without room for a record that has failed for good, it waits and is tried again. */
+/**
+ * Sets the record aside after its last attempt. Otherwise, or if there is no room for failed
+ * records, it waits for another attempt.
+ */
 export function noteFailure(scene: Scene, consumer: Consumer, report: FailureReport): void {
   const { hash, position, count, backoffMs } = report;
   const acknowledged = spanAt(consumer.positions, hash).value;
@@ -134,12 +137,12 @@ export function forgetFinished(consumer: Consumer): void {
   if (deliveries === undefined) return;
   const isOpen = (range: SpanRange, position: number): boolean =>
     piecesOf(positions, range).some(({ value }) => value > 0 && value < position);
-  const kept = -deliveryLimits.keptCountMax;
+  const { keptCountMax } = deliveryLimits;
   consumer.deliveries = {
     failures: deliveries.failures
       .filter((it) => isOpen(hashRange(it.hash), it.position))
-      .slice(kept),
-    losses: deliveries.losses.filter((it) => isOpen(it, it.through)).slice(kept),
+      .slice(-keptCountMax),
+    losses: deliveries.losses.filter((it) => isOpen(it, it.through)).slice(-keptCountMax),
   };
 }
 

@@ -1,5 +1,5 @@
-// Tells of timers whose commands have failed. A timer has no caller who would get the error, and
-// the journal keeps no text. Nothing here is replicated.
+// Logs the timers whose commands have failed. A timer has no caller who would get the error, and
+// the journal does not keep the error's text. Nothing here is replicated.
 
 import { errorText } from '../../base/error-text.ts';
 import type { Observer } from '../../ports/observer.ts';
@@ -8,12 +8,15 @@ import type { CommandEntry } from '../definition.ts';
 import { Refused } from './context.ts';
 import type { Timer } from './store.ts';
 
-/** Thousands of timers may fail alike. In one period a replica logs each failure once, and few. */
+/**
+ * Thousands of timers may fail alike. So in one period a replica logs each distinct failure once,
+ * and at most `textsMax` of them.
+ */
 export const timerLogLimits = { periodMs: 10_000, textsMax: 8 } as const;
 
 /** The last timer that has thrown in one replica. */
 export interface FailedTimer {
-  /** The timers that have thrown since the node's start. */
+  /** How many timers have thrown since the node's start. */
   readonly count: number;
   readonly index: LogIndex;
   readonly timeMs: number;

@@ -11,12 +11,12 @@ import { isListOf } from './marks.ts';
 /** The name of the entry that inserts a batch, and of the query for the marks. */
 export const importCall = '_import';
 
-/** A partition remembers so many imports. It forgets the one that it has not seen for longest. */
+/** How many imports a partition remembers. The one that was least recently active goes first. */
 export const importsMax = 64;
 /** An import leaves more than one mark in a partition only after splits and merges. */
 const marksMax = 1_024;
 
-/** A file on its way into a table. */
+/** Identifies the import of one file into one table. */
 export interface ImportId {
   readonly id: string;
   /** A hash of the table and of the operator's idempotency key. */
@@ -82,8 +82,9 @@ export function parseImportStep(given: unknown): ImportStep {
   const { before, after, skipBy } = Object(given) as ImportStep;
   if (isImportMarks(before) && isImportMarks(after) && isListOf(skipBy, isKey)) {
     const id = after[0]?.id;
-    const isOfOne = id !== undefined && [...before, ...after].every((mark) => mark.id === id);
-    if (isOfOne && after.length <= marksMax) return { before, after: after.map(copyOf), skipBy };
+    const isOfOneImport = id !== undefined && [...before, ...after].every((mark) => mark.id === id);
+    if (isOfOneImport && after.length <= marksMax)
+      return { before, after: after.map(copyOf), skipBy };
   }
   throw new MalformedBytesError('these are not the marks of an import');
 }

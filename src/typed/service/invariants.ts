@@ -36,8 +36,8 @@ function checkConsumers(marks: Marks): void {
     assert(next === undefined || name < next.name, 'Invariant: consumers ascend by name');
     const runners = new Set(claims.map(({ runner }) => runner));
     assert(runners.size === claims.length, 'Invariant: a runner has one claim');
-    const isEarlier = !guarded && !deliveries && claims.every(({ taken }) => !taken);
-    assert(isEarlier || isUpgraded(marks), 'Invariant: only an upgraded journal has attempts');
+    const hasNoAttempts = !guarded && !deliveries && claims.every(({ taken }) => !taken);
+    assert(hasNoAttempts || isUpgraded(marks), 'Invariant: only an upgraded journal has attempts');
   }
 }
 

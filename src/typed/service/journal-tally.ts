@@ -3,8 +3,9 @@
 import { assert } from '../../base/assert.ts';
 
 /**
- * `message` is one that its receiver may not have yet. `failed` is an event or a refusal at which
- * all attempts of a consumer have failed, or a message that has failed without an answer.
+ * A `message` is kept while its receiver may not have it yet. A `failed` record holds an event or a
+ * refusal for which all attempts of a consumer have failed, or a message that has failed without an
+ * answer.
  */
 export type RecordKind = 'event' | 'refusal' | 'failed' | 'message';
 
@@ -17,7 +18,7 @@ interface Counted {
 export class JournalTally {
   /** The sum of `recordBytes`. */
   readonly bytes: Record<RecordKind, number> = { event: 0, refusal: 0, failed: 0, message: 0 };
-  /** The records of a kind are above this position, so a search need not pass the other kinds. */
+  /** All records of a kind lie above its floor, so a search for that kind can begin there. */
   readonly floors: Record<RecordKind, number> = { event: 0, refusal: 0, failed: 0, message: 0 };
   /** The records of the kind `failed`, by consumer. */
   readonly failedCounts: Map<string, number> = new Map();

@@ -27,7 +27,7 @@ export type OutcomeHashes = number[];
 
 type StoreCounts = Pick<ServiceStore, 'changeSum' | 'misfitCount'>;
 
-/** The values of one result that count, and how deep they may lie. */
+/** How many values of one result are hashed, and to what depth. */
 export const resultLimits = { valuesMax: 4_096, depthMax: 32 } as const;
 /** From this length on, a checksum in native code is quicker. */
 const longLength = 128;
@@ -45,7 +45,7 @@ const float = new DataView(new ArrayBuffer(8));
 
 /** Hashes the outcomes of one replica. */
 export class OutcomeHasher {
-  /** Those of the last batch. */
+  /** The hashes of the last batch. */
   hashes: OutcomeHashes = [];
   readonly #store: StoreCounts;
   #effects = 0;
@@ -75,12 +75,15 @@ export class OutcomeHasher {
     else this.#effects = withText(hash, effect.id);
   }
 
-  /** The entry of a timer or a message has no outcome that would show this. */
+  /** Hashes the failure of a timer or message, which the outcome of its entry would not show. */
   failedTimer({ id }: Timer): void {
     this.#effects = withText(withWord(this.#effects, words.failedTimer), id);
   }
 
-  /** A migration changes what the store counts. Its state is compared at the next checkpoint. */
+  /**
+   * Leaves the changes of a migration out of the hash. The migrated state is compared at the next
+   * checkpoint.
+   */
   skipChanges(): void {
     this.#changeSum = this.#store.changeSum ?? 0;
   }
@@ -112,7 +115,7 @@ export class OutcomeHasher {
     try {
       return this.#withValue(words.first, result, 0);
     } catch {
-      // A getter in what a `resultCodec` has decoded.
+      // A getter has thrown, in a value that a `resultCodec` has decoded.
       return 0;
     }
   }

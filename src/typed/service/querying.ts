@@ -129,10 +129,16 @@ class Job<Result> implements QueryJob<Outcome> {
 /** After a brief run has failed, those of the same name are refused for this time. */
 const refusedBriefMs = 5_000;
 
-/** When a brief run of each name has last failed. Of the whole thread, like its event loop. */
+/**
+ * When a brief run of each query has last failed. All replicas of the thread share this, as they
+ * share its event loop.
+ */
 const briefFailuresMs = new Map<string, number>();
 
-/** A query changes nothing, so it may end anywhere. The limit is too costly for every query. */
+/**
+ * Runs a query within `briefMs`. A query changes nothing, so it may be broken off anywhere. The
+ * time limit costs too much to be used for every query.
+ */
 function briefly(query: NamedQuery, read: () => Outcome): Outcome {
   // Many brief runs in a row would hold the node as one long run does.
   if (systemClock.monotonicMs() - (briefFailuresMs.get(query.name) ?? -Infinity) < refusedBriefMs)

@@ -1,5 +1,6 @@
-// Applies an entry a second time, for a store that has lost its changes after it was answered. The
-// node has had its outcome, and has heard of its bugs and keys, so this run tells nobody.
+// Applies an entry a second time, for a store that has lost the entry's changes after the caller
+// was answered. The node already knows the outcome, the bugs and the changed keys, so this run
+// reports nothing.
 
 import type { CommittedEntry } from '../../ports/state-machine.ts';
 import { noOutcomes } from '../commands/recent-outcomes.ts';

@@ -8,12 +8,15 @@ import type { ServiceStore } from './store.ts';
 /** The name of the query. */
 export const valueCall = '_value';
 
-/** The answer is encoded on the event loop. A text counts as one value for every 32 characters. */
+/**
+ * The most values in an answer, which is encoded on the event loop. A text counts as one value for
+ * every 32 characters.
+ */
 export const shownValuesMax = 100_000;
 
 /**
- * The entry of a Map. Of an object: for each of its Maps and objects, the entry with this key, and
- * else its own property of that name. Without a key, the whole state.
+ * If the state is a Map, its entry for the key. If it is an object, the entries for the key in each
+ * of its Maps and objects, or else its own property of that name. Without a key, the whole state.
  */
 export function valueAt({ state }: ServiceStore, key: unknown): unknown {
   if (key !== undefined && !isKey(key)) throw new TypeError('the key is not valid');
@@ -49,5 +52,6 @@ function entriesAt(state: object, key: string): unknown {
 /** A Map may have numbers as keys. */
 function entryOf(part: unknown, key: string): unknown {
   if (!types.isMap(part)) return isObject(part) && Object.hasOwn(part, key) ? part[key] : undefined;
-  return part.get(part.has(key) || String(Number(key)) !== key ? key : Number(key));
+  const isNumberKey = !part.has(key) && String(Number(key)) === key;
+  return part.get(isNumberKey ? Number(key) : key);
 }

@@ -21,7 +21,10 @@ export const sqlLimits = {
   changeBytesMax: 1_000_000,
 } as const;
 
-/** A number is an integer if it is whole. An object has what JSON would lose; a blob in base64. */
+/**
+ * A value of SQLite as JSON. A whole number stands for an integer. Values that JSON would lose are
+ * wrapped in an object, and a blob is in base64.
+ */
 export type SqlCell =
   | null
   | number
@@ -80,7 +83,10 @@ export interface ChangePlan extends RowChanges {
   readonly isByRow: boolean;
 }
 
-/** Runs a statement and keeps its rows under `id`, or gets more of those from a byte on. */
+/**
+ * Either runs a statement and keeps its rows under `id`, or fetches more of the kept rows,
+ * beginning at the byte `from`.
+ */
 export type SqlRequest = { readonly id: string } & (Selection | { readonly from: number });
 
 export interface Selection {

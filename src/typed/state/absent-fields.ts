@@ -7,7 +7,7 @@ export interface AbsentField {
   readonly value: unknown;
 }
 
-/** The objects that are looked into. `initial` may return a cycle. */
+/** How many objects are examined. The bound is needed because `initial` may return a cycle. */
 export const objectsMax = 256;
 
 /** Looks into nested objects, but not into lists and maps, whose entries are data. */

@@ -1,5 +1,6 @@
-// The application's log store and transport are never opened: the node's thread makes twins of
-// them. What the application asks of an adapter is therefore passed on to its twin.
+// With the option `worker`, the application's log store and transport are never opened: the node's
+// thread makes its own copies, their twins. Calls of the application to an adapter are therefore
+// passed on to its twin.
 
 import type { NodeOptions } from '../../node/shared/api/options.ts';
 import type { TwinnedTransport } from '../protocol.ts';

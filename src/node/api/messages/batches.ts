@@ -40,12 +40,16 @@ import { query } from '../routing/route.ts';
 import type { Api } from '../state/context.ts';
 import type { Recipient, Relay } from '../state/messages.ts';
 
-/** Each hash that waits costs the receiver a mark. Beyond so many, all later messages wait too. */
+/**
+ * Each hash that waits costs the receiver a mark. Once this many wait, all later messages do too.
+ */
 const heldCountMax = 256;
 const batchBytesMax = 262_144;
-/** Election timeouts between two attempts of held messages, each of which may be a write. */
+/**
+ * The most election timeouts between two attempts at held messages. Each attempt may cost a write.
+ */
 const pauseElectionsMax = 8;
-/** The attempts after which the reason is logged, once. */
+/** After this many failed attempts the reason is logged, once. */
 const loggedFailureCount = 5;
 const toldTermsMax = 4;
 
@@ -121,7 +125,10 @@ function postpone(api: Api, { partition }: Relay, recipient: Recipient, reason: 
 
 const versionCall = { name: '_version', key: '', firstVersion: 1, lastVersion: 1, inputs: [] };
 
-/** A plain version would take a batch for a damaged command, so it must never get one. */
+/**
+ * Asks the receiver for its version before a batch is sent. A version with only `apply` would take
+ * a batch for a damaged command, so it must never get one.
+ */
 async function askVersion(api: Api, relay: Relay, recipient: Recipient): Promise<void> {
   const { partitionId } = recipient;
   const options = { consistency: 'local', timeoutMs: api.settings.electionMs } as const;
@@ -236,7 +243,7 @@ function settle(api: Api, relay: Relay, sent: Sending & { readonly commit: Commi
 
 function reportIn({ replicas }: Api, recipient: Recipient, { result }: CommitResult): BatchReport {
   if (result === undefined) return { held: [], answered: [], reason: '' };
-  // Of a machine in another thread, this one has only the bytes of a result.
+  // If the machine runs in another thread, this thread has only the bytes of its result.
   const bytes = packResult(
     partitionOf(replicas, recipient.partitionId).machine,
     result,

@@ -19,8 +19,8 @@ export function failedMessageOf({ key, data, timeMs: failedAtMs }: JournalRecord
 }
 
 /**
- * A retried message comes from its receiver, so the relay no longer knows that its sender has
- * passed a converted value on.
+ * Refuses the retry of a message whose schema would still convert a value twice. The relay cannot
+ * catch that: a retried message is sent by its receiver, and so has lost its origin.
  *
  * @throws INVALID_ARGUMENT
  */

@@ -1,6 +1,6 @@
 // The leader of a partition relays its messages as soon as it has applied the commands that send
-// them. It reads only applied state, so it needs no lease: whatever a deposed leader sends is true.
-// A relay exists only while there are messages (docs/internals/messages.md).
+// them. It reads only applied state, so it needs no lease: even a deposed leader sends only
+// committed messages. A relay exists only while there are messages (docs/internals/messages.md).
 
 import { isKommanderError } from '../../../base/errors.ts';
 import {
@@ -41,7 +41,10 @@ export function relayMessages(api: Api, partition: Partition): void {
   if (relay !== undefined) void read(api, relay);
 }
 
-/** Undefined unless this node leads the partition, and that has keys. */
+/**
+ * The partition's relay, which is made if need be. Undefined unless this node leads the partition
+ * and the partition has keys.
+ */
 export function relayOf(api: Api, partition: Partition): Relay | undefined {
   const { relays, replicas, cluster } = api;
   const known = relays.get(partition.id);
@@ -145,7 +148,7 @@ export async function read(api: Api, relay: Relay, isSweep = false): Promise<voi
   }
 }
 
-/** They take turns, so that none is left out for ever. */
+/** The answered messages to look for next. They take turns, so that none is left out for ever. */
 function nextWatched({ answered }: Relay): Relayed[] {
   const watched: Relayed[] = [];
   for (const message of answered) if (watched.push(message) === messageLimits.countMax) break;
@@ -265,7 +268,8 @@ function settleWaits({ waits, readIndex, position, unsettled }: Relay): void {
     if (readIndex < wanted.index) return undefined;
     wanted.position ??= position;
     const [first] = unsettled.get(wanted.key) ?? [];
-    return first === undefined || first.position > wanted.position || undefined;
+    const isSettled = first === undefined || first.position > wanted.position;
+    return isSettled ? true : undefined;
   });
 }
 

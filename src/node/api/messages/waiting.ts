@@ -1,5 +1,6 @@
-// Lets a caller wait until the messages of its command have run. The leader of the command's key
-// knows that first, so it is asked; after a failover, a split or a merge, the next one is.
+// Lets a caller wait until the messages of its command have run. The leader of the command's key is
+// the first to know, so it is asked. After a failover, a split or a merge, the key's new leader is
+// asked.
 
 import { nothing, record, text, whole } from '../../../base/codec.ts';
 import { FreeKommanderError, isKommanderError } from '../../../base/errors.ts';

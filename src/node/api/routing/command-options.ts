@@ -12,10 +12,13 @@ interface Inputs {
   readonly ifRangeVersion?: number | undefined;
 }
 
-/** The options that end at the call, and mean nothing to its write. */
+/** The options that only the call uses, and that mean nothing to its write. */
 const callNames: readonly (keyof CallOptions)[] = ['caller', 'waitForMessages'];
 
-/** A command is retried by default, and so has the longer timeout during its waits too. */
+/**
+ * Fills in `retry`, which is on by default. The waits before the write then have the longer timeout
+ * of a retried call too.
+ */
 export function withRetry(options: CallOptions): CallOptions {
   // A spread alone would miss the getters of a class.
   const { timeoutMs, signal, retry = true, idempotencyKey, sequence, waitForMessages } = options;
@@ -50,7 +53,7 @@ function fingerprintOf({ name, caller }: Call, { given, input }: Inputs): Uint8A
   try {
     return encodeCall(call);
   } catch {
-    // The schema has made data of something that is none.
+    // What the caller has given cannot be encoded, but the schema's output can.
     return encodeCall({ ...call, inputs: [input] });
   }
 }

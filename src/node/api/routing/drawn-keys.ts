@@ -20,7 +20,10 @@ const confirmationCount = 2;
  * The pause after a run that has given the same hash again, so that a key from the clock changes.
  */
 const pauseMs = 2;
-/** In multiples of the draws that are needed on average. Random keys miss once in 10^10 calls. */
+/**
+ * A call gives up after this many times the draws that are needed on average. With random keys,
+ * that happens once in 10^10 calls.
+ */
 const patienceFactor = 24;
 const drawsMax = 65_536;
 

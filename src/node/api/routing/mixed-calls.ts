@@ -92,7 +92,7 @@ async function callAt(
   };
 }
 
-/** Pauses between two questions, per `attemptMs`. */
+/** The pause between two requests for the version is `attemptMs` divided by this. */
 const pausesPerAttempt = 50;
 
 /**

@@ -114,7 +114,8 @@ export function isSettled(
   { partitionId }: Partitioned,
   options?: CallOptions,
 ): boolean {
-  // If this node's code were too old, the partition would keep its refusal as the key's result.
+  // A call with an idempotency key always learns the version first. If this node's code were too
+  // old, the partition would keep its refusal as the result for that key.
   if (sameSince === versions.oldest.number && options?.idempotencyKey === undefined) return true;
   return (reached.get(partitionId) ?? 0) >= sameSince;
 }
@@ -142,8 +143,8 @@ export function directDestination(
 }
 
 /**
- * The entry of a command. Earlier releases would pass over the binary form, so it is written only
- * behind the step `journal`, at which they stop.
+ * Encodes the entry of a command. Earlier releases would ignore the binary form, so it is used only
+ * once the log has the step `journal`, at which those releases stop.
  *
  * @throws INVALID_ARGUMENT
  */

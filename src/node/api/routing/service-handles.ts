@@ -8,7 +8,7 @@ import { read } from './queries.ts';
 import { accessTo, type Method, methodsOf, type ServiceAccess } from './service-access.ts';
 import type { Owner } from './typed-handles.ts';
 
-/** A hidden field of a handle. Every name could be that of a command. */
+/** A hidden field of a handle. It is a symbol, because any name could be that of a command. */
 const accessKey = Symbol('access');
 
 /** Makes `live` of a query. It is passed in, because live queries are built on this file. */

@@ -77,9 +77,9 @@ async function writeDrawn(
     try {
       return { key: draw.key, commit: await writeRouted(method, pending) };
     } catch (error) {
-      const isOutlived =
+      const hasRangeChanged =
         isKommanderError(error, 'PARTITION_MOVED') && error.details.rangeVersion !== undefined;
-      if (!isOutlived || round === roundsMax) throw error;
+      if (!hasRangeChanged || round === roundsMax) throw error;
     }
   }
 }

@@ -1,5 +1,5 @@
-// Takes a split or merge out of the map once the replicas that have failed at it have given it up
-// (`replica/skips`).
+// Removes a split or merge from the partition map after an operator has skipped its failing step,
+// and most replicas have agreed (`replica/skips`).
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { partitionBusy, reopenedVersion } from '../../../cluster/map-commands.ts';

@@ -1,5 +1,5 @@
-// Lets the logs that this node leads stand still for a moment, so that a backup finds a cut
-// (docs/internals/backups.md#cuts). Only its chance depends on the pause, never its correctness.
+// Pauses the logs that this node leads for a moment, so that a backup finds a cut
+// (docs/internals/backups.md#cuts). The pause makes a cut more likely; a cut is correct without it.
 
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';

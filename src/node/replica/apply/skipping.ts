@@ -24,7 +24,7 @@ export function usesStore(unit: ApplyUnit): boolean {
 }
 
 /**
- * Passes a unit, which may have been begun. The log's base stays, so a restart applies it.
+ * Passes over a unit, even one that was begun. The log's base stays, so a restart applies the unit.
  * @returns the index of its last entry, if it has one
  */
 export function skipUnit(

@@ -1,5 +1,5 @@
-// The messages that confirm a read store and apply nothing. So an idle node answers them as they
-// arrive, without a turn, and what it sends leaves at the end of their frame.
+// The messages that confirm a read need neither a write nor the applier. So an idle node answers
+// them as they arrive, without a turn of its loop, and the answers leave at the end of the frame.
 
 import { hasReady, step } from '../../../raft/raft.ts';
 import type { PeerMessage } from '../../../raft/types.ts';

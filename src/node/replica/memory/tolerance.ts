@@ -1,7 +1,7 @@
 // Decides at which fullness writes are refused. A refusal helps only if the writes are what fills
 // memory, but the application's own data counts too. So unless the application has asked for the
-// guard, a node goes on at a high but steady level that its states have not caused, or with which
-// it has started.
+// guard, a node tolerates a high but steady level if its states have not caused that level, or if
+// it has started with it.
 
 import { fullnessMarks } from '../../../base/thresholds.ts';
 import type { MemoryStatus } from '../../shared/index.ts';

@@ -1,5 +1,6 @@
-// Passes a step of a split or merge while the replica's store is unusable. That leaves the replica
-// as a snapshot from beyond the step would: the other partition gets its state from its leader.
+// Passes over a step of a split or merge while the replica's store is unusable. The effect is that
+// of a snapshot from after the step: the other partition of the split or merge gets its state from
+// its own leader.
 
 import { must } from '../../../base/assert.ts';
 import type { Entry } from '../../../raft/types.ts';

@@ -1,5 +1,6 @@
-// Queries of services that run on this node's replica without bytes. Those that one round has made
-// readable run in one pass, after the turn: no code of the application runs inside the loop.
+// Runs queries of services directly on this node's replica, without encoding them. The queries that
+// one read round has confirmed run in one pass after the loop's turn, so that no code of the
+// application runs inside the loop.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { asError } from '../../../base/thrown.ts';

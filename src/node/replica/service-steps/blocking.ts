@@ -21,7 +21,10 @@ import {
   underWayLimits,
 } from './under-way.ts';
 
-/** Election timeouts that a trial waits for its turn. Whoever needs it asks again. */
+/**
+ * For how many election timeouts a trial waits for its turn. After that, whoever needs the trial
+ * asks again.
+ */
 const turnElectionsMax = 10;
 /** Election timeouts for which a trial waits for a silent voter that may be about to return. */
 const returnElectionsMax = 30;
@@ -41,7 +44,10 @@ export function mayFallSilent(replicas: Replicas, partition: Partition, version:
   return silentMsMaxOf(replicas, partition, version) > 0;
 }
 
-/** The first trial of a migration counts as long, unless the clock is that of a test. */
+/**
+ * For how long the migration may keep this node from answering; 0 if it does not. Until a trial has
+ * measured it, it counts as long, unless the clock is that of a test.
+ */
 function silentMsMaxOf(replicas: Replicas, partition: Partition, version: number): number {
   const { electionMs, storeHome } = replicas.settings;
   if (migrationKindOf(partition, version) !== 'blocking' || isInOtherThread(partition)) return 0;
@@ -82,8 +88,9 @@ export async function inTurn(
   await trial();
   const { trial: made } = partition.versioning ?? {};
   // A quick failure does not tell how long the whole migration takes.
-  const isTelling = made?.failure === undefined || made.durationMs >= replicas.settings.electionMs;
-  if (made !== undefined && made !== before && isTelling)
+  const showsDuration =
+    made?.failure === undefined || made.durationMs >= replicas.settings.electionMs;
+  if (made !== undefined && made !== before && showsDuration)
     noteDuration(replicas, subjectOf(replicas, partition, version), made.durationMs);
   endMigration(replicas, migration);
 }
@@ -129,8 +136,9 @@ function awaitsVoter({ peers, settings }: Replicas, { raft }: Partition): boolea
 }
 
 /**
- * Runs `apply`, which applies a switch. The peers first learn of one that will take long, and with
- * that of its commit, so that all replicas stand still together and not one after the other.
+ * Runs `apply`, which applies a switch. If the switch will take long, the peers are told first, and
+ * so also learn that it is committed. Then all replicas stand still together, and not one after the
+ * other.
  */
 export function announcingSwitch(
   replicas: Replicas,

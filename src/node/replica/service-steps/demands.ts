@@ -1,6 +1,7 @@
-// A partition usually switches to the newest version that all can run. A later version of a
-// built-in machine ends the way back to an earlier release, so it comes only when a caller needs
-// that very version. A survey cannot say which one that is: earlier releases read its question too.
+// Lets a caller demand a version of a built-in machine. A partition usually switches to the newest
+// version that all members can run. But a later version of a built-in machine ends the way back to
+// an earlier release, so it is gated: it comes only when a caller needs that very version. The
+// demand has a topic of its own, because earlier releases must still be able to read a survey.
 
 import { nothing, record, whole } from '../../../base/codec.ts';
 import { KommanderError } from '../../../base/errors.ts';
@@ -44,7 +45,9 @@ export function gateRefusal(obstacles: readonly VersionObstacle[]): KommanderErr
   );
 }
 
-/** Tells all members of a gated version. A caller repeats this for as long as it waits. */
+/**
+ * Tells all members that a gated version is needed. A caller repeats this for as long as it waits.
+ */
 export function demandVersion(replicas: Replicas, demand: Demand): void {
   const { peers } = replicas;
   noteDemand(replicas, demand);

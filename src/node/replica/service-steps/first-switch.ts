@@ -1,6 +1,6 @@
-// The first partition that switches ends the way back for its whole machine. So it waits until the
-// migration has passed its trial on all partitions of that machine. These rules are pure, like
-// those of `versions/switch-plan.ts`.
+// Decides when the first partition of a machine may switch. That switch ends the way back for the
+// whole machine, so it waits until the migration has passed its trial on all of the machine's
+// partitions. These rules are pure, like those of `versions/switch-plan.ts`.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';

@@ -35,8 +35,8 @@ function isDue(replicas: Replicas, partition: Partition): boolean {
     return false;
   if (trial?.version !== facts.newestVersion) return true;
   if (!isLongAgo(replicas, trial)) return false;
-  // A hold may last for days, and a trial blocks the application. One that has passed is repeated
-  // only if nobody notices it; the switch makes its own anyway.
+  // A hold may last for days, and a trial blocks the application. So a trial that has passed is
+  // repeated only if it is too quick to be noticed. The switch makes its own trial anyway.
   const isQuick = trial.durationMs <= replicas.settings.tickMs;
   return trial.failure !== undefined || (isQuick && trial.index < applying.lastApplied);
 }

@@ -37,7 +37,8 @@ export function reviewSwitch(replicas: Replicas, partition: Partition): void {
 }
 
 /**
- * Called at every tick. While a partition is behind, the members are asked per election timeout.
+ * Called at every tick. While a partition is behind, the members are surveyed once per election
+ * timeout.
  */
 export function tickSwitches(replicas: Replicas): void {
   const { serviceSteps, node, settings } = replicas;
@@ -80,16 +81,11 @@ async function surveyBehind(replicas: Replicas, partitions: readonly Partition[]
       ...planSwitch(found, partition.id, wantedVersionOf(replicas, partition)),
     }))
     .filter(({ version, nextVersion }) => nextVersion > version);
-  for (const group of groupsOf(
-    replicas,
-    open.filter(({ version }) => version === 0),
-  ))
-    await beginGroup(replicas, group);
+  const withoutVersion = open.filter(({ version }) => version === 0);
+  for (const group of groupsOf(replicas, withoutVersion)) await beginGroup(replicas, group);
   serviceSteps.isSurveying = false;
-  const groups = groupsOf(
-    replicas,
-    open.filter(({ version }) => version > 0),
-  );
+  const withVersion = open.filter(({ version }) => version > 0);
+  const groups = groupsOf(replicas, withVersion);
   for (const [name, own] of Map.groupBy(groups, ({ first }) => machineNameOf(replicas, first)))
     if (!serviceSteps.switching.has(name)) void switchMachine(replicas, name, own);
 }
@@ -215,7 +211,8 @@ async function trySwitch(replicas: Replicas, partition: Partition, version: numb
   try {
     const repeat = isLast ? passesLastTrial : isTriedAgain;
     if (isRepeated && !(await repeat(replicas, partition, version))) return;
-    // Passes may grow old during the last trial, and would do so again during the next.
+    // The passes of other replicas may have expired during the last trial. They are renewed now,
+    // because they would expire again during another last trial.
     const stale = isLast ? await untriedNow() : [];
     if (stale === undefined || !(await tryOn(replicas, stale, { partitionId, version }))) return;
     if (isRepeated || untried.length > 0) {
@@ -244,9 +241,10 @@ async function isTriedAgain(
 }
 
 /**
- * Without a last trial, the writes since the leader's trial may still have added a timer that the
- * new version does not take. But another trial would miss those that come while it runs, and one
- * that takes the leadership away would be repeated by every successor.
+ * Whether the leader should repeat its trial, where no last trial is made. The writes since its
+ * trial may have added a timer that the new version does not take. A recent trial is not repeated,
+ * since the next one would miss as many writes. Nor is one that takes the leadership away, since
+ * every successor would repeat it.
  */
 function isWorthRepeating(replicas: Replicas, partition: Partition, version: number): boolean {
   const { index = 0, endedMs = 0, durationMs = 0 } = partition.versioning?.trial ?? {};

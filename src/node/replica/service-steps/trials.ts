@@ -23,10 +23,13 @@ export interface TrialRequest {
 }
 
 /**
- * A failure holds for this many election timeouts, and this many times as long as its trial took.
+ * A failed trial stays valid for this many times the sum of its duration and an election timeout.
  */
 const failedFactor = 30;
-/** A pass holds this many times as long as the trials of all partitions take on this node. */
+/**
+ * A passed trial stays valid for this many times as long as the trials of all partitions take on
+ * this node.
+ */
 const passedFactor = 10;
 /** Election timeouts that a trial waits for the applier. */
 const pauseElectionsMax = 10;
@@ -49,8 +52,9 @@ export const trialTopic: Topic<TrialRequest, boolean, Replicas> = {
 };
 
 /**
- * The last trial, unless it is due again because the state changes. A pass must last until all
- * other replicas of all partitions have made theirs, one at a time and each after a call.
+ * The last trial, unless it has expired: the state changes, so no trial holds for ever. A pass must
+ * last until all other replicas of all partitions have made their trials, which run one at a time
+ * and each after a call from the leader.
  */
 export function validTrial(replicas: Replicas, partition: Partition): Trial | undefined {
   const { serviceSteps, partitions, settings } = replicas;
@@ -165,7 +169,8 @@ async function verdictOf(
   version: number,
 ): Promise<Pick<Trial, 'failure'> | undefined> {
   const { id: partitionId, machine } = partition;
-  // The trial has not found the fault before, and may hang as the switch did.
+  // This switch has stopped replicas although it had passed its trial. Another trial would prove
+  // nothing, and might hang as the switch did.
   if (replicas.skips.decided.get(partitionId)?.entries.some((each) => each.switchTo === version))
     return {
       failure:

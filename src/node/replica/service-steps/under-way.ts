@@ -13,11 +13,14 @@ import type { Replicas } from '../state/context.ts';
 import type { Migration } from '../state/service-steps.ts';
 
 export const underWayLimits = {
-  /** The migrations that a node tells of. Its trial comes first. */
+  /** How many migrations a node reports. Its trial comes first. */
   toldMax: 16,
   /** The durations that a node keeps. The oldest makes room. */
   durationsMax: 64,
-  /** Election timeouts for which a node may be heard without repeating what it has told. */
+  /**
+   * A peer's report expires if the peer is in contact for this many election timeouts without
+   * repeating it.
+   */
   heardElectionsMax: 3,
   /** Election timeouts for which a node may be silent in a migration of unknown length. */
   silentElectionsMax: 600,
@@ -163,7 +166,9 @@ export function runningMigrations(replicas: Replicas): RunningMigration[] {
   ];
 }
 
-/** What a peer has said would keep it from answering, to follow its name in a sentence. */
+/**
+ * The migration that keeps a peer from answering, worded to follow the peer's name in a sentence.
+ */
 export function busyText(replicas: Replicas, peer: NodeId): string | undefined {
   const { migrations = [] } = replicas.serviceSteps.ofPeers.get(peer) ?? {};
   const blocking = migrations.find(({ silentMsMax }) => silentMsMax > 0);
@@ -174,8 +179,8 @@ export function busyText(replicas: Replicas, peer: NodeId): string | undefined {
 }
 
 /**
- * Whether a trial on any node has stayed at one step for half an election timeout.
- * Its whole time would not tell: on a busy computer, a process takes that long to start.
+ * Whether a trial on any node has stayed at one step for half an election timeout. The trial's
+ * total time would mislead: on a busy computer, starting its process can take that long.
  */
 export function isTrialLong({ serviceSteps }: Replicas): boolean {
   const { migrations, ofPeers } = serviceSteps;
@@ -196,7 +201,10 @@ export function noteDuration(
   durations.set(subject, Math.max(durations.get(subject) ?? 0, Math.round(durationMs)));
 }
 
-/** Replaces what is known of a peer. For one of an earlier release, that is presumed. */
+/**
+ * Replaces what is known of a peer's migrations. Those of a peer with an earlier release are
+ * presumed, since it reports none.
+ */
 export function notePeerMigrations(
   { serviceSteps, node }: Replicas,
   peer: NodeId,

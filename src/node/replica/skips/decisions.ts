@@ -1,6 +1,6 @@
 // Takes the decision to skip an entry: from the operator at a start, or from a peer. A replica
-// takes it only while its state lacks the entry. If one replica has applied what another skips, the
-// one that has a majority of the voters against it stops.
+// takes it only while its state lacks the entry. If one replica has applied what another skips,
+// whichever of them disagrees with a majority of the voters stops.
 
 import { choice, encode } from '../../../base/codec.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
@@ -53,7 +53,7 @@ export async function takeWantedSkip(replicas: Replicas, partition: Partition): 
   forgetStop(replicas, partition.id);
   if (!hasApplied(replicas, partition, stop) && hasRoom(replicas, 1)) {
     decide(replicas, partition, stop);
-    return stored(replicas);
+    return awaitStored(replicas);
   }
   const reason = hasRoom(replicas, 1)
     ? 'the replica has applied the entry since it stopped there'
@@ -80,7 +80,7 @@ export const skipsTopic: Topic<readonly NamedEntry[], Answer, Replicas> = {
     if (!hasRoom(replicas, news.length)) return 'later';
     if (news.some((skip) => mayBeApplying(replicas, partition, skip))) return 'later';
     for (const skip of news) decide(replicas, partition, skip);
-    await stored(replicas);
+    await awaitStored(replicas);
     return 'agreed';
   },
 };
@@ -143,8 +143,8 @@ function decide(replicas: Replicas, partition: Partition, skip: NamedEntry): voi
   replicas.observe({ level: 'warn', name: 'skip-decided', fields: { ...fields, ...advice } });
 }
 
-/** Metadata travels with the next write. */
-function stored(replicas: Replicas): Promise<void> {
+/** Forces a write, because metadata reaches the disk only with the next one. */
+function awaitStored(replicas: Replicas): Promise<void> {
   return enqueueCommit(replicas, partitionOf(replicas, 0));
 }
 
@@ -167,9 +167,8 @@ function hasApplied(replicas: Replicas, partition: Partition, skip: NamedEntry):
   if (partition.ranging.applied.isEmptied) return false;
   // A command may have the index of a placeholder, which is applied before it.
   const { machineIndex } = partition.applying;
-  return (
-    Math.max(machineIndex, (skip.split ?? skip.merge) ? appliedIndex(partition) : 0) >= skip.index
-  );
+  const isRangeStep = (skip.split ?? skip.merge) !== undefined;
+  return Math.max(machineIndex, isRangeStep ? appliedIndex(partition) : 0) >= skip.index;
 }
 
 /** Whether the entry, or a state that has it, may be on its way to the machine or in its store. */

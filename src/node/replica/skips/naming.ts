@@ -27,8 +27,8 @@ type Results = ReturnType<StateMachine['apply']>;
 const shownLengthMax = 100;
 
 /**
- * Runs in the thread of a typed machine, and tells the node by the error that it throws. It also
- * reports each command or switch that is slow.
+ * Watches a typed machine from within its thread. If a command fails, the watch throws an error
+ * that names the command to the node. It also reports each command or switch that is slow.
  */
 export class MachineWatch implements CommandWatch {
   readonly #directory: string | undefined;
@@ -150,7 +150,7 @@ export async function stepNaming<Result>(
   } catch (thrown) {
     if (!isKommanderError(thrown, 'APPLY_FAILED')) throw thrown;
     const error = stoppedAt(replicas, partition, stop, thrown);
-    // A process that ends at every failure would never store the name.
+    // Waits until the stop is on the disk, because the application may exit at this failure.
     if (error !== thrown) await enqueueCommit(replicas, partitionOf(replicas, 0));
     throw error;
   } finally {

@@ -66,7 +66,7 @@ export function forgetStop(replicas: Replicas, partitionId: PartitionId): void {
 
 function keepStop(replicas: Replicas, stop: Stop): void {
   const { stops } = replicas.skips;
-  // The oldest makes room. Its replica names its entry again at the next attempt.
+  // The oldest stop makes room. Its replica records it again when it next fails at that entry.
   if (stops.size >= skipsMax && !stops.has(stop.partitionId))
     stops.delete(stops.keys().next().value ?? 0);
   stops.set(stop.partitionId, stop);

@@ -6,7 +6,7 @@ import type { LogIndex } from '../../../raft/types.ts';
 import type { Verdict } from '../../shared/index.ts';
 
 /**
- * The outcomes of consecutive indexes: for each its mark and its result's hash, in 32 bits each.
+ * The outcomes of consecutive indexes. Each has a mark and the hash of its result, of 32 bits each.
  * @owner replica/comparison
  */
 export interface Chunk {
@@ -85,11 +85,14 @@ export interface Outcomes {
   readonly comparedIndexes: Map<NodeId, LogIndex>;
   /** By peer, the index through which it has fetched these outcomes. */
   readonly fetchedIndexes: Map<NodeId, LogIndex>;
-  /** By peer, how much speaks against it (`weightOf`); absent if nothing does. */
+  /** By peer, the weight of the evidence against it (`weightOf`); absent if there is none. */
   readonly weights: Map<NodeId, number>;
   /** The peers that lack a success which a caller got from here. */
   readonly contradicted: Set<NodeId>;
-  /** Equal states at this stored index or later clear a peer of that. Unknown after a restart. */
+  /**
+   * Equal states at this stored index or later remove a peer from `contradicted`. Unknown after a
+   * restart.
+   */
   contradictedIndex: LogIndex | undefined;
   doubt: Doubt | undefined;
   isAsking: boolean;
@@ -97,7 +100,7 @@ export interface Outcomes {
   askAtMs: number;
   /** The worst difference after which the states were found equal. */
   harmless: Difference | undefined;
-  /** Every replica has a state of its own, so that none is a measure for another. */
+  /** No two replicas have the same state, so none can serve as the reference for another. */
   isErratic: boolean;
 }
 

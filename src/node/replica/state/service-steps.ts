@@ -30,11 +30,11 @@ export interface ServiceSteps<Partition> {
   readonly surveys: Map<PartitionId | string, Promise<unknown>>;
   /** The trial and the switches that this node is running. */
   readonly migrations: Set<Migration>;
-  /** Those whose machine is being asked what they are doing. */
+  /** The migrations whose machine is being asked for its current step. */
   readonly askedForStep: Set<Migration>;
-  /** The peers that may think that this node is running some. */
+  /** The peers that may believe that this node is running a migration. */
   readonly informed: Set<NodeId>;
-  /** What the peers that run some have last told. */
+  /** The last report of each peer that is running a migration. */
   readonly ofPeers: Map<NodeId, PeerMigrations>;
   /** The longest trial on any node, in milliseconds, by version and machine. */
   readonly durations: Map<string, number>;

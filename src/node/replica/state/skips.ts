@@ -10,9 +10,9 @@ export interface PartitionSkips {
   readonly entries: readonly NamedEntry[];
   /** The replicas that are known to have stored all of them. */
   readonly agreed: Set<ReplicaId>;
-  /** The peers that are yet to be asked for that, and whether a call is under way. */
+  /** The peers that have yet to agree, each with whether a call to it is under way. */
   readonly unasked: Map<NodeId, boolean>;
-  /** The peers whose earlier release was logged. */
+  /** The peers for which `upgrade-needed` has been logged. */
   readonly outdated: Set<NodeId>;
 }
 

@@ -41,7 +41,7 @@ import {
 } from './payload.ts';
 import { systemTypes } from './system-types.ts';
 
-/** The skips that a node keeps, and also its stops. */
+/** The most skips that a node keeps, and also the most stops. */
 export const skipsMax = 1_024;
 
 /** A command, timer, split, merge or switch of version in a log. */
@@ -56,7 +56,7 @@ export interface NamedEntry {
   readonly merge?: { readonly sourceId: PartitionId; readonly version: number } | undefined;
   /** The version of the machine that the entry switches to. */
   readonly switchTo?: number | undefined;
-  /** For messages, such as `the command "pay"`. */
+  /** Describes the entry to an operator, such as `the command "pay"`. */
   readonly what: string;
 }
 
@@ -64,7 +64,10 @@ export interface NamedEntry {
 export interface Stop extends NamedEntry {
   /** Present if any entry of a batch from here to `index` may be at fault. */
   readonly fromIndex?: LogIndex | undefined;
-  /** Set by the operator. The next start makes a skip of it, unless the replica has the entry. */
+  /**
+   * Set by the operator. The next start turns the stop into a skip, unless the replica has applied
+   * the entry.
+   */
   readonly isSkipWanted: boolean;
 }
 

@@ -14,7 +14,7 @@ export type Metering = Pick<Observed, 'settings' | 'telemetry' | 'node'> & Pick<
 
 type Outcome = keyof OperationMeter['outcomes'];
 
-/** The further names of each machine share the meter `_OTHER`. */
+/** How many names of one machine have their own meters. Further ones share the meter `_OTHER`. */
 export const meteredNamesMax = 128;
 
 /** What a meter needs of an error. The `Failure` of a command has it too. */

@@ -1,6 +1,7 @@
 // Timestamps that never fall. The hybrid clock goes back when a wrong time is corrected, so that
-// timers and schedules go on. Programs without those order their writes by timestamps, so theirs
-// count on from the highest that this node knows, until the time has caught up.
+// timers and schedules go on. But a program without timers or schedules may order its writes by
+// their timestamps. Its timestamps therefore count on from the highest that this node knows, until
+// the clock has caught up.
 
 import { MalformedBytesError } from '../../../base/bytes.ts';
 import type { Timestamp } from '../../../ports/clock.ts';
@@ -14,14 +15,16 @@ import type { Timekeeping } from './state.ts';
 export function risingTimestamp(time: Timekeeping, count = 1): Timestamp {
   const now = time.hybrid.now(count);
   const first = Math.max(now, time.highest + 1);
-  // The time of a start may be hours off until a peer confirms it or an entry has it.
+  // After a start, the clock may be hours off. It counts only once a peer has confirmed it, or an
+  // entry has been stamped with it.
   const isTrusted = time.start === undefined || time.start.use === 'stamped';
   if (isTrusted || first > now) time.highest = first + count - 1;
   return first;
 }
 
 /**
- * Notes the timestamps of entries that this node stores, because it may lead after their leader.
+ * Notes the timestamps of the entries that this node stores, because it may become their
+ * partition's next leader.
  */
 export function noteTimestamps(time: Timekeeping, entries: readonly Entry[]): void {
   let { highest } = time;
@@ -30,7 +33,7 @@ export function noteTimestamps(time: Timekeeping, entries: readonly Entry[]): vo
       if (entry.kind === EntryKind.normal && entry.start < entry.end)
         highest = Math.max(highest, payloadTimestamp(entry));
   } catch (error) {
-    // Applying the entry reports that.
+    // A malformed entry is reported when it is applied.
     if (!(error instanceof MalformedBytesError)) throw error;
   }
   if (isPlausible(timestampWallMs(highest))) time.highest = highest;

@@ -8,7 +8,7 @@ import { streamOf } from '../plan/options.ts';
 import { watchedWal } from '../records/durable-view.ts';
 import type { Life, World } from '../world.ts';
 
-/** Of so many stops, one leads to a mere restart. */
+/** At one in this many stops, the operator only restarts the node. */
 const restartOneIn = 3;
 
 /** @returns whether the run expects this stop */

@@ -11,7 +11,8 @@ interface Place {
   readonly service: string | undefined;
   readonly command: string;
   /**
-   * Of the definition. A workflow reads it, to tell a call that is early from one that is wrong.
+   * The version of the definition. A workflow uses it to tell a call that comes before its
+   * deployment from one that is wrong.
    */
   readonly version: number;
 }
@@ -19,7 +20,10 @@ interface Place {
 /** All copies of the package share the key. */
 const placeKey = Symbol.for('kommander.command');
 
-/** One function may serve several commands, so each place goes on a function of its own. */
+/**
+ * The commands of a definition, each marked with its service and name. One function may serve
+ * several commands, so each mark goes on a copy.
+ */
 export function placedCommands({
   name: service,
   version = 1,

@@ -23,7 +23,7 @@ interface Conversion {
   readonly output: unknown;
 }
 
-/** The fields of one message whose conversions are looked at. */
+/** How many converted fields of one message are examined. */
 const conversionsMax = 64;
 
 /** Throws what `parsed` throws. */
@@ -83,7 +83,10 @@ function* unrepeatableConversions(
   return found;
 }
 
-/** Whether all fields that both have are equal. A constant may be like the sender's by chance. */
+/**
+ * Whether two objects are equal in all fields that they share. This guards against a constant that
+ * equals the sender's value by chance.
+ */
 function agree(one: unknown, other: unknown): boolean {
   if (!isObject(one) || !isObject(other)) return true;
   return Object.entries(one).every(

@@ -26,7 +26,7 @@ export const messageLimits = {
   /** Characters of an encoded input. An entry must have room for it in several versions. */
   lengthMax: 65_536,
   tagLengthMax: 4_096,
-  /** The messages of one page or entry, unless the next ones have the same position. */
+  /** The most messages in one page or entry. Those with the same position stay together even so. */
   countMax: 256,
   /** The time that the schemas of one message have. */
   schemaMsMax: 5_000,
@@ -35,7 +35,10 @@ export const messageLimits = {
 /** The refusal of a message with a `version`. It has not run, and may be sent again later. */
 export const tooEarly = '_TOO_EARLY';
 
-/** The refusal of a message whose schema would convert what its sender has got converted. */
+/**
+ * The refusal of a message whose schema would convert a value that the sender's schema has
+ * converted already.
+ */
 export const convertedTwice = 'CONVERTED_TWICE';
 
 /** The code under which a recovery keeps a message whose receipt it has lost. */
@@ -44,19 +47,22 @@ export const lostInRecovery = 'LOST_IN_RECOVERY';
 /** The data of a record of the kind `message`, whose name is that of the receiving service. */
 export interface Message {
   readonly command: string;
-  /** The receiver's. */
+  /** The receiver's key. */
   readonly key: string;
   /** By `encodeValue`. */
   readonly input: string;
-  /** Of the entry that has sent it. */
+  /** The timestamp of the entry that has sent the message. */
   readonly timestamp: Timestamp;
   readonly caller?: string | undefined;
   readonly onRefusal?: string | undefined;
   /** With `onReply`, which is then in `onRefusal`: the input of the answer, by `encodeValue`. */
   readonly tag?: string | undefined;
-  /** Only in an answer: the code and the kept details, or '' and the result, by `encodeValue`. */
+  /**
+   * Only in an answer, and encoded by `encodeValue`: the code and the details of the refusal, or,
+   * after a success, '' and the result.
+   */
   readonly refusal?: string | undefined;
-  /** The position of the message that it answers, which the receiver of the answer still has. */
+  /** Only in an answer: the position of the original message, which its sender still keeps. */
   readonly answers?: number | undefined;
   /** How many messages have led to it, each by sending the next. Absent for 0. */
   readonly hops?: number | undefined;
@@ -66,8 +72,8 @@ export interface Message {
    */
   readonly version?: number | undefined;
   /**
-   * Only in the answer to such a message, if it has taken effect: what it has said. The answer
-   * deletes it at its sender, so a recovery finds it nowhere else.
+   * Only in the answer to a message with a `version` that has taken effect: the content of that
+   * message. The answer deletes the message at its sender, so a recovery finds it nowhere else.
    */
   readonly asked?: Pick<Message, 'command' | 'input' | 'caller'> | undefined;
 }
@@ -94,7 +100,10 @@ export interface Relayed extends Parsed {
   readonly hash: number;
 }
 
-/** All messages to `range` that a partition still has, up to a position for each of its hashes. */
+/**
+ * All messages to `range` that the sender's partition still has, up to the position that
+ * `positions` gives for each of the sender's hashes.
+ */
 export interface Batch {
   readonly kind: 'batch';
   /** The sender's name, and its hash space, which no other service ever has. */
@@ -108,7 +117,7 @@ export interface Batch {
   readonly lastVersion: number;
   /** Ascending by position. */
   readonly messages: readonly Relayed[];
-  /** The places in that list which an operator has skipped. No leader appends them. */
+  /** The indexes in `messages` that an operator has skipped. No leader writes this field. */
   readonly skipped?: readonly number[];
   /** For a recovery. Release 0.4.0 leaves it out. */
   readonly history?: LogHistory;
@@ -120,12 +129,12 @@ export interface LogHistory {
   readonly terms: readonly (readonly [firstIndex: number, term: number])[];
 }
 
-/** What a message has said. */
+/** The content of a message, as far as a recovery needs it. */
 export type Said = Pick<Relayed, 'input' | 'fromHash' | 'caller' | 'tag' | 'refusal'>;
 
 /**
- * All but the first two fields serve only a recovery. The hash is within the receiver's space.
- * Release 0.4.0 leaves out the last.
+ * A message that has arrived, so that its sender may forget it. The fields after `from` serve only
+ * a recovery. `hash` includes the receiver's space. Release 0.4.0 leaves out `said`.
  */
 export type Delivered = readonly [
   position: number,
@@ -161,7 +170,10 @@ export type MessageStep =
       readonly service?: string;
     };
 
-/** What a batch tells its sender unless all has gone well: places in its list of messages. */
+/**
+ * What the receiver of a batch reports unless all has gone well. The numbers are indexes in the
+ * batch's `messages`.
+ */
 export interface BatchReport {
   /** These have to be sent again, for this reason. */
   readonly held: readonly number[];

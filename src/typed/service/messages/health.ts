@@ -75,7 +75,8 @@ export function withMessages(
 }
 
 /**
- * The key of a service in the option `machines`, which only for the recipes is not its name.
+ * The name under which operators know a service: its key in the option `machines`. Only the recipes
+ * have a key that differs from their name.
  * @param name empty for the service itself
  */
 function shownName({ instance, versions }: Source, name: string): string {

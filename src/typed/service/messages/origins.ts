@@ -1,7 +1,7 @@
-// Knows, for a replica's unsent messages, the input that the sending command has got from its
-// schema. `conversions.ts` tells by it that a message passes a converted value on. A record cannot
-// have this, because replicas of earlier releases must store the same bytes. So it comes from the
-// entries that the replica applies, and a message from a snapshot has no origin.
+// Remembers, for each unsent message of a replica, the parsed input of the command that sent it.
+// `conversions.ts` needs that input to notice a message that passes a converted value on. The
+// journal cannot hold it, because replicas of earlier releases must store the same bytes. So it is
+// taken from the entries as they are applied, and a message from a snapshot has no origin.
 
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
 import { decodeCall, decodeValue, inputAt } from '../formats.ts';
@@ -14,14 +14,20 @@ export interface Origin {
   readonly version: Version;
   readonly command: string;
   readonly timestamp: CommittedEntry['timestamp'];
-  /** The entry of its call, or the encoded input of its message. The command may change a copy. */
+  /**
+   * The entry of its call, or the encoded input of its message. It stays encoded, because the
+   * command may change the decoded value.
+   */
   readonly given: Uint8Array | string;
 }
 
 export const originLimits = {
-  /** By how much an input may be longer than its message. So the journal bounds the origins. */
+  /**
+   * How much longer than its message an input may be. Thus the journal's bound limits the origins
+   * too.
+   */
   surplusMax: 1_024,
-  /** Below this number, the origins of the messages that have left are not looked for. */
+  /** The origins of delivered messages are swept out only once there are this many origins. */
   sweptCountMin: 1_024,
 } as const;
 

@@ -53,7 +53,7 @@ export interface OutboxPage {
   readonly through: number;
   readonly isLast: boolean;
   readonly unsentBytes: number;
-  /** Places in `watched`. */
+  /** The indexes in `watched` of the messages that the journal no longer has. */
   readonly gone: readonly number[];
 }
 
@@ -120,8 +120,9 @@ function messagesIn(source: Source, records: readonly JournalRecord[]): OutboxPa
 async function pendingAt(source: Source, place: RecordPlace): Promise<Parsed | undefined> {
   const { store, schemas, instance } = source;
   const record = recordAt(store, place);
-  const { versions } = (record?.kind === 'message' && serviceNamed(source, record.name)) || {};
-  if (record === undefined || versions === undefined) return undefined;
+  if (record?.kind !== 'message') return undefined;
+  const versions = serviceNamed(source, record.name)?.versions;
+  if (versions === undefined) return undefined;
   return await schemas.parseLater(
     { ...messageIn(record), versions },
     instance.clock ?? systemClock,

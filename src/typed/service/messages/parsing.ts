@@ -29,7 +29,7 @@ export function* parsing<Given extends Parsed>(
   return withVerdicts(versions, message, verdicts);
 }
 
-/** The message as one whose schema has given no verdict. */
+/** The message, rejected in every version because its schema has given no verdict. */
 export function unparsed(versions: Versions, message: Parsed, reason: string): Parsed {
   const verdict = invalid(message, reason);
   return withVerdicts(
@@ -54,8 +54,9 @@ export async function awaited<Result>(
 }
 
 /**
- * A message waits for the first version that takes it, unless its sender wants it back. One that no
- * version takes fails in whichever the receiver has, so that no other message waits behind it.
+ * Adds the verdicts to a message. It will wait until the receiver has the first version that takes
+ * it, unless it has a `version` and so is answered with `tooEarly`. A message that no version takes
+ * fails in the receiver's present version, so that no other message waits behind it.
  */
 function withVerdicts<Given extends Parsed>(
   { all, newest }: Versions,
@@ -75,7 +76,7 @@ function withVerdicts<Given extends Parsed>(
   const [first] = inputs;
   const early = `${command} needs version ${all[takerAt]?.number}, to which the receiver has not switched`;
   const filler = typeof first !== 'string' ? first : senderVersion && rejection(tooEarly, early);
-  // Only a message that waits makes such a machine switch.
+  // Built-in and on-demand machines switch only for a message that waits, so it must wait.
   if (filler && !all.some(({ definition }) => definition.builtIn || definition.switchOnDemand)) {
     const earlier = all.slice(0, -inputs.length).filter(({ isPlain }) => !isPlain);
     inputs = [...earlier.map(() => filler), ...inputs];

@@ -1,6 +1,7 @@
-// Applies the entries of messages. A batch runs those that are above their marks, and raises the
-// marks, so it may be repeated. A message that cannot run yet holds back only the later ones from
-// the same hash. One that fails is answered or kept, in the same entry.
+// Applies the entries that deliver messages. A batch runs the messages that are above their marks
+// (`receipts.ts`) and then raises the marks, so a repeated batch does no harm. A message that
+// cannot run yet holds back only the later ones from the same hash. A message that fails is
+// answered, or kept as failed, in the same entry.
 
 import { assert } from '../../../base/assert.ts';
 import { type Spans, update } from '../../../base/hash-spans.ts';
@@ -68,7 +69,8 @@ function receive(arrival: Arrival, batch: Batch): Failure | undefined {
   const { space, range, messages } = batch;
   store.header.messages ??= noMessageMarks();
   const marks = store.header.messages;
-  // Among partitions that send to each other, the fullest can always send, so none waits for ever.
+  // A full partition still takes messages from a fuller one. So among partitions that send to each
+  // other, the fullest can always send, and none waits for ever.
   const isCrowded = isFull(store, version) && store.journal.tally.bytes.message > batch.unsentBytes;
   const positions: Spans = batch.positions.map(({ endHash, value }) => ({ endHash, value }));
   const heldHashes = new Set<number>();
@@ -123,7 +125,10 @@ function unsentAnswers({ store }: Arrival, { service }: Batch): Set<string> {
   return found;
 }
 
-/** Why a message must wait. Answers need no room: their senders still keep what they answer. */
+/**
+ * Why a message must wait, if it must. An answer needs no room, because it replaces the message
+ * that it answers.
+ */
 function obstacleTo(
   { store, version }: Arrival,
   { firstVersion, command, onRefusal, refusal }: Relayed,
@@ -135,8 +140,8 @@ function obstacleTo(
   if (blocker !== undefined) return `its journal is full for the consumer "${blocker.name}"`;
   if (onRefusal === undefined && store.journal.tally.bytes.failed >= boundsOf(version).bytesMax)
     return 'it has no room for further failed events and messages';
-  const adds = refusal === undefined && store.header.messages?.senders.includes(command);
-  return isCrowded && adds ? 'it has too many unsent messages of its own' : undefined;
+  const maySend = refusal === undefined && store.header.messages?.senders.includes(command);
+  return isCrowded && maySend ? 'it has too many unsent messages of its own' : undefined;
 }
 
 const skipped: Fault = { code: 'COMMAND_SKIPPED', details: undefined, text: undefined };
@@ -153,7 +158,7 @@ export function faultOf(arrival: Arrival, message: Relayed, ordinal: number): Fa
     return { code: input.code, details: keptCause(input.reason), text: input.reason };
   const operation = version.commands.get(command);
   if (operation === undefined) throw editedVersion(version, command);
-  // The key may be that of a later version.
+  // A later version may have given the command a key, which this version must not see.
   const key = operation.options?.key === undefined && refusal === undefined ? '' : message.key;
   const { timeMs } = store.header;
   const outcome = arrival.run(
@@ -174,7 +179,7 @@ function replyOf(result: unknown): Fault {
     if (!(result instanceof Failure) && encodeValue(result).length <= messageLimits.lengthMax)
       return { code: '', details: result, text: undefined };
   } catch (error) {
-    // It is one that only a `resultCodec` can keep.
+    // The result is not plain data, and only a `resultCodec` could encode it.
     if (!(error instanceof NotDataError)) throw error;
   }
   return { code: 'RESULT_UNAVAILABLE', details: undefined, text: undefined };

@@ -1,6 +1,7 @@
 // Applies what `kommander recover` has appended to a log: the messages that their senders have
-// forgotten, and that this partition may have lost. The marks tell which of them it has lost. Those
-// are kept as failed, because only an operator knows what was done about them meanwhile.
+// forgotten, and that this partition may have lost. The marks tell which ones it has really lost.
+// Those are kept as failed messages, because only an operator knows what was done about them
+// meanwhile.
 
 import type { AnyDefinition } from '../../definition.ts';
 import { encodeValue } from '../formats.ts';
@@ -12,9 +13,10 @@ import { isReceived, noMessageMarks } from './receipts.ts';
 import { type Arrival, type Fault, faultOf, keep } from './receiving.ts';
 
 /**
- * A keyed service in memory that is made for recoveries has the name of a command under this key of
- * its definition. Its lost messages run at once, and then that command runs for each of its keys,
- * with `{ key, hasLostWrites }`. Only the service of the workflows has it.
+ * A service that repairs itself after a recovery names a command under this key of its definition.
+ * Its lost messages run at once, and then that command runs for each of its keys, with `{ key,
+ * hasLostWrites }`. The service must be keyed and in memory. Only the service of the workflows uses
+ * this.
  */
 const afterRecoveryKey = Symbol.for('kommander.afterRecovery');
 
@@ -30,7 +32,8 @@ export function applyRecovery(arrival: Arrival, versions: Versions, step: Recove
     const message = { ...given, timestamp: entry.timestamp, firstVersion: version.number };
     const runs = command !== undefined && canRunUnparsed(arrival, given);
     const fault = runs ? faultOf(arrival, { ...message, tag: undefined }, at) : lost;
-    // Without room for failed messages, others would wait. The plan lists those that are left out.
+    // Half of the room for failed messages stays free, or later messages would have to wait. The
+    // recovery's plan lists the messages that are left out.
     const hasRoom = store.journal.tally.bytes.failed < boundsOf(version).bytesMax / 2;
     if (fault !== undefined && hasRoom) keep(arrival, given, message, fault);
   }
@@ -41,7 +44,7 @@ function afterRecoveryOf(definition: AnyDefinition): string | undefined {
   return Reflect.get(definition, afterRecoveryKey) as string | undefined;
 }
 
-/** A schema runs on the way of a message, and so only for a retry. */
+/** Schemas run only when a message is relayed, so a message that needs one must be retried. */
 function canRunUnparsed({ version }: Arrival, { command, refusal }: LostMessage): boolean {
   const operation = version.commands.get(command);
   return operation !== undefined && (refusal !== undefined || !operation.options?.input);

@@ -22,20 +22,27 @@ export interface Unparsed {
   readonly message: Parsed;
 }
 
-/** The share of a schema's time after which the next message gets a time limit of its own. */
+/**
+ * Messages are parsed in turns that share one time limit. After this share of the limit, the next
+ * message begins a new turn.
+ */
 const turnShare = 1 / 50;
-/** A schema has not hung if the process has run for less than this share of its time. */
+/**
+ * If the process has had the CPU for less than this share of the time limit, the process has stood
+ * still, and the schema is not to blame.
+ */
 const busyShare = 1 / 20;
 const overdueCountMax = 1_024;
 
 /** One for each replica. Nothing in it is replicated. */
 export class SchemaRunner {
-  /** The applier adds to them. */
+  /** Filled as entries are applied. */
   readonly origins: Origins = new Origins();
   /** The commands, as `SERVICE NAME`, for which a schema has returned a promise. */
   readonly #asynchronous = new Set<string>();
   /**
-   * The latest messages whose time has run out. One that blocks the thread may cost the leadership.
+   * The latest messages whose schemas have run out of time. They are not parsed again, because a
+   * schema that blocks the thread may cost the leadership.
    */
   readonly #overdue = new Set<string>();
 
@@ -92,7 +99,9 @@ export class SchemaRunner {
   }
 }
 
-/** Whether the schema takes this encoded input, and converts it in a way not to be repeated. */
+/**
+ * Whether the schema takes this encoded input, and makes a conversion that must not be made twice.
+ */
 export async function isConverted(
   schema: Schema | undefined,
   input: string,
