@@ -55,7 +55,10 @@ export type LiveState<Answer> =
       readonly answer: Answer | undefined;
       /** Why the answer is not current, as soon as that is known. */
       readonly error: KommanderError | undefined;
-      /** Waiting does not cure `error`, so the client no longer tries. A new subscriber does. */
+      /**
+       * Waiting does not cure `error`, so the client no longer tries, until the store gets a new
+       * subscriber.
+       */
       readonly hasEnded: boolean;
     };
 

@@ -1,6 +1,6 @@
 // Many operations for the price of one request. A batch is not a transaction: each operation runs,
 // counts against the limits and fails as a request of its own would. Outcomes are sent as they
-// come, so a slow partition holds back no other. What an operation does is its group's business.
+// come, so a slow partition holds back no other. Each group of routes runs its own operations.
 
 import { invalidArgument, isKommanderError } from '../base/errors.ts';
 import { errorFields } from '../base/http-errors.ts';
@@ -129,7 +129,10 @@ async function nextLine(batch: Batch): Promise<string> {
   return `${harmless(JSON.stringify(line))}\n`;
 }
 
-/** Results may be large: all together may be too long for a client's line, or for a string. */
+/**
+ * How many outcomes go into the next line. All together may be too long for a client's line, or for
+ * a string.
+ */
 function lineCountOf(outcomes: readonly Outcome[]): number {
   let chars = 0;
   const count = outcomes.findIndex((outcome) => {

@@ -40,7 +40,7 @@ export function shareWithOrigins(
   if (origin === undefined) return tryTellUnlisted(sharing, request, response);
   response.setHeader('access-control-allow-origin', origin);
   response.setHeader('access-control-expose-headers', '*');
-  // The client learns there whether its streams take connections of HTTP/1.1.
+  // From these timings the client learns whether its streams use HTTP/1.1.
   response.setHeader('timing-allow-origin', origin);
   response.setHeader('vary', 'origin');
   // A request with a body goes to the router, which bounds how much is read from unauthenticated
@@ -59,8 +59,8 @@ export function shareWithOrigins(
 }
 
 /**
- * The only answer that a page of any origin can read: that it is not listed. To such a page, every
- * other refusal looks like a lost network.
+ * Answers the one request whose answer a page of any origin can read: whether that origin is
+ * listed. To an unlisted page, every other refusal looks like a lost network.
  */
 function tryTellUnlisted(
   { origins, optionName }: Sharing,
@@ -129,8 +129,8 @@ function isFromBrowser({ headers }: RequestHead): boolean {
 }
 
 /**
- * The owner of any other name can point it at this computer, and so give a page the origin of the
- * API (DNS rebinding).
+ * Whether a browser may reach the API under this host. The owner of any other name could point it
+ * at this computer, and so give a page the origin of the API (DNS rebinding).
  */
 function isKnownHost({ origins, isLocalName }: PageRules, host: string): boolean {
   const name = URL.parse(`http://${host}`)?.hostname ?? '';

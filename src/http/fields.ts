@@ -19,7 +19,7 @@ export const onceRules: Readonly<Record<string, Rule>> = {
 };
 
 /**
- * @param checkedName a field that the caller checks, as it then does `op`
+ * @param checkedName a field that is skipped because the caller checks it; `op` is then skipped too
  * @throws INVALID_ARGUMENT
  */
 export function checkFields(

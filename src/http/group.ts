@@ -48,7 +48,7 @@ export interface Served extends Attached {
   readonly closing: AbortSignal;
   /** How many waits each request has. A request is known by its signal. @see whileWaiting */
   readonly waits: Map<AbortSignal, number>;
-  /** The statements of operators that run. Absent until the first. */
+  /** How many SQL statements of operators are running. Absent until the first. */
   statementCount?: number;
   /** What a batch may contain, by the field `op`. */
   readonly operations: ReadonlyMap<string, BatchOperations>;

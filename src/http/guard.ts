@@ -77,7 +77,7 @@ export interface HttpGuardOptions {
   readonly certificateProblem?:
     | ((request: RequestHead) => CredentialProblem | undefined)
     | undefined;
-  /** Of the route of a request. @throws ROUTE_NOT_FOUND, METHOD_NOT_ALLOWED */
+  /** The audience of a request's route. @throws ROUTE_NOT_FOUND, METHOD_NOT_ALLOWED */
   readonly audienceOf: (method: string, path: string) => Audience | undefined;
   readonly clock: Clock;
   readonly observer: Observer;

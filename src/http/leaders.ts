@@ -17,7 +17,7 @@ type KnownRange = Owner & Pick<LeaderHint, 'range'>;
 export class Leaders {
   readonly #node: KommanderNode;
   readonly #machine: string | undefined;
-  /** Kept until the map changes: a copy of the map for each request would cost more than it. */
+  /** Kept until the map changes, because copying the map would cost more than a request does. */
   #ranges: Map<PartitionId, KnownRange> | undefined;
 
   /** @param machine a name in the option `machines`; absent for `stateMachine` */

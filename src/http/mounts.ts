@@ -67,7 +67,7 @@ export class Mounts<Given> {
     const router = openRouter(table, parameters);
     const { routeAdvice } = options;
     this.router = routeAdvice === undefined ? router : advising(router, routeAdvice);
-    // Every answer that lasts long listens.
+    // Every long-lasting answer listens to this signal.
     setMaxListeners(0, this.#closing.signal);
   }
 

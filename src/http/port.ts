@@ -47,7 +47,7 @@ export async function openBehindPort<Given>(
   });
   Object.assign(node, { http: { url: api.url, handler: api.take } });
   const unreadyReasons = readinessOf(node);
-  // The first question makes the node find out, so the first probe need not wait for that.
+  // The first call starts the check of readiness, so the first probe need not wait for it.
   void unreadyReasons();
   api.followCertificates((state) => tellCertificates(node, state));
   api.attach({

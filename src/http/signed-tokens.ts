@@ -13,7 +13,10 @@ const skewMsMax = 60_000;
 
 export type SignedProblem = 'wrong-token' | 'expired-token' | 'wrong-claims';
 
-/** Only these may sign, because a signed token may name any key and any caller. */
+/**
+ * The tokens that may sign: only those that may write every key, because a signed token may name
+ * any key and any caller.
+ */
 export function signingKeysOf(grants: readonly Grant[]): string[] {
   const maySign = ({ token, access }: Grant): boolean =>
     token.length >= signedLimits.keyLengthMin &&

@@ -99,6 +99,11 @@ export function wordOf(token: Token | undefined): string {
   return token?.kind === 'word' ? token.value : '';
 }
 
+/** Whether a token is this operator or punctuation mark. */
+export function isSign(token: Token | undefined, sign: string): boolean {
+  return token?.kind === 'sign' && token.value === sign;
+}
+
 function isSemicolon(token: Token | undefined): boolean {
   return token?.kind === 'sign' && token.value === ';';
 }

@@ -1,7 +1,7 @@
-// The transaction in which a database takes its entries. It may outlast their batches, and SQLite
-// may undo it as a whole: on a full disk, even in a query, and after a search that has spoiled it.
-// The entries are answered by then, so they are kept until the commit, and run again before
-// anything reads the state (docs/internals/state-machines.md#commits).
+// The transaction in which a database applies its entries. It may span several batches, and SQLite
+// may undo it as a whole: on a full disk, even during a query, and after a full-text search that
+// has spoiled it. The entries are answered by then, so they are kept until the commit, and are run
+// again before anything reads the state (docs/internals/state-machines.md#commits).
 
 import { assert, must } from '../base/assert.ts';
 import { FreeKommanderError } from '../base/errors.ts';
@@ -20,7 +20,7 @@ import * as open from './open-database.ts';
 export const transactionLimits = {
   /** Less than the cache holds, so that running the entries again seldom needs the disk. */
   pagesMax: 896,
-  /** Of the entries and their results. */
+  /** The bytes of the entries and their results. */
   bytesMax: 4_194_304,
 };
 
@@ -51,13 +51,15 @@ export class Transaction {
   readonly #pace: CommitPace;
   #database: open.OpenDatabase;
   #run: Run | undefined;
-  /** Those since the last commit. Between batches, all of them are answered. */
+  /** The entries since the last commit. Between batches, all of them are answered. */
   #entries: CommittedEntry[] = [];
   #byteCount = 0;
   /** The entries in which ranked searches fail without being run. */
   readonly #searching = new Set<LogIndex>();
   #isApplying = false;
-  /** An error of the disk must not pass for a lack of room once the disk is full too. */
+  /**
+   * Remembers an error of the disk, which would look like a lack of room once the disk is full too.
+   */
   #hasFailed = false;
   /** Set while the connection lacks the entries, because even running them has found no room. */
   #behind: PromiseWithResolvers<void> | undefined;
@@ -214,7 +216,8 @@ export class Transaction {
     const { pagesMax, bytesMax } = transactionLimits;
     if (this.#byteCount + own.unsavedResultBytes >= bytesMax) return true;
     if (connection.changedPageCount < pagesMax) return false;
-    // That count takes a page for each row, but a small database has fewer pages to change.
+    // `changedPageCount` assumes a page for each row, but no more pages can change than the
+    // database has.
     connection.changedPageCount = log.pragma('page_count');
     return connection.changedPageCount >= pagesMax;
   }
@@ -229,7 +232,10 @@ export class Transaction {
     this.#host.onCommit();
   }
 
-  /** An entry stops the replica. Whoever looks into the file should find the earlier batches. */
+  /**
+   * Commits the earlier batches when an entry stops the replica, so that whoever looks into the
+   * file finds them.
+   */
   #salvage(): void {
     const { own } = this.#database;
     const lastIndex = this.#entries.at(-1)?.index;
@@ -243,7 +249,7 @@ export class Transaction {
     }
   }
 
-  /** The commit spares later errors the same work. */
+  /** Runs the entries again and commits them, so that a later error need not run them once more. */
   #redo(): void {
     this.#database.connection.failure = undefined;
     if (this.stall !== undefined) this.#catchUp();

@@ -10,7 +10,10 @@ import type { OpenDatabase } from './open-database.ts';
 
 export const upkeepLimits = {
   tickMs: 1_000,
-  /** Before the first scan of a database, beside a millisecond for each of `scanBytesPerMs`. */
+  /**
+   * The wait before the first scan of a database. One millisecond is added for every
+   * `scanBytesPerMs` of its size.
+   */
   firstScanMs: 5_000,
   scanBytesPerMs: 10_000,
   /** Between the end of a database's scan and its next one. */
@@ -26,7 +29,7 @@ export const upkeepLimits = {
    * than this, that is left to the next start.
    */
   rewriteBytesMax: 67_108_864,
-  /** For so long it is reported that the write-ahead log was deleted. */
+  /** For how long the deletion of the write-ahead log is reported. */
   reopenedMs: 600_000,
 };
 

@@ -1,6 +1,7 @@
-// The timers and the journal, as the code of services gets them. The node reads them outside of
-// commands too, and damage that such a read meets must end the use of the database, as if a query
-// had met it. The error of a write ends it in any case, so that it never becomes a result.
+// Wraps the timers and the journal for the code of services, and watches their errors. The node
+// also reads them outside of commands, and damage that such a read meets must end the use of the
+// database, as if a query had met it. Any error of a write ends it too, so that such an error never
+// becomes the result of a command.
 
 import type { JournalTable, TimerTable } from '../typed/service/store.ts';
 import type { OpenDatabase } from './open-database.ts';

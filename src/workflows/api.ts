@@ -12,7 +12,7 @@ export interface WaitOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Of the calls that start a run. */
+/** The options of the calls that start a run. */
 export interface StartOptions {
   /**
    * Up to 256 characters. Until the workflow's `idLifetime` has passed since the end of a run with
@@ -43,9 +43,9 @@ export interface WorkerOptions {
    */
   readonly leaseMs?: number;
   /**
-   * Gets the error of each failed attempt, why a run has failed, is stuck or was lost, and without
-   * a run, why the service cannot be reached. The worker goes on. By default, bugs and the troubles
-   * of the worker are warnings of the process.
+   * Gets the error of each failed attempt, and the reason why a run has failed, is stuck or was
+   * lost. If the service cannot be reached, it gets that error without a `run`. The worker goes on.
+   * By default, bugs and the troubles of the worker are warnings of the process.
    */
   readonly onError?: (
     error: unknown,
@@ -57,8 +57,8 @@ export interface WorkerOptions {
 export interface Worker {
   /**
    * Begins no further step, waits for those that run, and hands its runs to other workers. After
-   * `timeoutMs` (30,000) it aborts the steps instead, and their runs go on when the lease ends.
-   * Unless `timeoutMs` is given, it does so early on a node that has lost its quorum.
+   * `timeoutMs` (default: 30,000) it aborts the steps instead, and their runs go on when the lease
+   * ends. Unless `timeoutMs` is given, it also aborts them as soon as its node has lost its quorum.
    */
   stop(options?: { readonly timeoutMs?: number }): Promise<void>;
 }
@@ -119,7 +119,7 @@ export interface Workflows extends AsyncDisposable {
   cancel(workflow: Named, id: string, options?: { readonly force?: boolean }): Promise<boolean>;
   /**
    * Lets a failed or stuck run go on, and resolves with whether it was one. The step that failed
-   * and those that were undone run again. If an undo has failed, only that does.
+   * and those that were undone run again. If an undo has failed, only that undo runs again.
    *
    * @throws COMMAND_REFUSED with RETRY_UNSAFE: the retry could forget or repeat an effect. `force`
    *   retries all the same
@@ -129,14 +129,15 @@ export interface Workflows extends AsyncDisposable {
   remove(workflow: Named, id: string): Promise<boolean>;
   /** A run with its steps; undefined if none is kept. */
   inspect(workflow: Named, id: string): Promise<RunDetails | undefined>;
-  /** Newest first. It looks at all runs, so keep it rare where there are very many. */
+  /** Lists runs, newest first. It looks at all runs, so call it rarely if there are very many. */
   list(options?: ListOptions): Promise<RunSummary[]>;
   /** How many runs each workflow has in each status. */
   counts(): Promise<RunCounts[]>;
   /**
-   * Replays all unfinished runs with these workflows, and the completed children that they may
-   * undo. Gives those that would be stuck or fail, or whose calls and children have had other
-   * inputs, each with the reason as its `error`. It runs no step, and writes nothing.
+   * Replays all unfinished runs with these workflows, and also the completed children that they may
+   * undo. Returns the runs that would be stuck or fail, or whose calls and children were sent with
+   * other inputs than this code gives them. Each has the reason as its `error`. It runs no step,
+   * and writes nothing.
    */
   check(workflows: readonly Workflow[]): Promise<RunSummary[]>;
   /** Stops the workers, and ends all waits with NODE_CLOSED. Call it before you close the node. */

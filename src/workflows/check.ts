@@ -55,7 +55,10 @@ function problemIn(replay: Replay): string | undefined {
   return replay.mismatch() ?? mistake?.error.message ?? changedInputOf(replay);
 }
 
-/** These have completed, but their undo replays their function. */
+/**
+ * The children that have completed and have an undo. They are checked too, because that undo
+ * replays their function.
+ */
 function undoableChildrenIn(records: Records): RunName[] {
   return records.entries
     .filter(({ kind, state, hasUndo }) => kind === 'child' && state === 'waiting' && hasUndo)

@@ -104,8 +104,8 @@ export interface Flow {
     options?: { readonly undo?: boolean },
   ): Promise<Result>;
   /**
-   * Calls `each` for every item, and gives the results in their order. Up to `concurrency` items (1
-   * … 1,000; default: 10) are under way at one time. After an error, no further item begins.
+   * Calls `each` for every item, and gives the results in their order. Up to `concurrency` items
+   * are under way at one time (1 … 1,000; default: 10). After an error, no further item begins.
    */
   map<Item, Result>(
     this: void,
@@ -136,8 +136,8 @@ export interface WorkflowOptions<Input = never> {
   /** Gives each key, such as a customer, a `concurrency` of its own. Up to 200 characters. */
   readonly concurrencyKey?: (input: Input) => string;
   /**
-   * For how long after a run's end its id prevents a second start, at least. A start that names the
-   * workflow by a text has the default. Default: `'7d'`.
+   * For at least how long after a run's end its id prevents a second start. A start that gives only
+   * the workflow's name uses the default. Default: `'7d'`.
    */
   readonly idLifetime?: Duration;
   /** The names of steps and waits that unfinished runs may have, but the code no longer has. */

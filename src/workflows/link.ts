@@ -85,7 +85,7 @@ export class Link {
     }
   }
 
-  /** @returns what ends it */
+  /** @returns the function that stops listening */
   listen(listener: (news: News) => void): () => void {
     this.#listeners.add(listener);
     if (this.#subscription === undefined) this.beginAnew();

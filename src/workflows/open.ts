@@ -43,7 +43,8 @@ export function openWorkflows(source: KommanderNode | Client): Workflows {
   }
 
   /**
-   * No request can come again with an id that is drawn here, so such an id need not be remembered.
+   * The start of a run. An id that is generated here cannot be repeated by any request, so it need
+   * not be remembered.
    */
   function starting(workflow: Workflow | string, id: string | undefined): Start {
     const name = named(workflow, id ?? randomUUID());

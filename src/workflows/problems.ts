@@ -30,7 +30,9 @@ export interface Problem {
   readonly message: string;
   readonly code?: string | undefined;
   readonly refusal?: string | undefined;
-  /** Further properties, such as `status` or a numeric `code`. Of a KommanderError, its details. */
+  /**
+   * Further properties, such as `status` or a numeric `code`. For a KommanderError, its details.
+   */
   readonly fields?: Readonly<Record<string, Field>> | undefined;
   /** Its `cause`, then the cause of that, and so on. `fetch` has its `code` there. */
   readonly causes?: readonly Cause[] | undefined;
@@ -151,7 +153,8 @@ function messageOf(thrown: unknown): string {
 function fieldsOf(source: unknown): Record<string, Field> | undefined {
   if (typeof source !== 'object' || source === null) return undefined;
   const { code } = source as { code?: unknown };
-  // The code of a DOMException is not its own property, and a text has its place in the problem.
+  // `code` is read by name, because a DOMException inherits it. A code that is a text is left out
+  // here, because the problem has its own property for it.
   const properties = Object.entries({
     ...source,
     code: typeof code === 'string' ? undefined : code,

@@ -11,7 +11,10 @@ import { stored } from './values.ts';
 
 interface Waiter {
   readonly run: string;
-  /** Undefined until the first answer. An event with another stamp is of another life of the id. */
+  /**
+   * Undefined until the first answer. An event with another stamp belongs to another run with this
+   * id, or to another try of this run.
+   */
   stamp: string | undefined;
   /** An event may have passed before the first answer. */
   mustAsk: boolean;
@@ -79,7 +82,7 @@ export class Results {
 
   #hear({ name, data }: News): void {
     if (name === 'begun') for (const waiter of this.#all()) this.#ask(waiter);
-    else if (name === 'error' && !passes(data)) this.fail(data);
+    else if (name === 'error' && !isTemporary(data)) this.fail(data);
     else if (name === 'ended')
       for (const waiter of this.#waiters.get(data.run) ?? []) {
         if (waiter.stamp === data.stamp && !data.isPartial) waiter.end(data);
@@ -101,7 +104,7 @@ export class Results {
     this.#link.service.progress(nameOf(waiter.run)).then(
       (answer) => this.#note(waiter, answer),
       (thrown: unknown) => {
-        if (passes(thrown)) this.#link.clock.setTimer(pauseMs, () => this.#ask(waiter));
+        if (isTemporary(thrown)) this.#link.clock.setTimer(pauseMs, () => this.#ask(waiter));
         else waiter.end({ thrown: thrown as Error });
       },
     );
@@ -109,7 +112,7 @@ export class Results {
 }
 
 /** Whether waiting may cure an error. */
-function passes(error: unknown): boolean {
+function isTemporary(error: unknown): boolean {
   return isKommanderError(error) && (error.retryable || error.mayHaveCommitted);
 }
 

@@ -69,9 +69,10 @@ export function renewalOf(bearer: Bearer): RenewToken | undefined {
 }
 
 /**
- * Whether a call that began with one token may go on with another. A command must not run for a
- * user who has logged in since. Each signed caller also has idempotency keys of its own, so another
- * one would repeat a write that may have taken effect. Without an id, its keys tell who it is.
+ * Whether a call that began with one token may go on with another. A command must not run for
+ * another user, who has logged in meanwhile. Also, each signed caller has idempotency keys of its
+ * own, so under another caller a write that may have taken effect would be repeated. A token
+ * without a caller's id is identified by the keys that it may write.
  */
 export function isSameCaller(tokens: readonly [string, string], mayHaveWritten: boolean): boolean {
   const [first, second] = tokens.map((token) => {
@@ -84,7 +85,10 @@ export function isSameCaller(tokens: readonly [string, string], mayHaveWritten: 
   return first === second;
 }
 
-/** For those who can pass on only a `KommanderError`. Nothing else of a call throws another. */
+/**
+ * Wraps what the option `token` has thrown, for code that can pass on only a `KommanderError`. No
+ * other part of a call throws anything else.
+ */
 export function tokenThrew(cause: unknown): KommanderError {
   const details = { option: 'token' };
   return new KommanderError('option token has thrown', { code: 'INVALID_OPTION', details, cause });

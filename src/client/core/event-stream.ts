@@ -15,15 +15,18 @@ import type { Server } from './servers.ts';
  * every ten seconds.
  */
 export const silenceMsMax = 25_000;
-/** Milliseconds between two looks at a quiet stream. A timer stands still while a laptop sleeps. */
+/**
+ * Milliseconds between two checks of a quiet stream. One long timer would not do, because timers
+ * stand still while a laptop sleeps.
+ */
 const lookMs = 2_000;
 /** A stream that may not stay open has sent what was due once it has been quiet for so long. */
 const quietMs = 200;
-/** If it is never quiet, it ends after so long. */
+/** If such a stream is never quiet, it ends after this long. */
 const busyMsMax = 1_000;
 /**
- * Characters of a line, or of the events that wait for their revision. The largest value takes 6 Mi
- * as JSON.
+ * The most characters of a line, or of the events that wait for their revision. The largest value
+ * has 6 × 2^20 characters as JSON.
  */
 export const heldCharsMax = 16_777_216;
 

@@ -1,7 +1,8 @@
-// Writes that would share a batch, for keys of one partition, make a group: one call with one
-// session, which the partition takes as one list. A group can take effect only in the version of
-// the range that it names. Once it is certain that it has had no effect and never will, its writes
-// go on alone. What is sent differs for keys and for services, and is up to their `GroupKind`.
+// Joins writes into groups. Writes that would share a batch, and whose keys are in one partition,
+// become one call with one session, which the partition takes as one list. A group can take effect
+// only in the version of the range that it names. Once it is certain that a group has had no effect
+// and never will, its writes are sent one by one. What is sent differs for keys and for services,
+// and is up to their `GroupKind`.
 
 import { must } from '../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
@@ -21,10 +22,13 @@ const spreadMsMax = 50;
 
 export type Limits = CallOptions & { readonly timeoutMs: number };
 
-/** For each call in turn. A call without one has had no effect, and is to be made alone. */
+/**
+ * The outcome of each call, in order. A call without an outcome has had no effect, and is to be
+ * made alone.
+ */
 export type Outcomes<Result> = readonly (Result | KommanderError | null)[];
 
-/** A range. It belongs to one client, and to one kind of call. */
+/** A range in which calls gather into groups. It belongs to one client, and to one kind of call. */
 export interface Gathering {
   /** Its group that still takes calls. Only this file writes it. */
   openGroup?: object | undefined;
@@ -61,7 +65,7 @@ interface Group<Range, Call, Result> {
   readonly resolvers: ((result: Result | Promise<Result>) => void)[];
 }
 
-/** Whether a write could have company. */
+/** Whether other calls are under way with which a write could form a group. */
 export function mayGroup({ gathering, admission }: Writer): boolean {
   return gathering !== undefined && admission.callCount > 1;
 }

@@ -1,6 +1,7 @@
-// A server that says nothing to a query may be down, or the query may hold its event loop. In the
-// second case it would hold the next server too, and the cluster would lose its quorum. So further
-// servers get a brief attempt, which they end after a moment. A quick query fails over as before.
+// Keeps one slow query from blocking all servers. A server that does not answer a query may be
+// down, or the query may be holding its event loop. In the second case it would hold the next
+// server too, and the cluster would lose its quorum. So further servers get a brief attempt, which
+// they end after a moment. A quick query still fails over.
 
 import { stopwatch } from './runtime.ts';
 import type { Server } from './servers.ts';

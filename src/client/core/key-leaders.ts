@@ -4,8 +4,8 @@ import { type Hashes, hashEnd, hashOfKey, type KeyRouting } from '../../cluster/
 import type { LeaderHint } from '../protocol/batch.ts';
 
 /**
- * Equal parts of all hashes, with one leader each. Where two partitions share a part, some requests
- * are forwarded.
+ * The hashes are divided into this many equal slots, with one leader each. Where two partitions
+ * share a slot, some requests are forwarded.
  */
 const slotCount = 16_384;
 export const rangePattern: RegExp = /^(key|prefix) (\d{1,10}) (\d{1,10})$/;

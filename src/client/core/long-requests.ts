@@ -66,7 +66,8 @@ export class LongRequest {
   }
 
   #claim(isGone: boolean): void {
-    // A tab that is no longer seen keeps its place before those that were hidden earlier.
+    // Hidden tabs rank below all visible ones, and among them the one that was hidden last comes
+    // first.
     const rank = wallMs() / (tab.isHidden() ? 2 : 1);
     this.#own = { ...this.#own, rank };
     this.#channel?.postMessage(isGone ? { ...this.#own, origin: undefined } : this.#own);

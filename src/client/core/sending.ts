@@ -43,7 +43,7 @@ function sendByHttp(server: Server, message: Message): Sending {
     await socket.settled;
     const headers = { ...message.headers, [passHeader]: reply.headers.get(passHeader) ?? '' };
     if (!isAborted) moved = socket.trySend({ ...message, headers }, () => sending);
-    // One that is still opening is left to end by itself, which shows whether it was refused.
+    // A socket that is still opening is left to end by itself, which shows whether it was refused.
     if (moved && socket !== server.sockets.shared) socket.retire();
     // Whatever fails on the socket, the stream over HTTP is still open.
     const other = await moved?.reply.catch(() => undefined);

@@ -11,8 +11,8 @@ import { serverAt } from './servers.ts';
 import type { Writer } from './sessions.ts';
 
 /**
- * It sends each call by itself, to the first server that works. So a bundle that has no other
- * writer needs no code for batches and leaders.
+ * A writer that sends each call by itself, to the first server that works. A bundle that uses only
+ * this writer needs no code for batches and leaders.
  *
  * @throws INVALID_OPTION
  */

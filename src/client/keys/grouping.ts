@@ -1,5 +1,5 @@
-// The groups of puts and deletes. A write with a lease goes alone, and so do all for a while after
-// a cluster with an earlier release has refused a group.
+// Sends puts and deletes in groups. A write with a lease goes alone. So do all writes for a while
+// after a cluster with an earlier release has refused a group.
 
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import type { Written } from '../api.ts';

@@ -7,7 +7,10 @@ import type { GetOptions } from '../api.ts';
 /** Bytes of the body of a call. */
 export const callBytesMax = 1_048_576;
 
-/** Tells a page of any origin whether that is listed. It needs no token and no preflight. */
+/**
+ * Tells a page of any origin whether the node allows that origin. It needs no token and no
+ * preflight.
+ */
 export const originPath = '/v1/origin';
 
 interface Once {
@@ -37,15 +40,17 @@ export interface CommandGroup extends Once {
   readonly calls: readonly (readonly [name: string, input: string])[];
 }
 
-/** The result of a command or query, or how the command has failed. It settles all attempts. */
+/**
+ * The result of a command or query, or how the command has failed. No further attempt follows it.
+ */
 export type Verdict = string | (HttpErrorBody & { readonly cause?: string | undefined });
 
 export interface ServiceOutcome {
   readonly result: Verdict;
   readonly isQuery: boolean;
   /**
-   * Where the call's input had its key, so that the client can guess the next: in a field, or, for
-   * an empty list, as the input itself.
+   * Where the key was in the call's input, so that the client can guess the key of the next call:
+   * the name of a field, or an empty list if the input itself is the key.
    */
   readonly keyPath?: readonly [] | readonly [string] | undefined;
   /** The fields of a `LeaderHint` for the partition. */

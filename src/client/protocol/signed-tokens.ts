@@ -2,7 +2,7 @@
 // one of the port's own tokens. So every node can check them, and none has to store them.
 
 export const signedLimits = {
-  /** Whoever has a signed token can try keys against it at leisure. */
+  /** Whoever has a signed token can guess at its key offline, so the key must be long. */
   keyLengthMin: 32,
   /** Only the removal of its key revokes a token, so it must not last long. */
   ttlMsMax: 86_400_000,

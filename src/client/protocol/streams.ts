@@ -36,7 +36,10 @@ export interface Source {
 export interface StreamRequest {
   /** From the event `open`. */
   readonly stream?: string;
-  /** A node that lacks what the first one names opens no stream: ROUTE_NOT_FOUND. */
+  /**
+   * If a node lacks the service or query that the first source names, it opens no stream:
+   * ROUTE_NOT_FOUND.
+   */
   readonly add: readonly Source[];
   readonly remove?: readonly number[];
 }
@@ -47,15 +50,16 @@ export interface Notice {
   /** By `packValue`: an answer, or an item without its cursor. */
   readonly value?: string;
   /**
-   * Comes without an item too, so that a quiet subscription can go on elsewhere. For a live query
-   * it is the digest of a long answer, which is left out if the client has it.
+   * A subscription also gets a cursor without an item, so that it can go on elsewhere after a quiet
+   * time. For a live query, this is the digest of a long answer; the answer is left out if the
+   * client has it.
    */
   readonly cursor?: string;
   /** The source has ended. Only the refusal of a query has a `cause`. */
   readonly error?: HttpErrorBody & { readonly cause?: string };
 }
 
-/** Whether time or another node can help. */
+/** Whether waiting, or asking another node, may overcome the error. */
 export function mayPass(error: KommanderError): boolean {
   return (error.retryable || httpStatusOf[error.code] >= 503) && !isBlockedSwitch(error);
 }

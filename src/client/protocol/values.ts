@@ -16,7 +16,9 @@ export const inputLimits = {
 /** Characters or bytes that count as one value. */
 const unitLength = 16;
 
-/** A copy, because devalue would send all of the buffer that a view is a part of. */
+/**
+ * Sends a copy of the bytes, because devalue would send the whole buffer that a view is a part of.
+ */
 const reducers = {
   Bytes: (value: unknown) => isBytes(value) && new Uint8Array(value).buffer,
 };

@@ -20,7 +20,7 @@ export interface Remote {
   readonly service: string;
   /** What answers have told of its commands and queries. It is a guess, which the node checks. */
   readonly names: Map<string, Pick<ServiceOutcome, 'isQuery' | 'keyPath'>>;
-  /** Of the queries that have had no answer from a server. */
+  /** For each query that has had no answer, the server that it may be holding. */
   readonly suspicions: Map<string, Suspicion>;
   /** These two are absent in a client that sends each call by itself, to any server. */
   readonly ranges?: ServiceRanges;
@@ -31,7 +31,7 @@ export interface ServiceCall {
   readonly name: string;
   /** Packed when the call began, so that all attempts send the same. */
   readonly input: string;
-  /** Of its key, if that can be guessed. */
+  /** The hash of its key, if that can be guessed. */
   readonly hash: number | undefined;
 }
 
@@ -56,7 +56,8 @@ export async function callAlone(
     return await send(remote, call, terms, limits);
   const isQuery = names.get(call.name)?.isQuery;
   let rest = limits;
-  // Without an idempotency key no command runs, so a reader is never told that it may have written.
+  // An unknown name is first sent as a query, without an idempotency key. No command runs that way,
+  // so the caller of a query is never told that it may have written.
   if (isQuery ?? terms.waitForMessages === undefined) {
     const elapsedMs = stopwatch();
     const asQuery = isQuery ? terms : ({ consistency: 'linearizable' } as const);

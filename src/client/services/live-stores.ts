@@ -20,7 +20,11 @@ export const graceMs = 2_000;
 type Wanted = Omit<Source, 'id'>;
 type State = LiveState<unknown>;
 type Listener = (state: State) => void;
-/** @returns what takes it back @throws QUEUE_FULL, NODE_CLOSED */
+/**
+ * Counts a reader against the client's limits.
+ * @returns the function that releases it
+ * @throws QUEUE_FULL, NODE_CLOSED
+ */
 type Admit = (reader: Reader) => () => void;
 
 const unanswered: State = {

@@ -25,7 +25,10 @@ const optionRules: OptionTable<Options> = {
   waitForMessages: aFlag,
 };
 
-/** The services of a client, and the methods of each, that are kept. Names may come from users. */
+/**
+ * How many services of a client are cached, and how many methods of each. The bound is needed
+ * because names may come from users.
+ */
 export const keptNamesMax = 1_024;
 
 /** @param equip adds to each service what only some clients have */
@@ -93,16 +96,13 @@ async function call(
     input,
     hash: remote.ranges?.hashOf(given, remote.names.get(name)?.keyPath),
   };
+  const terms = { idempotencyKey, sequence, consistency, maxStalenessMs, waitForMessages };
+  const isPlain =
+    (idempotencyKey ?? consistency ?? maxStalenessMs ?? waitForMessages) === undefined;
   const ending = await whenAdmitted(remote.writer, options ?? {}, (limits) =>
-    remote.callInGroup &&
-    (idempotencyKey ?? consistency ?? maxStalenessMs ?? waitForMessages) === undefined
+    remote.callInGroup && isPlain
       ? remote.callInGroup(packed, limits)
-      : callAlone(
-          remote,
-          packed,
-          { idempotencyKey, sequence, consistency, maxStalenessMs, waitForMessages },
-          limits,
-        ),
+      : callAlone(remote, packed, terms, limits),
   );
   if (!isKnown && isCommand()) passGuards(name);
   if (ending.error !== undefined) throw ending.error;

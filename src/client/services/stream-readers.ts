@@ -16,7 +16,10 @@ import type { FollowOptions, LiveStore, RemoteSubscribeOptions } from '../stream
 import { LiveStores } from './live-stores.ts';
 import { ClientStream, malformedStream, type Reader } from './stream.ts';
 
-/** A subscription with so many characters untaken leaves the stream. An item counts 256 more. */
+/**
+ * A subscription leaves the stream while its reader has this many characters still to take. Each
+ * item counts as its length plus 256.
+ */
 export const untakenCharsMax = 1_048_576;
 const defaultTimeoutMs = 60_000;
 
@@ -130,7 +133,11 @@ export class StreamReaders {
     }
   }
 
-  /** @returns what takes it back @throws QUEUE_FULL, NODE_CLOSED */
+  /**
+   * Counts a reader against the client's limits.
+   * @returns the function that releases it
+   * @throws QUEUE_FULL, NODE_CLOSED
+   */
   #admit(reader: Reader): () => void {
     const { sourcesMax, bodyBytesMax } = streamLimits;
     const wanted = reader.source();

@@ -1,6 +1,7 @@
-// The one stream of a client, which outlives its connections. A change of its readers is sent to
-// the node that has it. If that or the node fails, another connection begins with all of them.
-// During a deployment, the readers whose names that node lacks share a further stream.
+// The one stream of a client, which outlives its connections. When readers are added or removed,
+// the node that has the stream is told. If that request or the node fails, another connection
+// begins with all readers. During a deployment, the readers whose services or queries that node
+// lacks share a further stream.
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { Caller } from '../core/attempts.ts';
@@ -23,7 +24,10 @@ import { endingOf } from './calls.ts';
 
 /** A live query or a subscription, as the stream sees it. */
 export interface Reader {
-  /** It waits for a token or for room on a node, which at a first attempt shows a mistake. */
+  /**
+   * Whether it waits for a valid token, or for room on a node. A reader that has never been served
+   * does not, because such a refusal then shows a mistake.
+   */
   readonly isPatient: boolean;
   /** Where it stands now. */
   source(): Omit<Source, 'id'>;
@@ -35,7 +39,10 @@ export interface Reader {
 
 /** After a connection that has lasted so long, the next one begins without a pause. */
 const healthyMs = 15_000;
-/** If a node cannot serve one reader, the others get so long before the next node is tried. */
+/**
+ * If a node cannot serve one reader, it serves the others for this long before the next node is
+ * tried.
+ */
 const moveMs = 1_000;
 /** The same if the reader needs room on a node, or a hook that works again. */
 const slowMoveMs = 4_000;
@@ -45,7 +52,10 @@ const silenceMs = 12_000;
 const offlineMs = 40_000;
 /** Milliseconds for the answer to a change. */
 const changeMsMax = 2_000;
-/** A load balancer may need several tries to find the node. They pay if there are many readers. */
+/**
+ * Behind a load balancer, a change may need several tries to reach the stream's node. The more
+ * readers there are, the more tries are cheaper than a new connection.
+ */
 const changeTries = { max: 8, readersForEach: 8 } as const;
 const headers = { 'content-type': 'application/json' };
 
@@ -63,7 +73,7 @@ interface Connection {
   readonly added: Set<Reader>;
   removed: number[];
   isChanging: boolean;
-  /** What a node must have to open it. */
+  /** The kind, service and query of its first reader, which a node must have to open it. */
   firstNames?: string;
   server?: Server;
   /** Its id on the node. */

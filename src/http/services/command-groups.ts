@@ -1,7 +1,8 @@
 // The operation `commands`: calls that take effect as one list with one session, in the version of
 // the range that the client names. A call that is not admitted, or whose key is elsewhere, is left
-// out. The receipt says which calls were written, so an attempt that leaves out others fails with
-// IDEMPOTENCY_KEY_REUSED, and a call that an answer leaves out has had no effect in any attempt.
+// out. The receipt says which calls were written. So a repetition that would leave out other calls
+// fails with IDEMPOTENCY_KEY_REUSED, and a call that an answer leaves out has had no effect in any
+// attempt.
 
 import { clientKeyPrefix } from '../../base/client-keys.ts';
 import { invalidArgument, isKommanderError, KommanderError } from '../../base/errors.ts';
@@ -68,7 +69,10 @@ interface Writing {
   readonly service: ServedService;
   readonly caller: Caller;
   readonly group: CommandGroup;
-  /** Every heir of the range has its receipts, so any of its hashes leads to them. */
+  /**
+   * After a split or merge, every successor of the range has its receipts, so any of its hashes
+   * leads to them.
+   */
   readonly route: Route;
   readonly once: HandleOptions;
   readonly time: CallTime<HandleOptions>;
@@ -154,12 +158,15 @@ function prepare(
       : entryOf(writing, admitted);
     return isThenable(entry) ? entry.catch(reasonToLeaveOut) : entry;
   } catch (error) {
-    // Not at once: the promises of earlier calls need somebody who waits for them.
+    // Throwing at once would leave the promises of earlier calls without a handler.
     return Promise.resolve(error).then(reasonToLeaveOut);
   }
 }
 
-/** After a passing failure, the next attempt would leave out other calls, so it fails them all. */
+/**
+ * Only a lasting error leaves a call out. A temporary one fails the whole group, because the next
+ * attempt would otherwise leave out other calls.
+ */
 function reasonToLeaveOut(error: unknown): KommanderError {
   if (error instanceof KommanderError && !error.retryable) return error;
   throw error;
@@ -173,7 +180,7 @@ function entryOf(
   const hash = service.access.keys.hashOf(key);
   if (method.kind !== 'commands' || hash < group.fromHash || hash >= group.endHash)
     throw invalidArgument('calls', `${method.name} is not a command with a key in this range`);
-  // It refuses a command without a key where the state is spread.
+  // `routeOf` refuses a command without a key if the state is spread over several partitions.
   if (method.operation.options?.key === undefined) routeOf(method, key);
   const encoded = (call: Call): ProposalInput => ({
     type: callType,

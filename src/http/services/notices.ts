@@ -12,11 +12,16 @@ import { answerText, queryFailed } from './running.ts';
 import type { Parts } from './stream.ts';
 
 const { noticeCharsMax } = streamLimits;
-/** A longer answer is worth a digest, by which a client can say that it has it already. */
+/**
+ * From this length on, an answer gets a digest, by which a client can say that it has it already.
+ */
 const digestedCharsMin = 1_024;
-/** A longer one is worth bytes that all streams share. */
+/** From this length on, an answer is turned into bytes once, which all streams share. */
 const sharedCharsMin = 16_384;
-/** What is not JSON is encoded with each repeated part once, and may get so many times shorter. */
+/**
+ * A value that is not plain JSON is encoded with each repeated part only once. It is assumed to
+ * shrink by at most this factor.
+ */
 const repetitionsMax = 4;
 
 interface Encoded {

@@ -160,7 +160,8 @@ function describeText(part: {
 }
 
 /**
- * Makes components of a schema and its definitions, whose references meant the schema's own root.
+ * Adds a schema and its `$defs` to the document's components, and redirects their references, which
+ * were relative to the schema's own root.
  * @returns a reference to it
  */
 function add(schemas: Json, id: string, schema: Json): Json {
@@ -178,7 +179,9 @@ function add(schemas: Json, id: string, schema: Json): Json {
   return { $ref: components + id };
 }
 
-/** The names of components have few characters. Different names stay different. */
+/**
+ * Escapes the characters that the name of a component may not have. Different names stay different.
+ */
 function identifierOf(name: string): string {
   return name.replace(/\W/g, (other) => `-${other.charCodeAt(0).toString(16)}-`);
 }

@@ -62,7 +62,7 @@ export function inputIn(body: Uint8Array, argument: 'body' | 'input' = 'body'): 
 /** Throws for a cycle. A `Date` is ISO 8601 already. */
 export function plainJson(result: unknown): string {
   function plain(this: Record<string, unknown>, name: string, value: unknown): unknown {
-    // A Buffer has a JSON of its own, which `value` is.
+    // `value` has been through `toJSON`, which a Buffer has, so the original is read again.
     const own = this[name];
     if (own instanceof Uint8Array) return Buffer.from(own).toString('base64');
     if (own instanceof Map || own instanceof Set) return [...own];

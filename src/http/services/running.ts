@@ -50,8 +50,8 @@ export function countOutcome(
 }
 
 /**
- * @param isRepeated tells an error after which the client makes the call again, so that it counts
- *   only then
+ * @param isRepeated whether the client repeats the call after this error; such a call is counted
+ *   only at its repetition
  * @throws REQUEST_REFUSED, and as `read`
  */
 export async function runQuery(

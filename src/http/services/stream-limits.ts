@@ -29,6 +29,7 @@ export async function admitEach<Each>(
   await Promise.all(Array.from({ length: Math.min(all.length, admittedCountMax) }, work));
 }
 
+/** A resource that `portLimits` bounds. */
 export type Good = keyof typeof portLimits;
 
 export class StreamBudget {

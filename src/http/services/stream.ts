@@ -35,7 +35,7 @@ export interface Feeder {
   onKeepAlive?: () => void;
   /** Called if a check refuses what it has sent. */
   onRefused?: (error: unknown) => void;
-  /** After that, nothing of it leaves. */
+  /** Once a check has refused it, none of its notices is sent any more. */
   isRefused?: true;
 }
 
@@ -179,7 +179,7 @@ export class Stream {
     });
   }
 
-  /** What the reader may be told of an error. That of a bug is only logged. */
+  /** What the reader may be told of an error. The details of a bug are only logged. */
   shown(thrown: unknown): KommanderError {
     if (!isKommanderError(thrown))
       this.#port.observer({
@@ -295,5 +295,7 @@ function* piecesOf(queued: readonly Queued[]): Generator<Uint8Array> {
   if (text !== '') yield Buffer.from(text);
 }
 
-/** Making an error for each of many feeders would take long. */
+/**
+ * The reason with which all feeders are aborted, because making an error for each would take long.
+ */
 const removed = new Error('the source was removed from its stream');

@@ -140,8 +140,8 @@ async function addAll(adding: Adding, sources: readonly Source[]): Promise<void>
       tellError(stream, feeder.id, error);
     };
     feeder.onRefused = fail;
-    // Otherwise even the head of the answer would wait for all, and the client would take the node
-    // for silent and burden the next one too.
+    // Sources are opened a few per turn. Otherwise even the head of the answer would wait for all
+    // of them, and the client would take the node for silent and burden the next one too.
     if (stream.has(feeder)) await state.pace();
     if (!stream.has(feeder)) return;
     const admit = source.kind === 'live' ? admitLive : admitSubscription;
@@ -256,7 +256,11 @@ interface Item {
   readonly cursor: string;
 }
 
-/** A part may hold what `combine` keeps from callers. @throws REQUEST_REFUSED */
+/**
+ * Passes one partition's part of an answer through `combine`, which may hide something from
+ * callers.
+ * @throws REQUEST_REFUSED
+ */
 function combined(query: Admitted | undefined, part: unknown): unknown {
   const combine = query?.method.operation.options?.combine;
   try {

@@ -1,6 +1,7 @@
-// An upgrade is a GET without a token, so middleware and proxies may let it through although they
-// would refuse the request that follows on its socket. A socket for a stream therefore only takes
-// over a request that has come through them over HTTP, whose answer has given the client a pass.
+// Passes tie a socket to a request that was admitted over HTTP. An upgrade is a GET without a
+// token, so middleware and proxies may let it through although they would refuse the request that
+// follows on its socket. So a socket for a stream only takes over a request that has come through
+// them over HTTP, and whose answer has given the client a pass.
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { passHeader } from '../../client/protocol/socket.ts';

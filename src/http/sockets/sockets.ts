@@ -1,6 +1,7 @@
 // The sockets of one port: who gets one, what it may carry, and when all of them end. The guard
-// checks each request on a socket as it does over HTTP. But whatever stands in front of the node
-// sees only the upgrade, so where that may be what keeps callers out, a socket carries one stream.
+// checks each request on a socket as it does over HTTP. But a proxy or middleware in front of the
+// node sees only the upgrade. So wherever such a layer may be what keeps callers out, a socket
+// carries only one stream.
 
 import type { IncomingHttpHeaders, IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { WebSocketServer } from 'ws';
@@ -21,7 +22,10 @@ const sweepMs = 250;
 
 const streamPaths: readonly string[] = [streamPath, '/v1/watch'];
 
-/** Those by which the guard knows a page, and a token that a proxy or middleware has added. */
+/**
+ * The headers of an upgrade that hold for all requests on its socket: those by which the guard
+ * recognizes a page, and a token that a proxy or middleware has added.
+ */
 const lastingHeaders = [
   'host',
   'origin',

@@ -56,7 +56,7 @@ export function upgrade(
   let upgraded: WebSocket | undefined;
   // This sends nothing. It keeps the server and its middleware from answering the request too.
   response.writeHead(101);
-  // The HTTP parser listens there.
+  // Detaches the HTTP parser, which listens to this event.
   socket.removeAllListeners('data');
   upgrader.handleUpgrade(request, socket, Buffer.alloc(0), (webSocket) => {
     upgraded = webSocket;

@@ -1,7 +1,7 @@
 // Reads from the statements of a migration which foreign keys they can have broken, because a check
 // reads every row of a table. In doubt a table counts as changed: a needless check only costs time.
 
-import { type SqlStatement, statementsOf, type Token, wordOf } from '../sql.ts';
+import { isSign, type SqlStatement, statementsOf, type Token, wordOf } from '../sql.ts';
 
 /** The columns on one side of a foreign key. */
 export interface KeySide {
@@ -211,8 +211,4 @@ function assignedColumns(tokens: readonly Token[], start: number): string[] {
 /** Whether the word stands for the conflict resolution, and not for the function. */
 function hasReplace(tokens: readonly Token[]): boolean {
   return tokens.some((token, at) => wordOf(token) === 'replace' && !isSign(tokens[at + 1], '('));
-}
-
-function isSign(token: Token | undefined, sign: string): boolean {
-  return token?.kind === 'sign' && token.value === sign;
 }

@@ -1,6 +1,6 @@
 // Tells the statements of a migration that work on any rows from those that some rows make fail.
 
-import { type SqlStatement, type Token, wordOf } from '../sql.ts';
+import { isSign, type SqlStatement, type Token, wordOf } from '../sql.ts';
 
 /** Whether some rows could make the statement fail. In doubt, the answer is yes. */
 export function canFailOnRows({ tokens, effect }: SqlStatement): boolean {
@@ -31,8 +31,4 @@ function canNewColumnFail(tokens: readonly Token[]): boolean {
 
 function isPlain({ kind, value }: Token): boolean {
   return kind !== 'sign' || '(),.='.includes(value);
-}
-
-function isSign(token: Token | undefined, sign: string): boolean {
-  return token?.kind === 'sign' && token.value === sign;
 }

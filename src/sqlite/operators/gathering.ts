@@ -4,9 +4,9 @@
 
 import { rowidNames } from '../ranges.ts';
 import type { Schema, Table } from '../schema.ts';
-import { quoted, statementsOf, type Token, wordOf } from '../sql.ts';
+import { isSign, quoted, statementsOf, type Token, wordOf } from '../sql.ts';
 import { describeColumns } from './columns.ts';
-import { clausesOf, isNamed, isOneTable, isSign } from './statements.ts';
+import { clausesOf, isNamed, isOneTable } from './statements.ts';
 
 /** The needed columns of one table. */
 export interface Extract {

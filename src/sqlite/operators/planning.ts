@@ -10,11 +10,11 @@ import {
 } from '../../typed/service/tables.ts';
 import { addressOf, exactValue } from '../ranges.ts';
 import { type Schema, schemaOf, type Table } from '../schema.ts';
-import { quoted, type Token, wordOf } from '../sql.ts';
+import { isSign, quoted, type Token, wordOf } from '../sql.ts';
 import { cellValue, hashedValues, hashOf } from './changing.ts';
 import { columnsOf, hasSubquery } from './gathering.ts';
 import { checkValid, selectChecked } from './selecting.ts';
-import { clausesOf, isNamed, isOneTable, isSign, refusal, statementIn } from './statements.ts';
+import { clausesOf, isNamed, isOneTable, refusal, statementIn } from './statements.ts';
 
 /** The rows of a plan are parsed on the event loop. */
 const planBytesMax = 16_777_216;

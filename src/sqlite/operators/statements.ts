@@ -106,10 +106,6 @@ export function clausesOf(
   ]);
 }
 
-export function isSign(token: Token | undefined, sign: string): boolean {
-  return token?.kind === 'sign' && token.value === sign;
-}
-
 /** Whether a token is this name. A token keeps the doubled quotes within a name. */
 export function isNamed({ value }: Token, name: string): boolean {
   const [own, wanted] = [value.toLowerCase(), name.toLowerCase()];

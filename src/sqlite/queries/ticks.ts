@@ -2,7 +2,7 @@
 // gets a tick: a condition that is always true, and that now and then calls a function which may
 // throw. SQLite has the last word: `guard.ts` uses the new text only if its plan is the same.
 
-import { ownPrefix, quoted, statementsOf, type Token, wordOf } from '../sql.ts';
+import { isSign, ownPrefix, quoted, statementsOf, type Token, wordOf } from '../sql.ts';
 
 /** Is called for some of the rows of a loop, and returns 1. */
 export const tickFunction: string = `${ownPrefix}_tick`;
@@ -249,8 +249,4 @@ function ownNamesIn(tokens: readonly Token[], closings: Draft['closings']): Set<
     if (wordOf(tokens[as]) === 'as' && isBody) names.add(value);
   }
   return names;
-}
-
-function isSign(token: Token | undefined, sign: string): boolean {
-  return token?.kind === 'sign' && token.value === sign;
 }

@@ -33,7 +33,10 @@ export function startChild(turn: Turn, given: ChildStart): void {
   setStatus(turn, run, 'ready');
 }
 
-/** A new run has new idempotency keys, and so would repeat whatever the earlier one has left. */
+/**
+ * Why the child must not start anew. A new run has new idempotency keys, and so would repeat the
+ * effects that the earlier one has left.
+ */
 function obstacleToNewRun(
   earlier: Run | undefined,
   { hasRun, force }: ChildStart,
@@ -65,8 +68,9 @@ function resumeChild(turn: Turn, run: Run, given: ChildStart): void {
 }
 
 /**
- * Ends a run for its worker. But a child that has only caught up on its undos goes forward at once,
- * because its old failure would fail the retry of its parent.
+ * Ends a run as its worker asks. The exception is a child whose parent was retried while the child
+ * still had undos to finish. It goes forward again at once, because reporting its old failure would
+ * fail the parent's retry.
  */
 export function endOrGoOn(turn: Turn, run: Run, end: End, resultSize: number): void {
   const { isToGoOn, isPinned = false, isRetryForced = false } = run;
@@ -96,7 +100,10 @@ export function abandon(turn: Turn, name: RunName): void {
   if (run !== undefined) cancel(turn, run, {});
 }
 
-/** Lets children be dropped like other runs. Those that they have kept in turn follow. */
+/**
+ * Unpins children, so that they can be dropped like other runs. Their own pinned children are
+ * released in turn.
+ */
 export function release(turn: Turn, { workflow, ids }: Release): void {
   const children = ids.map((id) => ({ workflow, id }));
   for (const [at, child] of children.entries()) {

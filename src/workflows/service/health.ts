@@ -16,9 +16,9 @@ export const patience = {
   stoppingStepMs: 60_000,
 } as const;
 
-/** The workflows that have series of their own. */
+/** How many workflows have metric series of their own. */
 const seriesCountMax = 100;
-/** The workflows that have a finding of each kind. */
+/** How many workflows get a finding of each kind. */
 const findingsPerKindMax = 12;
 
 interface Trouble {
@@ -134,7 +134,10 @@ function findingOf(
   };
 }
 
-/** It lasts for as long as an id that was dropped should still have prevented a start. */
+/**
+ * The finding about ids that were dropped early. It lasts for as long as such an id should still
+ * have prevented a start.
+ */
 function droppedIds(state: Shards, timeMs: number): Health['findings'] {
   const [last] = [...state.values()]
     .flatMap(({ ids }) =>

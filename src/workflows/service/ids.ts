@@ -48,8 +48,9 @@ const statusLetters = { completed: 'c', failed: 'f', cancelled: 'x' } as const;
 const partialLetter = 'p';
 
 /**
- * Where the fields of a line begin, after its line feed. They are 96 bits of a hash of the key, 36
- * bits of one of the input, the last second of the id's life in base 36, a letter and the result.
+ * Where the fields of a line begin. A line has a line feed, 96 bits of the key's hash, 36 bits of
+ * the input's hash, the last second of the id's life in base 36, a letter for the status, and the
+ * result.
  */
 const fields = { input: 17, until: 23, status: 30, result: 31 } as const;
 
@@ -57,7 +58,10 @@ export function noIds(): Ids {
   return { pages: new Map(), size: 0 };
 }
 
-/** The id must not be remembered already. Its page loses the ids whose lives have ended. */
+/**
+ * Remembers an id, which must not be remembered already. Its page drops the ids whose lives have
+ * ended.
+ */
 export function rememberId(ids: Ids, run: Remembered, timeMs: number): void {
   if (run.untilMs <= timeMs) return;
   const { page, head } = placeOf(run.key);
@@ -134,7 +138,10 @@ function lineOf(head: string, { input, untilMs, status, result }: Remembered): s
   return head + inputHashOf(input) + until.padStart(fields.status - fields.until, '0') + outcome;
 }
 
-/** One character beyond ASCII could double the memory of a whole page. */
+/**
+ * The result as ASCII; undefined if it is too long. One character beyond ASCII could double the
+ * memory of a whole page.
+ */
 function shortTextOf(result: unknown): string | undefined {
   const { resultLengthMax } = idLimits;
   const escaped = (character: string): string =>

@@ -72,7 +72,7 @@ export interface Signal extends RunName {
   readonly data?: unknown;
 }
 
-/** Has a command of its own, because version 1 would ignore the key. */
+/** A signal with a key has a command of its own, because version 1 would ignore the key. */
 export interface KeyedSignal extends Signal {
   readonly idempotencyKey: string;
 }
@@ -200,7 +200,10 @@ function options<Input>(input: v.GenericSchema, key: (input: Input) => string): 
   return { input: input as Schema<Input>, key, public: true };
 }
 
-/** A worker can have any command called, public or not, so the port asks it for full access. */
+/**
+ * Through these commands a worker can call any command of any service, public or not, so the port
+ * requires full access for them.
+ */
 function forWorkers<Input>(input: v.GenericSchema, key: (input: Input) => string): Options<Input> {
   return Object.assign(options(input, key), { [Symbol.for('kommander.fullAccess')]: true });
 }

@@ -20,7 +20,9 @@ import {
   type Turn,
 } from './state.ts';
 
-/** How a wait has ended. One that is `done` has an error if its result could not be sent. */
+/**
+ * How a wait has ended. An outcome that is `done` has an `error` if its result could not be sent.
+ */
 export interface Outcome extends Pick<Change, 'value' | 'error' | 'left' | 'obstacle'> {
   readonly state: 'done' | 'failed';
 }
@@ -173,7 +175,10 @@ export function answerParent(turn: Turn, run: Run): void {
   }
 }
 
-/** Changes a history. A child that has told what it has left answers again, if that changes. */
+/**
+ * Runs `change` on a run's history. If the run is a child that has already reported what it has
+ * left, and that changes, it reports again.
+ */
 export function keepingParentInformed(turn: Turn, run: Run, change: () => unknown): void {
   const hasTold = run.parent !== undefined && isEnd(run.status) && run.status !== 'completed';
   const before = hasTold ? worstOf(remainingOf(run)) : undefined;

@@ -98,7 +98,10 @@ function needsWorker({ status, lossCount, history, waits = [], parent }: Run): b
   return waits.some(({ kind }) => kind === 'child' || (kind === 'call' && parent !== undefined));
 }
 
-/** A worker may have begun more steps than it has told of, so a note without a name follows. */
+/**
+ * Notes the running steps as lost. The worker may have begun more steps than it has reported, so a
+ * note without a name follows.
+ */
 function noteForced(turn: Turn, run: Run): void {
   run.isForced = true;
   if (run.status !== 'running' && run.lossCount === 0) return;
@@ -126,7 +129,10 @@ export function retry(
   return true;
 }
 
-/** Its parent has had the failure, and may have undone what the child's work belongs to. */
+/**
+ * Why a child must not be retried by itself: its parent has seen the failure, and may have undone
+ * the work that the child was a part of.
+ */
 export function obstacleAsChild(run: Run): string | undefined {
   if (run.parent === undefined || hasFailedUndos(run)) return undefined;
   return `it is a child of the run ${run.parent.run}, which no longer waits for it; a retry of that run resumes this one`;

@@ -31,8 +31,8 @@ type Fields = [
 ];
 
 /**
- * Undefined for a run that is not packed. Times count from its start, and waits are places in its
- * history.
+ * The run as a text; undefined if it must stay an object. In the text, times count from the run's
+ * start, and waits are positions in its history.
  */
 export function packed(run: Run): PackedRun | undefined {
   if (run.status !== 'waiting' || run.lossCount > 0 || run.size > packLimits.sizeMax)
@@ -101,17 +101,17 @@ export function unpacked(key: string, text: PackedRun): Run {
   };
 }
 
-/** For a search through all runs, which must not unpack them. */
+/** The `uid` of a run, without unpacking it, for a search through all runs. */
 export function uidOf(run: Run | PackedRun): string {
   return typeof run === 'string' ? run.slice(1, run.indexOf('\n') - 1) : run.uid;
 }
 
-/** Likewise. */
+/** The status of a run, without unpacking it. */
 export function statusOf(run: Run | PackedRun): Run['status'] {
   return typeof run === 'string' ? 'waiting' : run.status;
 }
 
-/** Likewise: the name of the first wait, as JSON. */
+/** The name of a run's first wait as JSON, without unpacking the run. */
 export function firstWaitOf(run: Run | PackedRun): string {
   if (typeof run !== 'string') return JSON.stringify(run.waits?.[0]?.name ?? '');
   const from = run.indexOf('\n') + 1;

@@ -1,6 +1,7 @@
-// What a shard does after `kommander recover`. The messages that the plan lists have run again by
-// then, but a snapshot may hide others, and nobody knows of a lost signal. So every wait that may
-// lack its answer is a finding until it ends, or an operator has looked at it.
+// What a shard does after `kommander recover`. The messages that the recovery's plan lists have run
+// again by then. But others may be lost unnoticed behind a snapshot, and a lost signal leaves no
+// trace. So every wait that may lack its answer is a finding until it ends, or until an operator
+// has looked at it.
 
 import { unpacked } from './packed-runs.ts';
 import { runAt } from './shard-runs.ts';
@@ -40,7 +41,10 @@ function nameIn({ name }: Entry): string {
   return name;
 }
 
-/** A run that is lost would keep its place for good. What one command may send is bounded. */
+/**
+ * Asks the runs that hold or await a place to confirm it, because a lost run would keep its place
+ * for good. Only so many are asked as one command may send.
+ */
 function askHolders(turn: Turn): void {
   const places = [...turn.shard.places];
   const all = [

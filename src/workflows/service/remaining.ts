@@ -13,7 +13,7 @@ import {
   stepOf,
 } from './state.ts';
 
-/** What is known of one step, call or child. */
+/** What is known of the effect of one step, call or child. */
 export interface Account {
   target: string | undefined;
   hasUndo: boolean;
@@ -29,7 +29,10 @@ export interface Account {
   left: Change['left'];
 }
 
-/** The accounts by name, in the order of the history. That of an unnamed step has no name. */
+/**
+ * The accounts by name, in the order of the history. A lost step whose name is unknown is under
+ * `undefined`.
+ */
 export function accountsOf(history: readonly Change[]): Map<string | undefined, Account> {
   const accounts = new Map<string | undefined, Account>();
   for (const entry of history) {
@@ -45,8 +48,8 @@ export function accountsOf(history: readonly Change[]): Map<string | undefined, 
 }
 
 /**
- * What remains of a run's present history. If its function has returned, that is only what the
- * function does not know of, because the rest is what the run was for.
+ * The effects that remain of a run's present history. If its function has returned, only those
+ * count that it has not used, because the others are what the run was meant to do.
  */
 export function effectsIn(history: readonly Change[], hasReturned: boolean): RemainingEffect[] {
   return [...accountsOf(history)].flatMap(([name, account]) => {
@@ -82,8 +85,9 @@ export function worstOf(remaining: readonly RemainingEffect[]): NonNullable<Chan
 }
 
 /**
- * Whether a run that has ended needs an operator. An undo is how the code says that an effect
- * matters. What a child has left is the child's to report.
+ * Whether a run that has ended needs an operator. Only effects with an undo count, because an undo
+ * is how the code says that an effect matters. What a child has left is reported by the child
+ * itself.
  */
 export function isUnsettled(run: Run): boolean {
   const { history, status } = run;

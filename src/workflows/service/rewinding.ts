@@ -17,7 +17,7 @@ import {
   stepOf,
 } from './state.ts';
 
-/** The names that a refusal lists. */
+/** How many names a refusal lists. */
 const namedMax = 3;
 
 /** Whether a retry would only repeat undos. */
@@ -26,7 +26,7 @@ export function hasFailedUndos({ history, isForced, isStopping }: Run): boolean 
   return (isForced === true && isStopping === true) || failedUndosIn(history).size > 0;
 }
 
-/** Why going forward again could move a wrong amount; undefined if it could not. */
+/** Why going forward again could repeat or forget an effect; undefined if it could not. */
 export function obstacleToRetry(run: Run): string | undefined {
   const { history } = run;
   const call = run.waits?.find(({ kind }) => kind === 'call');
@@ -89,7 +89,7 @@ function droppedIn(history: readonly Entry[]): Set<string> {
   const dropped = new Set<string>();
   const { target } = history[stopAt] ?? {};
   if (target !== undefined) dropped.add(target);
-  // The function has not seen these failures, and its stop or its end may have caused them.
+  // The function has not seen these failures, which the run's own stop or end may have caused.
   const unused = new Set(history.filter(({ kind }) => kind === 'unused').map((it) => it.target));
   for (const [at, { name, state }] of history.entries()) {
     const isUnseen = (stopAt !== -1 && at > stopAt) || unused.has(name);
@@ -110,9 +110,10 @@ function droppedIn(history: readonly Entry[]): Set<string> {
 }
 
 /**
- * What the function has done because of the outcomes that a retry replaces, such as a refund in a
- * `catch`. The worker has listed it in the failure. A worker of release 0.4.0 has not; then all
- * counts that lies between the failed step and the failure of the run.
+ * The names of what the function has done in response to the outcomes that a retry replaces, such
+ * as a refund in a `catch`. The worker lists them in the entry of the failure. A worker of release
+ * 0.4.0 does not; then every effect counts that lies between the failed step and the failure of the
+ * run.
  */
 function sequelsIn(history: readonly Entry[]): string[] {
   const stopAt = history.findIndex(isStop);

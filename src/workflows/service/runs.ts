@@ -233,7 +233,7 @@ export function endRun(turn: Turn, run: Run, end: End, resultSize = 0): void {
   const { status, result, error, isKeptFromParent } = end;
   assert(!isEnd(run.status), 'a run ends once, unless it is reopened');
   assert(status !== 'completed' || !run.isStopping, 'a run that has stopped does not complete');
-  // Its parent may resume it, and the function must not then get the failures that this end causes.
+  // If its parent resumes it, the function must not get the failures that this end causes.
   if (run.parent !== undefined && !run.isStopping)
     for (const { name } of run.waits?.filter(hasEffect) ?? [])
       run.history.push(entryOf(turn, run, noteOf('unused', name)));
@@ -287,7 +287,10 @@ export function keep(turn: Turn, run: Run): void {
   }
 }
 
-/** Deletes a kept run, but not its id. A child has none of its own: its parent starts it again. */
+/**
+ * Deletes a kept run, but remembers its id. The id of a child is not remembered, because only its
+ * parent starts it.
+ */
 function evict({ shard, context }: Turn, key: string): void {
   const run = indexedRun(shard, key);
   const { status, input, result, idLifetimeMs = idLimits.usualLifetimeMs } = run;

@@ -5,7 +5,9 @@ import { must } from '../../base/assert.ts';
 import { packed, unpacked } from './packed-runs.ts';
 import type { AnyShard, Run, Turn } from './state.ts';
 
-/** The runs of version 1 are packed in the background, so many in each shard per pause. */
+/**
+ * The runs of version 1 are packed in the background: `countMax` in each shard, and then a pause.
+ */
 const sweepLimits = { countMax: 200, pauseMs: 1_000 } as const;
 
 /** The run with this key, if it is kept. */
@@ -39,7 +41,10 @@ export function withOpenRuns<Result>(turn: Turn, work: () => Result): Result {
   }
 }
 
-/** Packs some of the runs that version 1 has left. A migration would hold all runs up for that. */
+/**
+ * Packs some of the runs that version 1 has left. Packing them all in a migration would hold up
+ * every run.
+ */
 export function sweep(turn: Turn): void {
   let count = 0;
   for (const key of turn.shard.runs.keys()) {

@@ -42,7 +42,8 @@ export function signal(turn: Turn, run: Run, { name, data }: Signal): undefined 
   run.signals.push(accepted);
   run.size += accepted.size;
   if (!run.waits?.some((each) => isFor(each, name))) return undefined;
-  // Release 0.4.0 has left the run, so only a worker can tell whether that wait is listening.
+  // A worker of release 0.4.0 has written last, so only a worker can tell whether that wait is
+  // listening.
   if (run.listening === undefined && isAtRest(run)) setStatus(turn, run, 'ready');
   else callWorker(turn, run);
   return undefined;
@@ -141,8 +142,8 @@ export function serveBacklog(turn: Turn, run: Run): void {
 }
 
 /**
- * A worker of release 0.4.0 does not say which waits are listening. So before its changes, the open
- * waits end as they would have when their signals and timers came.
+ * Serves a worker of release 0.4.0, which does not say which waits are listening. Before its
+ * changes are added, the open waits end as they would have when their signals and timers came.
  */
 export function serveOpenWaits(turn: Turn, run: Run): void {
   if (!hasBacklog(run)) return;

@@ -24,11 +24,14 @@ export const limits = {
   signalsMax: 1_000,
   /** The idempotency keys of signals that one run remembers. */
   signalKeysMax: 10_000,
-  /** The running steps of one run that its worker shows, and that it keeps of lost workers. */
+  /**
+   * How many running steps of one run a worker reports, and how many are remembered of lost
+   * workers.
+   */
   shownStepsMax: 100,
   /** The remaining effects that a run carries over when it continues as new. */
   carriedMax: 100,
-  /** The timers that one command cancels. Others fire, and find no wait. */
+  /** How many timers one command cancels. Any others fire later, and find no wait. */
   cancelledTimersMax: 2_000,
   /** The failed runs that a shard keeps, and separately the other finished ones. */
   keptCountMax: 2_048,
@@ -39,7 +42,7 @@ export const limits = {
   stuckCountMax: 10,
   /** Milliseconds between two checks of a shard's leases. */
   checkMs: 1_000,
-  /** The runs that one command takes, or takes away. */
+  /** How many runs one command gives to a worker, or takes away from workers. */
   batchCountMax: 1_000,
   /** Bytes after which a write or an answer takes no further value. */
   batchSize: 262_144,
@@ -86,8 +89,9 @@ export interface Change {
   /** A step is `waiting` after a failed attempt, and `due` for the next. */
   readonly state: 'waiting' | 'due' | 'done' | 'failed';
   /**
-   * The result; the input of a call or child; the details of a refusal; the limit of a place; the
-   * problem that has failed a child. Of a failure, the names that a retry might forget.
+   * Depends on the entry: a result, the input of a call or child, the details of a refusal, the
+   * limit of a place, or the problem with which a child has failed. In a `failure`, it lists the
+   * effects that a retry might forget.
    */
   readonly value?: unknown;
   readonly error?: Problem | undefined;
@@ -113,8 +117,9 @@ export interface Change {
 export interface Entry extends Change {
   readonly atMs: number;
   /**
-   * The function need not ask for it: it follows what a retry has removed, so the function may take
-   * another way now. Notes have this too, so that workers of release 0.4.0 pass over them.
+   * The function need not ask for this entry. It comes after something that a retry has removed, so
+   * the function may take another way now. Notes have this flag too, so that workers of release
+   * 0.4.0 pass over them.
    */
   readonly isOptional?: boolean;
 }
@@ -153,7 +158,7 @@ export interface UnreadSignal {
   readonly atMs?: number;
 }
 
-/** The signal waits that may take a signal, by the last word of the run's worker. */
+/** The waits that may take a signal, as the run's worker has last reported them. */
 export interface Listening {
   /** At most one for each signal. */
   readonly waits: readonly string[];
@@ -169,7 +174,7 @@ export interface Run {
   readonly uid: string;
   /** The `uid` at first. Whatever rewrites the history draws another. */
   stamp: string;
-  /** Of the start. */
+  /** The input of the start, even after the run has continued as new. */
   readonly input: unknown;
   readonly inputSize: number;
   readonly startedAtMs: number;
@@ -201,15 +206,18 @@ export interface Run {
   earlyCalls?: Map<string, { readonly reason: string; isSent: boolean }> | undefined;
   /** The workers that have fallen silent since the run's last progress. */
   lossCount: number;
-  /** What they may have begun. */
+  /** What those workers may have begun. */
   losses?: Losses | undefined;
-  /** How often it has been stuck since then, or since the last review or retry. */
+  /** How often the run has been stuck since its last progress, review or retry. */
   stuckCount?: number;
   /** How often a retry has begun a step anew, which gives it another idempotency key. */
   repeats?: Map<string, number> | undefined;
   /** The last retry was forced, and so are those of the children that it resumes. */
   isRetryForced?: boolean;
-  /** Its parent has asked for its result while it had undos to finish. Then it goes forward. */
+  /**
+   * Its parent has asked for its result again while it still had undos to finish. After those, it
+   * goes forward again.
+   */
   isToGoOn?: boolean;
   /** For how long after its end its id prevents a start. Absent for the usual time. */
   readonly idLifetimeMs?: number;
@@ -225,7 +233,7 @@ export interface Run {
   place?: string | undefined;
   /** Its history has a failure or a cancellation. */
   isStopping?: boolean;
-  /** Its open children have been told of that. */
+  /** Its open children have been told to stop. */
   hasStoppedChildren?: boolean;
   /** It was cancelled with `force`, so nothing may run its undos. */
   isForced?: boolean;
@@ -247,7 +255,10 @@ export interface Continuation {
   readonly inputSize: number;
   /** What the earlier histories have left, newest last. */
   readonly remaining: readonly RemainingEffect[];
-  /** Of a child with an undo: their other effects, which remain if the run does not complete. */
+  /**
+   * Only in a child with an undo: the other effects of the earlier histories. They can no longer be
+   * undone, and so remain if the run does not complete.
+   */
   readonly beyondUndo?: readonly RemainingEffect[];
 }
 
@@ -260,9 +271,9 @@ export interface RunningStep {
 
 /** What lapsed leases tell the next worker, whose code may have other steps. */
 export interface Losses {
-  /** The steps that they have listed. */
+  /** The steps that those leases have listed. */
   readonly steps: readonly string[];
-  /** The marks of those whose workers may have begun further steps. */
+  /** The `codeMark` of each lease whose worker may have begun further steps. */
   readonly codeMarks: readonly number[];
 }
 
@@ -273,13 +284,13 @@ export interface Lease {
   readonly codeMark?: number;
   /** The worker has had no news since its last write, so it has begun only the listed steps. */
   hasListedAll?: boolean;
-  /** The checks that a lease lasts. */
+  /** For how many checks the lease lasts. */
   readonly checkCount: number;
   /** The checks since the worker was last heard. */
   missedCount: number;
-  /** As the worker has last told, oldest first. */
+  /** The running steps as the worker has last reported them, oldest first. */
   steps?: readonly RunningStep[] | undefined;
-  /** After a renewal: those of the last write, whose outcomes may still be on their way. */
+  /** After a renewal: the steps of the last write, whose outcomes may still be on their way. */
   writtenSteps?: readonly RunningStep[] | undefined;
   /** A signal or an overdue timer waits for the worker's next write. */
   hasBacklog?: boolean;
@@ -319,7 +330,7 @@ export interface Shard {
   opened?: Set<string> | undefined;
   /** Absent until the packing of the runs of version 1 has begun. */
   isSwept?: true;
-  /** Of the finished runs that are no longer kept. */
+  /** The ids of the finished runs that are no longer kept. */
   ids?: Ids;
   readonly lines: Map<string, Line>;
   /** Invariant: has exactly the runs that are `running`. */
@@ -362,7 +373,7 @@ export const events: {
   readonly ended: Schema<Ending>;
 } = { ready: unchecked(), arrived: unchecked(), ended: unchecked() };
 
-/** Of the service's commands. */
+/** The context of the service's commands. */
 export type Context = CommandContext<typeof events>;
 
 /** One command at work in its shard. */
@@ -463,8 +474,8 @@ export function isFinal({ state }: Change): boolean {
 }
 
 /**
- * Whether a step has succeeded with a result that could not be stored. Every stored value counts
- * some bytes, even `undefined`, so this tells it in the histories of all releases.
+ * Whether a step has succeeded with a result that could not be stored. The size shows this in the
+ * histories of all releases, because every stored value counts some bytes, even `undefined`.
  */
 export function lacksResult({ name, kind, state, size }: Change): boolean {
   return kind === 'step' && state === 'done' && size === sizeOf(name);

@@ -16,7 +16,7 @@ import {
 } from './state.ts';
 import { detailsOf, type RunDetails, type StepSummary } from './views.ts';
 
-/** Of one answer. The attempts of a step are its last ones. */
+/** The limits of one answer. Of the phases of a step, the last ones are kept. */
 export const timelineLimits = { stepsMax: 50, phasesMax: 20, namesMax: 100 } as const;
 
 /** Which steps of which run. */

@@ -87,13 +87,13 @@ export interface RunDetails extends RunSummary {
   /** The names of the signals that no `waitFor` has taken, oldest first. */
   readonly unreadSignals: readonly string[];
   /**
-   * Of a run that has failed or was cancelled: all that has taken effect, or may have, and is not
-   * undone. Of any other: only those effects that its function has returned without.
+   * For a run that has failed or was cancelled: all that has taken effect, or may have, and is not
+   * undone. For any other run: only the effects whose results its function has not used.
    */
   readonly remaining: readonly RemainingEffect[];
 }
 
-/** Which life of its id a run is, and how it has ended if it has. */
+/** How a run has ended, if it has. The stamp tells it from other runs with the same id. */
 export interface Progress {
   readonly stamp: string;
   readonly ending: Ending | undefined;
@@ -135,7 +135,10 @@ export interface Claim extends Script {
   readonly losses?: Losses | undefined;
 }
 
-/** Most workers have seen a run before, or it is short. The others ask for the rest. */
+/**
+ * The bytes of history that come with a claim. That is usually enough, because the history is short
+ * or the worker has seen the run before. Otherwise the worker asks for the rest.
+ */
 const tailSize = 4_096;
 
 /** The last entries from `from` on that have `sizeMax` bytes together. */
@@ -317,7 +320,7 @@ export function added(parts: RunCounts[][]): RunCounts[] {
 /** For a worker that begins to listen: a shard with unfinished runs, and its ready workflows. */
 export type Backlog = readonly [shard: string, ready: readonly string[]];
 
-/** Those of one partition. */
+/** The backlogs of one partition. */
 export function backlogsOf(state: Shards): Backlog[] {
   return [...state]
     .filter(([, { runs, failed, finished }]) => runs.size > failed.keys.size + finished.keys.size)

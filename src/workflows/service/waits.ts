@@ -39,10 +39,13 @@ import {
 
 /** A call that has come too early is sent again after a quarter of the time that it has waited. */
 const resendLimits = { share: 0.25, msMin: 500, msMax: 30_000 } as const;
-/** From then on it is a finding. A deployment should not cause one. */
+/** A call that has waited for this long is a finding. A usual deployment should take less. */
 const reportedAfterMs = 60_000;
 
-/** The text of the error may differ between replicas, so no state has it. */
+/**
+ * The problem of a call whose command has thrown. It lacks the error's text, which may differ
+ * between replicas.
+ */
 const thrown = ownProblem(
   'COMMAND_FAILED',
   "the command has thrown; the nodes' log event message-failed has its error",
@@ -76,9 +79,9 @@ export function stopWaits(turn: Turn, run: Run): void {
 }
 
 /**
- * Before its undos, a worker waits for all children. If a run was retried while one of
- * them was open, no answer can reach it any more, and the outcome stays unknown. The run must have
- * no open child.
+ * Ends the children whose answers can no longer arrive, because the run was retried while they were
+ * open. Their outcomes stay unknown. Without this the run would never get to its undos, before
+ * which a worker waits for all children. The run must have no open wait for a child.
  */
 export function endOrphans(turn: Turn, run: Run): void {
   const error = ownProblem('ABORTED', 'the run had ended before the answer came');
@@ -154,7 +157,10 @@ function correctEntry({ history, arrived = [] }: Run, { name, left }: Answer): v
   }
 }
 
-/** The run has continued as new since, perhaps before the child's first answer. */
+/**
+ * Corrects what a child has left after the run has continued as new, which it may have done even
+ * before the child's first answer.
+ */
 function correctCarried(run: Run, { child, left, pinned }: Answer): void {
   if (run.continuation === undefined) return;
   const reason = left ?? (pinned === undefined ? 'no-undo' : 'not-undone');

@@ -87,7 +87,10 @@ function backlogOf(run: Run): Pick<Tail, 'hasBacklog'> {
 
 /** The answer to `save`: what follows the worker's changes in the history. */
 export interface Saved extends Tail {
-  /** The run does not get the status that was asked for, if the worker has news to look at. */
+  /**
+   * The worker still holds the run. If it has news to look at, that is so even if it has asked for
+   * another status.
+   */
   readonly isHeld: boolean;
 }
 
@@ -247,7 +250,10 @@ export function renew(turn: Turn, { leases }: Renew): (boolean | null)[] {
   });
 }
 
-/** Leases count checks and not time, so an outage of the cluster costs them only one. */
+/**
+ * Ends the leases that have run out. A lease is measured in checks and not in time, so an outage of
+ * the cluster costs it only one check.
+ */
 export function check(turn: Turn): void {
   const { shard } = turn;
   let lapsedCount = 0;
@@ -265,7 +271,7 @@ function lossesWith({ losses }: Run, held: Lease): Losses {
   const listed = [...writtenSteps, ...steps].map(({ name }) => name);
   const names = new Set([...(losses?.steps ?? []), ...listed]);
   const codeMarks = new Set([...(losses?.codeMarks ?? []), ...(hasListedAll ? [] : [codeMark])]);
-  // Of two different marks, one differs from that of any worker.
+  // Two marks are enough: at least one of them differs from the mark of any worker.
   return {
     steps: [...names].slice(0, limits.shownStepsMax),
     codeMarks: [...codeMarks].slice(0, 2),
@@ -281,7 +287,8 @@ function lapse(turn: Turn, run: Run, held: Lease): void {
     setStatus(turn, run, 'stuck');
     run.error = `${count} workers in a row have fallen silent with this run; a step may end or block its process. Retry the run once that is corrected`;
   } else if (count > 1) {
-    // One run may kill its workers, and the others must get away from it.
+    // This run may be what kills its workers. A random pause lets the other runs of those workers
+    // get away from it.
     setStatus(turn, run, 'waiting');
     setTimer(turn, run, '', context.timeMs + context.random() * doubled(500, count));
   } else setStatus(turn, run, 'ready');
@@ -291,8 +298,9 @@ function lapse(turn: Turn, run: Run, held: Lease): void {
 const reviewLimits = { seenMax: 50_000, wokenMax: 64 } as const;
 
 /**
- * A new worker may mean new code. The stuck runs try it, and so does one of the runs that wait at
- * each point of the code: if that point is gone, it shows now and not when they are due.
+ * Called for a new worker, which may have new code. It wakes the stuck runs, so that they try that
+ * code. It also wakes one of the runs that wait at each point of the code: if that point is gone,
+ * this shows now, and not only when the runs are due.
  */
 export function review(turn: Turn): void {
   const { shard } = turn;

@@ -20,10 +20,10 @@ import { errorAt } from './reporting.ts';
 import { Steps } from './steps.ts';
 import { Unsaved } from './unsaved.ts';
 
-/** Another worker would meet these too, after it had run the steps again. */
+/** The errors of a write that another worker would get too, after it had run the steps again. */
 const unwritable: ReadonlySet<string> = new Set(['INVALID_ARGUMENT', 'ENTRY_TOO_LARGE']);
 
-/** A lease of which this share has passed is renewed before a step begins under it. */
+/** Once this share of a lease has passed, it is renewed before a step begins under it. */
 const staleShare = 0.75;
 
 /** It lasts for as long as the worker holds the run, or keeps its function while it waits. */
@@ -34,7 +34,10 @@ export class Execution implements Hold {
   claim: Claim;
   /** When the last write was sent that the service has taken as a renewal. */
   confirmedMs = 0;
-  /** Until then it may go on without a confirmed lease, because the process was blocked. */
+  /**
+   * Until this time, the steps may go on without a confirmed lease, because the process was
+   * blocked.
+   */
   reprievedUntilMs = 0;
   readonly #workflow: Workflow;
   readonly #unsaved: Unsaved;
@@ -139,7 +142,8 @@ export class Execution implements Hold {
         this.steps.beginFresh();
         this.#planner.limitSteps();
       }
-      // Without an outcome no write may follow, so an `await` here could miss the end of a step.
+      // The `await` is conditional: without an outcome there may be no write, and a step that ended
+      // during the `await` could then go unnoticed.
       if (this.steps.hasOutcomes) await this.#giveOutcomes();
       if (this.#isLost) break;
       const next =
@@ -282,8 +286,8 @@ export class Execution implements Hold {
   }
 
   /**
-   * Repeats a call that is refused for now, while the worker renews the lease. Another worker would
-   * run the steps again, and be refused too.
+   * Repeats a call that is refused for now, while the worker renews the lease. Giving the run up
+   * would not help: another worker would run the steps again, and be refused too.
    *
    * @returns undefined if the run is lost first
    */

@@ -16,7 +16,7 @@ export interface Host {
 /** A worker's hold on one run. */
 export interface Hold {
   readonly host: Host;
-  /** The newest one. A run that has waited goes on with another. */
+  /** The newest claim. A run that has waited goes on with a new one. */
   readonly claim: Claim;
   /** Version 1 of the service keeps no notes, and lacks some features. */
   readonly isFirstVersion: boolean;

@@ -7,7 +7,10 @@ import { type Link, pauseMs } from '../link.ts';
 import { type Change, serviceVersion, stepOf } from '../service/state.ts';
 import type { Claim } from '../service/views.ts';
 
-/** The pauses double, so these last about four minutes. After that, the outcome stays unknown. */
+/**
+ * How often a result is sent. The pauses double, so all tries take about four minutes. After that,
+ * the outcome stays unknown.
+ */
 export const handInsMax = 10;
 
 /** The service ignores a result that it has, so the call may be repeated. @throws its last error */

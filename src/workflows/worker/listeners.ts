@@ -13,9 +13,9 @@ import { hasCodeBehind, lastUseOf, standingOf, type Trace } from './traces.ts';
  * may need a signal that is held back. These bounds keep it from waiting for ever.
  */
 export const holdLimits = {
-  /** The outcomes for which a wait lets older signals go first. */
+  /** For how many outcomes a wait lets older signals go first. */
   roundsMax: 100,
-  /** The sleeps after which a wait that has lost, and that no other has replaced, listens again. */
+  /** After this many sleeps, a wait that has lost listens again, unless another has replaced it. */
   sleepsMax: 100,
 } as const;
 
@@ -149,7 +149,8 @@ export class Listeners {
     const { attention, traces } = standingOf(answer.trace);
     if (attention === 'lost') return this.#stanceOfLoser(asked, listener, activity);
     listener.sleepCount = this.#sleepCount;
-    // Nothing can see its signal yet. But a wait that yields may miss its timeout.
+    // Nothing uses this wait yet, so older signals go first. Not so if it has a timeout, which it
+    // might then reach although its signal has come.
     if (answer.trace.lastRound === undefined && task.wait?.afterMs === undefined) return 'yields';
     const { busyRound } = activity;
     const usedRound = lastUseOf(traces);
@@ -162,7 +163,10 @@ export class Listeners {
     return isOtherBusy ? 'yields' : 'listens';
   }
 
-  /** The code behind it may set a flag, which the function reads without awaiting it again. */
+  /**
+   * The stance of a wait that has lost a race. A callback on it may set a flag, which the function
+   * reads without awaiting the wait again.
+   */
   #stanceOfLoser(asked: Asked, { isReplaced, sleepCount }: Listener, { isIdle }: Activity): Stance {
     if (isReplaced || !hasCodeBehind(asked.answer.trace)) return 'deaf';
     if (isIdle || this.#sleepCount - sleepCount >= holdLimits.sleepsMax) return 'listens';

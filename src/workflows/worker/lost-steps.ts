@@ -1,7 +1,8 @@
-// Finds the steps that a lost worker may have begun. A step begins without a write, so they follow
-// from the history and the code. But `flow.hasPassed` may have led that worker another way: older
-// code has begun what follows a guarded step, and a guarded step looks passed once a parallel
-// branch has an entry. What this code cannot reach at all, only the lapsed lease can tell.
+// Finds the steps that a lost worker may have begun. A step begins without a write, so these steps
+// must be derived from the history and the code. But `flow.hasPassed` (a guard) may have led that
+// worker another way. Older code may have begun what follows a guarded step. And a guarded step
+// looks passed once a parallel branch has an entry. So other answers of the guards are tried too.
+// Steps that this code cannot reach at all are known only from the lapsed lease.
 
 import { crc32 } from 'node:zlib';
 import type { Workflow } from '../definition.ts';

@@ -7,9 +7,9 @@ import { newTrace, type Trace } from './traces.ts';
 
 /** A piece of a workflow's function that runs without a break. */
 export class Microtask {
-  /** The function that goes on in it, or the promise whose callback it runs. */
+  /** The function that resumes in this microtask, or the promise whose callback runs in it. */
   readonly base: Trace;
-  /** Otherwise a call of `then` comes from the base, which has been resolved with that promise. */
+  /** Until a `then` is read, a call of `then` means that `base` was resolved with that promise. */
   hasReadThen = false;
   /** The newest promise from `new Promise`, until something is awaited or uses that promise. */
   host: Trace | undefined;
@@ -96,7 +96,8 @@ export class Microtask {
   /** A promise has settled. */
   noteSettled(trace: Trace): void {
     if (this.running() === trace) this.#calls.pop();
-    // A callback has settled the promise within whose constructor it was given to `then`.
+    // A callback has settled the promise in whose constructor it was given to `then`. That is a
+    // race written by hand.
     if (this.base.host === trace) trace.kind = 'contest';
   }
 }

@@ -113,7 +113,7 @@ export class Planner {
     replay.fresh.clear();
     for (const attempt of steps.running) {
       if (!unsaved.hasRoom) return;
-      // The note keeps a retry from taking this failure for the step's own.
+      // The note keeps a retry from mistaking the abort for a failure of the step itself.
       if (!hold.isFirstVersion) unsaved.record(noteOf('unused', attempt.task.name));
       attempt.giveUp(aborted('the run has ended without this step'));
     }

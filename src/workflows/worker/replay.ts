@@ -59,7 +59,10 @@ export class Replay {
   readonly open = new Map<string, Asked>();
   /** Those of them that have to begin, or to be tried again. Whoever begins one deletes it. */
   readonly fresh = new Set<Task>();
-  /** The fresh waits that get a signal which an earlier wait has taken in vain, and their ends. */
+  /**
+   * The fresh waits that get a signal which an earlier wait has taken in vain, each with its
+   * outcome.
+   */
   readonly inherited = new Map<Task, Change>();
   /** The steps, calls and children that the function has asked for, in that order. */
   readonly effects: Asked[] = [];
@@ -328,7 +331,10 @@ export class Replay {
     }
   }
 
-  /** What has lost a race was awaited, but what the last round has begun beside it was not. */
+  /**
+   * Fails the run if the function ends without awaiting something. What has lost a race counts as
+   * awaited; an effect that the last round has begun does not.
+   */
   #checkAwaited(): void {
     const isUnused = ({ answer }: Asked): boolean => answer.trace.lastRound === undefined;
     const isForgotten = (asked: Asked): boolean =>
@@ -346,7 +352,10 @@ export class Replay {
     return undefined;
   }
 
-  /** If a deployment has lowered the concurrency of a `flow.map`, its history is ahead of it. */
+  /**
+   * Begins one more item of a `flow.map`, beyond its limit. If a deployment has lowered the
+   * concurrency, the history has items that the code has not begun yet.
+   */
   async #tryWidening(): Promise<boolean> {
     let hasBegun = false;
     await this.#tracer.runRound(() => {

@@ -7,7 +7,10 @@ import { isClosed } from '../link.ts';
 import { problemOf } from '../problems.ts';
 import { nameOf } from '../service/state.ts';
 
-/** One warning for each workflow and place in the code in this time, and for this many places. */
+/**
+ * In each `pauseMs` there is one warning for each workflow and place in the code, for up to
+ * `placesMax` places.
+ */
 export const warningLimits = { pauseMs: 60_000, placesMax: 100 } as const;
 
 /** An error that concerns one run. */
@@ -15,7 +18,10 @@ export interface RunError {
   readonly error: unknown;
   readonly run: string;
   readonly step?: string | undefined;
-  /** It is a warning without `onError`: it tells of a bug, or of work that is repeated or left. */
+  /**
+   * Without `onError`, it becomes a warning, because it tells of a bug, or of work that is repeated
+   * or left undone.
+   */
   readonly isNotable: boolean;
 }
 

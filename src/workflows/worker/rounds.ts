@@ -5,7 +5,10 @@ import { systemClock } from '../../index.ts';
 
 const resolved = Promise.resolve();
 
-/** Node.js runs a tick only when no microtask is left, unless it is in a tick already. */
+/**
+ * Resolves when no microtask is left. Node.js runs a tick only then, provided that the tick is
+ * queued from a microtask.
+ */
 export function drained(): Promise<void> {
   return new Promise((resolve) => void resolved.then(() => process.nextTick(resolve)));
 }
@@ -16,7 +19,8 @@ const caught = new Map<unknown, () => void>();
 /**
  * Calls `onCaught` if this error, or one that it has caused, is left unhandled.
  *
- * @returns what ends it, after the turn in which Node.js reports such rejections
+ * @returns the function that stops watching, after the turn in which Node.js reports such
+ * rejections
  */
 export function catchUnhandled(error: Error, onCaught: () => void): () => Promise<void> {
   if (caught.size === 0) process.on('unhandledRejection', onUnhandled);

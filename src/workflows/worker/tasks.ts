@@ -45,13 +45,14 @@ export interface Asked {
   readonly round: number;
 }
 
-/** The step within which the present code runs. What outlasts its attempt has no `task`. */
+/** The step within which the present code runs. Code that outlasts its attempt finds no `task`. */
 export const presentStep = new AsyncLocalStorage<
   { task: Task | undefined; readonly fail: (error: Error) => void } | undefined
 >();
 
 /**
- * A repeated step would repeat the command, and a receipt of an idempotency key lasts only minutes.
+ * Refuses a command that is called within a step. A repeated step would repeat the command, and an
+ * idempotency key would not help, because its receipt lasts only minutes.
  */
 export function refuseInStep(command: string): void {
   const { task, fail } = presentStep.getStore() ?? {};
@@ -170,7 +171,7 @@ function undoOfChild({ sent: { name, target, key } }: Done): Task {
   return { name: undoPrefix + name, kind: 'child', wait: { target, key, size: envelopeSize } };
 }
 
-/** What the addresses of a message count. */
+/** The bytes that are counted for the addresses of a message. */
 const envelopeSize = 512;
 
 function messageOf(name: string, input: unknown): Pick<Change, 'value' | 'size'> {
@@ -205,7 +206,8 @@ function stepTaskOf(
     kind: 'step',
     options,
     async work(context) {
-      // A step may run again with its own key, and then gives the result of its first effect.
+      // If the result was not stored, the step runs again with its own idempotency key, and so
+      // gives the result of its first effect.
       const again = (): unknown => work({ ...context, idempotencyKey: uniqueIdOf(script, name) });
       await undo((result === undefined ? await again() : result.value) as never, context);
     },
@@ -220,7 +222,10 @@ function sleepOf(name: string, until: unknown): Task {
   return { name, kind: 'sleep', wait: { [isDate ? 'dueMs' : 'afterMs']: ms, size: sizeOf(name) } };
 }
 
-/** Providers take only short keys of ASCII. Runs outlast releases, so this must never change. */
+/**
+ * The idempotency key of a step, or the id of a child. It is short ASCII, as other systems require.
+ * Runs outlast releases, so this must never change.
+ */
 export function uniqueIdOf({ uid, repeats }: Script, name: string): string {
   const hash = createHash('sha256').update(`${uid} ${repeats?.get(stepOf(name)) ?? 0} ${name}`);
   return hash.digest('hex').slice(0, 32);

@@ -23,7 +23,10 @@ export interface Answer {
 
 type Callback = ((given: unknown) => unknown) | null | undefined;
 
-/** On a traced promise. On the hidden promise of an `await`, it has the function that goes on. */
+/**
+ * The key of a traced promise's mark. On the hidden promise of an `await`, the mark has the
+ * function that will resume.
+ */
 const markKey = Symbol('kommander.trace');
 
 interface Mark {
@@ -57,7 +60,10 @@ export class Tracer {
   /** The function may use `flow` only then. */
   isInRound = false;
   readonly root: Trace = newTrace('root');
-  /** Contestants share the callback that decides their contest. These have been called. */
+  /**
+   * The callbacks of contests, such as `Promise.race`, that have been called. All contestants share
+   * the callback that decides their contest.
+   */
   readonly called = new WeakSet<object>();
 
   /** The function whose code is running, if that is known. */
@@ -67,7 +73,7 @@ export class Tracer {
 
   /** Calls `begin`, and lets the function run until it waits again. */
   async runRound(begin: () => void): Promise<void> {
-    // What is under way must not pass for an answer to this round.
+    // Microtasks from before must end first, or they would look like a reaction to this round.
     await drained();
     this.round += 1;
     this.isInRound = true;
@@ -138,7 +144,7 @@ function onThenRead(): typeof tracedThen {
   return tracedThen;
 }
 
-/** It reads `constructor` and then calls `then`, but is no contest. */
+/** `finally` reads `constructor` and then calls `then`, as a contest does, so it runs untraced. */
 function tracedFinally(this: Marked, onEnd: () => void): Promise<unknown> {
   return quietly(() => Promise.prototype.finally.call(this, onEnd));
 }
@@ -163,7 +169,10 @@ function tracedThen(this: Marked, onValue: Callback, onError: Callback): Promise
   return derived;
 }
 
-/** A promise takes part in `Promise.race` or its like, which has made its own just before. */
+/**
+ * Notes that a promise takes part in a contest, such as `Promise.race`. The contest has made its
+ * own promise just before.
+ */
 function enterContest(
   promise: Promise<unknown>,
   { tracer, trace }: Mark,

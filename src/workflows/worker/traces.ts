@@ -54,7 +54,10 @@ export interface Standing {
   readonly traces: readonly Trace[];
 }
 
-/** A function that calls itself in each turn makes a long path. Beyond this, it is awaited. */
+/**
+ * The longest path that is followed; a promise with a longer one counts as awaited. A function that
+ * calls itself in each turn makes such paths.
+ */
 export const pathLengthMax = 500;
 
 /** A promise that nothing has used. */
@@ -115,7 +118,7 @@ function attentionOf(trace: Trace, visit: (next: Trace) => Attention): Attention
   return strongest;
 }
 
-/** What a function has made, and has not come to use, loses with that function. */
+/** A promise that nothing has used yet counts as lost if the function that made it has lost. */
 function attentionOfUnused(trace: Trace, visit: (next: Trace) => Attention): Attention {
   if (trace.host?.kind === 'contest') return 'lost';
   while (trace.maker?.isSettled) trace.maker = trace.maker.maker;

@@ -35,7 +35,10 @@ export class Undos {
     return this.#pending?.length === 0 && this.#lateCount === this.#replay.records.late.size;
   }
 
-  /** A step whose undo needs a result that only this worker has. Any other runs the step again. */
+  /**
+   * A step whose undo needs a result that only this worker has. Any other worker would run the step
+   * again.
+   */
   stepAtRisk(): string | undefined {
     const { records, effects } = this.#replay;
     const isAtRisk = ({ name, undo }: Task): boolean =>

@@ -20,9 +20,12 @@ import { presentStep, refuseInStep } from './tasks.ts';
 
 /** The waiting runs whose functions a worker keeps, so that they go on without a replay. */
 export const parkedLimits = { countMax: 1_000, sizeMax: 64 * 1_048_576 } as const;
-/** How often a worker looks at its leases in the time of one. */
+/** How often a worker checks its leases within the length of one lease. */
 const looksPerLease = 12;
-/** A step that has run for this long is shown to the service. It also bounds the time of a look. */
+/**
+ * A step that has run for this long is reported to the service. This is also the longest time
+ * between two checks of the leases.
+ */
 const shownAfterMs = 500;
 
 /** Works on the runs of some workflows, until it is stopped. */
@@ -251,7 +254,10 @@ export class RunWorker implements Host {
     });
   }
 
-  /** Steps are aborted before the service can give their runs to another worker. */
+  /**
+   * Renews the leases that are due. Where one is about to end, aborts the steps before the service
+   * can give the run to another worker.
+   */
   #look(plannedMs: number): void {
     const { leaseMs } = this;
     const nowMs = this.link.clock.monotonicMs();
@@ -259,8 +265,8 @@ export class RunWorker implements Host {
     const due: Execution[] = [];
     for (const execution of this.#held.values()) {
       const endMs = execution.confirmedMs + leaseMs;
-      // If the process was blocked past the end of a lease, it is too late to be early. The service
-      // may have been blocked with it, so it is asked first.
+      // If the process was blocked past the end of a lease, it is too late to abort in time. The
+      // service may have been blocked too, so it is asked first.
       if (plannedMs < endMs && endMs <= nowMs) execution.reprievedUntilMs = nowMs + leaseMs / 2;
       if (nowMs >= Math.max(endMs - lookMs, execution.reprievedUntilMs) && execution.isWorking)
         execution.lose(

@@ -55,7 +55,8 @@ export async function applyRows(served: Served, context: HttpContext): Promise<A
       code: 'PARTITION_MOVED',
       details: { partitionId: partition },
     });
-  // In a later range nothing is written, but an earlier attempt is recalled.
+  // If the range has a later version, nothing is written, but an earlier attempt's result is still
+  // returned. So the keys need no check then.
   if (range.rangeVersion === rangeVersion) checkKeys(access, range, changes);
   if (step === undefined) await passGate(access, range);
   const [name, input] = step ? [importCall, { changes, step }] : [sqlCall, changes];
@@ -92,7 +93,10 @@ function importStepIn(given: unknown, { verb }: RowChanges): ImportStep {
   }
 }
 
-/** A replica checks that a new row has the key that is listed for it, but not whose that key is. */
+/**
+ * Checks that new rows belong in the range. A replica checks only that a row has the key that is
+ * listed for it, not which partition owns that key.
+ */
 function checkKeys({ keys }: ServiceAccess, range: MachineRange, { verb, rows }: RowChanges): void {
   const isForeign = (key: string | null): boolean =>
     key !== null && keys.route(key).partitionId !== range.partitionId;
@@ -104,9 +108,9 @@ function checkKeys({ keys }: ServiceAccess, range: MachineRange, { verb, rows }:
 }
 
 /**
- * A replica of an earlier release would stop at the entry. No such replica can have a partition
- * whose journal is upgraded, and the leader upgrades it after this step if all members allow that.
- * The step itself changes nothing.
+ * Makes sure that the partition's journal is upgraded. A replica of an earlier release would stop
+ * at a change of rows, and no such replica can have an upgraded partition. The step that is written
+ * here changes nothing, but makes the leader upgrade the journal if all members allow that.
  *
  * @throws UPGRADE_NEEDED
  */

@@ -40,7 +40,10 @@ export async function askOwn<Value>(
   );
 }
 
-/** The service has had no say in such a refusal, which the node's message would claim. */
+/**
+ * Leaves only the reason of a refusal. The node's message would blame the service, which has had no
+ * part in it.
+ */
 function withOwnWords(error: unknown): never {
   if (!(error instanceof KommanderError) || error.code !== 'REQUEST_REFUSED') throw error;
   const reason = String(error.details.reason);

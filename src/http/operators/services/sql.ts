@@ -27,11 +27,17 @@ import { askOwn, serviceFor } from './lookup.ts';
 
 export type { SqlCell } from '../../../typed/service/tables.ts';
 
-/** Each of them may hold `sqlLimits.bytesMax` a few times. */
+/**
+ * The statements that run through one node at a time. Each may hold several times
+ * `sqlLimits.bytesMax`.
+ */
 export const statementsMax = 2;
 /** How often a read begins again because ranges or versions have changed. */
 const roundsMax = 3;
-/** For a partition to say that its time is over, before its caller says so less clearly. */
+/**
+ * The extra time in which a partition can report its own timeout, whose message is clearer than the
+ * caller's.
+ */
 const graceMs = 2_000;
 
 /** What one partition is to change. It holds only in these versions of its range and service. */

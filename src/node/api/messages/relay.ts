@@ -268,8 +268,8 @@ function settleWaits({ waits, readIndex, position, unsettled }: Relay): void {
     if (readIndex < wanted.index) return undefined;
     wanted.position ??= position;
     const [first] = unsettled.get(wanted.key) ?? [];
-    const isSettled = first === undefined || first.position > wanted.position;
-    return isSettled ? true : undefined;
+    // True ends the wait, and undefined lets it go on.
+    return first === undefined || first.position > wanted.position || undefined;
   });
 }
 
