@@ -75,7 +75,7 @@ export class Guard implements SelectRunner {
     connection.raw.function(rowFunction, () => this.#tick(1));
   }
 
-  /** @param mayRefuse whether a reader process can take over the statements that cannot be stopped */
+  /** @param mayRefuse a reader process can take over the statements that cannot be stopped */
   beginRun(budgetMs: number, mayRefuse: boolean): void {
     this.stop = undefined;
     this.#budgetMs = budgetMs;
