@@ -45,7 +45,7 @@ interface ServerSockets {
   openedAgeMs?: () => number;
   /** Answers over HTTP that have offered a socket. */
   offerCount: number;
-  /** The node has seen a reason in the upgrade to give a socket only one stream. */
+  /** Because of something in the upgrade, the node lets a socket carry only one stream. */
   isForStreams?: true;
   refusal?: { readonly ageMs: () => number; readonly forMs: number } | undefined;
 }
@@ -97,7 +97,7 @@ export function noteFailure(server: Server, wasSilent = true): void {
   server.failure = { ageMs: stopwatch(), avoidedMs };
 }
 
-/** Each closes after its last answer. */
+/** Each socket closes after its last answer. */
 export function closeSockets({ all }: Servers): void {
   for (const { sockets } of all) sockets.shared?.retire();
 }

@@ -1,6 +1,6 @@
-// When a client has a socket to a server. It begins with HTTP, and opens one only after an answer
-// has offered it. So no call waits for an upgrade, an earlier release is never asked for one, and
-// an upgrade that fails was refused: the node has just been heard.
+// Decides when a client opens a socket to a server. It begins with HTTP, and opens a socket only
+// after an answer has offered one. So no call waits for an upgrade, and an earlier release is never
+// asked for one. An upgrade that fails counts as refused, because the node has just answered.
 
 import { doubled } from '../../base/backoff.ts';
 import { type Carried, socketPath } from '../protocol/socket.ts';

@@ -39,7 +39,7 @@ export interface ServedServices extends Served {
   /** Those that have anything public. */
   readonly services: ReadonlyMap<string, ServedService>;
   readonly firstBeats: FirstBeats;
-  /** Their document, once it has been asked for. */
+  /** Their OpenAPI document, once it has been asked for. */
   openApi?: string;
 }
 
@@ -108,7 +108,7 @@ export function admitCall(
     const details = { reason: 'keys-only' };
     throw new KommanderError(message, { code: 'PERMISSION_DENIED', details });
   }
-  // Nothing would check it. Other languages write null for none.
+  // Without a schema, nothing would check an input. Other languages send null for no input.
   if (method.operation.options?.input === undefined && given !== undefined) {
     if (given === null) return admitCall(service, caller, { name, given: undefined });
     const problem = `${name} has no schema, and so takes no input through the port; send none, or add the option "input" to its definition`;
@@ -132,7 +132,10 @@ export function needsFullAccess({ operation }: Method): boolean {
   return fullAccessKey in (operation.options ?? {});
 }
 
-/** Many runs of workflows share a key, so a query of one run names another that a token needs. */
+/**
+ * Many runs of workflows share a key. So a query of one run has a function under this symbol, which
+ * gives the key that a token needs instead.
+ */
 const tokenKey = Symbol.for('kommander.tokenKey');
 
 /** The key that the token of a call must cover; undefined for all keys. */

@@ -1,5 +1,6 @@
-// Tells which queries have had no answer for one beat. Nearly all are answered long before, and a
-// timer of its own would cost such a query more than its work, so they share one.
+// Finds the queries that have had no answer for one beat (`slow-queries.ts`). Nearly all are
+// answered long before that, and a timer for each would cost more than the query itself, so all
+// share one timer.
 
 import type { Clock } from '../../ports/clock.ts';
 

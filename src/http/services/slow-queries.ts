@@ -31,8 +31,8 @@ async function settlesSoon({ clock }: ServedServices, promise: Promise<unknown>)
 }
 
 /**
- * Whether a query without an answer is running. If a later read succeeds, it no longer waits for a
- * quorum. Otherwise, the client does well to ask another node.
+ * Whether a query that has no answer yet is running, and not just waiting for a quorum. That is so
+ * if a later read succeeds. Otherwise, the client does well to ask another node.
  */
 export async function isRunning({ method, key }: Admitted, signal: AbortSignal): Promise<boolean> {
   const { access, operation } = method;
@@ -57,7 +57,8 @@ export async function* beatsUntil(
 ): AsyncGenerator<Uint8Array> {
   const fields = outcome.catch((error: unknown) => {
     if (!isKommanderError(error)) throw error;
-    // Another node would give the same verdict, whereas it may do better at any other error.
+    // A query's own lasting error is a verdict, which another node would repeat. After any other
+    // error, another node may do better.
     const isVerdict = isQueryError(error) && !error.retryable;
     return isVerdict
       ? { result: errorFields(error), isQuery: true }

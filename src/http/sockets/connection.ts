@@ -18,7 +18,7 @@ import { systemClock } from '../../time/system-clock.ts';
 import type { HttpLimits } from '../limits.ts';
 import { lineBytesMax, parseClientMessage } from './messages.ts';
 
-/** Bytes of a body in one message, which is as long as another answer has to wait. */
+/** The most bytes of a body in one message. Another answer waits for no more than that. */
 const pieceBytesMax = 65_536;
 /** With more bytes that the client has not taken, nothing is read from it. */
 export const unsentBytesMax = 1_048_576;
@@ -32,7 +32,7 @@ export type RequestLine = ClientLine & { 0: 'request' };
 export interface SocketTerms {
   readonly carried: Carried;
   readonly limits: HttpLimits;
-  /** Headers of the upgrade, which hold for every request, whatever that says. */
+  /** Headers of the upgrade. They hold for every request, and override the request's own. */
   readonly headers: IncomingHttpHeaders;
   /** Whether the socket may carry a request. @param count of those that it has begun */
   readonly mayCarry: (line: RequestLine, count: number) => boolean;
@@ -167,7 +167,8 @@ export class SocketConnection {
     }
     this.#lastId = id;
     const hasRoom = this.#exchanges.size < socketLimits.requestsMax && lineBytes <= lineBytesMax;
-    // Only over HTTP can whoever has added a token to the upgrade decide which of the two counts.
+    // If the request has a token, and a proxy has added another to the upgrade, the request must go
+    // over HTTP. Only there can the proxy decide which of the two counts.
     const hasTwoTokens = 'authorization' in own && 'authorization' in terms.headers;
     if (this.#isClosing || !hasRoom || hasTwoTokens || !terms.mayCarry(line, this.#begunCount)) {
       this.#send(['unbegun', id]);
