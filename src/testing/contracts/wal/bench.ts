@@ -110,10 +110,10 @@ export async function factsOfLog(
   partitionId: PartitionId,
   range: { readonly from: LogIndex; readonly end: LogIndex },
 ): Promise<string[]> {
-  return (await readLog(wal, partitionId, range)).map(factsOf);
+  return (await entriesOfLog(wal, partitionId, range)).map(factsOf);
 }
 
-export function readLog(
+export function entriesOfLog(
   wal: Wal,
   partitionId: PartitionId,
   range: { readonly from: LogIndex; readonly end: LogIndex },

@@ -12,10 +12,10 @@ import {
   checkAll,
   checkRestart,
   entriesFrom,
+  entriesOfLog,
   factsOfLog,
   isInvalid,
   metaBatch,
-  readLog,
   refused,
   type Store,
   vote,
@@ -97,7 +97,7 @@ export function defineRecords(define: Rule<Store>): void {
     const proposed = payloads.map((bytes) => proposedEntry(EntryKind.normal, bytes));
     await write(store, { entries: numbered(proposed, { index: 1, term: 1 }) });
     await store.reopen();
-    const read = await readLog(store.wal, 1, { from: 1, end: 4 });
+    const read = await entriesOfLog(store.wal, 1, { from: 1, end: 4 });
     assert.deepEqual(
       read.map((entry) => Buffer.compare(payloadOf(entry), payloads[entry.index - 1] ?? large)),
       [0, 0, 0],
@@ -273,7 +273,7 @@ export function defineCompaction(define: Rule<Store>): void {
       const entries = entriesFrom(16, 3, ['p', 'q']);
       await write(store, { entries });
       await checkRestart(store);
-      await assert.rejects(readLog(store.wal, 1, { from: throughIndex, end: 17 }), isInvalid);
+      await assert.rejects(entriesOfLog(store.wal, 1, { from: throughIndex, end: 17 }), isInvalid);
     });
   }
 
