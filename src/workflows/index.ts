@@ -1,5 +1,5 @@
 // `kommander/workflows`: functions whose progress is replicated, so that they outlast processes and
-// deployments. It is a service and its worker, written on the public API alone.
+// deployments. It consists of a service, which keeps the runs, and the workers that execute them.
 
 export type { ListOptions, WaitOptions, Worker, WorkerOptions, Workflows } from './api.ts';
 export {

@@ -1,8 +1,9 @@
 // `client.service`: an object that has a method for any name, because the client has only the types
 // of a service. The node tells whether a name is a command, a query or neither.
 
+import { attempted } from '../../base/attempted.ts';
 import { passGuards } from '../../base/command-guards.ts';
-import { invalidArgument, invalidOption, isKommanderError } from '../../base/errors.ts';
+import { invalidArgument, invalidOption } from '../../base/errors.ts';
 import { aFlag, type OptionTable } from '../../base/option-table.ts';
 import { messageOf } from '../../base/thrown.ts';
 import type { ServiceClient } from '../api.ts';
@@ -117,15 +118,6 @@ function packInput(given: unknown): string {
     const { path = '' } = Object(cause) as { readonly path?: string };
     const problem = `the input is not data: ${messageOf(cause)}, at input${path}`;
     throw invalidArgument('input', problem, cause);
-  }
-}
-
-async function attempted(result: Promise<unknown>): Promise<unknown> {
-  try {
-    return { refusal: undefined, result: await result };
-  } catch (error) {
-    if (!isKommanderError(error, 'COMMAND_REFUSED')) throw error;
-    return { refusal: error.details.refusal, details: error.cause };
   }
 }
 

@@ -50,7 +50,7 @@ export function backupPage(query: Query): Page<Answer> {
       const { backup } = cluster;
       const tools = actionButton('Back up', backUp(cluster));
       if (backup === undefined)
-        return html`${heading({ title: 'Backup', tools })}${blank('There is no continuous backup', html`With the option <code>backup</code>, or <code>--backup-to</code>, the cluster can be restored to any second.`)}`;
+        return html`${heading({ title: 'Backup', tools })}${blank('There is no continuous backup', html`With the option <code>backup</code>, or <code>--backup-to</code>, the cluster can be restored to an earlier time.`)}`;
       const findings = findingsOf(cluster, 'backup');
       return html`${heading({ title: 'Backup', badge: conditionOf(backup, worstOf(findings)), tools })}
         ${findingsView(findings)}${statusView(backup)}

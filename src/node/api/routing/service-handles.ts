@@ -1,7 +1,7 @@
 // The handle of a service: a function for each of its commands and queries.
 
 import { must } from '../../../base/assert.ts';
-import { isKommanderError } from '../../../base/errors.ts';
+import { attempted } from '../../../base/attempted.ts';
 import type { ReadOptions } from '../../shared/index.ts';
 import { commandCaller } from './commands.ts';
 import { read } from './queries.ts';
@@ -41,13 +41,4 @@ function newHandle(access: ServiceAccess, liveOf: LiveOf): object {
   });
   const handle = Object.fromEntries([...commands, ...queries]) as object;
   return Object.freeze(Object.defineProperty(handle, accessKey, { value: access }));
-}
-
-async function attempted(result: Promise<unknown>): Promise<unknown> {
-  try {
-    return { refusal: undefined, result: await result };
-  } catch (error) {
-    if (!isKommanderError(error, 'COMMAND_REFUSED')) throw error;
-    return { refusal: error.details.refusal, details: error.cause };
-  }
 }

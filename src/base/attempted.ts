@@ -1,0 +1,13 @@
+// The `attempt` of a command or query, which nodes and clients both offer.
+
+import { isKommanderError } from './errors.ts';
+
+/** Gives a refusal as a value. Every other error stays one. */
+export async function attempted(result: Promise<unknown>): Promise<unknown> {
+  try {
+    return { refusal: undefined, result: await result };
+  } catch (error) {
+    if (!isKommanderError(error, 'COMMAND_REFUSED')) throw error;
+    return { refusal: error.details.refusal, details: error.cause };
+  }
+}
