@@ -3,6 +3,7 @@
 
 import { enableCompileCache, registerHooks } from 'node:module';
 import process from 'node:process';
+import { setImmediate } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import { collected, collectFile } from './repeatable-tests.ts';
 
@@ -79,7 +80,9 @@ async function run({ test, mutant }: Trial): Promise<Outcome> {
   process.channel?.unref();
   const failure = await new Promise((resolve, reject) => {
     failTrial = reject;
-    collected[test.at]?.run().then(resolve, reject);
+    // A rejection that nobody handles is reported a turn later, and must not fail the next trial.
+    const ended = collected[test.at]?.run().finally(() => setImmediate());
+    ended?.then(resolve, reject);
   }).then(
     () => undefined,
     (error: unknown) => String(error).split('\n')[0],
