@@ -44,6 +44,12 @@ test('a cut that cannot be replayed from the one before begins a span, within th
   assert.deepEqual([spans.length, spans[0], spans.at(-1)], [spansMax, full[1], span(5_000, 5_000)]);
 });
 
+test('a cut from before the last one begins a span, and a gap too stays within the bound', () => {
+  assert.deepEqual(added([span(5, 9)], 3), [span(5, 9), span(3, 3)]);
+  const full = Array.from({ length: spansMax }, () => span(1, 1));
+  assert.equal(added(full, 99, { changedMs: 0 }).length, spansMax);
+});
+
 test('the spans from a cut on have that cut and all later ones', () => {
   const spans = [span(1, 3), span(5, 8), span(20, 21)];
   const from = (sequence: number) => fromCut(spans, { sequence, timeMs: sequence * 1_000 + 1 });

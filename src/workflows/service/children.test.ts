@@ -310,6 +310,7 @@ test('a parent that has continued as new learns what became of an open child', (
     flows.save('p', 'running', [failed('s', timedOut), child('c', more)]);
     flows.isDelayed = true;
     flows.save('p', 'ready', [], { next: {} });
+    flows.save('p', 'running', [done('next')]);
     flows.save('c', status, status === 'failed' ? [failure()] : []);
     flows.deliver();
     assert.deepEqual(flows.remaining('p'), ['s unknown', ...expected]);

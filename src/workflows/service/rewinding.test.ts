@@ -9,7 +9,6 @@ import {
   failure,
   lost,
   place,
-  retrying,
   sleep,
   timedOut,
   undoable,
@@ -72,10 +71,10 @@ test('a retry is refused after a possible compensation, unless it is forced', ()
 test('after a worker of release 0.4.0, all effects since the failed step count as that', () => {
   const refusalFor = (...later: Change[]): string =>
     /"\w+"(, "\w+")*|^ready/.exec(
-      retried(failedWith(done('before'), retrying('began'), failed('s'), ...later)),
+      retried(failedWith(done('before'), done('began', { state: 'due' }), failed('s'), ...later)),
     )?.[0] ?? '';
   assert.equal(refusalFor(done('refund'), done('mail'), failure('s')), '"refund", "mail"');
-  assert.equal(refusalFor(done('began', { state: 'waiting' }), failure('s')), 'ready');
+  assert.equal(refusalFor(done('began'), failure('s')), 'ready');
   assert.equal(refusalFor(failed('refund'), sleep('z'), lost('other'), failure('s')), 'ready');
   assert.equal(refusalFor(done('x', undoable), failure('s'), done('undo:x'), done('y')), 'ready');
   assert.equal(refusalFor(done('refund'), failure()), 'ready', 'no step has failed the run');

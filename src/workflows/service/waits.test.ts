@@ -224,3 +224,14 @@ test('after lost writes, the places of runs that are gone are freed', () => {
   flows.deliver();
   assert.equal(holders(flows, 'cd'), 'c');
 });
+
+test('the answer to one early call leaves another to be sent again', () => {
+  const flows = calling(call('c'), call('d'));
+  flows.reply(tooEarly);
+  flows.advance(500);
+  flows.reply(tooEarly);
+  flows.reply();
+  flows.advance(500);
+  flows.reply();
+  assert.equal(flows.story('a'), 'ready: c waiting, d waiting, c done, d done');
+});

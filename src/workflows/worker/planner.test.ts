@@ -365,3 +365,23 @@ test('a step that the stop has waited for in vain may have taken effect', async 
   const [{ error, hasUndo } = {}] = run.unsaved.changes;
   assert.deepEqual([error?.code, hasUndo], ['ABORTED', true]);
 });
+
+test('undos wait neither for a sleep nor for a signal', async () => {
+  const run = new PlannedRun(async (flow) => {
+    await flow.step('s', () => {}, withUndo);
+    await Promise.all([flow.sleep('z', 1), flow.waitFor('x')]);
+  });
+  assert.equal(await run.work(), 'waiting: s done, z waiting, x waiting');
+  assert.deepEqual(run.replay.listening(), { waits: ['x'] });
+  assert.equal(await run.work(cancel), 'cancelled: undo:s done');
+});
+
+test('under version 1 of the service, the function gets an error as it will be stored', async () => {
+  const work = () => Promise.reject(Object.assign(new Error('no'), { status: 404 }));
+  for (const isFirstVersion of [false, true]) {
+    const run = new PlannedRun((flow) => flow.step('s', work), { isFirstVersion });
+    await run.work();
+    const { message, fields } = run.unsaved.changes[0]?.error ?? {};
+    assert.deepEqual([message, fields?.status], ['no', isFirstVersion ? undefined : 404]);
+  }
+});

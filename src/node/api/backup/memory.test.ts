@@ -129,6 +129,7 @@ test('while many cuts wait, storing one rewrites no page of them', () => {
     node.store(stored);
     return [...node.writer.lazyMeta.keys()] as string[];
   };
-  assert.deepEqual(keysAfter(first), ['backup']);
+  const { cuts } = node.continuous.written;
+  assert.deepEqual([keysAfter(first), node.continuous.written.cuts], [['backup'], cuts]);
   assert.ok(keysAfter(second).includes('backup-cuts-0'), 'the rest fits into one page');
 });
