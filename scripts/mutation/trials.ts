@@ -66,7 +66,7 @@ async function serve({ sources, testFiles }: Setup): Promise<void> {
   for (const file of testFiles) await collectFile(() => import(pathToFileURL(file).href));
   process.on('uncaughtException', (error) => failTrial(error));
   process.on('beforeExit', () => failTrial(new Error('it waits for something that cannot come')));
-  process.on('message', (trial: Trial) => void run(trial).then((done) => process.send?.(done)));
+  process.on('message', (trial: Trial) => void run(trial).then((it) => process.send?.(it)));
   const tests = collected.map(({ name }, at) => ({ at, name }));
   process.send?.({ tests, loadedIds: Object.keys(switches.mutantCoverage.static) });
 }
@@ -80,9 +80,7 @@ async function run({ test, mutant }: Trial): Promise<Outcome> {
   process.channel?.unref();
   const failure = await new Promise((resolve, reject) => {
     failTrial = reject;
-    // A rejection that nobody handles is reported a turn later, and must not fail the next trial.
-    const ended = collected[test.at]?.run().finally(() => setImmediate());
-    ended?.then(resolve, reject);
+    runToEnd(test).then(resolve, reject);
   }).then(
     () => undefined,
     (error: unknown) => String(error).split('\n')[0],
@@ -92,4 +90,13 @@ async function run({ test, mutant }: Trial): Promise<Outcome> {
   const { user, system } = process.threadCpuUsage(startUsage);
   const times = { durationMs: performance.now() - startMs, cpuMs: (user + system) / 1_000 };
   return { failure, hits: mutant ? {} : hits, ...times };
+}
+
+async function runToEnd({ at }: TestName): Promise<void> {
+  try {
+    await collected[at]?.run();
+  } finally {
+    // A rejection that nobody handles is reported a turn later, and must not fail the next trial.
+    await setImmediate();
+  }
 }

@@ -31,7 +31,7 @@ function taking() {
 
 test('an idle cluster adds no cut, but is noted as seen at the last one', async () => {
   const { origin, cuts, take, shown } = taking();
-  const { takeCut } = origin;
+  const takeCut = origin.takeCut.bind(origin);
   const first = await take();
   origin.takeCut = async (known) => known ?? assert.fail('the last cut is known');
   assert.equal(await take(), undefined);

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { begun, type Drafting, drafting } from '../../test/support/drafted-backup.ts';
+import { errorCodeOf } from '../base/thrown.ts';
 import { recordName } from './format.ts';
 import { confirmedLoss, findLoss, isTooLongToList, seemsWhole } from './losses.ts';
 
@@ -51,9 +52,8 @@ test('a volume that goes away at any request has lost nothing', async () => {
     rig.hazard = (_call, moment) => {
       if (moment === 'before' && ++count === step) objects.clear();
     };
-    const outage = { code: 'BACKUP_STORE_FAILED' };
-    const loss = await findLoss(rig.chain).catch(({ code }: typeof outage) => code);
-    assert.equal(loss, count >= step ? outage.code : undefined, `request ${step}`);
+    const loss = await findLoss(rig.chain).catch(errorCodeOf);
+    assert.equal(loss, count >= step ? 'BACKUP_STORE_FAILED' : undefined, `request ${step}`);
     for (const [name, bytes] of all) objects.set(name, bytes);
   }
 });

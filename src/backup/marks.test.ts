@@ -60,7 +60,7 @@ test('the last eight records in a row are recognised, also after a step back', (
 
 test('the last eight places are remembered, each once, and the latest first', () => {
   const placesOf = (places: string): string =>
-    [...places]
+    Array.from(places)
       .reduce<readonly Mark[]>((marks, place) => marksAfter([1], place, marks), [])
       .map(({ place }) => place)
       .join('');

@@ -95,7 +95,7 @@ test('a record that was not remembered is ours if its last cut was', async () =>
   rig.cut([5, 5]);
   const cut = rig.cut([6, 7]);
   await rig.ship();
-  const { entries } = rig.origin;
+  const entries = rig.origin.entries.bind(rig.origin);
   const verdictWith = async (kept: typeof cut): Promise<string | undefined> => {
     compact(rig);
     forget(rig);
@@ -116,7 +116,7 @@ test('a backup that nobody remembers is ours if its logs end with our entries', 
   forget(rig);
   rig.origin.isForeignName = () => true;
   assert.equal(await verdictOn(rig), 'own');
-  const { entries } = rig.origin;
+  const entries = rig.origin.entries.bind(rig.origin);
   rig.origin.entries = (range, signal) =>
     entries(range.partitionId === 2 ? { ...range, throughIndex: 0 } : range, signal);
   assert.equal(await verdictOn(rig), 'WRONG_CLUSTER', 'one log is compacted');
@@ -131,7 +131,7 @@ test('a backup that nobody remembers is ours if its logs end with our entries', 
 
 test('an empty entry proves nothing, because any cluster may have it', async () => {
   const rig = await drafting();
-  const { entries } = rig.origin;
+  const entries = rig.origin.entries.bind(rig.origin);
   rig.origin.entries = async function* (range, signal) {
     for await (const page of entries(range, signal))
       yield page.map((entry) => ({ ...entry, ...proposedEntry(entry.kind, new Uint8Array()) }));

@@ -25,7 +25,7 @@ function changeHolds(
   { origin }: Drafting,
   change: (held: HeldBase, wanted: WantedBase) => HeldBase | undefined = (held) => held,
 ): string[] {
-  const [{ hold }, asked] = [origin, [] as string[]];
+  const [hold, asked] = [origin.hold.bind(origin), [] as string[]];
   origin.hold = async (wanted, signal) => {
     asked.push(`${wanted.partitionId}@${wanted.index}`);
     const held = await hold(wanted, signal);
@@ -116,7 +116,7 @@ test('no base is renewed between two cuts of one record', async () => {
 test('a renewal is used only once it is stored, and at most two are under way', async () => {
   const rig = await begun();
   const [holding, sending] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
-  const { hold } = rig.origin;
+  const hold = rig.origin.hold.bind(rig.origin);
   rig.origin.hold = (...given) => holding.promise.then(() => hold(...given));
   rig.hazard = (_call, _moment, name) => (name.includes('-p1-') ? sending.promise : undefined);
   tryRenew(rig.chain, 1);
@@ -216,7 +216,7 @@ test('the writes in a new base count as old unless the time before them is known
 
 test('a partition whose entries no node has any more gets a new base for the cut', async () => {
   const rig = await begun();
-  const { entries } = rig.origin;
+  const entries = rig.origin.entries.bind(rig.origin);
   rig.origin.entries = (range, signal) =>
     entries({ ...range, throughIndex: range.partitionId === 1 ? 5 : range.throughIndex }, signal);
   rig.cut([9, 4]);

@@ -14,7 +14,7 @@ import { reviewVersions } from './versions.ts';
  */
 async function shop(versions: number[], more: Partial<HeldBase> = {}): Promise<Drafting> {
   const rig = await drafting();
-  const { hold } = rig.origin;
+  const hold = rig.origin.hold.bind(rig.origin);
   rig.origin.hold = async (wanted, signal) => {
     const held = await hold(wanted, signal);
     return held && { ...held, machineVersion: versions[wanted.partitionId - 1] ?? 0, ...more };

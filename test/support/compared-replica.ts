@@ -38,7 +38,7 @@ export interface ComparedReplica {
 
 /** @param members one letter for each, all of them voters that are in contact */
 export function comparedReplica(members = 'abc'): ComparedReplica {
-  const replicaIds = new Map([...members].map((nodeId, at) => [nodeId, at + 1]));
+  const replicaIds = new Map(Array.from(members).map((nodeId, at) => [nodeId, at + 1]));
   const progress = new Map([...replicaIds.values()].map((id) => [id, {}]));
   const confState = { voters: [...progress.keys()] };
   const hasher = { hashes: [] as number[] };
@@ -51,10 +51,11 @@ export function comparedReplica(members = 'abc'): ComparedReplica {
     // A comparison of states is always under way, so none is begun.
     outcomes: { ...newOutcomes(), isAsking: true },
   } as unknown as Partition;
-  const [clock, events, meta] = [virtualClock(), [] as ObservedEvent[], new Map()];
+  const [clock, events] = [virtualClock(), [] as ObservedEvent[]];
+  const meta = new Map<string, Uint8Array>();
   const settings = { nodeId: 'a', clock, electionTicks: 10, rebuildReplicas: true };
   const node = { state: 'running', tickCount: 0 };
-  const others = [...members.slice(1)];
+  const others = Array.from(members.slice(1));
   const table = new Map(others.map((nodeId) => [nodeId, { isConnected: true, heardAtTick: 0 }]));
   const replicas = {
     ...{ settings, node, massEvents: new Map(), writer: { meta } },
@@ -86,5 +87,5 @@ export function comparedReplica(members = 'abc'): ComparedReplica {
 
 /** `ab c` gives `[['a', 'b'], ['c']]`. */
 export function groupsOf(text: string): string[][] {
-  return text.split(' ').map((group) => [...group]);
+  return text.split(' ').map((group) => Array.from(group));
 }

@@ -45,8 +45,10 @@ export async function drafting(keepMs = 604_800_000): Promise<Drafting> {
   };
   const store = memoryStore((...call) => rig.hazard(...call));
   const objects = objectsOf(script, store);
-  const rig = {
-    ...{ script, origin, store, cuts: newCuts(), hazard: (() => {}) as Hazard },
+  const rig: Drafting = {
+    // `reload` sets it below.
+    chain: undefined as never,
+    ...{ script, origin, store, cuts: newCuts(), hazard: () => undefined },
     cut(indexes, more = {}) {
       clock.stall(1_000);
       const { map = sampleLayout.map } = more;
@@ -70,7 +72,7 @@ export async function drafting(keepMs = 604_800_000): Promise<Drafting> {
       rig.chain = await loadChain({ origin, objects, keepMs, intervalMs: 1_000 }, () => {});
       return rig.chain;
     },
-  } as Drafting;
+  };
   await rig.reload();
   return rig;
 }

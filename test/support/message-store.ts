@@ -35,14 +35,15 @@ export function messageStore(more: object = {}): MessageStore {
   const versions = versionsOf(definition as unknown as AnyDefinition);
   const store = new MemoryStore(versions);
   upgradeMarks(store.header.marks);
-  const [runs, logged, outcomes] = [[] as MessageStore['runs'], [] as unknown[], new Map()];
+  const [runs, logged] = [[] as MessageStore['runs'], [] as unknown[]];
+  const outcomes = new Map<string, unknown>();
   return {
     ...{ store, versions, runs, logged, outcomes, version: versions.newest },
     entry: { partitionId: 1, index: 1, timestamp } as CommittedEntry,
     instance: { observe: (event: unknown) => logged.push(event) } as unknown as Instance<object>,
     run(occasion, cause) {
       runs.push({ ...cause, ...occasion });
-      return outcomes.get(cause.input) as unknown;
+      return outcomes.get(cause.input);
     },
     recorded: (kind) =>
       Array.from(

@@ -157,7 +157,9 @@ test('an answer that comes after a run has completed is noted as unused', () => 
 
 /** Which of the runs have got their place. */
 function holders(flows: WorkflowService, names: string): string {
-  return [...names].filter((name) => flows.story(name).includes('place done')).join('');
+  return Array.from(names)
+    .filter((name) => flows.story(name).includes('place done'))
+    .join('');
 }
 
 test('places go to runs in their order, and the newest run says how many there are', () => {

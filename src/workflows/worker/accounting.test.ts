@@ -71,7 +71,7 @@ test('if the function decides to fail, all counts that followed a step with an u
       for (const name of 'abCdEf') await flow.step(name, nothing, name < 'a' ? withUndo : {});
       await end(flow);
     };
-    return sequelsOf(await replayOf(body, ...[...'abCdEf'].map((name) => done(name))));
+    return sequelsOf(await replayOf(body, ...Array.from('abCdEf').map((name) => done(name))));
   };
   assert.deepEqual(await sequelsBefore(fail), ['d', 'f']);
   assert.deepEqual(await sequelsBefore(() => BigInt(undefined as never)), [], 'a bug');

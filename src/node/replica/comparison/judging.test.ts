@@ -37,7 +37,7 @@ import {
 const { replicas } = comparedReplica();
 
 function circleOf(voters: string, more: Partial<Circle> = {}): Circle {
-  const members = [...voters];
+  const members = Array.from(voters);
   return { nodeId: 'a', members, voters: members, reachable: members.slice(1), ...more };
 }
 
@@ -198,7 +198,7 @@ function sourcesWith(doubt: Partial<Doubt>, more: Partial<Outcomes> = {}, voters
     ...newOutcomes(),
     doubt: doubtOf('lacking', 'bc a', { isFenced: true, ...doubt }),
     toldIndex: 4,
-    comparedIndexes: new Map([...'abcde'].map((nodeId) => [nodeId, 4])),
+    comparedIndexes: new Map(Array.from('abcde').map((nodeId) => [nodeId, 4])),
     ...more,
   };
   return sourcesOf(outcomes, circleOf(voters)).join('');
