@@ -92,6 +92,11 @@ export interface WalBatch {
   readonly meta: ReadonlyMap<string, Uint8Array | undefined>;
   /** Whether the batch must survive a power loss once `write` has resolved. */
   readonly sync: boolean;
+  /**
+   * For the stores of the library alone: nothing else waits for the event loop, so the write may
+   * block it at once.
+   */
+  readonly _isUrgent?: boolean;
 }
 
 /** What a store holds when it is opened, without the data of its entries. */

@@ -47,6 +47,7 @@ export function scheduleTurn(replicas: Replicas): void {
   turns.isScheduled = true;
   const { count } = turns;
   settings.clock.defer(() => {
+    turns.hurriedCount = 0;
     // The end of a write may have started a turn in the meantime.
     if (turns.count === count) loop.runTurn(replicas);
   });
@@ -55,7 +56,44 @@ export function scheduleTurn(replicas: Replicas): void {
 /** Schedules a turn that begins with `ReplicaOwner.onTurn`. */
 export function scheduleOwnersTurn(replicas: Replicas): void {
   replicas.turns.isOwnerDue = true;
+  if (replicas.turns.isCallerExpected) hurryForCaller(replicas);
   scheduleTurn(replicas);
+}
+
+/** After so many writes of a single entry in a row, a node takes its writes to come one by one. */
+const loneWritesMin = 8;
+/** Hurried turns in a row. The next one waits, so that timers and input are sure to get theirs. */
+export const hurriedTurnsMax = 64;
+const resolved = Promise.resolve();
+
+/**
+ * Called for a peer's message about a write. A turn usually waits for other input, so that more
+ * shares its sync and its frames. While writes come one by one there is none, and the round through
+ * the event loop would only delay them.
+ */
+export function hurryForPeer(replicas: Replicas): void {
+  const isLone = replicas.writer.loneWriteCount >= loneWritesMin;
+  replicas.turns.isCallerExpected = isLone;
+  if (isLone) hurryTurn(replicas);
+}
+
+/** Called for the first write after such a message. Those that follow it are gathered as usual. */
+export function hurryForCaller(replicas: Replicas): void {
+  replicas.turns.isCallerExpected = false;
+  hurryTurn(replicas);
+}
+
+/** Schedules a turn that begins as soon as the running code has ended. */
+function hurryTurn(replicas: Replicas): void {
+  const { turns, loop } = replicas;
+  const { count } = turns;
+  if (turns.lastHurried > count || turns.hurriedCount === hurriedTurnsMax) return;
+  turns.lastHurried = count + 1;
+  turns.hurriedCount += 1;
+  turns.isScheduled = true;
+  void resolved.then(() => {
+    if (turns.count === count) loop.runTurn(replicas);
+  });
 }
 
 /** The caller is about to run a turn itself, so the work that arises until then schedules none. */

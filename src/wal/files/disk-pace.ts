@@ -29,6 +29,8 @@ export interface DiskPace {
    */
   blockedMs: number;
   turnMs: number | undefined;
+  /** The next call that would give the sockets a turn does without. */
+  isUrgent: boolean;
 }
 
 /** A call that waits for the disk, in its two forms. */
@@ -39,7 +41,7 @@ export interface DiskCall {
 }
 
 export function newPace(): DiskPace {
-  return { averageMs: 0, quickMs: 0, blockedMs: 0, turnMs: undefined };
+  return { averageMs: 0, quickMs: 0, blockedMs: 0, turnMs: undefined, isUrgent: false };
 }
 
 /**
@@ -53,7 +55,9 @@ export async function shortCall(pace: DiskPace, call: DiskCall, isFirst: boolean
   const { inline } = call;
   const isInline =
     inline !== undefined && pace.quickMs <= quickMsMax && pace.averageMs <= averageMsMax;
-  if (isInline && isFirst) await new Promise(setImmediate);
+  const mustYield = isInline && isFirst && !pace.isUrgent;
+  pace.isUrgent = false;
+  if (mustYield) await new Promise(setImmediate);
   const startMs = performance.now();
   if (isInline) inline();
   else await call.pooled();

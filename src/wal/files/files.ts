@@ -56,6 +56,8 @@ export interface Files {
   allowsHoles?(): boolean;
   /** For how long syncs, writes and reads have blocked the event loop since `claim`. */
   blockedMs?(): number;
+  /** Says whether the first call of the next batch may block without giving the sockets a turn. */
+  setUrgent?(isUrgent: boolean): void;
 }
 
 export interface FileEntry {

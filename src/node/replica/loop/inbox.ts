@@ -22,7 +22,7 @@ import { isDiskFull, isQueueFull } from '../storage/queue.ts';
 import { noteAcknowledged } from '../ticks/calling-followers.ts';
 import { tryOutbid } from '../ticks/campaigns.ts';
 import { noteCandidate } from '../ticks/sleeping.ts';
-import { markIfWorking, stepPartition } from '../turns.ts';
+import { hurryForPeer, markIfWorking, stepPartition } from '../turns.ts';
 import { tryStepForRead } from './read-messages.ts';
 
 export function receiveForPartition(
@@ -48,6 +48,7 @@ export function receiveForPartition(
       receiveMessage(replicas, partition, from, item);
       break;
     case 'propose':
+      hurryForPeer(replicas);
       handlePropose(replicas, partition, from, item);
       break;
     case 'proposeResponse':
@@ -81,7 +82,7 @@ function receiveMessage(
   if (!canTake(replicas, partition, message)) return;
   if (message.type !== 'appendEntries' && message.type !== 'appendEntriesResponse') {
     if (tryStepForRead(replicas, partition, message)) return;
-  }
+  } else hurryForPeer(replicas);
   const isVote = message.type === 'requestVote' || message.type === 'requestVoteResponse';
   if (isVote && isUnheard(replicas.peers, from)) return;
   if (isVote && breaksPromise(replicas, partition, message)) return;

@@ -52,12 +52,14 @@ export function runTurn(replicas: Replicas): void {
 }
 
 function runRounds(replicas: Replicas): void {
-  const { dirty, toApply } = replicas.turns;
+  const { turns } = replicas;
+  const { dirty, toApply } = turns;
   for (let round = 0; round < turnRoundsMax && dirty.size + toApply.size > 0; round++) {
     for (const partition of dirty.take()) guard(replicas, partition, gather);
     if (replicas.writer.trailing.length > 0) enqueueTrailing(replicas);
     const hasSent = replicas.peers.outbox.flush();
-    startWrite(replicas);
+    // A transport may need a round of the event loop to send, which a write must not hold up.
+    startWrite(replicas, !hasSent && round === 0 && turns.lastHurried === turns.count);
     if (!applyBacklog(replicas, hasSent)) return;
   }
 }

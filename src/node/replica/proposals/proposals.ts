@@ -19,7 +19,7 @@ import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { Proposal } from '../state/proposals.ts';
 import { isDiskFull } from '../storage/queue.ts';
-import { markDirty } from '../turns.ts';
+import { hurryForCaller, markDirty } from '../turns.ts';
 import { answerHeld, answerInTurn, isPortioning } from './answering.ts';
 import {
   cutShort,
@@ -46,6 +46,7 @@ export function submitProposal(replicas: Replicas, partition: Partition, proposa
   checkSubmittable(replicas, partition, proposal);
   count(partition, proposal);
   partition.proposals.queue.push(proposal);
+  if (replicas.turns.isCallerExpected) hurryForCaller(replicas);
   markDirty(replicas, partition);
 }
 

@@ -17,6 +17,12 @@ export interface Turns {
   isScheduled: boolean;
   /** The next turn begins with `ReplicaOwner.onTurn`. */
   isOwnerDue: boolean;
+  /** Writes come one by one, and the next write of a caller gets a turn at once. */
+  isCallerExpected: boolean;
+  /** The `count` of the last turn that was hurried, or is about to be. */
+  lastHurried: number;
+  /** The turns that were hurried since one has waited for the event loop. */
+  hurriedCount: number;
   /** The turns that have begun. */
   count: number;
 }
@@ -48,6 +54,9 @@ export function newTurns(): Turns {
     watched: new Set(),
     isScheduled: false,
     isOwnerDue: false,
+    isCallerExpected: false,
+    lastHurried: -1,
+    hurriedCount: 0,
     count: 0,
   };
 }

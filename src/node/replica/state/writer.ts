@@ -69,6 +69,8 @@ export interface StorageWriter {
   syncedAt: Timestamp;
   /** Synced writes that have succeeded since the start, and how long they took together. */
   syncCount: number;
+  /** The latest writes with entries that had only one each. */
+  loneWriteCount: number;
   syncMs: number;
 }
 
@@ -90,6 +92,7 @@ export function newStorageWriter(): StorageWriter {
     lazyMeta: new Map(),
     syncedAt: 0,
     syncCount: 0,
+    loneWriteCount: 0,
     syncMs: 0,
   };
 }

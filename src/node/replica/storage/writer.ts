@@ -27,15 +27,18 @@ const nextStages: Readonly<Record<WriterStage, readonly WriterStage[]>> = {
   failed: [],
 };
 
-/** Starts the next write if the disk is idle and something must become durable. */
-export function startWrite(replicas: Replicas): void {
+/**
+ * Starts the next write if the disk is idle and something must become durable.
+ * @param isUrgent see `WalBatch._isUrgent`
+ */
+export function startWrite(replicas: Replicas, isUrgent = false): void {
   const { writer, node } = replicas;
   if (node.isReplaying && isDiskFull(replicas)) failReplay(replicas);
   if (writer.stage !== 'idle' || node.state === 'failed') return;
   let mustSync = writer.meta.size > 0;
   for (const request of writer.queue) mustSync ||= request.mustSync;
   if (mustSync) {
-    void store(replicas, 'syncing');
+    void store(replicas, 'syncing', isUrgent);
   } else if (writer.queue.length > 0) {
     // Everything queued earlier is durable, and a commit index alone needs no write of its own.
     takeBatch(writer);
@@ -51,7 +54,7 @@ export function startWrite(replicas: Replicas): void {
 export function retryWrite(replicas: Replicas): void {
   const { writer, node } = replicas;
   if (writer.stage === 'full' && node.state !== 'failed' && node.tickCount >= writer.retryAtTick)
-    void store(replicas, 'retrying');
+    void store(replicas, 'retrying', false);
 }
 
 /**
@@ -74,7 +77,7 @@ export async function flushLazyHardStates(replicas: Replicas): Promise<void> {
   );
   try {
     // The write takes the pending `meta` along, which then counts as durable.
-    await write(replicas, writes, writer.meta.size > 0);
+    await write(replicas, writes, { sync: writer.meta.size > 0, isUrgent: false });
   } catch (error) {
     return handleFailure(replicas, error);
   }
@@ -130,14 +133,23 @@ function takeBatch(writer: StorageWriter): void {
   writer.queue = [];
 }
 
-async function store(replicas: Replicas, stage: 'syncing' | 'retrying'): Promise<void> {
+async function store(
+  replicas: Replicas,
+  stage: 'syncing' | 'retrying',
+  isUrgent: boolean,
+): Promise<void> {
   const { writer } = replicas;
   enterStage(replicas, stage);
   takeBatch(writer);
   const writes: PartitionWrite[] = [];
-  for (const request of writer.batch) writes.push(request.write);
+  let entryCount = 0;
+  for (const request of writer.batch) {
+    writes.push(request.write);
+    entryCount += request.write.entries.length;
+  }
+  if (entryCount > 0) writer.loneWriteCount = entryCount === 1 ? writer.loneWriteCount + 1 : 0;
   try {
-    await write(replicas, writes, true);
+    await write(replicas, writes, { sync: true, isUrgent });
   } catch (error) {
     // None of the batch is durable, so its requests keep their place.
     writer.queue = [...writer.batch, ...writer.queue];
@@ -159,7 +171,7 @@ async function store(replicas: Replicas, stage: 'syncing' | 'retrying'): Promise
 async function write(
   replicas: Replicas,
   writes: readonly PartitionWrite[],
-  sync: boolean,
+  { sync, isUrgent }: { readonly sync: boolean; readonly isUrgent: boolean },
 ): Promise<void> {
   const { writer } = replicas;
   const meta = new Map<string, Uint8Array | undefined>();
@@ -171,7 +183,7 @@ async function write(
   }
   const mark = writeMark(replicas.time, meta);
   try {
-    await replicas.wal.write({ writes, meta, sync });
+    await replicas.wal.write({ writes, meta, sync, _isUrgent: isUrgent });
   } catch (error) {
     writer.meta = new Map([...required, ...writer.meta]);
     throw error;
