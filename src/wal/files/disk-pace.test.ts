@@ -32,3 +32,14 @@ test('a disk that stalls stays in the pool until many syncs were quick', async (
   assert.equal(await threadAfter(repeated(100, 0.3, 0.3, 0.3)), 'pool');
   assert.equal(await threadAfter([500, ...repeated(0.3)]), 'caller');
 });
+
+test('the first call of a batch gives the sockets a turn, unless the batch is urgent', async () => {
+  const pace = { ...newPace(), isUrgent: true };
+  const order: string[] = [];
+  const call = { inline: () => void order.push('disk'), pooled: () => Promise.resolve() };
+  for (let batch = 0; batch < 2; batch++) {
+    const sent = new Promise(setImmediate).then(() => order.push('socket'));
+    await Promise.all([shortCall(pace, call, true), sent]);
+  }
+  assert.deepEqual(order, ['disk', 'socket', 'socket', 'disk']);
+});
