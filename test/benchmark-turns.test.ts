@@ -21,8 +21,8 @@ test('a case warms up with its own calls, and a late write to disk counts for it
   const sides = ['a', 'b'].map(sideOf);
   const results = await measureCase({ inFlight: 1, loads: ['push'], sides }, schedule);
   assert.deepEqual(turns, [
-    ...[...'ababab'].map((name) => `${name} push 1000 0`),
-    ...[...'abba'].map((name) => `${name} push 1 50`),
+    ...'ababab'.split('').map((name) => `${name} push 1000 0`),
+    ...'abba'.split('').map((name) => `${name} push 1 50`),
   ]);
   assert.deepEqual(
     results.map(({ diskBytes }) => diskBytes),

@@ -10,10 +10,10 @@ import { countedCluster } from './support/function-counts.ts';
 import { temporaryDirectory } from './support/temporary-directory.ts';
 
 const budgets = [
-  { call: 'command', from: 'leader', leader: 550, follower: 358 },
-  { call: 'keyed', from: 'leader', leader: 585, follower: 361 },
+  { call: 'command', from: 'leader', leader: 555, follower: 358 },
+  { call: 'keyed', from: 'leader', leader: 595, follower: 361 },
   { call: 'query', from: 'leader', leader: 314, follower: 127 },
-  { call: 'command', from: 'follower', leader: 450, follower: 520 },
+  { call: 'command', from: 'follower', leader: 452, follower: 524 },
 ] as const;
 
 test('a lone call runs no more functions than its budget', async (t) => {

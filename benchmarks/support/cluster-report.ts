@@ -100,7 +100,7 @@ export function comparisonsOf(outcome: Outcome): Readonly<Record<string, Compari
   );
 }
 
-export function medianOf(rounds: Rounds, figure: Figure): number {
+function medianOf(rounds: Rounds, figure: Figure): number {
   return rounded(median(rounds.map((round) => round[figure])));
 }
 

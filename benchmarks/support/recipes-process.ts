@@ -9,9 +9,9 @@ import type * as Recipes from '../../src/recipes/index.ts';
 import { answerAsSide, importFrom, type Opened, type Opening } from './side-process.ts';
 
 interface Queue {
-  push(value: object): Promise<unknown>;
+  readonly push: (value: object) => Promise<unknown>;
   /** Resolves with the milliseconds until `count` jobs are done, and that is durable. */
-  work(count: number, concurrency: number): Promise<number>;
+  readonly work: (count: number, concurrency: number) => Promise<number>;
 }
 
 /** What is used of BullMQ, which is installed only for a run. */

@@ -16,7 +16,7 @@ export interface Benchmark {
   /** Starts new processes, which `stack` ends. Every run has the same cases. */
   casesOfRun(stack: AsyncDisposableStack, run: number): AsyncIterable<Case>;
   /** The others with which a row is compared, as far as they are in its case. */
-  othersOf(own: Place): readonly Place[];
+  readonly othersOf: (own: Place) => readonly Place[];
 }
 
 /** One load on one side. */

@@ -211,7 +211,7 @@ test('the reads on a follower of five voters ask two followers after the first (
   await cluster.run(20);
   const { frames } = await costOf(cluster, () => read(cluster, 10, 'e'));
   assert.deepEqual(
-    [...'bcde'].map((to) => frames[`a>${to} heartbeat`]),
+    'bcde'.split('').map((to) => frames[`a>${to} heartbeat`]),
     [10, 10, 1, 1],
   );
 });

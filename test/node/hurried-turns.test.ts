@@ -17,7 +17,10 @@ import { text } from '../support/node-cluster.ts';
 /** A node whose deferred turns run only when the test says so. */
 async function nodeAfter(loneWriteCount: number) {
   const deferred: (() => void)[] = [];
-  const clock = { ...virtualClock(), defer: (callback: () => void) => void deferred.push(callback) };
+  const clock = {
+    ...virtualClock(),
+    defer: (callback: () => void) => void deferred.push(callback),
+  };
   const { replicas } = (await layersOf({ clock })).host;
   const runDeferred = (): void => {
     while (deferred.length > 0) deferred.shift()?.();
@@ -46,7 +49,11 @@ test('a message waits for the event loop unless the last writes had one entry ea
     [8, 1],
   ] as const) {
     const { hurriedBy, message } = await nodeAfter(loneWriteCount);
-    assert.equal(await hurriedBy(() => [message, message].forEach((send) => send())), turnCount);
+    const twoMessages = (): void => {
+      message();
+      message();
+    };
+    assert.equal(await hurriedBy(twoMessages), turnCount);
   }
 });
 

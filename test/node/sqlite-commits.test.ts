@@ -101,7 +101,7 @@ async function busy(...given: Parameters<typeof opened>): ReturnType<typeof open
 function refusedStatements(t: TestContext): Set<string> {
   const refused = new Set<string>();
   const { DatabaseSync } = loadSqlite();
-  const { prepare } = DatabaseSync.prototype;
+  const prepare = Reflect.get(DatabaseSync.prototype, 'prepare');
   function prepareFailing(this: InstanceType<typeof DatabaseSync>, sql: string): StatementSync {
     const statement = prepare.call(this, sql);
     for (const method of ['get', 'run', 'all'] as const) {
@@ -191,7 +191,8 @@ for (const [what, countOf] of Object.entries<(replica: Busy, t: TestContext) => 
     const request = { id: '1', sql: 'SELECT count(*) FROM t', timeoutMs: 60_000, bytesMax: 100 };
     const call = { name: sqlCall, key: '', firstVersion: 1, lastVersion: 1, inputs: [request] };
     const answer = dataCodec.decode(await machine.query(encodeRequest(call, 0)));
-    return JSON.parse(Buffer.from((answer as [number, SqlPage])[1].lines).toString())[0];
+    const [, { lines }] = answer as [number, SqlPage];
+    return (JSON.parse(Buffer.from(lines).toString()) as unknown[])[0];
   },
   closing: async (replica) => {
     await replica[Symbol.asyncDispose]();

@@ -36,11 +36,11 @@ export const anything = {
 export interface SqliteReplica extends AsyncDisposable {
   readonly machine: Required<StateMachine>;
   /** The next entry, which runs `work` as a command. */
-  entry(work: Work, key?: string): CommittedEntry;
-  write(work: Work, key?: string): Promise<unknown>;
-  read(work: Work): Promise<unknown>;
-  switchTo(version: number): Promise<unknown>;
-  digest(): Promise<string>;
+  readonly entry: (work: Work, key?: string) => CommittedEntry;
+  readonly write: (work: Work, key?: string) => Promise<unknown>;
+  readonly read: (work: Work) => Promise<unknown>;
+  readonly switchTo: (version: number) => Promise<unknown>;
+  readonly digest: () => Promise<string>;
 }
 
 /** With a directory, the replica keeps its file, and uses other threads as on a real node. */

@@ -210,7 +210,7 @@ export function neighbours(count: number): string[] {
 }
 
 export const undoable = { hasUndo: true } as const;
-export const thrown = { error: { name: 'Error', message: 'no' } } as const;
+const thrown = { error: { name: 'Error', message: 'no' } } as const;
 export const timedOut = { error: ownProblem('WAIT_TIMEOUT', 'too slow') } as const;
 
 function changeOf(kind: Change['kind'], state: Change['state'], usual: Partial<Change> = {}) {

@@ -6,7 +6,7 @@
 import { AssertionError, must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
 import { watch } from '../../base/thenables.ts';
-import { messageOf } from '../../base/thrown.ts';
+import { asError, messageOf } from '../../base/thrown.ts';
 import type { Clock, Timer } from '../../ports/clock.ts';
 import type { Observer } from '../../ports/observer.ts';
 import type { SnapshotStore, SnapshotWriter } from '../../ports/snapshot-store.ts';
@@ -97,7 +97,7 @@ export function guardedWal(wal: Wal, observe: Observer): Wal {
       try {
         return Promise.resolve(wal.write(batch));
       } catch (error) {
-        return Promise.reject(error);
+        return Promise.reject(asError(error));
       }
     },
     read: async (range) => wal.read(range),

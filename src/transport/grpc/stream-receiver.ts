@@ -34,7 +34,7 @@ export interface ReceivingCarrier {
   readonly link: Link;
   readonly stream: Duplex;
   /** See `SplitterOptions`. Not called before the handshake is accepted. */
-  takeSignal?(flags: number): void;
+  readonly takeSignal?: (flags: number) => void;
   /** @throws MALFORMED_MESSAGE the stream is refused before its handshake is read */
   check?(): void;
   /** The handshake is accepted: gives everything that arrives from now on to `take`. */

@@ -19,7 +19,7 @@ export interface SendingCarrier {
   readonly link: Link;
   readonly stream: Writable;
   /** See `SplitterOptions`. */
-  takeSignal?(flags: number): void;
+  readonly takeSignal?: (flags: number) => void;
   /** Called when the peer has accepted the handshake, before the lane hears of it. */
   accepted?(): void;
 }

@@ -161,13 +161,21 @@ function deliver(
     if (replicas.events.hasEntryListeners) emitEntries(replicas, entries);
     noteMachineAt(partition, Math.max(partition.applying.machineIndex, lastIndex));
     const confirming = noteOutcomes(replicas, partition, entries);
-    if (confirming === undefined) return void done(results);
-    return confirming.then(() => {
-      if (replicas.node.state !== 'closed') done(results);
-    });
+    if (confirming !== undefined) return doneAfter(replicas, confirming, () => done(results));
+    done(results);
+    return undefined;
   };
   const outcome = applyNaming(replicas, partition, entries);
   return isThenable(outcome) ? Promise.resolve(outcome).then(settle) : settle(outcome);
+}
+
+async function doneAfter(
+  { node }: Replicas,
+  confirming: Promise<void>,
+  done: () => void,
+): Promise<void> {
+  await confirming;
+  if (node.state !== 'closed') done();
 }
 
 function isSkipped({ type }: CommittedEntry): boolean {
