@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { utf8Bytes } from '../../src/base/bytes.ts';
+import { KommanderError } from '../../src/base/errors.ts';
 import { defineMachine } from '../../src/index.ts';
 import { differencesMax } from '../../src/node/api/diagnosis/state-rules.ts';
 import { samplingsMax, smallBytesMax } from '../../src/node/replica/comparison/sampling.ts';
@@ -232,6 +233,17 @@ test('a digest that fails is a finding, and the replica goes on', async () => {
   assert.deepEqual(await causes(cluster), ['digest-failed']);
   Object.assign(cluster.machineOf('b'), sound);
   assert.equal((await cluster.drive(cluster.node('a').verify())).outcome, 'equal');
+  assert.deepEqual(await causes(cluster), []);
+});
+
+test('a digest that lacks room on the disk is not blamed on the state', async () => {
+  await using cluster = await opened();
+  cluster.machineOf('b').stateDigest = () => {
+    throw new KommanderError('the database has no room', { code: 'DISK_FULL' });
+  };
+  const { outcome, partitions } = await cluster.drive(cluster.node('a').verify(1));
+  assert.equal(outcome, 'incomplete');
+  assert.deepEqual(partitions[0]?.skipped, [{ nodeId: 'b', reason: 'the database has no room' }]);
   assert.deepEqual(await causes(cluster), []);
 });
 

@@ -4,6 +4,7 @@
 import { createHash } from 'node:crypto';
 import { assert } from '../../../base/assert.ts';
 import { block, flag, optional, record, text, variant, whole } from '../../../base/codec.ts';
+import { isKommanderError } from '../../../base/errors.ts';
 import { isCaptured } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -164,7 +165,9 @@ async function take(replicas: Replicas, partition: Partition, request: Taking): 
   } catch (thrown) {
     const error = thrown instanceof StateStreamError ? thrown.cause : thrown;
     const reason = messageText(error);
-    if (request.focus !== undefined || isDamaged(partition)) return refused(reason);
+    // A damaged or full database has a finding of its own, whose advice is the right one.
+    const isOfDisk = isDamaged(partition) || isKommanderError(error, 'DISK_FULL');
+    if (request.focus !== undefined || isOfDisk) return refused(reason);
     const fields = { partitionId: partition.id, index: request.index, error };
     if (known.failure !== reason)
       observeMassEvent(replicas, { level: 'error', name: 'digest-failed', fields });
