@@ -27,8 +27,8 @@ export interface HandlerAttempt extends Task {
   readonly failedCount: number;
   readonly isSuspect: boolean;
   /**
-   * A claim has also run out when this record was the only one taken. So its handler has certainly
-   * run, and has not returned.
+   * A claim has also run out when this record was the only one taken, so no other record can be
+   * the cause. Whether its handler had begun by then is unknown.
    */
   readonly isFatal: boolean;
 }

@@ -9,6 +9,7 @@ import type { ModelProcess, ModelRun } from './model.ts';
 export const hookCounters = {
   attempts: 'further attempts of the consumer with a handler',
   failed: 'events at which it failed for good',
+  unbegun: 'events that failed for good by lost claims alone, before any handler had begun them',
   guarded: 'runs in which it had commands refused instead of events dropped',
 } as const;
 
@@ -49,12 +50,26 @@ export async function runHooks(
   const { node, random } = process;
   const ending = new AbortController();
   void end.then(() => ending.abort());
-  async function handle(key: string, count: number, attempt: number): Promise<void> {
+  function begin(key: string, count: number): KeyHistory {
     const history = keys.get(key) ?? { first: count, last: count, settled: new Set<number>() };
     keys.set(key, history);
     const rule = 'A consumer begins the events of a key in order';
     run.check(count <= history.last + 1, rule, () => `${key}: ${history.last}, ${count}`);
     history.last = Math.max(history.last, count);
+    return history;
+  }
+  /**
+   * A process may die between its claim and its handler, which nobody can tell from a death in the
+   * handler. An event that has lost all its attempts so is only reported, and its key goes on.
+   */
+  function onError(_error: unknown, delivery?: { event: unknown; attempt: number }): void {
+    if (delivery === undefined || delivery.attempt <= attempts) return;
+    const { key, data } = delivery.event as { key: string; data: number };
+    if (data > (keys.get(key)?.last ?? 0)) run.count('unbegun');
+    begin(key, data);
+  }
+  async function handle(key: string, count: number, attempt: number): Promise<void> {
+    const history = begin(key, count);
     if (attempt > 1) run.count('attempts');
     if (hooks.mayDrop && whenFull === 'refuse') await noteGuarded(hooks, node);
     if (random.below(8) === 0) await process.sleep(oneOf(random, [1, 30, 400]));
@@ -71,7 +86,7 @@ export async function runHooks(
       },
       {
         ...{ consumer, from: 'oldest', whenFull, leaseMs: 1_000, signal: ending.signal },
-        ...{ attempts, backoffMs: 10, concurrency: oneOf(random, [1, 3, 16]), onError() {} },
+        ...{ attempts, backoffMs: 10, concurrency: oneOf(random, [1, 3, 16]), onError },
       },
     );
   } catch (error) {
