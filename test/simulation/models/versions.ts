@@ -3,6 +3,7 @@
 // Each version counts in a unit a tenth as large as the one before, so a migration that is missed
 // or repeated shows in the counts. The simulator's own rules compare the replicas.
 
+import { isKommanderError } from '../../../src/base/errors.ts';
 import { standstillMsMax } from '../../../src/base/log-time.ts';
 import { type CommandContext, command, defineMachine, query } from '../../../src/index.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
@@ -16,6 +17,7 @@ const counters = {
   switched: 'a command ran in a later version than the first',
   early: 'a new command was refused before the switch',
   deleted: 'a node ran without the code of earlier versions',
+  blocked: 'a key stayed in its version, because the node of a replica was lost for good',
   sqlite: 'runs with the state in SQLite',
 } as const;
 type Run = ModelRun<keyof typeof counters>;
@@ -199,12 +201,39 @@ export const model: Model<StateMachine, keyof typeof counters> = {
           const isRight = Number.isInteger(count) && done <= count && count <= begun;
           run.check(isRight, 'Every state is migrated once', what);
           run.check(held === 0, 'Every timer is migrated once, and fires', what);
-          run.check(version >= latest, 'A partition reaches the version that all nodes have', what);
+          const isBlocked =
+            version < latest &&
+            (await within(process, () => isBlockedByLoss(run, process, { key, latest })));
+          if (isBlocked) run.count('blocked');
+          else
+            run.check(
+              version >= latest,
+              'A partition reaches the version that all nodes have',
+              what,
+            );
         }
       },
     };
   },
 };
+
+/**
+ * A replica that is down blocks the switch until it is removed, and the operator of most profiles
+ * removes no node. The cluster must then give that reason, and name no other obstacle.
+ */
+async function isBlockedByLoss(
+  run: Run,
+  { node }: ModelProcess,
+  { key, latest }: { readonly key: string; readonly latest: number },
+): Promise<boolean> {
+  const refusal = await node
+    .requireVersion(node.partitionOf(key), latest)
+    .catch((error: unknown) => error);
+  if (!isKommanderError(refusal, 'MACHINE_VERSION') || refusal.details.reason !== 'down')
+    return false;
+  const obstacles = (await node.upgradeStatus()).machines?.[0]?.heldBackBy ?? [];
+  return obstacles.length > 0 && obstacles.every(({ nodeId }) => run.isLost(nodeId));
+}
 
 /** The time may stand still for a minute after a clock was corrected. */
 const patienceMs = standstillMsMax + 30_000;

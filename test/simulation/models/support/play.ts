@@ -120,6 +120,7 @@ function runOf(world: World, counts: Record<string, number>): ModelRun {
       return world.coverage.timeCorrected;
     },
     diskOf: (nodeId) => world.seats.get(nodeId)?.durable,
+    isLost: (nodeId) => world.seats.get(nodeId)?.isLost === true,
     key: (number) => `key${number}`,
     sleep: (ms) => pause(world, ms),
     count(counter) {
