@@ -21,10 +21,18 @@ export const databaseBugs: readonly SeededBug[] = [
   },
   {
     id: 'rollback-keeps-the-tally',
-    says: 'A replica that has waited for room counts the events of the undone batch too.',
+    says: 'A replica that runs undone entries again counts their events twice.',
     profile: 'pauses',
     model: 'databases',
     seed: 1,
-    places: [{ function: 'rolledBack', change: { property: 'own', is: 'failed.own' } }],
+    places: [{ function: 'reload', beside: 'keepResult', change: { without: 'forgetTally' } }],
+  },
+  {
+    id: 'full-disk-loses-answered-entries',
+    says: 'Answered entries that a full disk has undone before their commit are not run again.',
+    profile: 'pauses',
+    model: 'databases',
+    seed: 1,
+    places: [{ function: 'runAgain', beside: 'checkCurrent', change: { condition: 'never' } }],
   },
 ];

@@ -1,6 +1,7 @@
 // A service in SQLite whose database, on one node, gets damaged pages or runs out of room. The
 // callers of all nodes must not notice, and that node must heal without a restart. The databases
 // are real files, but temporary: a crash loses them, and no scan in the background reads them.
+// They postpone their commits as busy ones do, so a full disk also undoes answered entries.
 
 import { closeSync, openSync, writeSync } from 'node:fs';
 import { command, defineMachine, query } from '../../../src/index.ts';
@@ -17,6 +18,8 @@ const counters = {
   damaged: 'a node reported a damaged database',
   full: 'a node reported a database without room',
   led: 'the replica led when its database was harmed',
+  uncommitted: 'a database ran out of room while answered entries waited for their commit',
+  undone: 'such entries were undone, and had to wait for room to run again',
   readThere: 'a read was answered through the node whose database was harmed',
 } as const;
 type Run = ModelRun<keyof typeof counters>;
@@ -118,15 +121,20 @@ async function keepHarming({ run }: Story, process: ModelProcess): Promise<void>
     const partitionId = node.partitionOf(run.key(random.below(keyCount)));
     const [status] = node.status({ fromPartition: partitionId, limit: 1 }).partitions;
     const file = instanceOf(process.machine(partitionId))?.store as DatabaseFile | undefined;
-    const database = file?.found();
+    if (file === undefined) continue;
+    const database = file.found();
     // The only voter has no peer to heal from.
-    if ((status?.confState.voters.length ?? 0) < 3 || !isIdle(database)) continue;
+    if ((status?.confState.voters.length ?? 0) < 3 || !isSound(database)) continue;
     if (node.isLeader(partitionId)) run.count('led');
     const isDamage = damageCount < damagesMax && random.below(2) === 0;
     run.note(isDamage ? 'damage' : 'fill', { nodeId: node.nodeId, partitionId });
     if (isDamage) {
       damageCount += 1;
       damage(database, random.below(1_000_000));
+    } else if (database.transaction.isOpen) {
+      run.count('uncommitted');
+      if (random.below(2) === 0) limitPages(database, 1);
+      else if (undoInRead(database, file)) run.count('undone');
     } else limitPages(database, 1);
     for (let count = random.below(10); count >= 0; count--) {
       await process.sleep(100);
@@ -140,13 +148,29 @@ function isRunning({ node }: ModelProcess): boolean {
   return node.status({ limit: 1 }).state === 'running';
 }
 
-function isIdle(database: Opened | undefined): database is Opened {
-  const { failure, raw } = database?.connection ?? {};
-  return failure === undefined && raw?.isTransaction === false && database?.log.hold === undefined;
+/** The only transaction that may be open is that of answered entries. */
+function isSound(database: Opened | undefined): database is Opened {
+  if (database === undefined) return false;
+  const { connection, log, transaction } = database;
+  if (connection.failure !== undefined || log.hold !== undefined) return false;
+  return transaction.stall === undefined && connection.raw.isTransaction === transaction.isOpen;
+}
+
+/**
+ * Does what SQLite may do when a read meets a full disk. The pages of the undone entries are gone
+ * too. @returns whether these entries have to wait for room
+ */
+function undoInRead(database: Opened, file: DatabaseFile): boolean {
+  database.connection.raw.exec('ROLLBACK');
+  limitPages(database, 1);
+  file.noteFailure(database.connection);
+  return database.transaction.stall !== undefined;
 }
 
 /** Overwrites a page of the file, and makes the connection forget its copies of that page. */
-function damage({ connection: { raw }, files, log }: Opened, draw: number): void {
+function damage({ connection: { raw }, files, log, transaction }: Opened, draw: number): void {
+  // No checkpoint is possible within a transaction.
+  if (!transaction.tryCommit()) return;
   const pageCount = log.pragma('page_count');
   raw.exec('PRAGMA wal_checkpoint(PASSIVE); PRAGMA shrink_memory');
   const file = openSync(files.path, 'r+');
