@@ -34,7 +34,7 @@ export function nodeFiles(path: string, format: StoreFormat): Files {
     secretNumber: () => randomInt(2 ** 47) * 32,
     freeBytes: freeBytesGauge(path),
     blockedMs: () => pace.blockedMs,
-    setUrgent(isUrgent) {
+    _setUrgent(isUrgent) {
       pace.isUrgent = isUrgent;
     },
     ...filesIn(path, pace),

@@ -57,7 +57,7 @@ export interface Files {
   /** For how long syncs, writes and reads have blocked the event loop since `claim`. */
   blockedMs?(): number;
   /** Says whether the first call of the next batch may block without giving the sockets a turn. */
-  setUrgent?(isUrgent: boolean): void;
+  _setUrgent?(isUrgent: boolean): void;
 }
 
 export interface FileEntry {

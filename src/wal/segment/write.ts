@@ -56,7 +56,7 @@ export async function writeBatch(
   batch: WalBatch,
   after: readonly StoredPartition[],
 ): Promise<number | undefined> {
-  open.segments.files.setUrgent?.(batch._isUrgent === true);
+  open.segments.files._setUrgent?.(batch._isUrgent === true);
   try {
     return await writeWithMoves(open, batch, after);
   } catch (error) {
