@@ -1,5 +1,5 @@
-// A map and a set for collections that every partition has and few partitions use. An empty `Map`
-// or `Set` takes five times as much memory.
+// A map and a set for collections that every partition, or every run of a workflow, has and that
+// few of them use. An empty `Map` or `Set` takes five times as much memory.
 
 const none: readonly never[] = [];
 

@@ -2,6 +2,7 @@
 // none until it is awaited again, so a loop may keep its waits or begin new ones, and loses
 // nothing. The service only follows this decision, so it may change between releases.
 
+import { LazyMap } from '../../base/lazy-collections.ts';
 import type { Change, Listening } from '../service/state.ts';
 import { invalid } from '../values.ts';
 import type { Asked } from './tasks.ts';
@@ -50,11 +51,11 @@ interface Listener {
 export class Listeners {
   readonly #tracer: Tracer;
   /** By the name of their signal, oldest first. */
-  readonly #waits = new Map<string, Map<Asked, Listener>>();
+  readonly #waits = new LazyMap<string, Map<Asked, Listener>>();
   /** The newest wait for each signal. */
-  readonly #newest = new Map<string, Listener>();
+  readonly #newest = new LazyMap<string, Listener>();
   /** By the name of their signal. */
-  readonly #unheeded = new Map<string, Unheeded>();
+  readonly #unheeded = new LazyMap<string, Unheeded>();
   #sleepCount = 0;
   /** The last round in which a signal wait has ended, and that wait. */
   #last: { readonly round: number; readonly asked: Asked } | undefined;

@@ -1,5 +1,6 @@
 // The history of a run as its worker looks things up in it: by name. It knows nothing of the code.
 
+import { LazyMap, LazySet } from '../../base/lazy-collections.ts';
 import { type Change, isFinal, isNote, isStop, isUndo } from '../service/state.ts';
 
 /** An entry as the service sends it, or a change that the worker is about to write. */
@@ -23,11 +24,11 @@ export class Records {
   /** The failure or cancellation. The function gets nothing that follows it. */
   stop: Change | undefined;
   /** The steps whose last attempt has left no outcome. */
-  readonly lost = new Set<string>();
+  readonly lost = new LazySet<string>();
   /** The results that came too late, as the entries that they would have had in time. */
-  readonly late = new Map<string, Pick<Recorded, 'entry' | 'position'>>();
+  readonly late = new LazyMap<string, Pick<Recorded, 'entry' | 'position'>>();
   /** The calls and children that have not answered, without the undos. */
-  readonly unanswered = new Map<string, Change>();
+  readonly unanswered = new LazyMap<string, Change>();
   hasSignalWaits = false;
   readonly #byName = new Map<string, Recorded>();
 

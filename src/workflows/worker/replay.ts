@@ -4,6 +4,7 @@
 
 import { types } from 'node:util';
 import { must } from '../../base/assert.ts';
+import { LazyMap, LazySet } from '../../base/lazy-collections.ts';
 import type { Workflow } from '../definition.ts';
 import { errorOf, type Problem, problemOf } from '../problems.ts';
 import {
@@ -63,7 +64,7 @@ export class Replay {
    * The fresh waits that get a signal which an earlier wait has taken in vain, each with its
    * outcome.
    */
-  readonly inherited = new Map<Task, Change>();
+  readonly inherited = new LazyMap<Task, Change>();
   /** The steps, calls and children that the function has asked for, in that order. */
   readonly effects: Asked[] = [];
   /** The round in which the function has got the outcome of each name. */
@@ -79,7 +80,7 @@ export class Replay {
   /** Something that the function has done, and that version 1 of the service cannot serve. */
   newFeature: string | undefined;
   /** What `hasPassed` has answered for names that the history lacks, in the order of the calls. */
-  readonly guards = new Map<string, boolean>();
+  readonly guards = new LazyMap<string, boolean>();
   /** Called when a running step has made a mistake, or has published. */
   onNews: (() => void) | undefined;
 
@@ -91,10 +92,10 @@ export class Replay {
   readonly #fanOuts: Pick<FanOut<never, unknown>, 'tryBegin'>[] = [];
   readonly #names = new Set<string>();
   /** The names in the history that the function has yet to ask for. */
-  readonly #unasked = new Set<string>();
+  readonly #unasked = new LazySet<string>();
   readonly #undelivered = new Map<string, Change>();
   /** The errors that the function has been given, and the names of their steps. */
-  readonly #errors = new Map<unknown, string>();
+  readonly #errors = new LazyMap<unknown, string>();
   /** The outcomes for which nobody waited when they came. */
   readonly #unawaited: Asked[] = [];
   #lastFailed: string | undefined;
@@ -156,8 +157,8 @@ export class Replay {
 
   /** Why this code cannot go on with the history. Call it after `advance`. */
   mismatch(): string | undefined {
+    if (this.#unasked.size === 0 && this.#otherKind === undefined) return undefined;
     const [missing] = this.#unasked;
-    if (missing === undefined && this.#otherKind === undefined) return undefined;
     const problem =
       this.#otherKind ?? `the run has "${missing}" in its history, but the code ${this.#instead()}`;
     return `${problem}. Either a deployment has changed the workflow: put the step back, list it in the option removed, or guard a new one with flow.hasPassed. Or the function depends on something outside of its steps, such as Date.now`;

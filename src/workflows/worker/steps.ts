@@ -2,6 +2,7 @@
 // queues their outcomes for the function. Which steps may begin is decided in `planner.ts`.
 
 import { assert } from '../../base/assert.ts';
+import { LazyMap } from '../../base/lazy-collections.ts';
 import { isBug } from '../problems.ts';
 import type { Running } from '../service/inputs.ts';
 import { type Change, isUndo, lacksResult, limits } from '../service/state.ts';
@@ -14,7 +15,7 @@ import { presentStep, type Task } from './tasks.ts';
 /** The attempts of one execution. */
 export class Steps {
   /** The results that could not be stored. Only the worker that has run the step has them. */
-  readonly unstored = new Map<string, unknown>();
+  readonly unstored = new LazyMap<string, unknown>();
   readonly #hold: Hold;
   readonly #replay: Replay;
   readonly #owner: Owner;

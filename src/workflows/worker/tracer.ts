@@ -64,7 +64,7 @@ export class Tracer {
    * The callbacks of contests, such as `Promise.race`, that have been called. All contestants share
    * the callback that decides their contest.
    */
-  readonly called = new WeakSet<object>();
+  called: WeakSet<object> | undefined;
 
   /** The function whose code is running, if that is known. */
   get caller(): Trace | undefined {
@@ -182,13 +182,15 @@ function enterContest(
   // The read of `constructor` was no `await` after all.
   if (microtask === undefined) trace.uses.pop();
   const by = microtask?.contest() ?? tracer.root;
-  const isDecided = (): boolean => by.isSettled || callbacks.some((it) => tracer.called.has(it));
+  tracer.called ??= new WeakSet();
+  const { called } = tracer;
+  const isDecided = (): boolean => by.isSettled || callbacks.some((it) => called.has(it));
   let isInTime = false;
   trace.uses.push({ kind: 'contest', by, isLost: () => !isInTime && isDecided() });
   const [onValue, onError] = callbacks.map((callback) => (given: unknown) => {
     isInTime = !isDecided();
     if (!isInTime && given !== undefined) trace.hasValueDropped = true;
-    tracer.called.add(callback);
+    called.add(callback);
     return callback(given);
   });
   // In release 0.4.0, the promise of a step or wait took two more microtasks than others. That

@@ -13,7 +13,7 @@ import type { Unsaved } from './unsaved.ts';
 export class Undos {
   readonly #replay: Replay;
   readonly #unsaved: Pick<Unsaved, 'record'>;
-  readonly #unstored: ReadonlyMap<string, unknown>;
+  readonly #unstored: Pick<Map<string, unknown>, 'has' | 'get'>;
   /** What remains to be undone, the next one last. */
   #pending: Task[] | undefined;
   /** The late results that `#pending` includes. */
@@ -23,7 +23,7 @@ export class Undos {
   constructor(
     replay: Replay,
     unsaved: Pick<Unsaved, 'record'>,
-    unstored: ReadonlyMap<string, unknown>,
+    unstored: Pick<Map<string, unknown>, 'has' | 'get'>,
   ) {
     this.#replay = replay;
     this.#unsaved = unsaved;

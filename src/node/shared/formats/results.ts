@@ -124,18 +124,35 @@ function isSmall(value: unknown): boolean {
   return typeof value === 'number' || typeof value === 'boolean' || value === null;
 }
 
-/** A copy with the same JSON, if the value is a plain object of a few small fields. */
+/**
+ * A copy with the same JSON, if the value is a plain object of a few small fields. One of them may
+ * be an empty list, as in an answer that has nothing to report.
+ */
 function smallCopyOf(value: unknown): object | undefined {
   try {
     if (!isObject(value) || Object.getPrototypeOf(value) !== Object.prototype) return undefined;
     let count = 0;
-    for (const name in value)
-      if (++count > smallFieldsMax || !isSmall(name) || !isSmall(value[name])) return undefined;
-    return 'toJSON' in value ? undefined : { ...value };
+    let listName: string | undefined;
+    for (const name in value) {
+      if (++count > smallFieldsMax || !isSmall(name)) return undefined;
+      if (isSmall(value[name])) continue;
+      if (listName !== undefined || !isEmptyList(value[name])) return undefined;
+      listName = name;
+    }
+    if ('toJSON' in value) return undefined;
+    const copy = { ...value };
+    if (listName !== undefined) copy[listName] = [];
+    return copy;
   } catch {
     // A getter has thrown, and will again when the result is packed.
     return undefined;
   }
+}
+
+function isEmptyList(value: unknown): boolean {
+  if (!Array.isArray(value) || Object.getPrototypeOf(value) !== Array.prototype) return false;
+  // Its only property is `length`.
+  return value.length === 0 && Object.isExtensible(value) && Reflect.ownKeys(value).length === 1;
 }
 
 export function packedOf(kept: KeptResult): PackedResult {
