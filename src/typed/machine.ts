@@ -17,7 +17,7 @@ import { applyEntry, type Replica } from './service/applying.ts';
 import { commandIn, commandOf, entryOf, isFreeing, refusedArgument } from './service/calls.ts';
 import { forgetChanges } from './service/changes.ts';
 import { latestCodeIds, noteCode } from './service/code-ids.ts';
-import { passes } from './service/commands.ts';
+import { passes, workflowsKey } from './service/commands.ts';
 import { checkServiceInvariants } from './service/invariants.ts';
 import { blockerOf, isCrowded } from './service/journal.ts';
 import { isUpgraded } from './service/marks.ts';
@@ -237,9 +237,6 @@ function stateMachineOf(
     }),
   };
 }
-
-/** The service of the workflows has this mark on its definition. */
-const workflowsKey = Symbol.for('kommander.workflows');
 
 function agendaOf(replica: Replica): Agenda {
   const { versions, store } = replica;

@@ -78,11 +78,16 @@ export function outcomeOf<State, Command, Result>(
  * Throws if it cannot be encoded.
  */
 export function copiedResult<Result>(
-  { resultCodec }: { readonly resultCodec?: Codec<Result> },
+  definition: { readonly resultCodec?: Codec<Result>; readonly builtIn?: boolean },
   result: Result,
 ): Result {
-  const isPlain = result === undefined || typeof result === 'boolean' || typeof result === 'number';
-  if (resultCodec === undefined && (isPlain || typeof result === 'string')) return result;
+  const { resultCodec, builtIn } = definition;
+  if (resultCodec === undefined) {
+    if (result === undefined || sharedTypes.has(typeof result)) return result;
+    const isOwn = builtIn === true || workflowsKey in definition;
+    const copy = isOwn ? shallowCopyOf(result) : undefined;
+    if (copy !== undefined) return copy as Result;
+  }
   // A promise is refused below; its rejection must not end the process too.
   if (typeof result === 'object' && types.isPromise(result)) watch(result, () => {});
   try {
@@ -169,4 +174,26 @@ export function reportable(thrown: unknown): Error {
     // A getter of the application has thrown.
   }
   return new Error(reasonOf(thrown));
+}
+
+/** The service of the workflows has this mark on its definition. */
+export const workflowsKey: symbol = Symbol.for('kommander.workflows');
+
+/** The types of values that need no copy. */
+const sharedTypes: ReadonlySet<string> = new Set(['boolean', 'number', 'string']);
+
+/**
+ * A copy of a plain object whose fields are primitives or empty lists; undefined for any other
+ * value. Unlike `copyOf`, it does not look for getters, symbols or frozen objects, which the
+ * results of the library's own machines never have.
+ */
+function shallowCopyOf(result: unknown): object | undefined {
+  if (!isObject(result) || Object.getPrototypeOf(result) !== Object.prototype) return undefined;
+  const copy = { ...result };
+  for (const name in copy) {
+    const field = copy[name];
+    if (Array.isArray(field) && field.length === 0) copy[name] = [];
+    else if (isObject(field)) return undefined;
+  }
+  return copy;
 }

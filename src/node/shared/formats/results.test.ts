@@ -9,6 +9,7 @@ import {
   keptResult,
   keptResults,
   lostResult,
+  packedOf,
   packedResult,
   packResult,
   unpackResults,
@@ -96,4 +97,21 @@ test('receipts share a list only if its result and its codec are the same', () =
   keptResults(undefined, [seat]);
   seat.row = 2;
   assert.deepEqual(unpackResults(undefined, keptResults(undefined, [seat]), place), [{ row: 2 }]);
+});
+
+test('a result with an empty list is packed late, and later changes of the list do not reach it', () => {
+  const machine = defineMachine({ initial: () => ({}), apply: () => {} })(1);
+  const result = { isHeld: true, entries: [] as number[] };
+  const packed = packResult(machine, result);
+  const kept = keptResult(machine, result);
+  result.entries.push(1);
+  assert.deepEqual(packedOf(kept), packed);
+  const shared: never[] = [];
+  const odd = [
+    { a: shared, b: shared },
+    { a: Object.assign([], { b: 1 }) },
+    { a: Object.freeze([]) },
+  ];
+  for (const each of odd)
+    assert.deepEqual(packedOf(keptResult(machine, each)), packResult(machine, each));
 });
