@@ -158,6 +158,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'base/assert',
     'base/backoff',
     'base/durations',
+    'base/lazy-collections',
     'base/wait-unless',
     'base/wording',
   ],
