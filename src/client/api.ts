@@ -40,7 +40,7 @@ export interface ClientOptions {
    */
   readonly batch?: boolean | undefined;
   /**
-   * The name that `holder` of a lock shows for this client, such as its host and process: 1 to 256
+   * The name that a lock's `holder()` shows for this client, such as its host and process: 1 to 256
    * characters. Default: a random name.
    */
   readonly owner?: string | undefined;

@@ -1,5 +1,6 @@
-// The groups of routes of one port: their common table, the state of each from the moment at which
-// there is a node, and the answers before that moment and after the port has begun to close.
+// Joins the groups of routes of one port in one router. The port listens before its node is open,
+// so each group gets its state only when the node is attached. This file also answers the requests
+// that come before that, or after the port has begun to close.
 
 import { setMaxListeners } from 'node:events';
 import { assert } from '../base/assert.ts';
@@ -31,14 +32,16 @@ export type MountedRoute = HttpRoute<unknown> & { readonly mount: { readonly sta
 interface MountOptions<Given> {
   readonly groups: readonly RouteGroup<unknown, Given>[];
   readonly start?: ServerStart;
+  /** A sentence that is added to the error for an unknown route below `/v1/`. */
   readonly routeAdvice?: string;
   readonly clock: Clock;
   readonly observer: Observer;
 }
 
+/** `Given` is what the groups need from `attach` besides the node. */
 export class Mounts<Given> {
   readonly router: Router<MountedRoute>;
-  /** @see pathHeadOf */
+  /** The first two segments, such as `/v1/kv`, of the paths that pages of other origins may use. */
   readonly sharedPathHeads: Set<string> = new Set([socketPath]);
   readonly #options: MountOptions<Given>;
   readonly #mounts: readonly Mount<Given>[];
@@ -101,7 +104,7 @@ export class Mounts<Given> {
     const reason = start?.waitReason;
     if (reason === undefined) throw refusal('SERVER_STARTING', 'the node is restoring its data');
     const waits = 'the node waits for its cluster';
-    // The reason names nodes and addresses, and a probe needs no authentication.
+    // A probe is not authenticated, so it does not get the reason, which names nodes and addresses.
     if (route.probe === 'readiness') throw refusal('SERVER_STARTING', waits);
     throw new KommanderError(`${waits}: ${reason}`, {
       code: 'SERVER_STARTING',
@@ -124,7 +127,7 @@ function advising(router: Router<MountedRoute>, advice: string): Router<MountedR
       return router(method, path);
     } catch (error) {
       if (!isKommanderError(error, 'ROUTE_NOT_FOUND') || !path.startsWith('/v1/')) throw error;
-      // A client must not take this node for one of an earlier release.
+      // Without a `reason`, a client would conclude that this node's release predates the route.
       const details = { ...error.details, reason: 'not-among-machines' };
       throw new KommanderError(`${error.message}. ${advice}`, { code: error.code, details });
     }

@@ -1,4 +1,4 @@
-// `kommander queue`: adds jobs, runs a program for one, and looks after queues and their jobs.
+// `kommander queue`: adds jobs, runs a program for a job, and shows and changes queues and jobs.
 
 import { isUtf8 } from 'node:buffer';
 import { type Command, Option } from 'commander';
@@ -37,7 +37,8 @@ export function addQueueCommands(program: Command): void {
   addCommand(queue, {
     name: 'push',
     summary: 'add a job, and print its id',
-    description: 'Add a job, and print its id; without JSON the job is read from standard input.',
+    description:
+      'Add a job, and print its id. Without the argument JSON, the job is read from standard input.',
     examples: { 'Send a mail in an hour': `kommander queue push mail '{"to":"ada"}' --delay 1h` },
   })
     .argument('<NAME>')
@@ -118,8 +119,8 @@ function addViews(queue: Command): void {
   })
     .argument('<NAME>')
     .addOption(choosing(new Option('--state <STATE>', 'only the jobs in this state'), jobStates))
-    .option('--limit <N>', `the jobs of each state, up to ${jobPageLimits.limitMax}`, '20')
-    .option('--offset <N>', 'leave out so many of each state', '0')
+    .option('--limit <N>', `print N jobs of each state, up to ${jobPageLimits.limitMax}`, '20')
+    .option('--offset <N>', 'skip the first N jobs of each state', '0')
     .action(printJobs);
 
   addCommand(queue, {
@@ -146,9 +147,9 @@ function addChanges(queue: Command): void {
     addCommand(queue, { name, summary, examples: { 'Job 7': `kommander queue ${name} mail 7` } })
       .argument('<NAME>')
       .argument('<ID>')
-      .action(async (given: string, id: string, _: object, command: Command) => {
+      .action(async (queueName: string, id: string, _: object, command: Command) => {
         const number = countIn('ID', id, 0);
-        const found = await (await queueOf(command, given))[method](number);
+        const found = await (await queueOf(command, queueName))[method](number);
         show(command, { found }, () => (found ? '' : `no ${sought} job has the id ${number}\n`));
         if (!found) process.exitCode = 1;
       });
@@ -164,10 +165,11 @@ function addChanges(queue: Command): void {
       examples: { 'The queue mail': `kommander queue ${name} mail` },
     })
       .argument('<NAME>')
-      .action(async (given: string, _: object, command: Command) => {
-        const own = await queueOf(command, given);
-        const changed = await own[name]();
-        if (name === 'pause' && Object.values(await own.counts()).every((count) => count === 0))
+      .action(async (queueName: string, _: object, command: Command) => {
+        const target = await queueOf(command, queueName);
+        const changed = await target[name]();
+        // Any name can be paused, and stays in the list of queues until it is resumed.
+        if (name === 'pause' && Object.values(await target.counts()).every((count) => count === 0))
           note(command, 'warning: this queue has no jobs; if its name is misspelt, resume it');
         show(command, { changed }, () => (changed ? '' : `the queue ${unchanged}\n`));
       });
@@ -267,14 +269,15 @@ async function push(
   const value = jsonOf(bytes);
   if (value === undefined)
     throw usageError(`the job is not JSON; put a text in quotes: '"text"'`, { option: 'JSON' });
-  const change = changedNumberIn(Buffer.from(bytes).toString());
-  if (change !== undefined) throw usageError(change, { option: 'JSON' });
+  const problem = changedNumberIn(Buffer.from(bytes).toString());
+  if (problem !== undefined) throw usageError(problem, { option: 'JSON' });
   const id = await (await queueOf(command, name)).push(value, settings);
   show(command, { id }, () => `${id}\n`);
 }
 
 async function printFailed(name: string, _: object, command: Command): Promise<void> {
   const queue = await queueOf(command, name);
+  // The output may go to a program such as `head`, which closes the pipe early.
   endWithReader();
   for (let offset = 0; ; ) {
     const jobs = await queue.failed({ offset, limit: 1_000 });

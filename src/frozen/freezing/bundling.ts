@@ -11,12 +11,16 @@ import { type Service, versionsImport } from './services.ts';
 
 /** The code of a service as it is now. */
 export interface Bundle {
-  /** Has a placeholder for each `schema` that the code imports: see `withSchemas`. */
+  /**
+   * Where the code imports the SQL `schema` from a folder `NAME.versions`, this text has a
+   * placeholder, which `withSchemas` replaces.
+   */
   readonly text: string;
-  /** The folders of versions that the code imports, by their placeholders. */
+  /** The folders `NAME.versions` that the code imports from, by their placeholders. */
   readonly folders: ReadonlyMap<string, string>;
-  /** As in `VersionsRecord`. */
+  /** The `textHash` of each bundled file outside of packages, by its relative path. */
   readonly sources: Readonly<Record<string, string>>;
+  /** A hash of all bundled files, including those of packages. */
   readonly inputsHash: string;
   /** The modules outside of packages, as the comments in `text` name them. */
   readonly ownFiles: readonly string[];
@@ -55,8 +59,9 @@ export async function bundleOf(esbuild: Esbuild, service: Service): Promise<Bund
   const sources = hashes.flatMap(({ path, hash, isOwn }) =>
     isOwn ? [[pathFrom(service.folder, path), hash] as const] : [],
   );
+  const output = must(built.outputFiles[0], 'a build has an output');
   return {
-    text: headOf(built) + withoutPlaces(must(built.outputFiles[0], 'it has an entry').text, files),
+    text: headOf(built) + withoutPlaces(output.text, files),
     folders,
     sources: Object.fromEntries(sources.sort(([one], [other]) => (one < other ? -1 : 1))),
     ownFiles: files.filter((path) => !path.includes('node_modules/')),
@@ -66,7 +71,7 @@ export async function bundleOf(esbuild: Esbuild, service: Service): Promise<Bund
 
 /**
  * The text to store, with the schemas in place of their placeholders. They are put in last, so that
- * a new migration changes no hash of code, especially not that of another service.
+ * a new migration does not change the `codeHash` of its service, or of a service that imports it.
  */
 export function withSchemas(bundle: Bundle, schemaIn: (folder: string) => string): string {
   let { text } = bundle;
@@ -81,7 +86,7 @@ export async function codeHash(esbuild: Esbuild, text: string): Promise<string> 
   return exactHash((await esbuild.transform(text, options)).code);
 }
 
-/** A relative path with `/`, as files of the repository have it. */
+/** A relative path with `/` on every platform, because it is written into committed files. */
 export function pathFrom(folder: string, path: string): string {
   return relative(folder, path).replaceAll(sep, '/');
 }
@@ -136,18 +141,18 @@ async function build(
 
 /** Looks only at what is left after unused code was dropped. */
 function checkImports(service: Service, { metafile, outputFiles }: Built): void {
-  const output = must(Object.values(metafile.outputs)[0], 'it has an entry');
+  const output = must(Object.values(metafile.outputs)[0], 'a build has an output');
   const isAllowed = (path: string): boolean => {
     const [name = ''] = path.replace(/^node:/, '').split('/');
     return name === 'kommander' || pureModules.has(name);
   };
   const refused = output.imports.find(({ path }) => !isAllowed(path))?.path;
   if (refused !== undefined) {
-    const isUser = (file: string): boolean =>
+    const importsRefused = (file: string): boolean =>
       Boolean(output.inputs[file]?.bytesInOutput) &&
       metafile.inputs[file]?.imports.some(({ path }) => path === refused) === true;
     const base = dirname(service.module);
-    const files = importChain(metafile, isUser).map((file) => shown(resolve(base, file)));
+    const files = importChain(metafile, importsRefused).map((file) => shown(resolve(base, file)));
     const [first = shown(service.module), ...others] = files;
     throw refusal(
       `"${service.name}" cannot be frozen: ${first} imports ${[...others, refused].join(', which imports ')}, and a frozen version must not depend on files, processes or the network. ${advice}`,
@@ -172,7 +177,8 @@ function importChain({ inputs }: Built['metafile'], isWanted: (file: string) => 
 function headOf({ metafile }: Built): string {
   const imports = Object.values(metafile.outputs).flatMap((output) => output.imports);
   const lines = ['// Frozen by `kommander freeze`. Never edit or format this file.'];
-  // Bundled CommonJS needs `require`, but only for the modules of Node.js, which any path finds.
+  // Bundled CommonJS needs `require`, but only for the built-in modules of Node.js. So it does not
+  // matter which path `createRequire` gets.
   if (imports.some(({ kind }) => kind === 'require-call'))
     lines.push(
       "import { createRequire as __createRequire } from 'node:module';",

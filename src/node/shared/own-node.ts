@@ -1,10 +1,11 @@
-// Reaches two things that the library needs to close a node, and that its public type leaves out.
+// Reads the private members `_lacksQuorum` and `_life` of a node. The library needs them to close
+// the node, but the public type `KommanderNode` leaves them out.
 
 import { must } from '../../base/assert.ts';
 import type { KommanderNode, OwnNode } from './api/node.ts';
 import type { Life } from './life.ts';
 
-/** As `OwnNode._lacksQuorum`, for all partitions. */
+/** Whether the node has reached no quorum of any partition for two election timeouts. */
 export function isCutOff(node: KommanderNode): boolean {
   return (node as OwnNode)._lacksQuorum?.() === true;
 }

@@ -22,9 +22,10 @@ import { checkedSingle, manifestName } from './directory.ts';
 import type { History } from './history.ts';
 import type { ChosenSource } from './source.ts';
 
-/** Calls of the store that may fail in a row, within about six seconds. */
+/** How often one call of the store is tried. The pauses in between add up to about six seconds. */
 const attemptsMax = 7;
 
+/** The location of a backup, and what is needed to read it there. */
 export interface Place extends BackupAccess {
   readonly from: BackupLocation;
 }
@@ -47,7 +48,9 @@ export async function openPlace(place: Place): Promise<OpenedBackup> {
   const { from: location, ...access } = settingsOf(placeOptionTable, place);
   const opened = await openStore({ location, access, option: 'from', clock: systemClock });
   const isPath = typeof location === 'string' && !location.includes('://');
+  // A directory without the folders of a continuous backup can only be a single backup.
   if (isPath && !['records', 'states'].some((name) => hasFile(location, name))) {
+    // The draft of an interrupted backup gets a more precise error later, from `openBackup`.
     if (!location.endsWith('.draft') && !hasFile(location, manifestName))
       throw noBackup(opened.title, `${manifestName} does not exist, nor any cut`);
     if (access.key !== undefined)
@@ -59,7 +62,8 @@ export async function openPlace(place: Place): Promise<OpenedBackup> {
     clock: systemClock,
     timeoutMs: Number(access.timeoutMs),
     signal: new AbortController().signal,
-    // A wrong key or a missing bucket is reported at once, without further attempts.
+    // An error with an HTTP status, as for wrong credentials or a missing bucket, is reported at
+    // once. So is a lack of permissions in a directory.
     mayRepeat: ({ details, cause }, count) =>
       details.status === undefined && !isDenial(cause) && count < attemptsMax,
   };
@@ -78,7 +82,7 @@ export function problemOf(error: KommanderError): string {
   return error.code === 'BACKUP_CORRUPT' && reason !== undefined ? reason : error.message;
 }
 
-/** @throws BACKUP_STORE_FAILED the directory cannot be read, and may well have a backup */
+/** @throws BACKUP_STORE_FAILED if the directory cannot be read, so that the answer is unknown */
 function hasFile(directory: string, name: string): boolean {
   try {
     statSync(join(directory, name));
@@ -96,13 +100,19 @@ function noBackup(title: string, reason: string): KommanderError {
   );
 }
 
-/** Timers of the clock keep no process alive, so a wait between two attempts would end it. */
+/**
+ * Keeps the process alive during `work`. The timers of the clock do not, so the process would
+ * otherwise exit in a pause between two attempts.
+ */
 export async function keptAlive<Result>(work: () => Promise<Result>): Promise<Result> {
   const hold = systemClock.keepAlive?.();
   return await work().finally(() => hold?.cancel());
 }
 
-/** The cut that stands for `at`; without it, the newest. @throws as `openPlace` */
+/**
+ * Opens the state that the backup has for the time `at`, or its newest state if `at` is absent.
+ * @throws as `openPlace`
+ */
 export async function openSource(
   { at, ...place }: Place & { readonly at?: Date | string | undefined },
   onProgress?: (share: number) => void,

@@ -1,5 +1,6 @@
-// How a run changes its status, and how what it waits for reaches it. These functions keep the
-// indexes of a shard, and every command goes through them.
+// Changes the status of a run, and adds the outcomes of its waits to its history. Runs are spread
+// over shards, and a shard has one `Line` of indexes for each workflow (`state.ts`). Every command
+// changes runs through these functions, which keep those indexes up to date.
 
 import { assert, must } from '../../base/assert.ts';
 import { hasBuffers } from '../buffers.ts';
@@ -38,7 +39,10 @@ import {
 } from './state.ts';
 import { endingOf } from './views.ts';
 
-/** Every listener reads every event, so a larger result is left to those who ask for it. */
+/**
+ * The event `ended` leaves out a larger result, because every listener reads every event. A caller
+ * that needs the result asks for it.
+ */
 const eventResultSizeMax = 4_096;
 const checkTimer = 'check';
 
@@ -87,7 +91,11 @@ export function setStatus({ shard, context }: Turn, run: Run, status: RunStatus)
   if (shard.leases.size === 0) context.cancelTimer(checkTimer);
 }
 
-/** Gives the run to a worker. @returns the token that its writes need */
+/**
+ * Gives the run to a worker. The lease is measured in the shard's periodic checks (`planCheck`).
+ * @param codeMark a hash of the option `removed` in the worker's code; 0 without that option
+ * @returns the token that the worker's writes need
+ */
 export function lease(turn: Turn, run: Run, leaseMs: number, codeMark = 0): number {
   const { shard } = turn;
   assert(!shard.leases.has(run.key), 'a run has one worker at a time');
@@ -100,18 +108,21 @@ export function lease(turn: Turn, run: Run, leaseMs: number, codeMark = 0): numb
   return shard.lastToken;
 }
 
-/** All shards check at the same times, and so share an entry of the log. */
+/**
+ * Sets the timer at which the shard looks for expired leases. All shards choose the same times, so
+ * that one entry of the log fires all their timers.
+ */
 export function planCheck({ context }: Turn): void {
   const afterMs = limits.checkMs - (context.timeMs % limits.checkMs);
   context.setTimer(checkTimer, { afterMs }, 'check', context.key);
 }
 
-/** Sets the timer of a wait. The empty name wakes the run, and ends no wait. */
+/** Sets the timer of the wait `name`. If `name` is empty, the timer only wakes the run. */
 export function setTimer({ context }: Turn, run: Run, name: string, atMs: number): void {
   context.setTimer(run.uid + name, { atMs }, 'due', { run: run.key, name });
 }
 
-/** Makes the entry for a change, and counts it in the run. The caller puts it in its place. */
+/** Makes the entry for a change, and adds its size to the run's. The caller stores the entry. */
 export function entryOf({ context }: Turn, run: Run, change: Change): Entry {
   const { afterMs, ...rest } = change;
   const entry = { ...rest, atMs: context.timeMs };
@@ -121,7 +132,7 @@ export function entryOf({ context }: Turn, run: Run, change: Change): Entry {
   return isNote(change) ? { ...entry, isOptional: true } : entry;
 }
 
-/** Adds what has happened outside of the run's function. A run that has ended stays so. */
+/** Records what has happened outside of the run's function. It does not reopen an ended run. */
 export function arrive(turn: Turn, run: Run, change: Change): void {
   if (isEnd(run.status)) return amend(turn, run, change);
   const entry = entryOf(turn, run, change);
@@ -143,7 +154,10 @@ function amend(turn: Turn, run: Run, change: Change): void {
   keep(turn, run);
 }
 
-/** Notes the effects among entries that have come after the function had returned. */
+/**
+ * Adds the note `unused` for each step, call or child that has succeeded.
+ * @param entries have arrived too late for the function to see them
+ */
 export function noteUnused(turn: Turn, run: Run, entries: readonly Entry[]): void {
   for (const entry of entries)
     if (hasEffect(entry) && entry.state === 'done')
@@ -170,13 +184,14 @@ export function endWait(
   run.waits?.splice(at, 1);
   if (run.waits?.length === 0) run.waits = undefined;
   if (dueMs !== undefined) turn.context.cancelTimer(run.uid + name);
+  // The wait has its outcome, so it is no longer one whose answer a recovery may have lost.
   const { doubted } = lineOf(turn.shard, run);
   const names = doubted?.get(run.key);
   if (names?.delete(name) && names.size === 0) doubted?.delete(run.key);
   arrive(turn, run, { name, kind, ...outcome, ...(hasUndo && { hasUndo }) });
 }
 
-/** Forgets that a call has come back too early. */
+/** Forgets an early call: one that has come back because its service lacked the needed version. */
 export function forgetEarlyCall({ shard, context }: Turn, run: Run, name: string): void {
   if (!run.earlyCalls?.delete(name)) return;
   context.cancelTimer(run.uid + name);
@@ -185,7 +200,10 @@ export function forgetEarlyCall({ shard, context }: Turn, run: Run, name: string
   lineOf(shard, run).early?.delete(run.key);
 }
 
-/** Gives up the calls that wait to be sent again. They have not run, so they need no undo. */
+/**
+ * Gives up the early calls that `isDropped` selects, unless they have been sent again. They have
+ * not run, so they need no undo.
+ */
 export function dropEarlyCalls(turn: Turn, run: Run, isDropped: (name: string) => boolean): void {
   for (const wait of run.waits?.slice() ?? []) {
     if (run.earlyCalls?.get(wait.name)?.isSent !== false || !isDropped(wait.name)) continue;
@@ -224,7 +242,7 @@ export interface End {
   readonly status: EndStatus;
   readonly result?: unknown;
   readonly error?: string | undefined;
-  /** The caller resumes the run at once. */
+  /** The parent is not told of this end, because the caller of `endRun` resumes the run at once. */
   readonly isKeptFromParent?: boolean;
 }
 
@@ -233,7 +251,8 @@ export function endRun(turn: Turn, run: Run, end: End, resultSize = 0): void {
   const { status, result, error, isKeptFromParent } = end;
   assert(!isEnd(run.status), 'a run ends once, unless it is reopened');
   assert(status !== 'completed' || !run.isStopping, 'a run that has stopped does not complete');
-  // If its parent resumes it, the function must not get the failures that this end causes.
+  // `closeWaits` makes open calls and children fail. If the parent resumes this run later, the note
+  // `unused` makes them run again, instead of giving those failures to the function.
   if (run.parent !== undefined && !run.isStopping)
     for (const { name } of run.waits?.filter(hasEffect) ?? [])
       run.history.push(entryOf(turn, run, noteOf('unused', name)));
@@ -246,6 +265,7 @@ export function endRun(turn: Turn, run: Run, end: End, resultSize = 0): void {
   run.size += resultSize;
   if (run.isPinned && status !== 'completed') run.isPinned = false;
   if (!run.isPinned) releaseChildren(turn, run);
+  // Another run may now take this one's place under the limit of concurrency.
   leavePlace(turn, run);
   if (!isKeptFromParent) answerParent(turn, run);
   const ending = must(endingOf(run), 'the run has ended');
@@ -275,7 +295,7 @@ export function keep(turn: Turn, run: Run): void {
   if (run.isPinned) return;
   const kept = keptOf(shard, run);
   // A run that is beyond the limit by itself displaces no other. It stays until the next one ends,
-  // so that its caller can ask for the result.
+  // so that its caller can ask for the result. If the last run was such a one, it goes now.
   if (kept.size > limits.keptSizeMax)
     evict(turn, must([...kept.keys].at(-1), 'a run has that size'));
   kept.keys.add(run.key);

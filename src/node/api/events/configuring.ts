@@ -1,6 +1,7 @@
-// Gives a consumer or hold the settings that only an upgraded journal has. A partition whose
-// journal is not upgraded refuses the step, and its leader then upgrades the journal. So the step
-// is repeated until it is accepted.
+// Writes the step `configure` to every partition, for a subscription that has a name (the option
+// `consumer` or `hold`). Attempts and `whenFull` need a journal that was upgraded to the format of
+// generation 7 (docs/internals/sessions-and-feeds.md). A partition with an older journal refuses
+// the step, and its leader then upgrades the journal. So the step is repeated until it is accepted.
 
 import { doubled } from '../../../base/backoff.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
@@ -9,7 +10,7 @@ import type { ReadKind } from '../../../typed/service/marks.ts';
 import { type Journals, retryPauseMs } from './journals.ts';
 import type { SubscriptionSettings } from './subscribe-options.ts';
 
-/** Each attempt is a write, and an upgrade of the cluster may take long. */
+/** The pauses grow to this, because each attempt is a write, and an upgrade may take long. */
 const pauseMsMax = 5_000;
 
 /** @throws UPGRADE_NEEDED after `timeoutMs` */
@@ -22,6 +23,7 @@ export async function configure(journals: Journals, settings: SubscriptionSettin
   const step = {
     kind: 'configure',
     name,
+    // The partition refuses commands rather than drop an unread record of a `guarded` kind.
     ...(whenFull && { guarded: whenFull === 'refuse' ? kinds : [] }),
   } as const;
   const deadlineMs = clock.monotonicMs() + limits.timeoutMs;
@@ -30,6 +32,7 @@ export async function configure(journals: Journals, settings: SubscriptionSettin
       try {
         return await journals.write(range, step);
       } catch (error) {
+        // A partition whose journal is not upgraded yet refuses the step with this code.
         if (!isKommanderError(error, 'INVALID_ARGUMENT')) throw error;
       }
       const restMs = Math.floor(deadlineMs - clock.monotonicMs());

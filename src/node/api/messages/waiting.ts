@@ -1,6 +1,6 @@
-// Lets a caller wait until the messages of its command have run. The leader of the command's key is
-// the first to know, so it is asked. After a failover, a split or a merge, the key's new leader is
-// asked.
+// Lets a caller wait until the messages of its command have run. The node asks the leader of the
+// partition that has the command's key, because that leader relays the messages and gets their
+// answers. After a failover, a split or a merge, it asks whichever node then leads that key.
 
 import { nothing, record, text, whole } from '../../../base/codec.ts';
 import { FreeKommanderError, isKommanderError } from '../../../base/errors.ts';
@@ -33,20 +33,22 @@ export async function awaitMessages(
   const { replicas, peers, settings, cluster } = api;
   const space = (machine && spaceOfName(settings, cluster.map, machine)) || 0;
   const hash = space * hashEnd + hashOfKey(key, cluster.map.keyRouting);
-  const all = limitsOf(replicas, options);
+  const overallLimits = limitsOf(replicas, options);
   const policy = { isIdempotent: true, mayRetry: (error: Error) => !isFinal(error) };
   try {
-    await retry(peers, all, policy, () => {
+    await retry(peers, overallLimits, policy, () => {
       const partitionId = partitionOfHash(cluster.map.ranges, hash);
       const timeoutMs = Math.ceil(settings.electionMs / 2);
       const rangeVersion = routedVersion(replicas, partitionId);
+      // If the key has moved, the command's index means nothing in its new partition. The highest
+      // index makes that partition's leader catch up with all that is committed.
       const index = partitionId === commit.partitionId ? commit.index : Number.MAX_SAFE_INTEGER;
       // A leader that has gone silent must not use up the caller's time.
-      const deadlineMs = Math.min(all.deadlineMs, nowMs(api) + 2 * timeoutMs);
+      const deadlineMs = Math.min(overallLimits.deadlineMs, nowMs(api) + 2 * timeoutMs);
       return callLeader(replicas, partitionOf(replicas, partitionId), {
         topic: messagesTopic,
         request: { partitionId, rangeVersion, timeoutMs, key, index },
-        limits: { deadlineMs, signal: all.signal },
+        limits: { deadlineMs, signal: overallLimits.signal },
       });
     });
   } catch (error) {
@@ -56,7 +58,7 @@ export async function awaitMessages(
       ? cause
       : ({ code: 'WAIT_TIMEOUT', details: { timeoutMs: options.timeoutMs } } as const);
     throw new FreeKommanderError(
-      'the command has taken effect, but the wait for its messages has ended; they will still run, and explain says why if they wait for long. Repeat it only with the same idempotencyKey',
+      'the command has taken effect, but the wait for its messages has ended; they will still run, and `kommander explain` says why if they wait for long. Repeat the command only with the same idempotencyKey',
       { code, details, cause, mayHaveCommitted: true },
     );
   }
@@ -80,11 +82,13 @@ export const messagesTopic: Topic<Question, void, Api> = {
     if (partition.applying.lastApplied < index)
       await readHere(replicas, partition, limits, rangeVersion);
     if (!isAtVersion(partition, rangeVersion)) throw partitionMoved(partitionId);
+    // A service without a name has no messages to wait for.
     if (partition.versioning?.facts.hasName !== true) return;
     const relay = relayOf(api, partition);
     if (relay === undefined) throw partitionMoved(partitionId);
     await waited<true>(limits, (wait) => {
       relay.waits.add(wait, { key, index: partition.applying.lastApplied });
+      // The relay reads the journal, and so finds out whether the messages have already run.
       void read(api, relay);
     });
   },

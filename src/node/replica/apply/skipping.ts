@@ -1,6 +1,6 @@
-// What a replica does with its entries while its store is unusable (`store-troubles.ts`). It goes
-// on through its log, for the changes of members, and so that a copy of a later state can be
-// installed.
+// What a replica does with its entries while the store of its state machine is unusable
+// (`store-troubles.ts`). It skips those that need the store, but goes on through its log. So it
+// still applies changes of members, and can install a copy of a later state.
 
 import type { LogIndex } from '../../../raft/types.ts';
 import { systemTypes } from '../../shared/index.ts';
@@ -17,14 +17,18 @@ const typesOfStore: readonly string[] = [
   systemTypes.range,
 ];
 
-/** Whether the unit needs the store, and does not replace it. */
+/**
+ * Whether the unit needs what the machine's store holds. Taking a snapshot does. Restoring one does
+ * not, because it replaces the store's content.
+ */
 export function usesStore(unit: ApplyUnit): boolean {
   if (unit.kind === 'system') return typesOfStore.includes(unit.type);
   return unit.kind === 'entries' || unit.kind === 'snapshot';
 }
 
 /**
- * Passes over a unit, even one that was begun. The log's base stays, so a restart applies the unit.
+ * Passes over a unit, even one that was begun. The log's base does not move past the unit, so its
+ * entries stay in the log, and a restart applies them.
  * @returns the index of its last entry, if it has one
  */
 export function skipUnit(
@@ -36,6 +40,7 @@ export function skipUnit(
   const entry = unit.kind === 'system' ? unit.entry : last;
   if (entry === undefined) return undefined;
   if (unit.kind === 'system' && unit.type === systemTypes.range) skipStep(partition, entry);
+  // A checkpoint that was begun will not finish, and must no longer count as under way.
   if (partition.checkpoints.isTaking) noteCheckpoint(replicas, partition, entry.index);
   settleSkipped(partition, entry.index);
   return entry.index;

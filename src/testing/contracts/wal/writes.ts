@@ -1,5 +1,9 @@
 // The part of the log store's contract (`contract.ts`) that concerns writes: what is stored, and
 // what a conflicting entry, a new base or a compaction removes.
+//
+// `write` and `writeBoth` write both to the store and to a model of it, with which the checks
+// compare the store. `writeThreeRuns` writes the entries 1 … 5, 6 … 10 and 11 … 15 in the terms 1,
+// 2 and 3.
 
 import assert from 'node:assert/strict';
 import { partitionWrite } from '../../../ports/wal.ts';
@@ -61,7 +65,7 @@ export function defineRecords(define: Rule<Store>): void {
     },
   );
 
-  define('a hard state as large as numbers go comes back', async (store) => {
+  define('a hard state keeps the largest possible numbers', async (store) => {
     const hardState = {
       term: Number.MAX_SAFE_INTEGER,
       votedFor: 0x7fff_ffff,
@@ -133,7 +137,7 @@ export function defineTruncation(define: Rule<Store>): void {
     );
   }
 
-  define('a run that was cut twice holds what was below the lower cut', async (store) => {
+  define('repeated truncation keeps the entries below the lowest one', async (store) => {
     await writeThreeRuns(store);
     for (const cut of [10, 8, 7]) {
       await write(store, { entries: entriesFrom(cut, 20 - cut, ['x', 'y']) });
@@ -191,7 +195,7 @@ export function defineBase(define: Rule<Store>): void {
     await checkAll(store);
   });
 
-  define('a base from the leader inside the log removes all entries', async (store) => {
+  define('a base with resetLog inside the log removes all entries', async (store) => {
     await writeThreeRuns(store);
     await write(store, { base: baseAt(8, 5), resetLog: true, hardState: vote(5) });
     assert.equal((await store.reopen()).partitions[0]?.lastIndex, 8);
@@ -200,7 +204,7 @@ export function defineBase(define: Rule<Store>): void {
     await checkRestart(store);
   });
 
-  define('a base from the leader at the compaction mark brings its own term', async (store) => {
+  define('resetLog at the last compacted index replaces the term there', async (store) => {
     await writeThreeRuns(store);
     await write(store, { base: baseAt(8, 2), compactThroughIndex: 8 });
     await write(store, { base: baseAt(8, 5), resetLog: true });
@@ -251,7 +255,7 @@ export function defineBase(define: Rule<Store>): void {
     await checkRestart(store);
   });
 
-  define('a log can begin far behind index 2^32', async (store) => {
+  define('a log can begin just below index 2^32 and cross it', async (store) => {
     const start = 0x1_0000_0000 - 3;
     await write(store, { base: baseAt(start, 4) });
     for (let index = start + 1; index < start + 13; index += 2) {
@@ -286,7 +290,7 @@ export function defineCompaction(define: Rule<Store>): void {
   });
 
   define(
-    'truncation inside a run that is half compacted keeps what lies between',
+    'a run that is compacted at its start and truncated at its end keeps its middle',
     async (store) => {
       await writeThreeRuns(store);
       await write(store, { base: baseAt(7, 2), compactThroughIndex: 7 });
