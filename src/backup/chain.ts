@@ -32,7 +32,10 @@ export interface Head extends BackupRecord {
   readonly nextPartitionId: PartitionId;
 }
 
-/** A chain is read from the store, and is dropped at the first failure that is not an outage. */
+/**
+ * The shipper's state of the backup. It is read from the store, and is dropped and read again at
+ * the first failure that is not an outage of the store.
+ */
 export interface Chain {
   readonly origin: Origin;
   /** Writes and deletes only while the place of the backup is as `expected`. */
@@ -43,18 +46,21 @@ export interface Chain {
   readonly keepMs: number;
   readonly intervalMs: number;
   readonly uploads: Uploads;
-  /** Added to the monotonic time, it gives `runMs`. */
+  /** Added to the monotonic time, it gives `runMs`: for how long the backup has run. */
   readonly runOffsetMs: number;
   /** The newest sound record; undefined while the store is empty. */
   head: Head | undefined;
-  /** These three are the layout of the next record. It has a name once the store has it. */
+  /** These three are the layout of the next record. `layoutName` is set once it is stored. */
   map: PartitionMap | undefined;
   readonly bases: Map<PartitionId, Base>;
   layoutName: string | undefined;
   readonly tails: Map<PartitionId, Tail>;
   /** The partitions whose base or entries are incomplete. No cut is written before a new base. */
   readonly broken: Set<PartitionId>;
-  /** Uploads on which written cuts depend. Records list new `spans` only while there are none. */
+  /**
+   * The unfinished uploads of bases that written cuts need. Until all have finished, those cuts
+   * cannot be restored, so each new record repeats the `spans` of the one before.
+   */
   readonly awaited: Set<Upload>;
   spans: readonly Span[];
   /** Whether the last span ends with the last cut, so that the next cut may extend it. */
@@ -67,7 +73,7 @@ export interface Chain {
   storedCut: TakenCut | undefined;
   /** No base is renewed before this `runMs`. */
   renewalRunMs: number;
-  /** The first cut to keep, from when retention has chosen it until a record has noted it. */
+  /** The first cut to keep. Retention sets it, and the record that drops older cuts clears it. */
   floor: CutPlace | undefined;
 }
 
@@ -199,7 +205,7 @@ export async function tryAppend(chain: Chain, draft: Draft, map: PartitionMap): 
   chain.head = { ...record, logs: [], bases, nextPartitionId: map.nextPartitionId };
   chain.expected.mark = markOf(objects.title, record);
   rememberHead(chain, draft.cuts.at(-1)?.cut);
-  // A loss may have been found while the record was being written.
+  // If a lost object was found during the write, `lastCut` was reset: the cut cannot be restored.
   if (isWhole && chain.lastCut === lastCut) chain.storedCut = lastCut;
   if (floor !== undefined) chain.spans = fromCut(chain.spans, floor);
   if (chain.floor === floor) chain.floor = undefined;

@@ -24,7 +24,7 @@ export interface Cuts {
   attemptCount: number;
   /** The last cut. No other is taken until something is committed. */
   known: TakenCut | undefined;
-  /** When the last attempt has succeeded, as a time of day. */
+  /** When the last successful attempt began, as a time of day. */
   lookedMs: number | undefined;
 }
 
@@ -81,7 +81,7 @@ export function dequeue(cuts: Cuts, cut: Cut): void {
   assert(first === cut, 'only the writer takes the first cut');
 }
 
-/** Makes the next attempt give a cut, because the last one may never be written. */
+/** Makes the next attempt give a new cut, even if nothing was committed since the last cut. */
 export function forgetKnown(cuts: Cuts): void {
   cuts.known = undefined;
 }

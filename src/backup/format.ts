@@ -1,6 +1,7 @@
 // The objects of a continuous backup: their names, and what they hold
-// (docs/internals/backups.md#objects). Indexes are those of the stored log, and times are
-// milliseconds since 1970.
+// (docs/internals/backups.md#objects). Times are milliseconds since 1970. Indexes are those of the
+// stored log, which after a restore or recovery may differ from those that the application sees
+// (node/shared/formats/gaps.ts).
 
 import { block, type Codec, list, optional, record, text, variant, whole } from '../base/codec.ts';
 import { partitionCountMax } from '../cluster/hash-ranges.ts';
@@ -10,6 +11,7 @@ import type { Timestamp } from '../ports/clock.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import type { LogIndex, Term } from '../raft/types.ts';
 
+/** An index gap: log indexes that were left out. It is unrelated to a gap between spans. */
 interface Gap {
   readonly afterIndex: LogIndex;
   readonly throughIndex: LogIndex;
@@ -76,14 +78,14 @@ export interface RecordedCut {
   readonly indexes: readonly LogIndex[];
 }
 
-/** Consecutive cuts that can all be restored, between which no write waited long for a cut. */
+/** Consecutive cuts that can all be restored. Each write in that time was soon in one of them. */
 export interface Span {
   /** The records and the times of its first and last cut. */
   readonly fromSequence: number;
   readonly fromMs: number;
   readonly throughSequence: number;
   readonly throughMs: number;
-  /** Nothing was written from `throughMs` to this time. */
+  /** The cluster took no write from `throughMs` to this time, so the last cut stands for it too. */
   readonly untilMs: number;
 }
 
@@ -97,7 +99,10 @@ export interface BackupRecord {
   readonly runMs: number;
   /** The name of the layout of its cuts. */
   readonly layout: string;
-  /** From this record on, no object with a lower sequence is needed but `layout` and its bases. */
+  /**
+   * This record and later ones need no object whose name has a sequence below this number, except
+   * `layout` and its bases.
+   */
   readonly neededSequence: number;
   /** The last earlier record with a cut; 0 if there is none. */
   readonly previousSequence: number;
@@ -115,7 +120,7 @@ export interface BackupRecord {
 
 /** A part of a base. */
 export interface Piece {
-  /** 0 except in the last piece. */
+  /** In the last piece, the number of pieces of the base; 0 in the others. */
   readonly pieceCount: number;
   readonly bytes: Uint8Array;
 }

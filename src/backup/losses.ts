@@ -8,7 +8,7 @@ import { checkPlace, newestSequence } from './place.ts';
 import { RecordReader, wholeContent } from './record-reader.ts';
 import { missingObject, neededStates, tailSequence } from './retention.ts';
 
-/** To list more unmerged records than this takes too many requests. Only a sweep lists them. */
+/** Listing more unmerged records than this takes so many requests that only a sweep does it. */
 const unmergedMax = 4_000;
 
 /** Whether the newest cut needs too many unmerged records to list them at every check. */
@@ -18,7 +18,7 @@ export function isTooLongToList({ origin }: Chain, head: Head): boolean {
 
 /**
  * Whether one listing of the whole place shows all that the newest cut needs, and no later record.
- * Listings are most of what an idle backup costs, and this one replaces three others.
+ * Listings are the main cost of an idle backup, and this listing replaces three others.
  *
  * @returns undefined if one listing cannot tell
  */
@@ -52,9 +52,10 @@ export async function findLoss(
 }
 
 /**
- * Looks again after an object was not found, while the place is as expected.
+ * Looks again after an object was not found. The place is checked before and after, so that an
+ * unmounted volume does not pass for a lost object.
  *
- * @returns this object or another, if the newest cut really lacks one
+ * @returns the name of an object that the newest cut really lacks, which need not be `name`
  * @throws as `checkPlace`
  */
 export async function confirmedLoss(
@@ -72,7 +73,7 @@ export async function confirmedLoss(
   return missing;
 }
 
-/** Reads the object if the newest cut needs it, because a listing does not show damage. */
+/** Whether the newest cut needs the object and it cannot be read. A listing shows no damage. */
 async function isNeededAndUnread(objects: Objects, head: Head, name: string): Promise<boolean> {
   if (!name.startsWith(recordsPrefix))
     return neededStates(head).includes(name) && !(await isStateSound(objects, name));

@@ -10,7 +10,7 @@ import type { Mark } from './memory.ts';
 const placesMax = 8;
 /** If this many of the newest records are damaged, the backup cannot be recognised. */
 const digestsMax = 8;
-/** A larger record is looked for in a listing, and not fetched. */
+/** To check that a record larger than this exists, a listing is used instead of fetching it. */
 export const markLimits = { smallBytesMax: 262_144 } as const;
 
 /** @param record with its `logs`, which a `Head` lacks */
@@ -32,7 +32,10 @@ export function isMarked(mark: Mark, record: BackupRecord): boolean {
   return mark.digests[mark.sequence - record.sequence] === digestOf(record);
 }
 
-/** Makes `mark` the first mark. It keeps the digests of the records just before it in its place. */
+/**
+ * Puts `mark` first, and removes the former mark of the same place. The new mark takes over the
+ * former one's digests of the records just before it.
+ */
 export function withMark(marks: readonly Mark[], mark: Mark): readonly Mark[] {
   assert(mark.digests.length === 1, 'the mark is that of one record');
   const former = marks.find(({ place }) => place === mark.place);

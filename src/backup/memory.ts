@@ -46,7 +46,7 @@ export interface VersionNeed {
 
 /** All of the memory but the cuts. It is small, and is replaced as a whole. */
 export interface Summary {
-  /** One for each place, the latest first. That one stands for the present backup. */
+  /** One for each place, the latest first. The first is the mark of the present backup. */
   readonly marks: readonly Mark[];
   /** The cuts up to this one are in a record, or were given up. */
   readonly storedStamp: Stamp;
@@ -63,7 +63,7 @@ export interface KeptCut extends Cut {
 export interface Gathered {
   /** The places in their options; undefined for a member of an earlier release. */
   readonly places: ReadonlyMap<NodeId, string | undefined>;
-  /** Whether a majority has answered, one of which would know of an earlier backup. */
+  /** Whether a majority has answered. If there was an earlier backup, one of them knows of it. */
   readonly isMajority: boolean;
 }
 
@@ -76,7 +76,7 @@ export interface Memory {
   cuts(): readonly KeptCut[];
   /** Remembers a cut that this shipper has just taken. */
   keep(cut: Cut): KeptCut;
-  /** Resolves when the kept cuts are on this node's disk, or that takes too long. */
+  /** Resolves when the kept cuts are on this node's disk, or when the wait has taken too long. */
   sync(signal: AbortSignal): Promise<void>;
   /** Adds what the other members remember. */
   gather(): Promise<Gathered>;

@@ -29,11 +29,12 @@ export const mergeLimits = {
   bytesMax: 16_777_216,
   /** If fewer records than this fill a bundle, they are so large that merging is not worthwhile. */
   recordsMin: 16,
-  /** Blocks in one pass. It spreads the work on a backup that was never merged. */
+  /** The most blocks in one pass, so that a backup that was never merged takes several passes. */
   blocksMax: 64,
   /**
-   * How long the objects that a bundle replaces are kept. Deleting a record frees its number, and
-   * after this time a deposed shipper has checked the store and stopped.
+   * How long the objects that a bundle replaces are kept. Deleting a record frees its number, under
+   * which a deposed shipper could then write. After this time, that shipper checks the store before
+   * it writes, and stops (`fencedMsMax` in place.ts).
    */
   graceMs: 60_000,
 };
@@ -50,8 +51,8 @@ export interface Merging {
   /** The same for wide blocks. Invariant: not above `throughSequence`. */
   wideThroughSequence: number;
   /**
-   * When each bundle was first seen, on the monotonic clock, by its name. It is `cleared` once
-   * what it replaces has been deleted.
+   * By the name of each bundle: when it was first seen, on the monotonic clock, or `cleared` once
+   * the objects that it replaces have been dealt with.
    */
   readonly bundles: Map<string, number | 'cleared'>;
 }
@@ -155,7 +156,7 @@ async function mergeBlocks(pass: Pass, head: BackupRecord, lastSequence: number)
   );
   const firstSequence = head.spans[0]?.fromSequence ?? head.sequence;
   if (doneSequence + 1 < firstSequence) {
-    // Retention deletes what the first cut does not need.
+    // Records that the first cut does not need are not merged, because retention deletes them.
     const first = await unlessDamaged(reader.get(firstSequence));
     doneSequence = Math.max(doneSequence, (first?.neededSequence ?? firstSequence) - 1);
   }

@@ -54,7 +54,7 @@ export async function putObject<Value>(
       : await promisify(deflateRaw)(plain, { ...fastest, chunkSize });
   const bytes = Buffer.concat([magic, checksumOf(name, packed), packed]);
   if (await callStore(objects, (store, call) => store.putIfAbsent(name, bytes, call))) return true;
-  // The answer to an earlier attempt may have been lost.
+  // An earlier attempt whose answer was lost may have stored it, so equal bytes count as success.
   return (await bytesAt(objects, name))?.equals(bytes) === true;
 }
 
@@ -96,7 +96,7 @@ function checksumOf(name: string, packed: Uint8Array): Buffer {
   return createHash('sha256').update(`${name}\n`).update(packed).digest();
 }
 
-/** A record that is not merged yet. `RecordReader` reads any. @throws as `getObject` */
+/** A record that is not merged yet. `RecordReader` reads merged ones too. @throws as `getObject` */
 export function getRecord(objects: Objects, sequence: number): Promise<BackupRecord> {
   return getObject(objects, recordName(sequence), recordCodec);
 }

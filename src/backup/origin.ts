@@ -45,18 +45,23 @@ export interface Origin {
   readonly observe: Observer;
   readonly clusterId: string;
   readonly memory: Memory;
-  /** A suffix for a name that no other call returns. It identifies this node's data directory. */
+  /** A suffix for a name, different at every call. It also identifies the node's data directory. */
   unique(): string;
   /** Whether a name ends with the `unique()` of a directory that this cluster does not know. */
   isForeignName(name: string): boolean;
   /** The versions of the partitions of services, as far as any member reports them. */
   versions(signal: AbortSignal): Promise<ReadonlyMap<PartitionId, ServiceVersion>>;
+  /** The position of partition 0, the system partition. */
   system(): Position;
   /** Whether every node that may ship can read merged records. */
   mayMerge(): boolean;
   /** @returns `known` itself if nothing was committed since */
   takeCut(known: Cut | undefined, signal: AbortSignal): Promise<Cut>;
-  /** @returns undefined if the partition's range or version has changed meanwhile */
+  /**
+   * Takes a copy of a partition, and keeps it on disk until it is freed.
+   *
+   * @returns undefined if the partition's range or version has changed meanwhile
+   */
   hold(wanted: WantedBase, signal: AbortSignal): Promise<HeldBase | undefined>;
   /** Ends early if no node has the next entry any more. */
   entries(range: EntryRange, signal: AbortSignal): AsyncIterable<readonly Entry[]>;

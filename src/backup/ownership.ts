@@ -21,7 +21,8 @@ const searchedEntriesMax = 8;
 const commitMsMax = 1_000;
 
 /**
- * An empty place gets a backup only if the cluster has none, or has been given a new place.
+ * A backup may begin in an empty place only if the cluster has no backup yet, or has been given a
+ * new place.
  * @throws BACKUP_CORRUPT, NO_LEADER
  */
 export function checkMayBegin({ origin, objects }: Chain, { places, isMajority }: Gathered): void {
@@ -30,7 +31,8 @@ export function checkMayBegin({ origin, objects }: Chain, { places, isMajority }
   const [present] = marks;
   const own = marks.find(({ place }) => place === title);
   if (own !== undefined) throw placeError(title, 'empty', own);
-  // Otherwise each node with a directory of its own would begin a backup when it ships.
+  // All running members must name the new place. Otherwise each node with a directory of its own
+  // would begin another backup when it becomes the shipper.
   if (present !== undefined && [...places.values()].some((place) => place !== title))
     throw placeError(title, 'empty', present);
   if (isMajority) return;
@@ -126,11 +128,14 @@ interface LogEnd {
   /** The last entry that the store has, and the last one that the cluster has. */
   readonly index: LogIndex;
   readonly lastIndex: LogIndex;
-  /** No entry that the store has is later. */
+  /** No entry that the store has is later than this time. */
   readonly storedMs: number;
 }
 
-/** Whether the times of the entries around this end fit a log that ended there at the last cut. */
+/**
+ * Whether the times of the cluster's entries agree with this end of a stored log: no write just up
+ * to it is later than `storedMs`, and no write just after it is earlier than `sinceMs`.
+ */
 async function endsInTime(chain: Chain, end: LogEnd, sinceMs: number): Promise<boolean> {
   const { partitionId, index, lastIndex, storedMs } = end;
   const timeOf = (entry: Entry): number | undefined => {

@@ -64,7 +64,10 @@ async function newestSequences(objects: Objects): Promise<number[]> {
 const newPlace =
   'To begin another backup, restart all nodes with a new place in backup.to (--backup-to)';
 
-/** Only an `unknown` difference may pass by itself, because the mark may be outdated. */
+/**
+ * The error for a difference. Only `unknown` is reported as a failure that may end by itself,
+ * because the mark may merely be outdated.
+ */
 export function placeError(
   title: string,
   difference: Difference,
@@ -119,7 +122,7 @@ export async function checkMark(objects: Objects, mark: Mark, seen?: Mark): Prom
 }
 
 /**
- * The mark of a record of which a shipper of an earlier release has told only the number.
+ * Fetches a record and makes its mark. A shipper of an earlier release reports only the number.
  * @throws as `checkMark`
  */
 export async function fetchMark(
@@ -147,8 +150,9 @@ export interface Expectation {
 }
 
 /**
- * A shipper that has not compared for this long must list the records. Merging may have freed the
- * number of its next record, so that a taken name would no longer stop it.
+ * A shipper that has not checked the place for this long must list the records before it writes.
+ * Another shipper may meanwhile have written the next record, merged it and deleted it. That name
+ * is then free again, so the write would succeed although this shipper is deposed.
  */
 const fencedMsMax = 30_000;
 
@@ -173,7 +177,7 @@ export async function checkPlace(
   if ((listed[0] ?? 0) > expected.sequenceMax) throw overtaken(title);
   if (mark !== undefined && !(mark.isLarge && listed.includes(mark.sequence))) {
     const difference = await differenceFrom(objects, mark);
-    // Retention may have deleted a record that the shipper has passed meanwhile.
+    // The shipper has a newer mark by now, and retention may have deleted the old mark's record.
     if (difference === 'unknown' && mark !== expected.mark)
       return checkPlace(objects, expected, isThorough);
     if (difference === 'unknown') throw overtaken(title);
@@ -201,7 +205,7 @@ function asOutage(cause: KommanderError): KommanderError {
  */
 export function guardedStore(objects: Objects, expected: Expectation): BackupStore {
   const { store } = objects;
-  // The caller repeats the whole call.
+  // A failed check is not repeated here, because the caller repeats the whole call of the store.
   const check = ({ signal }: StoreCall): Promise<void> =>
     checkPlace({ ...objects, signal, mayRepeat: () => false }, expected);
   /** Deletions come in batches, which share one comparison. */
@@ -227,7 +231,7 @@ export function guardedStore(objects: Objects, expected: Expectation): BackupSto
   };
 }
 
-/** A listing costs as much as a write, and ten times as much as the read of a small object. */
+/** Reads a small object, and lists a large one: a listing costs as much as ten small reads. */
 async function hasObject(
   store: BackupStore,
   { name, bytes }: { readonly name: string; readonly bytes: Uint8Array },

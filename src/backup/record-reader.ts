@@ -13,7 +13,10 @@ import { damagedObject, getObject, isDamage, type Objects, unlessDamaged } from 
 const fetchesMax = 8;
 /** Bundles that stay in memory. */
 const keptBundlesMax = 2;
-/** Listings in the search for one record. A record is moved twice, and one listing may be stale. */
+/**
+ * The most listings in the search for one record. After the first listing, the record may move
+ * twice, into a bundle and then into a wider one, and one more listing may be stale.
+ */
 const listingsMax = 4;
 
 /** Reads any object without decoding it. */
@@ -60,8 +63,8 @@ export class RecordReader {
     for (let count = 1; count <= listingsMax; count++) {
       this.#listing ??= listBundles(this.#objects);
       const listing = this.#listing;
-      // The widest bundle counts. Once a record is merged and deleted, a deposed shipper may write
-      // another under its name.
+      // Bundles are tried before the single record, the widest first: once a record is merged and
+      // deleted, a deposed shipper may write another record under its name.
       const bundles = (await listing)
         .filter((bundle) => hasRecord(bundle, sequence) && !tried.has(bundle.name))
         .sort((a, b) => countOf(b) - countOf(a));
@@ -128,7 +131,7 @@ export class RecordReader {
   }
 }
 
-/** Calls `fetch` for each record of a row, a few ahead of the one that is given. */
+/** Calls `fetch` for each record of a row, a few records ahead of the one that it yields. */
 export function* fetchedAhead<Value>(
   { fromSequence, throughSequence }: Row,
   fetch: (sequence: number) => Promise<Value>,

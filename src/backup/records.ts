@@ -23,7 +23,7 @@ export const recordLimits = {
   tailMsMax: 86_400_000,
 } as const;
 
-/** After a renewal has failed, for example because the disk is full. */
+/** The pause in renewing bases after a renewal has failed, for example because a disk is full. */
 const renewalPauseMs = 60_000;
 
 /** Takes waiting cuts until the record is full, or needs another layout. */
@@ -91,7 +91,8 @@ export function beginNeeded(chain: Chain, cut: TakenCut): Upload[] {
 function beginUpload(chain: Chain, cut: TakenCut, partitionId: PartitionId): Upload {
   const { rangeVersion } = must(cut.map.entries.get(partitionId), 'it is in the cut');
   // After a split or merge, the snapshot that the change itself has written is good enough for this
-  // cut. A new snapshot could be used only by later cuts, and would have to wait for that one.
+  // cut. A new snapshot could be used only by later cuts, and would have to wait until the change's
+  // own snapshot is written.
   const isMoved =
     chain.map !== undefined &&
     chain.bases.get(partitionId)?.rangeVersion !== rangeVersion &&
@@ -107,7 +108,8 @@ function beginUpload(chain: Chain, cut: TakenCut, partitionId: PartitionId): Upl
 }
 
 /**
- * Whether the copies of all these uploads are held, and are not later than the cut.
+ * Waits until each of these uploads has taken its copy of the partition. Returns whether all the
+ * copies exist, and none is later than the cut.
  *
  * @throws the failure of an upload
  */

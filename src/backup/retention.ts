@@ -108,7 +108,7 @@ export async function floorOf(chain: Chain, head: Head): Promise<CutPlace | unde
   return first && { sequence, timeMs: first.timeMs };
 }
 
-/** Both the run time and the wall clock must agree, so that a wrong wall clock deletes nothing. */
+/** A record must be old by both `runMs` and the wall clock, so a wrong clock deletes nothing. */
 function isOld(chain: Chain, { runMs, writtenMs }: BackupRecord): boolean {
   const ageMs = Math.min(runMsOf(chain) - runMs, chain.origin.clock.wallMs() - writtenMs);
   return ageMs >= chain.keepMs;

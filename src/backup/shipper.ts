@@ -44,7 +44,10 @@ export interface Shipper {
   stop(): void;
 }
 
-/** The kinds of work that can fail. If several fail, the first in this list is reported. */
+/**
+ * The kinds of work that can fail: writing, the periodic look at the place, repairing a lost
+ * object, and taking a cut. If several fail, the first in this list is reported.
+ */
 const works = ['write', 'look', 'damage', 'cut'] as const;
 type Work = (typeof works)[number];
 
@@ -60,7 +63,7 @@ interface Shipping {
   readonly sleepers: Set<() => void>;
   /** When the last attempt at a cut began, on the monotonic clock; -Infinity asks for a cut now. */
   cutMs: number;
-  /** Since when every chain has failed before it stored a cut or freed room in the store. */
+  /** Since when every attempt to ship has failed at the store, with no cut stored or room freed. */
   stuckMs: number | undefined;
 }
 
@@ -146,8 +149,8 @@ async function keepCutting(shipping: Shipping): Promise<void> {
     try {
       const cut = await takeNext(origin, cuts, signal);
       const { chain } = shipping;
-      // The bases are begun here, because the writer may be waiting for the store. A base that was
-      // taken later would be of no use to this cut.
+      // The copies for new bases are begun here, because the loop that writes may be waiting for
+      // the store. A copy that was taken later would be of no use to this cut.
       if (cut && chain && chain.uploads.unused.size < cut.indexes.size + spareUploadsMax)
         beginNeeded(chain, cut);
       shipping.failures.delete('cut');
@@ -229,8 +232,9 @@ async function ship(
 }
 
 /**
- * A failed write that is not repeated, such as the upload of a log, ends the chain. With a full
- * store, every chain would end that way before its sweep could delete anything, so this frees room.
+ * After a failed write that is not repeated, such as the upload of a log, the shipper drops its
+ * `Chain` and begins again. With a full store, that would happen every time before a sweep could
+ * delete anything, so this function frees room.
  */
 async function freeIfStuck(shipping: Shipping, chain: Chain, error: unknown): Promise<void> {
   const nowMs = shipping.origin.clock.monotonicMs();
@@ -248,7 +252,8 @@ async function takeOver(shipping: Shipping, chain: Chain, gathered: Gathered): P
   if (head === undefined) checkMayBegin(chain, gathered);
   else {
     const { attemptCount } = cuts;
-    // The shipper before may have written a record after this cut was taken.
+    // The previous shipper may have written a record after the known cut was taken. That cut would
+    // make the backup look foreign, so a new one is needed.
     const isUsable = ({ known }: Cuts): boolean =>
       known !== undefined && (known.seenNumber > attemptCount || !isBehind(chain, known));
     if (cuts.known !== undefined && !isUsable(cuts)) cutNow(shipping);
@@ -276,7 +281,7 @@ async function writeRecords(shipping: Shipping, chain: Chain): Promise<void> {
     const hasNews = chain.awaited.size !== size || chain.floor !== undefined;
     if (chain.map === undefined || (draft.cuts.length + draft.logs.length === 0 && !hasNews))
       continue;
-    // After a crash, the remembered cut proves that the record is ours.
+    // The cut goes to disk first, so that after a crash it proves that the record is ours.
     await origin.memory.sync(signal);
     if (!(await tryAppend(chain, draft, chain.map))) return;
     failures.delete('write');
@@ -290,7 +295,7 @@ async function writeRecords(shipping: Shipping, chain: Chain): Promise<void> {
 }
 
 /**
- * Finds a loss even while nothing is written.
+ * Checks the place periodically, so that a lost object is found even while nothing is written.
  *
  * @throws if the chain must be read again
  */
@@ -328,7 +333,7 @@ async function keepVersions({ origin, cuts }: Shipping, chain: Chain): Promise<v
   }
 }
 
-/** No cut counts as stored until all partitions have new bases. */
+/** Begins the repair of a lost object: no cut counts as stored until all bases are new. */
 function noteDamage(shipping: Shipping, chain: Chain, missing: string | undefined): void {
   const { origin, failures, cuts } = shipping;
   if (missing === undefined || chain.objects.signal.aborted) return;

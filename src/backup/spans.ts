@@ -3,6 +3,7 @@
 
 import { gapMsMin, type Span, spansMax } from './format.ts';
 
+/** Where a cut is in the chain: the number of its record, and its time. */
 export interface CutPlace {
   readonly sequence: number;
   readonly timeMs: number;
@@ -22,7 +23,7 @@ interface Joining {
   readonly changedMs: number | undefined;
   /** Whether the last span ends with the previous cut. */
   readonly isJoined: boolean;
-  /** The time between two cuts that the cluster was told to keep. */
+  /** The configured time between two cuts: the option `backup.interval`. */
   readonly intervalMs: number;
 }
 
@@ -74,7 +75,7 @@ export interface Period {
   readonly untilMs: number;
 }
 
-/** Joins spans that are only a short time apart: the cut before such a stretch stands for it. */
+/** Joins spans that are only a short time apart. A restore in between uses the earlier span. */
 export function periodsOf(spans: readonly Period[]): Period[] {
   const periods: Period[] = [];
   for (const { fromMs, untilMs } of spans) {

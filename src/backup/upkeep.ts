@@ -27,11 +27,12 @@ export async function keepUp(chain: Chain, onMissing: (name: string) => void): P
   const sweep = async (head: Head): Promise<void> => {
     // First a record stops listing the old cuts, and one sweep later their objects are deleted, so
     // that every listed time can be restored. But a full store takes no record until something is
-    // deleted, so a floor that no record has noted yet counts too.
+    // deleted. So if `floor`, the first cut to keep, still waits for its record, the objects before
+    // it are deleted all the same.
     const firstSequence = chain.floor?.sequence ?? head.spans[0]?.fromSequence;
     if (firstSequence !== undefined) await deleteBefore(objects, firstSequence);
     const missing = await missingObject(objects, head);
-    // While the newest cut cannot be restored, the older ones are all that there is.
+    // While the newest cut cannot be restored, no further cut is given up: only older ones work.
     if (missing !== undefined) onMissing(missing);
     else {
       const floor = await floorOf({ ...chain, objects }, head);

@@ -1,5 +1,5 @@
-// Copies partitions into the store as bases. A copy is taken and held on disk as soon as it is
-// wanted, because only later cuts can use it. It is uploaded when its turn comes.
+// Copies partitions into the store as bases. A copy serves only the cuts from its own index on, so
+// it is taken as soon as it is wanted. It is then held on disk until its turn to be uploaded.
 
 import type { PartitionId } from '../ports/wal.ts';
 import { type Base, type Piece, pieceCodec, pieceName, stateName } from './format.ts';
@@ -20,7 +20,10 @@ interface WantedUpload extends WantedBase {
 export interface Upload extends WantedUpload {
   /** Resolves when `state` has left `holding`. */
   readonly held: Promise<void>;
-  /** `gone`: the partition's range or version has changed meanwhile. */
+  /**
+   * `holding`: the copy is being taken. `gone`: the partition's range or version has changed
+   * meanwhile.
+   */
   state: 'holding' | 'uploading' | 'stored' | 'gone' | 'failed';
   /** From `uploading` on. */
   base: Base | undefined;
@@ -30,7 +33,7 @@ export interface Upload extends WantedUpload {
 export interface Uploads {
   readonly origin: Origin;
   readonly objects: Objects;
-  /** The uploads that the layout does not name yet; at most one for each version of a partition. */
+  /** The uploads that the layout does not name yet; at most one per partition and range version. */
   readonly unused: Map<`${PartitionId} ${number}`, Upload>;
   readonly holding: Gate;
   readonly sending: Gate;
@@ -48,7 +51,7 @@ export function keyOf(wanted: Omit<WantedBase, 'index'>): `${PartitionId} ${numb
   return `${wanted.partitionId} ${wanted.rangeVersion}`;
 }
 
-/** The unused upload of this version of the partition, which is begun if there is none. */
+/** The unused upload of this partition and range version, which is begun if there is none. */
 export function uploadOf(uploads: Uploads, wanted: WantedUpload): Upload {
   const known = uploads.unused.get(keyOf(wanted));
   if (known !== undefined) return known;

@@ -35,7 +35,7 @@ export async function reviewVersions(chain: Chain, cuts: Cuts, known: KnownBases
 
 function renewOutdated(chain: Chain, cuts: Cuts, services: Services): void {
   for (const { partitionId, machineVersion, content } of chain.bases.values()) {
-    // A log is replayed from its beginning, whenever it is copied.
+    // Renewing a base that is a log gains nothing: a new copy is replayed from the same beginning.
     if (content.kind === 'log' || machineVersion >= (services.get(partitionId)?.version ?? 0))
       continue;
     const state = tryRenew(chain, partitionId)?.state;
@@ -57,7 +57,7 @@ async function needsOf(
   for (const sequence of known.keys())
     if (sequence !== first && sequence !== last) known.delete(sequence);
   const newest = await basesAt(chain, { head, sequence: last, known });
-  // No later base has an earlier version.
+  // Versions only rise, so the bases of the first cut have the oldest that any cut needs.
   const oldest = await basesAt(chain, { head, sequence: first, known });
   if (newest === undefined) return undefined;
   const byMachine = Map.groupBy(services, ([, { machine }]) => machine);

@@ -2,7 +2,7 @@
 
 import { isKommanderError } from './errors.ts';
 
-/** Gives a refusal as a value. Every other error stays one. */
+/** Returns a refusal as a value. Every other error is thrown. */
 export async function attempted(result: Promise<unknown>): Promise<unknown> {
   try {
     return { refusal: undefined, result: await result };

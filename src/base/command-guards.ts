@@ -3,13 +3,13 @@
 
 import { sharedValue } from './copies.ts';
 
-/** A worker of one copy of the package also guards the nodes and clients of another. */
+/** Shared by all copies of the package, so a guard also covers the callers of another copy. */
 const guards = sharedValue('commandGuards', new Set<(command: string) => void>());
 
 /**
  * Has `guard` called in the caller's context whenever this thread calls a command of a service. The
- * call rejects with what it throws. A client knows only from the first answer that a name is a
- * command, so that one call has run by then.
+ * call rejects with what `guard` throws. A client learns only from the first answer that a name is
+ * a command, so the guard cannot keep that first call from running.
  *
  * @returns what removes the guard
  */

@@ -1,10 +1,10 @@
 // What our own code needs to know of an error, and its users do not. Messages are for people and
-// may change, so nothing reads them back. A note is invisible, and stays in the error's thread.
+// may change, so no code parses them. A note is not enumerable, and is not sent to other threads.
 
 export interface ErrorNotes {
   /** Of INVALID_OPTION: what follows the option's name, so that a flag can take its place. */
   readonly ofOption?: string;
-  /** Something that is no node answered at an address: the message without its advice. */
+  /** Set if something other than a node answered at an address: the message without its advice. */
   readonly ofWrongPort?: string;
   /** The statement of SQL that has failed, if the message does not name it. */
   readonly statement?: string;

@@ -1,4 +1,4 @@
-// The text that is kept of an error when nothing else is: that of a failed job, run or event.
+// Turns an error into text, which is all that a failed job, workflow run or event keeps of it.
 
 export const errorTextLengthMax = 1_024;
 

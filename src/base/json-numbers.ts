@@ -5,8 +5,8 @@ const shownLengthMax = 40;
 
 /**
  * Why a valid JSON text would not keep one of its numbers, and what to do; undefined if it keeps
- * all. Fractions are rounded as in every language, and 17 digits with a point or an exponent are
- * how those languages print a float.
+ * all. Fractions are accepted, because every language rounds them. So is a number of up to 17
+ * digits with a point or an exponent, because that is how other languages print a float.
  */
 export function changedNumberIn(json: string): string | undefined {
   // Any number of up to 15 digits survives.

@@ -4,7 +4,7 @@ import { type FileHandle, open } from 'node:fs/promises';
 import { messageOf } from '../base/thrown.ts';
 import { usageError } from '../base/usage-error.ts';
 
-/** @param option names the file on the command line @throws INVALID_OPTION */
+/** @param option the option of the command line that gave the file @throws INVALID_OPTION */
 export async function openInput(file: string, option: string): Promise<FileHandle> {
   try {
     const input = await open(file);

@@ -31,7 +31,7 @@ export function countIn(text = ''): number {
   return /^\d{1,9}$/.test(text) ? Number(text) : 0;
 }
 
-/** Somebody who types an address does not escape a percent sign. */
+/** Keeps a part that cannot be decoded: whoever types an address does not escape a percent sign. */
 function unescaped(part: string): string {
   try {
     return decodeURIComponent(part);

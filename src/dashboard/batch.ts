@@ -4,7 +4,7 @@
 
 import { Refusal, reasonOf } from './requests.ts';
 
-/** A browser has six connections to the node, and the page must go on polling. */
+/** Requests at a time. A browser has six connections to the node, and polling needs some too. */
 export const batchWidth = 4;
 
 export interface Account<Item> {
@@ -22,7 +22,7 @@ export interface Batch<Item> {
   readonly groups: AsyncIterable<readonly Item[]> | Iterable<readonly Item[]>;
   /** @returns whether it has changed anything */
   readonly apply: (item: Item) => Promise<boolean>;
-  /** No further item is begun. Those under way are awaited, so that their outcomes are known. */
+  /** Once aborted, no item is begun. Those under way are awaited, so their outcomes are known. */
   readonly signal: AbortSignal;
   readonly onProgress: (account: Readonly<Account<Item>>) => void;
 }

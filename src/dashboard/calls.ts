@@ -6,7 +6,7 @@ import { quantileIn, sum } from './history.ts';
 
 const recentMs = 60_000;
 
-/** The other calls of the workflows are those of workers, timers, messages and this page. */
+/** The application's calls of workflows. Workers, timers, messages and this page make the rest. */
 const workflowCalls = [
   'start',
   'signal',

@@ -79,8 +79,8 @@ function fullVerdict(): TemplateResult {
 }
 
 /**
- * Whoever looks at one run must still learn that a node is down. Warnings about the application are
- * left to the marks in the bar.
+ * The verdict above all pages but the overview: whoever looks at one run must still learn that a
+ * node is down. Warnings about the application are left to the icons of the sections in the bar.
  */
 function shortVerdict(): TemplateResult | undefined {
   const { tone, headline, detail } = verdictOf(state);

@@ -79,7 +79,7 @@ function batchAction<Item>(kind: Kind<Item>, verb: Verb<Item>, scope: Scope<Item
       apply: (item) => verb.apply(item, answerSignal()),
       signal,
       onProgress(account) {
-        // To draw the page for each item would take longer than the requests do.
+        // Progress is shown once per `nowMs`: drawing for each item would outlast the requests.
         if (shownMs === state.nowMs) return;
         shownMs = state.nowMs;
         const total = count === undefined ? '' : ` of ${whole(count)}`;

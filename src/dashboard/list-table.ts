@@ -21,7 +21,7 @@ export interface List<Item> {
   readonly label: string;
   readonly columns: readonly Column<Item>[];
   readonly items: readonly Item[];
-  /** A row keeps its elements, and so the focus, while others come and go. */
+  /** By its key, a row keeps its elements, and so the focus, while other rows come and go. */
   readonly keyOf: (item: Item) => string;
   /** A first column of check boxes. */
   readonly choice?: { readonly all: unknown; readonly one: (item: Item) => unknown } | undefined;

@@ -21,7 +21,8 @@ export function replaceAddress(href: string): void {
 
 export function keepScrollPlaces(): void {
   history.scrollRestoration = 'manual';
-  // The page is short until it has been read, and the browser scrolls up by itself then.
+  // Until its data has come, a page is short, and the browser scrolls up by itself. That position
+  // must not replace the stored one.
   const note = (): void => {
     if (!state.isArriving) history.replaceState({ scrollY }, '');
   };

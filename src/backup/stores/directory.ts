@@ -10,7 +10,7 @@ import { piecesOf } from './pieces.ts';
 
 /** A draft of this age was left by a crash. A younger one may belong to a write in progress. */
 const draftMsMax = 3_600_000;
-/** A `delete` may remove an empty folder just before a link is made in it. */
+/** Attempts to link a file. A `delete` may remove its empty folder just before the link is made. */
 const linksMax = 4;
 
 /** @param root an absolute path */
@@ -76,7 +76,8 @@ export function directoryStore(root: string): BackupStore {
     async delete(name) {
       const path = join(root, name);
       await rm(path, { force: true });
-      // After a power cut, a cut must not come back without the objects that were deleted after it.
+      // Otherwise a power failure could bring this object back, but not those that were deleted
+      // after it, which it may need.
       await unless(['ENOENT'], syncFolder(dirname(path)));
       for (let folder = dirname(path); folder.length > root.length; folder = dirname(folder))
         await unless(['ENOENT', 'ENOTEMPTY', 'EEXIST'], rmdir(folder));
@@ -145,7 +146,7 @@ async function syncFolder(path: string): Promise<void> {
   await closing(await open(path, 'r'), (folder) => folder.sync());
 }
 
-/** Node.js 22 lacks `await using`, and its worker threads load this source as it is in tests. */
+/** Stands in for `await using`, which Node.js 22 lacks: tests load this source uncompiled. */
 async function closing<Value>(
   file: FileHandle,
   work: (file: FileHandle) => Promise<Value>,

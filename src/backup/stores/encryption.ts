@@ -106,7 +106,7 @@ function isEncrypted(bytes: Buffer): boolean {
   return magic.equals(bytes.subarray(0, magic.byteLength));
 }
 
-/** Nothing of an object may be used before its tag is checked. */
+/** Reads an object whole, because nothing of it may be used before its tag is checked. */
 async function wholeOf(name: string, pieces: AsyncIterable<Uint8Array>): Promise<Buffer> {
   const all: Uint8Array[] = [];
   let byteCount = 0;

@@ -35,7 +35,7 @@ async function bareStore(opening: Opening): Promise<OpenedStore> {
   const scheme = /^([a-z][a-z0-9+.-]+):\//i.exec(typeof location === 'string' ? location : '')?.[1];
   if (typeof location === 'string' && /^s3:\/\//i.test(location)) {
     const { s3Store } = await import('./s3.ts');
-    // The title stands for the place, which a slash at the end does not change.
+    // The title identifies the place, so it must be the same with or without a slash at the end.
     const title = location.replace(/\/$/, '');
     return { store: s3Store({ ...opening, location }, process.env), title };
   }
@@ -52,7 +52,7 @@ async function bareStore(opening: Opening): Promise<OpenedStore> {
     const { title } = location;
     return { store: location, title: typeof title === 'string' ? title : 'the given store' };
   }
-  // The process may change its working directory later.
+  // Resolved now, because the process may change its working directory later.
   const path = resolve(location);
   return { store: directoryStore(path), title: path };
 }

@@ -65,7 +65,8 @@ function flawOf(bucket: string, path: string): string | undefined {
 function bucketUrlOf(bucket: string, region: string, endpoint: string | undefined): string {
   if (endpoint !== undefined) return `${new URL(endpoint).href.replace(/\/+$/, '')}/${bucket}/`;
   const host = `s3.${region}.amazonaws.com${region.startsWith('cn-') ? '.cn' : ''}`;
-  // Amazon's certificates cover only one label before its own name.
+  // Amazon's certificates cover only one DNS label before `host`. So a bucket whose name is no such
+  // label, for example because it has a dot, goes into the path.
   const isLabel = /^[a-z0-9-]{3,63}$/.test(bucket);
   return isLabel ? `https://${bucket}.${host}/` : `https://${host}/${bucket}/`;
 }

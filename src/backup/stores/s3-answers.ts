@@ -47,8 +47,8 @@ export function isPassing(answer: S3Answer): boolean {
 }
 
 /**
- * What has happened, the store's own reason, and what to do. It shows only those fields of the
- * body, because others may repeat the request with its secrets.
+ * What has happened, the store's own reason, and what to do. It shows only chosen fields of the
+ * body, because others may echo the request with its secrets.
  */
 export function refusalText(answer: S3Answer, address: S3Address, nowMs: number): string {
   const code = codeOf(answer) ?? '';

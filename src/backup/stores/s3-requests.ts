@@ -69,7 +69,7 @@ export async function ask<Result>(link: S3Link, request: S3Request<Result>): Pro
         if (secret) problem = problem.replaceAll(secret, '…');
       throw failed(address, problem.slice(0, reasonLengthMax), status);
     }
-    // In a command, nothing else may keep the process alive.
+    // On the command line, there may be nothing else to keep the process alive during the pause.
     const alive = clock.keepAlive?.();
     await pause(clock, backoffMs(seededRandom(drawSeed()), count, pauses), { signal });
     alive?.cancel();

@@ -62,7 +62,8 @@ function signedForGoogle(request: Unsigned, credentials: S3Credentials): Signed 
   assert(url.search === '', 'a write has no query');
   const time = basicTime(timeMs);
   const bodyHash = sha256Of(body);
-  // In alphabetical order, as the signature needs them. No object has generation 0.
+  // In alphabetical order, as the signature needs them. No object has generation 0, so asking for
+  // that generation means that the name must be free.
   const headers = {
     'content-md5': md5Of(body),
     host: url.host,

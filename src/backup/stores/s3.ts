@@ -117,7 +117,7 @@ async function list(link: S3Link, prefix: string, call: ListCall): Promise<Liste
   const { after, limit, signal } = call;
   const { path } = link.address;
   const names: string[] = [];
-  // SeaweedFS forgets the prefix if the start is before it.
+  // A start before the prefix is left out, because SeaweedFS would then ignore the prefix.
   let position =
     after !== undefined && after >= prefix ? `&start-after=${encoded(path + after)}` : '';
   for (let count = 0; count < pagesMax; count++) {
@@ -191,7 +191,7 @@ function isCredentials(given: unknown): given is S3Credentials {
   return isWord(accessKeyId) && hasSecret && (!sessionToken || isWord(sessionToken));
 }
 
-/** As the signature encodes it, since some servers check it against the URL as it was sent. */
+/** Encodes a text as the signature does: some servers check the signature against the raw URL. */
 function encoded(text: string): string {
   return encodeURIComponent(text).replace(
     /[!'()*]/g,

@@ -1,5 +1,5 @@
-// `kommander backup` and `kommander restore`: a copy of a running cluster in a directory, and the
-// data directories of the first members of a new cluster from it. The work on files is done in
+// `kommander backup` copies a running cluster to a directory. `kommander restore` fills the data
+// directory of a new cluster's first member from a backup. The work on files is done in
 // src/offline/backup.
 
 import { mkdir } from 'node:fs/promises';

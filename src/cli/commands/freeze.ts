@@ -149,7 +149,7 @@ async function withoutUnneeded(plans: readonly Plan[], command: Command): Promis
   });
 }
 
-/** 0 while it is not known. */
+/** The oldest version that the cluster or its backup needs; 0 while that is not known. */
 function neededVersionOf({ neededVersion, backupNeededVersion }: MachineJson): number {
   return Math.min(neededVersion ?? 0, backupNeededVersion ?? Number.POSITIVE_INFINITY);
 }

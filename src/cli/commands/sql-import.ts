@@ -37,7 +37,10 @@ interface Counts {
 /** How often in a row an import begins again without having written a batch. */
 export const futileRoundsMax = 5;
 
-/** These errors say that the ranges, the version or the marks have changed since they were read. */
+/**
+ * These errors say that the ranges, the service's version or the marks of the import's progress
+ * (import/survey.ts) have changed since they were read. The import then reads them again.
+ */
 const outdatedCodes = ['PARTITION_MOVED', 'PARTITION_BUSY', 'MACHINE_VERSION', 'COMMAND_REFUSED'];
 
 /** @throws INVALID_LINE, INVALID_OPTION, and as a write */

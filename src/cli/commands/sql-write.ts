@@ -1,4 +1,5 @@
-// `kommander sql --write`: gets a plan, has it confirmed, and writes its parts one by one.
+// `kommander sql --write`: asks a node for a plan, which lists for each partition the rows that the
+// statement would change. It has the plan confirmed, and then writes one partition after the other.
 
 import type { Command } from 'commander';
 import { FreeKommanderError, isKommanderError, type KommanderError } from '../../base/errors.ts';

@@ -1,6 +1,6 @@
-// Writes the rows of a surveyed file in batches, one at a time. Each batch goes to one range. It
-// also replaces the marks there, which say how far the import has come, and so cannot take effect
-// twice.
+// Writes the rows of a file that survey.ts has checked, one batch at a time. Each batch goes to one
+// range of keys, and also replaces that range's marks, which say how far the import has come. A
+// batch is refused unless it finds the marks that it expects, so it cannot take effect twice.
 
 import { assert, must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
@@ -16,7 +16,7 @@ import { invalidLine } from './records.ts';
 import { addDigest, type Source, type SourceRow } from './source.ts';
 import { type Covering, isWithin, type Survey } from './survey.ts';
 
-/** A replica applies a batch on its event loop, where other commands wait for it. */
+/** Batches are small: a replica applies each on its event loop, while other commands wait. */
 export const batchLimits = { rowsMax: 1_000, bytesMax: 262_144 } as const;
 
 /** What `writeBatches` needs besides the file. */
@@ -118,7 +118,8 @@ async function write(run: Run, lane: Lane, batch: readonly Pending[]): Promise<v
   const { fromHash, endHash } = range;
   const ending = batch.length === run.restCount && ({ isLast: true } as const);
   const mark: ImportMark = { ...survey.identity, fromHash, endHash, rowCount, digest, ...ending };
-  // After a merge, a part of the range may be further than this batch.
+  // After partitions were merged, the import of a part of the range may be ahead of this batch. The
+  // mark of that part must stay, or its rows would be inserted again.
   const ahead = lane.coverings.filter(({ lastNumber }) => lastNumber > last.number);
   const coverings = [{ mark, lastNumber: last.number }, ...ahead];
   const marksOf = (all: readonly Covering[]): ImportMark[] => all.map((each) => each.mark);

@@ -45,7 +45,7 @@ export function rowMaker(table: TableShape): (record: FileRecord) => Row {
   };
 }
 
-/** For each column that the record has, the place of its field. */
+/** For each column that the record has, the index of its field. */
 type Places = ReadonlyMap<ColumnShape, number>;
 
 function placesOf(

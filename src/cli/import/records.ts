@@ -13,8 +13,9 @@ export type FileFormat = 'csv' | 'jsonl';
 /** A value as the file has it. */
 export interface Field {
   /**
-   * `bare` and `quoted` are fields of CSV. `exact` is a text in an export of `kommander sql`, which
-   * quotes nothing else. The others are from JSON; `json` is an object or an array.
+   * `bare` and `quoted` are fields of CSV. `exact` is a quoted field in an export of `kommander
+   * sql`, which quotes only texts, so it is known to be a text. The others are from JSON: `literal`
+   * is a number or a boolean, and `json` an object or an array.
    */
   readonly kind: 'bare' | 'quoted' | 'exact' | 'null' | 'string' | 'literal' | 'json';
   readonly text: string;
@@ -165,7 +166,7 @@ async function* csvRecords(texts: AsyncIterable<string>, head: string): AsyncGen
   const delimiter = named ?? delimiterOf(head);
   const isOwnExport = /^"(?:[^"]|"")*"(?:,"(?:[^"]|"")*")*\r\n/.test(head);
   let header: Pick<FileRecord, 'names' | 'namesLine'> | undefined;
-  // The parser takes a CR LF within quotes for two lines, so they are counted here.
+  // Lines are counted here, because the parser counts a CR LF within quotes as two line ends.
   let nextLine = named === undefined ? 1 : 2;
   const numbered = (fields: readonly Field[]): Pick<FileRecord, 'line' | 'fields'> => {
     const line = nextLine;
@@ -192,7 +193,7 @@ async function* csvRecords(texts: AsyncIterable<string>, head: string): AsyncGen
     for await (const parsed of parser) {
       const { line, fields } = parsed as ReturnType<typeof numbered>;
       const isBlank = fields.every(({ kind, text }) => kind === 'bare' && text.trim() === '');
-      // Spreadsheets write empty rows, but in an export, these are rows of NULL.
+      // Empty rows, which spreadsheets write, are skipped. In our own export they are rows of NULL.
       if (isBlank && !(isOwnExport && fields.length === header?.names.length)) continue;
       if (header === undefined) header = { names: fields.map(({ text }) => text), namesLine: line };
       else yield csvRecord({ line, ...header, fields, mayHaveDecimalComma: delimiter !== ',' });

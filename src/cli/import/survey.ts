@@ -1,7 +1,8 @@
 // Reads a whole file before anything is written. That finds its mistakes, counts its rows, and
 // tells by the marks in the partitions whether an earlier run has inserted some of them. A mark has
 // the count and the digest of the rows that an import has written to a range. So a file is known by
-// its rows and not by its name: it may be renamed, or corrected from the row that has failed.
+// its rows and not by its name. Between two runs it may be renamed, and the rows that are not yet
+// imported may be corrected.
 
 import { hash } from 'node:crypto';
 import { usageError } from '../../base/usage-error.ts';
@@ -21,7 +22,7 @@ export interface Survey {
   readonly rowCount: number;
   /** The number of rows that `coverings` cover. */
   readonly doneCount: number;
-  /** For each range of the description, the marks of this import. */
+  /** For each of `described.ranges`, the marks of this import. */
   readonly coverings: readonly (readonly Covering[])[];
 }
 
@@ -73,7 +74,8 @@ export async function surveyOf(source: Source, surveying: Surveying): Promise<Su
     for (const each of earlier) count(each, row);
     onRow(rowCount);
   }
-  // If existing rows are skipped, a repetition does no harm, and puts back what was deleted since.
+  // With --skip-existing, finished imports are ignored: a repetition then does no harm, and puts
+  // back what was deleted since.
   const open = skipBy.length > 0 ? earlier.filter((each) => !isFinished(each)) : earlier;
   const own = ownImport(open, { rowCount, firstDigest });
   // Two runs that begin together get the same id, so that only one of them inserts each batch.

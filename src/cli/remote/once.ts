@@ -12,14 +12,14 @@ const pauseMs = 250;
 /** Longer than a node tries a write. */
 const attemptMsMax = 15_000;
 
-/** After these errors another attempt may succeed, and is made even if nothing was written. */
+/** While no attempt can have taken effect, these are the errors that are worth another attempt. */
 const passingCodes: readonly ErrorCode[] = [
   'NO_LEADER',
   'NOT_LEADER',
   'PROPOSAL_DROPPED',
   'PROPOSAL_LOST',
 ];
-/** These errors come from applying the log, and so tell the outcome of all attempts. */
+/** These errors come from applying the log, so they are the final outcome of all attempts. */
 const verdictCodes: readonly ErrorCode[] = [
   'COMMAND_REFUSED',
   'COMMAND_FAILED',

@@ -6,7 +6,7 @@ import { withoutPassword } from '../../server/options/discovery.ts';
 import type { ServeOptions } from '../../server/options/serve.ts';
 import { isKeyValue, optionsText, serveCommand } from './start.ts';
 
-/** Says whether the new cluster stands still, and offers the other kind if it does not. */
+/** Says whether the new cluster is read-only, and points to `--read-only` if it is not. */
 export function kindText(isReadOnly: boolean): string {
   return isReadOnly
     ? 'this copy is read-only: it keeps the state of the cut, whichever program opens it\n'

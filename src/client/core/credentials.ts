@@ -1,5 +1,5 @@
-// The token of a call, from an option that may be a function, and an asynchronous one. When a node
-// refuses a token, that function is asked for another.
+// Gets the token of a call from the option `token`, which may be a function, even an asynchronous
+// one. When a node refuses a token, that function is asked for another.
 
 import { invalidOption, KommanderError } from '../../base/errors.ts';
 import { isThenable } from '../../base/thenables.ts';
@@ -15,7 +15,7 @@ interface Bearer extends Pick<ClientOptions, 'token'> {
   readonly timeoutMs: number;
 }
 
-/** Asks for a token in the place of one that was refused. Undefined: it has given none. */
+/** Asks the option `token` to replace a token that was refused. Undefined if it gives none. */
 export type RenewToken = (refused: string, limits: Limits) => Promise<string | undefined>;
 
 /** @throws INVALID_OPTION */
@@ -26,7 +26,8 @@ export function tokenOf({ token }: Bearer): string | PromiseLike<string> | undef
 }
 
 /**
- * Waits for a token within the limits of a call, and goes on with a caller that has it.
+ * Waits for a token within the limits of a call. Then calls `go` with a copy of `caller` that has
+ * this token, and with the time that is left.
  * @throws TRANSPORT_FAILED, ABORTED, INVALID_OPTION
  */
 export async function withToken<Own extends Bearer, Result>(
@@ -41,7 +42,8 @@ export async function withToken<Own extends Bearer, Result>(
   Promise.resolve(pending).then(resolve, reject);
   const token = await promise.finally(cancel).catch((cause: unknown) => {
     if (signal?.aborted) throw aborted(signal, false);
-    // The backend may be out of reach for a moment, which must not end a live query.
+    // The backend that issues tokens may be out of reach for a moment. That must not end a live
+    // query, so the error has a code after which streams try again.
     const message = `option token has given no token (${messageOf(cause)}); nothing was sent`;
     throw new KommanderError(message, { code: 'TRANSPORT_FAILED', cause });
   });
@@ -60,7 +62,7 @@ export function renewalOf(bearer: Bearer): RenewToken | undefined {
     try {
       return await withToken(bearer, asked, limits, async ({ token }) => token as string);
     } catch {
-      // The call reports the refusal, which says more.
+      // The call then reports the node's refusal of the old token, which says more than this error.
       return undefined;
     } finally {
       if (pending.get(refused) === asked) pending.delete(refused);
@@ -78,7 +80,7 @@ export function isSameCaller(tokens: readonly [string, string], mayHaveWritten: 
   const [first, second] = tokens.map((token) => {
     const payload = /^[\w-]+\.([\w-]+)\.[\w-]+$/.exec(token)?.[1] ?? '';
     const base64 = payload.replaceAll('-', '+').replaceAll('_', '/');
-    // No base64 has such a length.
+    // No valid base64 has such a length, and `atob` would throw.
     const { sub, write } = fieldsIn(base64.length % 4 === 1 ? '' : atob(base64));
     return JSON.stringify(sub ?? (mayHaveWritten ? [write] : null));
   });

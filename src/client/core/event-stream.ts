@@ -20,13 +20,16 @@ export const silenceMsMax = 25_000;
  * stand still while a laptop sleeps.
  */
 const lookMs = 2_000;
-/** A stream that may not stay open has sent what was due once it has been quiet for so long. */
+/**
+ * A stream that must free its connection for other tabs (long-requests.ts) ends once it has been
+ * quiet for so long, because the node has then sent what was due.
+ */
 const quietMs = 200;
 /** If such a stream is never quiet, it ends after this long. */
 const busyMsMax = 1_000;
 /**
- * The most characters of a line, or of the events that wait for their revision. The largest value
- * has 6 × 2^20 characters as JSON.
+ * The most characters of a line, or of the events that a watch holds back until their revision is
+ * complete. It leaves room for the largest value, which has 6 × 2^20 characters as JSON.
  */
 export const heldCharsMax = 16_777_216;
 
@@ -59,7 +62,10 @@ export function awaitsToken({ renewToken }: Caller, error: unknown): boolean {
   return renewToken !== undefined && isKommanderError(error, 'NOT_AUTHENTICATED');
 }
 
-/** Milliseconds before a stream is opened again. Each try for a token may ask a backend. */
+/**
+ * Milliseconds before a stream is opened again. The pause is longer after a refused token, because
+ * each further try may ask the application's backend for a new one.
+ */
 export function reopeningMsOf(failedCount: number, error: unknown): number {
   return pauseMsOf(failedCount) * (isKommanderError(error, 'NOT_AUTHENTICATED') ? 4 : 1);
 }

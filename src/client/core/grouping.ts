@@ -15,7 +15,7 @@ import { stopwatch } from './runtime.ts';
 import { rankedFor } from './servers.ts';
 import type { Writer } from './sessions.ts';
 
-/** Characters of the keys and values of a group, so that a batch has room for it. */
+/** The most characters in the keys and values of a group, so that a batch has room for it. */
 export const groupCharsMax = 65_536;
 /** Milliseconds by which the time limits of a group's writes may differ. */
 const spreadMsMax = 50;
@@ -90,7 +90,8 @@ export function joinGroup<Range extends Gathering, Call, Result>(
     Math.abs(open.limits.timeoutMs - limits.timeoutMs) <= spreadMsMax &&
     open.calls.length < batchLimits.operationsMax &&
     open.chars + chars <= groupCharsMax;
-  // The token says who the caller is, and a function may give another one when the group is sent.
+  // The group keeps this token, because it says who the caller is. If the option is a function, it
+  // may give another token by the time the group is sent.
   const group = hasRoom ? open : openGroup(kind, { ...writer, token }, joining);
   group.chars += chars;
   group.calls.push(call);

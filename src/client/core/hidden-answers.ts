@@ -48,10 +48,11 @@ export async function explainedFailure(
   }
   const length = new Blob([message.body ?? '']).size;
   if (length < probedLengthMin || server.failure === undefined) return error;
-  // Behind a load balancer, every second or third request may go to a node that is down.
+  // Every short probe must be answered, and no long one. Their order is irregular, because behind a
+  // load balancer every second or third request may go to a node that is down.
   for (const isLong of [false, true, true, false, true, false])
     if ((await passes(isLong ? length : 1)) === isLong || signal.aborted) return error;
   const text = `${url} answers short requests, but none of ${length} bytes: send less, or raise the limit of the proxy in front of the node`;
-  // Nobody has seen the answer to the request itself.
+  // Only the probes were seen to fail in this way, so the request itself may have taken effect.
   return new FreeKommanderError(text, { code: 'BODY_TOO_LARGE', mayHaveCommitted: true });
 }

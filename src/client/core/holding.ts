@@ -1,7 +1,7 @@
 // Keeps one slow query from blocking all servers. A server that does not answer a query may be
-// down, or the query may be holding its event loop. In the second case it would hold the next
-// server too, and the cluster would lose its quorum. So further servers get a brief attempt, which
-// they end after a moment. A quick query still fails over.
+// down, or the query may "hold" it, that is, block its event loop. In the second case the query
+// would hold the next server too, and the cluster would lose its quorum. So further servers get a
+// brief attempt, which they end after a moment. A quick query still fails over.
 
 import { stopwatch } from './runtime.ts';
 import type { Server } from './servers.ts';
@@ -24,7 +24,7 @@ export class Holding {
   silent: Server | undefined;
   /** A brief attempt of this call has run out of time, so no other is worth making. */
   isSlow = false;
-  /** By the name of the query. Each has at most one. */
+  /** By the name of the query, so each query has at most one suspected server. */
   readonly #suspicions: Map<string, Suspicion>;
 
   constructor(suspicions: Map<string, Suspicion>, name: string) {
@@ -32,7 +32,10 @@ export class Holding {
     this.name = name;
   }
 
-  /** Whether an attempt at this server must be brief. Behind one URL there may be many nodes. */
+  /**
+   * Whether an attempt at this server must be brief. Once a server was silent in this call, that
+   * includes the silent server itself, because its URL may lead to another node next time.
+   */
   needsBrief(server: Server): boolean {
     if (this.silent !== undefined) return true;
     const suspicion = this.#suspicions.get(this.name);
@@ -42,7 +45,10 @@ export class Holding {
     return false;
   }
 
-  /** The call ends without an answer, or has proved slow. Its caller may well repeat it. */
+  /**
+   * Keeps the silent server in mind for later calls of the query, because the caller may well
+   * repeat a call that has ended without an answer, or has proved slow.
+   */
   remember(): void {
     const { silent: server, isSlow: isProven } = this;
     if (server !== undefined)
@@ -54,7 +60,7 @@ export class Holding {
     if (this.#suspicions.get(this.name)?.server === server) this.#suspicions.delete(this.name);
   }
 
-  /** A brief attempt has had its answer. The query may still be slow for other inputs. */
+  /** A brief attempt was answered. A proven suspicion stays, since other inputs may be slow. */
   noteQuick(): void {
     if (this.#suspicions.get(this.name)?.isProven === false) this.#suspicions.delete(this.name);
   }

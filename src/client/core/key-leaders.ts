@@ -1,4 +1,5 @@
-// Who leads which keys of the server, and the recipes, as far as earlier answers have told.
+// Which node leads which keys of the key-value server, and which node leads the partition of the
+// recipes, as far as earlier answers have told.
 
 import { type Hashes, hashEnd, hashOfKey, type KeyRouting } from '../../cluster/hash-ranges.ts';
 import type { LeaderHint } from '../protocol/batch.ts';
@@ -10,7 +11,7 @@ import type { LeaderHint } from '../protocol/batch.ts';
 const slotCount = 16_384;
 export const rangePattern: RegExp = /^(key|prefix) (\d{1,10}) (\d{1,10})$/;
 
-/** Stands for the partition of the recipes. No key is empty. */
+/** Stands for the partition of the recipes. It cannot clash with a key, because no key is empty. */
 export const recipesKey = '';
 
 /** The hashes that a partition has owned in one version of its range. */
@@ -27,7 +28,7 @@ export class KeyLeaders {
   groupRefusalAgeMs: (() => number) | undefined;
   /** Node ids by slot. */
   readonly #leaders = Array<string | undefined>(slotCount);
-  /** Leaders by range: hints that `#leaders` agrees with. At most `slotCount`. */
+  /** Leaders by range: hints that `#leaders` already has, and can skip. At most `slotCount`. */
   readonly #hints = new Map<string, string>();
   /** By slot, as the last answer to a batch has told. */
   readonly #ranges = Array<KnownRange | undefined>(slotCount);
@@ -52,7 +53,7 @@ export class KeyLeaders {
     if (parts === null) return;
     this.#keyRouting = parts[1] as KeyRouting;
     const [first, last] = [slotOf(Number(parts[2])), slotOf(Number(parts[3]) - 1)];
-    // The slots at the ends may be shared with neighbours.
+    // The slots at the ends are not compared, because neighbouring ranges may share them.
     const isChange = this.#leaders.slice(first + 1, last).some((known) => known !== leader);
     if (isChange || hints.size >= slotCount) hints.clear();
     this.#leaders.fill(leader, first, last + 1);

@@ -16,7 +16,7 @@ interface Claim {
   readonly id: string;
   /** Of the server. Undefined: the request takes no connection, or has ended. */
   readonly origin: string | undefined;
-  /** The highest stay open. */
+  /** The requests with the highest ranks stay open. */
   readonly rank: number;
 }
 

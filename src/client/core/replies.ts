@@ -11,7 +11,7 @@ export interface Message {
   readonly isStream?: boolean | undefined;
   /** Takes the body of a 2xx answer as it arrives. What it throws ends the request. */
   readonly onPiece?: (piece: Uint8Array) => void;
-  /** Called for each piece of an answer with the status 202, by which a node says that it works. */
+  /** Called for each piece of an answer with the status 202, which means "still working on it". */
   readonly onWorking?: (() => void) | undefined;
 }
 

@@ -1,7 +1,7 @@
-// Sends one request: over the server's socket if it has one, and otherwise over HTTP. `fetch` does
-// that everywhere, but in Node.js its web streams cost more than the server's whole work. There the
-// request goes straight to the dispatcher beneath `fetch`, so connections, proxies, certificates
-// and tracing stay those that the program has set up for `fetch`.
+// Sends one request: over the server's socket if it has one, and otherwise over HTTP. `fetch` sends
+// HTTP everywhere, but in Node.js its web streams cost more than the server's whole work. So there
+// the request goes straight to the dispatcher beneath `fetch`. Connections, proxies, certificates
+// and tracing thus stay those that the program has set up for `fetch`.
 
 import type { ClientOptions } from '../api.ts';
 import { offerHeader, passHeader } from '../protocol/socket.ts';
@@ -38,14 +38,15 @@ function sendByHttp(server: Server, message: Message): Sending {
       : sendByFetch(fetch, server, message);
   let moved: Sending | undefined;
   let isAborted = false;
-  // Over HTTP, a stream would hold one of the six connections that a browser has for all its tabs.
+  // Moves a stream to a socket. Over HTTP, it would take up one of the six connections that a
+  // browser has for all its tabs.
   const move = async (reply: Reply, socket: ClientSocket): Promise<Reply> => {
     await socket.settled;
     const headers = { ...message.headers, [passHeader]: reply.headers.get(passHeader) ?? '' };
     if (!isAborted) moved = socket.trySend({ ...message, headers }, () => sending);
     // A socket that is still opening is left to end by itself, which shows whether it was refused.
     if (moved && socket !== server.sockets.shared) socket.retire();
-    // Whatever fails on the socket, the stream over HTTP is still open.
+    // A failure on the socket is ignored, because the stream over HTTP is still open.
     const other = await moved?.reply.catch(() => undefined);
     if (!other?.ok || other === reply) return reply;
     sending.abort(new Error('the stream has moved to a socket'));

@@ -21,7 +21,7 @@ export interface Server {
   readonly sockets: ServerSockets;
   /** Milliseconds since the server refused a batch. */
   batchRefusalAgeMs?: () => number;
-  /** The server has no keys, and so lacks the older path of batches. */
+  /** The server has no key-value store, and so lacks `/v1/kv`, the older route for batches. */
   isKeyless?: true;
   /** Resolves when the next batch may be sent. */
   batchGate?: Promise<void>;
@@ -45,7 +45,7 @@ interface ServerSockets {
   openedAgeMs?: () => number;
   /** Answers over HTTP that have offered a socket. */
   offerCount: number;
-  /** Because of something in the upgrade, the node lets a socket carry only one stream. */
+  /** The node offered a socket for calls, but its greeting allowed only one stream per socket. */
   isForStreams?: true;
   refusal?: { readonly ageMs: () => number; readonly forMs: number } | undefined;
 }

@@ -1,6 +1,7 @@
 // Decides when a client opens a socket to a server. It begins with HTTP, and opens a socket only
-// after an answer has offered one. So no call waits for an upgrade, and an earlier release is never
-// asked for one. An upgrade that fails counts as refused, because the node has just answered.
+// after an answer has offered one. So no call waits for the upgrade to a WebSocket, and a node of
+// an earlier release is never asked for one. An upgrade that fails counts as refused and not as an
+// outage, because the node has just answered.
 
 import { doubled } from '../../base/backoff.ts';
 import { type Carried, socketPath } from '../protocol/socket.ts';

@@ -17,7 +17,10 @@ import { type Handle, openWebSocket } from './web-socket.ts';
 const openingWaitMs = 1_500;
 /** Milliseconds until a socket that has not opened counts as refused. */
 const openingMsMax = 10_000;
-/** A node says something every ten seconds. After a suspension, the socket may be dead. */
+/**
+ * A socket that was silent for longer takes no more requests. A node sends something every ten
+ * seconds, so such a socket may be dead, for example after the computer has slept.
+ */
 export const socketSilenceMsMax = 15_000;
 
 export interface SocketOwner {
@@ -50,7 +53,7 @@ export class ClientSocket {
   readonly #cancelOpening: () => void;
   readonly #handle: Handle;
   #lastId = 0;
-  /** By the wall clock; 0 until the node has greeted. */
+  /** When the node's last message came, by the wall clock; 0 until the node has greeted. */
   #heardMs = 0;
   #hasAnswered = false;
 
@@ -128,7 +131,7 @@ export class ClientSocket {
     const exchange = this.#exchanges.get(id);
     if (exchange === undefined) return;
     this.#hasAnswered = true;
-    // An open stream does not show that the node gets on with calls.
+    // The pieces of an open stream do not count: they do not show that the node answers calls.
     if (exchange.stream === undefined) this.#owner.onHeard();
     try {
       this.#take(id, exchange, line, body);
@@ -208,7 +211,7 @@ export class ClientSocket {
     if (this.#socket.readyState === WebSocket.OPEN) this.#socket.send(JSON.stringify(line));
   }
 
-  /** @param isUnbegun the node has said that it has not begun what it has not answered */
+  /** @param isUnbegun the node has said that it has begun none of the unanswered requests */
   #break(isUnbegun = false): void {
     const wasNeeded = this.#heardMs === 0 || this.#exchanges.size > 0;
     if (wasNeeded && !this.#hasAnswered && !isUnbegun) this.#owner.onRefused();

@@ -1,12 +1,13 @@
-// The queries of one client that a node holds until their answer changes. Where each would take one
-// of a browser's few connections, at most one is held, and the others are repeated after a pause.
+// The long polls of one client: queries that a node holds open until their answer changes. Where
+// each would take one of a browser's few connections, at most one is held open, and the others are
+// repeated after a pause.
 
 import type { Caller } from './attempts.ts';
 import { LongRequest } from './long-requests.ts';
 import { alarm, pause } from './runtime.ts';
 import { rankedFor, type Server } from './servers.ts';
 
-/** Milliseconds for which a client keeps its place among the tabs between two waits. */
+/** Milliseconds between two waits for which a client keeps its rank (long-requests.ts). */
 const lingerMs = 1_000;
 
 export class Waits {

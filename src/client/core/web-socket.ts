@@ -4,7 +4,7 @@
 import { socketProtocol } from '../protocol/socket.ts';
 import { hasFetchOfNode, randomId } from './runtime.ts';
 
-/** Whether the connection beneath a socket keeps the process alive. Empty in a browser. */
+/** Sets whether the connection beneath a socket keeps the process alive. No effect in a browser. */
 export interface Handle {
   ref?(): void;
   unref?(): void;
@@ -23,7 +23,7 @@ const { process } = globalThis as {
   process?: { getBuiltinModule?(name: string): { channel(name: string): Channel } };
 };
 
-/** A `fetch` that a test or a framework has put in place of the global one must see every call. */
+/** False also if a test or a framework has replaced the global `fetch`: that must see all calls. */
 export function canUseSockets(): boolean {
   if (typeof WebSocket !== 'function') return false;
   return (
@@ -33,8 +33,9 @@ export function canUseSockets(): boolean {
 
 /** @param url with the scheme of HTTP */
 export function openWebSocket(url: string): readonly [WebSocket, Handle] {
-  // The `WebSocket` of Node.js shows its connection only to diagnostics. A second subprotocol,
-  // which no node chooses, tells there which connection is this one.
+  // The `WebSocket` of Node.js exposes its TCP connection only on a diagnostics channel, with the
+  // headers that were sent. To be recognised there, it offers a second, random subprotocol, which
+  // no node chooses.
   const channel = process
     ?.getBuiltinModule?.('node:diagnostics_channel')
     .channel('undici:client:sendHeaders');

@@ -19,7 +19,10 @@ import { inSession, operationOf, type Write, type Writer, writeAlone } from '../
 import { errorOf, type Fields } from '../protocol/answers.ts';
 import type { GroupOutcome, Operation } from '../protocol/batch.ts';
 
-/** A class, so that V8 allocates it in the young generation, although it waits for an answer. */
+/**
+ * A class and not a literal, so that V8 keeps allocating it in the young generation, although it
+ * lives until its answer comes.
+ */
 class GroupedWrite {
   readonly write: Write;
   readonly operation: Operation;

@@ -1,6 +1,7 @@
-// Cuts a stream of JSON documents into their items, without holding a document: an array into its
-// objects, and an answer of etcd into those of `kvs`. Any other object is an item itself. Only
-// strings and brackets are followed here; `JSON.parse` checks the rest.
+// Cuts a stream of JSON documents into items, without keeping a whole document in memory. The items
+// of an array are its objects, and those of an answer of etcd are the objects in its `kvs`. Any
+// other object is an item itself. Only strings and brackets are followed here; `JSON.parse` checks
+// the rest.
 
 import { badLine, HeldText, type TextItem } from './text-lines.ts';
 

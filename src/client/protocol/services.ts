@@ -19,14 +19,17 @@ interface Once {
   readonly ageMs?: number | undefined;
 }
 
-/** A client has only the types, so it takes a name for a query until it knows better. */
+/**
+ * A command or a query. A client has only the service's types and cannot tell which, so it treats
+ * a name as a query until an answer says otherwise.
+ */
 export interface ServiceOperation extends Once, Pick<GetOptions, 'consistency' | 'maxStalenessMs'> {
   readonly op: 'service';
   readonly service: string;
   readonly name: string;
   readonly input: string;
   readonly waitForMessages?: boolean | undefined;
-  /** The query may hold another node already, so it must hold this one only briefly. */
+  /** The query may be blocking another node already, so this node must end it after a moment. */
   readonly isBrief?: boolean | undefined;
 }
 
@@ -58,7 +61,7 @@ export interface ServiceOutcome {
 }
 
 export interface CommandGroupOutcome extends Pick<ServiceOutcome, 'hint'> {
-  /** Null for a call that the group does not write, in any attempt. It is to be made alone. */
+  /** Null for a call that no attempt of this group writes. The client then sends it alone. */
   readonly result: readonly (Verdict | null)[];
 }
 

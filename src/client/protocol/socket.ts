@@ -8,7 +8,7 @@ export const socketPath = '/v1/socket';
 export const socketProtocol = 'kommander.1';
 /** The header by which an answer over HTTP says that its node has sockets, and what they carry. */
 export const offerHeader = 'kommander-socket';
-/** The header of a stream over HTTP, with which its client may repeat the request on a socket. */
+/** A header of a stream's answer over HTTP: a pass with which to repeat the request on a socket. */
 export const passHeader = 'kommander-pass';
 /** A node that closes with this code has not begun any request that is still unanswered. */
 export const unbegunCode = 4_000;

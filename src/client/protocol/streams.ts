@@ -24,7 +24,7 @@ export interface Source {
   readonly service: string;
   /** The live query, or the query with which a subscription begins. */
   readonly name?: string | undefined;
-  /** By `packValue`. */
+  /** Encoded by `packValue`. */
   readonly input?: string | undefined;
   readonly key?: string | undefined;
   /** For a live query, the cursor of the answer that the client has, or the empty text. */
@@ -47,12 +47,12 @@ export interface StreamRequest {
 /** The data of an event without a name. The first one for a source shows that it has begun. */
 export interface Notice {
   readonly id: number;
-  /** By `packValue`: an answer, or an item without its cursor. */
+  /** A live query's answer, or a subscription's item without its cursor; encoded by `packValue`. */
   readonly value?: string;
   /**
-   * A subscription also gets a cursor without an item, so that it can go on elsewhere after a quiet
-   * time. For a live query, this is the digest of a long answer; the answer is left out if the
-   * client has it.
+   * For a subscription, where it stands. That also comes without an item, so that after a quiet
+   * time the subscription can go on at another node. For a live query, the digest of a long answer;
+   * the answer is left out if the client has it.
    */
   readonly cursor?: string;
   /** The source has ended. Only the refusal of a query has a `cause`. */

@@ -5,7 +5,7 @@ import { parse, stringify } from 'devalue';
 import { builtInOf, kindOf } from '../../base/json-flaws.ts';
 
 export const inputLimits = {
-  /** The log takes JSON of up to 100 levels. */
+  /** Levels of nesting. It stays below the 100 levels of JSON that the log takes. */
   depthMax: 64,
   /** Digits of a bigint, which take more than linear time to read. */
   digitsMax: 1_024,
@@ -13,7 +13,7 @@ export const inputLimits = {
   growthMax: 32,
 } as const;
 
-/** Characters or bytes that count as one value. */
+/** When an input is measured against `growthMax`, so many characters or bytes count as a value. */
 const unitLength = 16;
 
 /**

@@ -56,8 +56,9 @@ export async function callAlone(
     return await send(remote, call, terms, limits);
   const isQuery = names.get(call.name)?.isQuery;
   let rest = limits;
-  // An unknown name is first sent as a query, without an idempotency key. No command runs that way,
-  // so the caller of a query is never told that it may have written.
+  // An unknown name is first sent as a query, without an idempotency key. A node refuses a command
+  // that is sent that way, so the attempt cannot write. Thus the caller of a query is never told
+  // that it may have written.
   if (isQuery ?? terms.waitForMessages === undefined) {
     const elapsedMs = stopwatch();
     const asQuery = isQuery ? terms : ({ consistency: 'linearizable' } as const);
@@ -97,7 +98,7 @@ function send(
   return callServers(writer, request, limits);
 }
 
-/** A class, so that a request that joins a batch never makes its body. */
+/** A class with a lazy `body`, so that a request that joins a batch never makes its body. */
 export class ServiceRequest<Result> implements Request<Result> {
   readonly method = 'POST';
   readonly isWrite: boolean;

@@ -1,5 +1,5 @@
-// The groups of commands. The client only guesses the range of a command, so the node leaves out
-// what it cannot write there.
+// Sends the commands of a service in groups (core/grouping.ts). The client only guesses the range
+// of a command, so the node leaves out those that it cannot write there, and they are sent alone.
 
 import { isKommanderError } from '../../base/errors.ts';
 import { callServers } from '../core/calling.ts';
@@ -65,7 +65,8 @@ async function callTogether(
       return callServers(writer, new ServiceRequest(remote, given, fromHash, read), group.limits);
     });
   } catch (error) {
-    // Made alone, the command that an operator had to skip would stop the partition again.
+    // All calls fail, and none is sent again: the command that an operator had to skip would stop
+    // the partition once more.
     if (isKommanderError(error, 'COMMAND_SKIPPED')) return calls.map(() => error);
     throw error;
   }

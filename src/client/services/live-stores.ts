@@ -60,14 +60,14 @@ export class LiveStores {
 
   #subscribe(id: string, listener: Listener): () => void {
     const { reader } = must(this.#followed.get(id), 'a store is noted before its subscriber');
-    // One function may subscribe twice.
+    // The listener is wrapped, so that one function that subscribes twice has two entries.
     const own: Listener = (state) => listener(state);
     reader.begin(this.#admit);
     reader.listeners.add(own);
     tell(own, reader.state);
     return () => {
       reader.listeners.delete(own);
-      // React ends a subscription and begins the next one in one step.
+      // The reader is stopped later, because React may subscribe again right after unsubscribing.
       queueMicrotask(() => {
         if (reader.listeners.size > 0 || this.#followed.get(id)?.reader !== reader) return;
         this.#followed.delete(id);

@@ -94,7 +94,7 @@ export class StreamReaders {
     const leaving = new AbortController();
     const values = this.#values(options, wantedOf, leaving.signal);
     const finish = values.return.bind(values);
-    // A generator would end only after the next notice, which may never come.
+    // By itself, `return` would wait for the next notice, which may never come.
     values.return = (value) => {
       leaving.abort();
       return finish(value);
@@ -112,7 +112,7 @@ export class StreamReaders {
     const follower = new Follower(this.#stream, wanted, timeoutMs);
     const abort = (): void => follower.onEnd(aborted(signal ?? leaving, false));
     const release = this.#admit(follower);
-    // A signal that is aborted already ends the follower below, when it can be released.
+    // A signal that is aborted already is handled below, once `onRelease` is set.
     const forget = signal?.aborted ? undefined : onAbort(signal, abort);
     leaving.addEventListener('abort', abort);
     follower.onRelease = () => {
@@ -167,7 +167,7 @@ class Follower implements Reader {
   readonly #timeoutMs: number;
   #untaken: { readonly value: string; readonly cursor: string | undefined }[] = [];
   #untakenChars = 0;
-  /** Includes the untaken items. */
+  /** The position after the last item that has come, even if that item is still untaken. */
   #cursor: string | undefined;
   #lastTaken: string | undefined;
   #isPaused = false;
@@ -206,7 +206,7 @@ class Follower implements Reader {
   onGap(reason: KommanderError | undefined): void {
     this.#reason = reason ?? this.#reason;
     this.#cancelAlarm ??= alarm(this.#timeoutMs, undefined, () => {
-      // Nodes were there, and the caller needs to know what they have said.
+      // Nodes were reached but refused the token, so the caller gets that error instead.
       if (this.#reason?.code === 'NOT_AUTHENTICATED') return this.onEnd(this.#reason);
       const what = this.#wanted.kind === 'live' ? 'live query' : 'subscription';
       const why = this.#reason?.message ?? 'check the URLs, and that any proxy passes streams on';

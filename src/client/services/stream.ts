@@ -44,24 +44,24 @@ const healthyMs = 15_000;
  * tried.
  */
 const moveMs = 1_000;
-/** The same if the reader needs room on a node, or a hook that works again. */
+/** The same if the node had no room for the reader, or its hook `authorize` has thrown. */
 const slowMoveMs = 4_000;
 /** Milliseconds of silence after which a node counts as lost. It speaks every five seconds. */
 const silenceMs = 12_000;
 /** Milliseconds between two connections of a browser that has no network, until it has one. */
 const offlineMs = 40_000;
-/** Milliseconds for the answer to a change. */
+/** Milliseconds for the answer to a change, the request that adds or removes readers. */
 const changeMsMax = 2_000;
 /**
- * Behind a load balancer, a change may need several tries to reach the stream's node. The more
- * readers there are, the more tries are cheaper than a new connection.
+ * Behind a load balancer, a change may need several tries to reach the stream's node. A new
+ * connection costs more with every reader, so each `readersForEach` readers allow one more try.
  */
 const changeTries = { max: 8, readersForEach: 8 } as const;
 const headers = { 'content-type': 'application/json' };
 
 interface Connection {
   readonly ending: AbortController;
-  /** What the node has, or is being told. */
+  /** By id, the readers that the node has, or is being told of. */
   readonly readers: Map<number, Reader>;
   readonly ids: Map<Reader, number>;
   nextId: number;
@@ -125,7 +125,7 @@ export class ClientStream {
   /** Never rejects. It ends with the last reader, and so does not keep a process alive. */
   async #run(): Promise<void> {
     this.#isRunning = true;
-    // A browser may keep a connection of the network that it has lost.
+    // A browser may keep a dead connection open after it has lost its network, so it is ended here.
     const stopListening = tab.onOffline(() => this.#connection?.ending.abort());
     const stopWaking = tab.onOnline(() => this.#pausing.abort());
     for (let failedCount = 0; this.#readers.size > 0; ) {
@@ -169,7 +169,8 @@ export class ClientStream {
   #takeFailure({ server, firstNames }: Connection, error: unknown): boolean {
     const readers = [...this.#readers];
     const reason = isKommanderError(error) ? error : undefined;
-    // A stream that has lost its token is opened again, because a function may give a new one.
+    // An error of a stream that was open (it has a `server`) is not final. If its token has
+    // expired, for example, the option `token` may give a new one for the next connection.
     const isFinal = reason === undefined || (!mayPass(reason) && server === undefined);
     // These errors are the fault of some readers, and the others go on at once.
     let blamed: readonly Reader[] | undefined;
@@ -197,7 +198,7 @@ export class ClientStream {
       path: () => streamPath,
       headers: () => headers,
       body: JSON.stringify({ add: sourcesOf(connection, this.#readers) } satisfies StreamRequest),
-      // As for a call of a service, a node that lacks a name is not the last one asked.
+      // As for a call of a service, further nodes are asked if one lacks the service or query.
       leader: () => undefined,
     } as const;
     signal.throwIfAborted();
@@ -328,7 +329,8 @@ function takeNotice(
   connection.unserved.delete(reader);
   if (fields === undefined) return reader.onNotice(text(value), text(cursor));
   const error = endingOf(Object(fields))?.error ?? malformedStream();
-  // Each stream keeps its first reader, so there are never more streams than readers.
+  // A reader whose service or query this node lacks moves to a further stream. The first reader
+  // never does, so there are never more streams than readers.
   if (error.code === 'ROUTE_NOT_FOUND' && id !== 0) return passOn(reader);
   const needsPatience = error.code === 'QUEUE_FULL' || error.details.reason === 'authorize-failed';
   if (needsPatience ? !reader.isPatient : !mayPass(error)) return reader.onEnd(error);
