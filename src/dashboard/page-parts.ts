@@ -1,5 +1,5 @@
-// The pieces that pages are made of: the heading, tabs, search, facts, values, and the way through
-// a long list.
+// The pieces that pages are made of: the heading, tabs, search, facts, values, and the pager of a
+// long list.
 
 import { html, nothing, type TemplateResult } from 'lit-html';
 import { go } from './navigation.ts';
@@ -34,7 +34,10 @@ export function blank(title: string, text: unknown): TemplateResult {
   return html`<div class="card none"><h2>${title}</h2><p>${text}</p></div>`;
 }
 
-/** Stands in place of an answer. The frame of the page tells of a failure. */
+/**
+ * Stands in place of an answer that has not come. After a failure it shows nothing, because the
+ * frame of the page reports the error.
+ */
 export function waiting(): TemplateResult | undefined {
   return state.reading.error ? undefined : html`<p class="card none">Asking the cluster…</p>`;
 }
@@ -44,7 +47,7 @@ export interface Tab {
   readonly href: string;
   readonly isCurrent: boolean;
   readonly count?: number | undefined;
-  /** Of a count above zero. */
+  /** The tone in which a count above zero is shown. */
   readonly tone?: Tone | undefined;
 }
 
@@ -68,13 +71,13 @@ export function search(label: string, hrefFor: (text: string) => string, text = 
 }
 
 /**
- * The links to the other pages of a list. One without an address is disabled, and if none has one,
- * there is no pager.
+ * The links to the other pages of a list. A link without an address is disabled, and if no link has
+ * an address, there is no pager.
  */
 export function pager(text: string, links: Readonly<Record<string, string | false>>): unknown {
   const given = Object.entries(links);
   if (given.every(([, href]) => href === false)) return nothing;
-  // The next page is read from its top.
+  // Scrolls back up, so that the user sees the next page from its top.
   const rewind = ({ currentTarget }: Event): void =>
     (currentTarget as Element).closest('section')?.scrollIntoView();
   const views = given.map(

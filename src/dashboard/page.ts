@@ -1,5 +1,5 @@
-// What a page is: what it reads from the node, and how it shows that. `pages/routes.ts` makes one
-// for each address, and only the page in sight is read.
+// What a page is: what it reads from the node, and how it shows that. `pages/routes.ts` makes a
+// page for each address, and only the page in sight reads from the node.
 
 import type { ClusterOverview } from '../index.ts';
 
@@ -7,9 +7,9 @@ export const sections = ['services', 'workflows', 'queues', 'partitions', 'backu
 export type Section = (typeof sections)[number];
 
 export interface Page<Answer = unknown> {
-  /** Of the browser's tab. */
+  /** The title of the browser's tab. */
   readonly title: string;
-  /** It shows data of the application, which a read-only token may not read. */
+  /** The page shows data of the application, which a read-only token may not read. */
   readonly needsFullAccess?: boolean;
   /** The least time between two readings, if not the usual one. */
   readonly pauseMs?: number;
@@ -26,6 +26,6 @@ export interface Reading {
   readonly answeredMs?: number;
   /** Why the last reading has failed. */
   readonly error?: string;
-  /** `answer` is for other parameters of this page, and keeps its place until the next comes. */
+  /** `answer` is for earlier parameters of this page, and is shown until the new answer comes. */
   readonly isOutdated?: boolean;
 }

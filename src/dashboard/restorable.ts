@@ -5,13 +5,13 @@ import type { BackupTimesJson } from '../http/operators/backup-times.ts';
 import type { BackupStatus } from '../index.ts';
 
 export interface Stretch {
-  /** The backup `lacks` the time since it was last known to have every write. */
+  /** `lacks` is the stretch since the backup was last known to have every write. */
   readonly kind: 'restorable' | 'gap' | 'lacks';
   readonly fromMs: number;
   readonly untilMs: number;
 }
 
-/** By their beginnings. They overlap only where the clock was set back. */
+/** The stretches, sorted by their beginnings. They overlap only where the clock was set back. */
 export function stretchesOf(
   { periods, isDamaged }: BackupTimesJson,
   { ageMs, newestCutMs }: Pick<BackupStatus, 'ageMs' | 'newestCutMs'>,
@@ -19,8 +19,8 @@ export function stretchesOf(
 ): Stretch[] {
   const newest = periods.at(-1);
   if (newest === undefined) return [];
-  // An idle cluster takes no cuts, so its newest one stands for all the time since. That holds only
-  // if the store has it: a cut that the list lacks may follow a gap.
+  // An idle cluster takes no cuts, so its newest cut stands for all the time since. That holds only
+  // if the store has that cut: a cut that the list lacks may follow a gap.
   const hasNewest = !isDamaged && newestCutMs !== undefined && newestCutMs <= newest.untilMs;
   const untilMs = Math.max(newest.untilMs, hasNewest ? nowMs - ageMs : 0);
   const sorted = periods.with(-1, { ...newest, untilMs }).sort((a, b) => a.fromMs - b.fromMs);

@@ -80,7 +80,7 @@ export const runKind: Kind<RunSummary> = {
   ],
 };
 
-/** For one run only, because somebody has to look at what remains of each. */
+/** Offered for one run at a time, because somebody has to check the effects that each has left. */
 export function forceRetry(run: RunSummary, obstacle: string): Action {
   const effects = [
     `A retry is unsafe: ${obstacle}.`,

@@ -1,5 +1,5 @@
 // Reads the timeline of a run. During an upgrade, a node without the run's partition may have to
-// ask one of release 0.4.0, which has only `inspect`.
+// ask a node of release 0.4.0, which has the query `inspect` but not `timeline`.
 
 import type { RunDetails, StepSummary } from '../workflows/index.ts';
 import type { Phase, Timeline, TimelineQuestion } from '../workflows/service/timeline.ts';
@@ -7,7 +7,7 @@ import { Refusal } from './requests.ts';
 import { callWorkflows } from './run-actions.ts';
 
 export interface ShownRun extends Timeline {
-  /** It lacks the attempts of steps, the parent, and what remains. */
+  /** The run then lacks the attempts of its steps, its parent, and its remaining effects. */
   readonly isFromEarlierRelease?: true;
 }
 
@@ -53,8 +53,8 @@ function timelineFrom(run: RunDetails, question: TimelineQuestion): ShownRun {
 }
 
 /**
- * Shows all attempts of a step as one phase, which begins at the last change of any step before
- * this one ended.
+ * Shows all attempts of a step as one phase. The start is unknown, so the phase begins at the last
+ * time that any step changed before this step ended.
  */
 function phaseOf({ status, sinceMs, error }: StepSummary, run: RunDetails): Phase {
   if (status !== 'done' && status !== 'failed') return { outcome: 'open', fromMs: sinceMs };

@@ -1,4 +1,5 @@
-// The form for the token. It leaves the address as it is, so the page that was asked for follows.
+// The form for the token. It leaves the address as it is, so the requested page appears after the
+// user has signed in.
 
 import { html, nothing, type TemplateResult } from 'lit-html';
 import { notice } from './parts.ts';

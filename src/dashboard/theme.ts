@@ -2,7 +2,7 @@
 
 const themeKey = 'kommander-theme';
 
-/** A choice is kept only while it differs from that of the system. */
+/** The user's choice is stored only if it differs from the system's theme. */
 export function switchTheme(): void {
   const [usual, other] = matchMedia('(prefers-color-scheme: dark)').matches
     ? ['dark', 'light']

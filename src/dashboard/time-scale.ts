@@ -10,7 +10,7 @@ export interface TimeScale {
 
 /**
  * A stretch is folded if it lasts at least `msMin`, and `factor` times as long as all shorter ones
- * together. It is then drawn at most `share` times as long as those.
+ * together. It is then drawn at most `share` times as long as the unfolded stretches together.
  */
 const folding = { msMin: 2_000, factor: 5, share: 0.2 } as const;
 

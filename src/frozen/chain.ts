@@ -26,7 +26,7 @@ export interface Parts {
   readonly record: VersionsRecord;
   /** By number. */
   readonly bundles: Readonly<Record<number, Bundled | undefined>>;
-  /** Of `kommander/sqlite`, if the service has a folder of migrations. */
+  /** The function `sqlite` of `kommander/sqlite`, if the service has a folder of migrations. */
   readonly sqlite?: ((options: SqliteOptions) => () => Database) | undefined;
 }
 
@@ -65,14 +65,17 @@ export function define(definition: object): Defined {
 
 type Codecs = Pick<AnyDefinition, 'codec' | 'resultCodec'>;
 
-/** All versions must have the very same codecs, but each bundle has a copy of its own. */
+/**
+ * All versions must have the very same codecs, but each bundle has its own copy. So the codecs of
+ * one version are picked out here, and `withCodecs` gives them to the others.
+ */
 export function codecsOf({ codec, resultCodec }: Codecs): Codecs {
   return { ...(codec && { codec }), ...(resultCodec && { resultCodec }) };
 }
 
 /**
- * Replaces the codecs that the definition has by the shared ones. If it has one more or one fewer,
- * that difference stays, so that `defineMachine` refuses it.
+ * Replaces the codecs that the definition has by the shared ones. If it has one codec more or fewer
+ * than those, that difference stays, so that `defineMachine` refuses the definition.
  */
 export function withCodecs<Given extends Codecs>(definition: Given, codecs: Codecs): Given {
   const shared = Object.entries(codecs).filter(([name]) => name in codecsOf(definition));
@@ -94,8 +97,9 @@ function linked(
   { previous, sql }: { readonly previous: Defined | undefined; readonly sql: string },
 ): object {
   if (previous === undefined) return { ...definition, migrate: undefined, migrateTimer: undefined };
-  // A cluster may have run the first frozen version before it was frozen, so its migration stays as
-  // written. An `initial` that is no function is left for `defineMachine` to refuse.
+  // Only the first frozen version has no id. A cluster may have run it before it was frozen, so its
+  // migration stays as written. An `initial` that is no function is left for `defineMachine` to
+  // refuse.
   if (definition._code?.id === undefined || typeof definition.initial !== 'function')
     return { ...definition, previous };
   const migrate =
@@ -107,7 +111,7 @@ function linked(
 
 /**
  * The migration that runs the new SQL files and then the version's own `migrate`. It stays a text
- * if it can, because only SQL as text runs without holding the event loop.
+ * if it can, because only SQL as text runs without blocking the event loop.
  */
 function afterSql(sql: string, own: AnyDefinition['migrate']): AnyDefinition['migrate'] {
   if (sql === '') return own;
@@ -132,7 +136,8 @@ function addingFields(
       for (const name of path.slice(0, -1)) holder = isObject(holder) && Reflect.get(holder, name);
       const name = path.at(-1) as string;
       if (!isObject(holder) || name in holder) continue;
-      // `initial` may return objects that all partitions would share. Only data can be copied.
+      // `initial` may return objects that all partitions would share, so the value is copied. A
+      // state with its own codec may not be plain data, and so cannot be copied.
       Reflect.set(holder, name, stateCodec === undefined ? copyOf(value) : value);
     }
     return state;

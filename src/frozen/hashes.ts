@@ -2,7 +2,9 @@
 
 import { hash } from 'node:crypto';
 
-/** A quoted text, or else a run of white space and of the comments that follow white space. */
+/**
+ * A quoted text, or else a stretch of white space, including the comments that follow white space.
+ */
 const textOrSpace =
   /('(?:[^'\\\n]|\\.)*'|"(?:[^"\\\n]|\\.)*"|`(?:[^`\\]|\\.)*`)|\s(?:\s|\/\/[^\n]*|\/\*.*?\*\/)*/gs;
 
@@ -18,8 +20,8 @@ export function exactHash(text: string): string {
 
 /**
  * Like `exactHash`, but ignores comments and the amount of white space. It uses no parser, so that
- * a node can call it, and may therefore misread a regular expression. So wherever bundles can be
- * compared instead, that comparison decides.
+ * a node can call it without esbuild. It may therefore misread a regular expression, so wherever
+ * the bundles themselves can be compared, their comparison decides.
  */
 export function textHash(source: string): string {
   const spaced = ` ${asStored(source)} `;

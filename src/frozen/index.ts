@@ -27,7 +27,7 @@ export const bundledVersions: object = {
 /**
  * Makes the exports of the file `index.js` in a folder of versions.
  *
- * @param folder `url` is that of the file, if the application is not bundled
+ * @param folder its `url` is the URL of `index.js`, if the application is not bundled
  * @throws INVALID_OPTION
  */
 export function openVersions(folder: Parts & { readonly url?: string | undefined }): {
@@ -51,8 +51,9 @@ export function openVersions(folder: Parts & { readonly url?: string | undefined
 }
 
 /**
- * The present source in the place of the newest version. It takes the migration to that version
- * from the frozen one, because a migration in the source may be meant for the next version.
+ * The definition with the present source in the place of the newest frozen version. Its migration
+ * is still that of the frozen version, because a migration in the source may be meant for the next
+ * version.
  */
 function draftOf(written: AnyDefinition, frozen: AnyDefinition): object {
   const { version, previous, migrate, migrateTimer, _code } = frozen;
@@ -63,7 +64,8 @@ function draftOf(written: AnyDefinition, frozen: AnyDefinition): object {
 }
 
 function deployedOf(draft: Defined, frozen: AnyDefinition, findEdits: () => string[]): Deployed {
-  // `authorize` is not replicated, and may use what the application has set up at its start.
+  // `authorize` is not replicated, and may use what the application has set up at its start. So it
+  // is taken from the source, and not from the bundle.
   const { authorize = frozen.authorize } = draft.definition;
   const machine = define({ ...frozen, authorize });
   const create = machine as unknown as (partitionId: PartitionId) => StateMachine;
@@ -72,7 +74,8 @@ function deployedOf(draft: Defined, frozen: AnyDefinition, findEdits: () => stri
     findEdits,
     create(partitionId) {
       const replica = create(partitionId);
-      // The application asks its node for the service by the value that it has defined.
+      // The application asks its node for the service by the value that it has defined, which is
+      // the draft and not the frozen machine.
       Object.assign(instanceOf(replica) ?? {}, { machine: draft });
       return replica;
     },

@@ -12,7 +12,9 @@ export interface VersionsRecord {
   readonly versions: readonly FrozenVersion[];
   /** The folder of SQL migrations, if the service has one. */
   readonly migrationsFolder?: string | undefined;
-  /** In the order in which they run. After a merge, that may differ from the order of the names. */
+  /**
+   * In the order in which they run. After a Git merge, that may differ from the order of the names.
+   */
   readonly migrations: readonly Migration[];
   /** The module that exports the service. */
   readonly module: string;
@@ -43,7 +45,7 @@ export interface FrozenVersion {
     readonly file: string;
     /** Of its code, without comments, layout and the schemas from folders. */
     readonly code: string;
-    /** The same without the function `migrate`. */
+    /** Of its text, without the function `migrate` and the schemas from folders. */
     readonly commands: string;
     /** Of the files that went into it, wherever they were. It does not depend on esbuild. */
     readonly inputs: string;

@@ -30,7 +30,10 @@ export function migrationsIn(folder: string): Migration[] {
   }));
 }
 
-/** With the option `prefix: 'none'`, only the journal has the order. */
+/**
+ * With drizzle-kit's option `prefix: 'none'`, the names have no numbers, and only the journal has
+ * the order.
+ */
 function journalOf(folder: string): string[] {
   const path = join(folder, 'meta', '_journal.json');
   if (!existsSync(path)) return [];

@@ -36,7 +36,7 @@ import type { TokenSource } from './tokens.ts';
 export interface HttpApiOptions<Given = unknown> {
   /** `host:port`; port 0 takes a free one. Absent: only `take` gets requests. */
   readonly listen?: Endpoint | undefined;
-  /** Besides the operators' routes. */
+  /** The groups that the port has besides the operators' routes. */
   readonly groups: readonly RouteGroup<unknown, Given>[];
   readonly optionNames: OptionNames;
   /** A sentence for those who ask for a route that other ports have. */
@@ -51,18 +51,21 @@ export interface HttpApiOptions<Given = unknown> {
   readonly insecure?: boolean | undefined;
   /** Origins of the web pages that may use the API. Absent: none. */
   readonly origins?: readonly string[] | undefined;
-  /** What a WebSocket may carry. Absent: all requests, unless something in front may check them. */
+  /**
+   * What a WebSocket may carry. Absent: all requests, but only streams where a proxy or middleware
+   * may be what checks the callers.
+   */
   readonly webSocket?: Carried | undefined;
   /** Read at every request until a node is attached. */
   readonly start?: ServerStart;
-  /** Times the reports of refusals, and the reading of the token file. */
+  /** The clock for the reports of refusals, and the reading of the token file. */
   readonly clock?: Clock | undefined;
 }
 
 export interface HttpApi<Given = unknown> {
   /** Where the API listens; empty if it does not. */
   readonly endpoint: Endpoint;
-  /** At which this computer reaches it. */
+  /** The URL at which this computer reaches the API. */
   readonly url: string | undefined;
   /**
    * Begins to serve the node; until then everything but `/healthz` is answered with
@@ -259,8 +262,9 @@ function newServer(parts: {
     connections.noteRequest(request, response);
     void take(request, response);
   });
-  // Only the route knows how large a body it takes. A client that is not asked for its body may
-  // send it or not, so its connection cannot be used again.
+  // Only the route knows how large a body it takes. So the route calls `invite` to send "100
+  // Continue". A client that is not invited may send its body or not, so its connection cannot be
+  // used again.
   server.on('checkContinue', (request, response) => {
     const { shouldKeepAlive } = response;
     response.shouldKeepAlive = false;

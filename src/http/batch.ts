@@ -15,7 +15,7 @@ import type { BatchOperations, BatchPart, BatchRunner, HttpContext, Served } fro
 /** Milliseconds that an outcome waits for the others, so that most answers are one line. */
 const lingerMs = 2;
 
-/** Characters of the results in a line, unless it has only one outcome. */
+/** The most characters of results in a line, unless it has only one outcome. */
 const resultCharsMax = 1_048_576;
 
 const headers = { 'content-type': 'application/x-ndjson', 'x-accel-buffering': 'no' };
@@ -74,7 +74,7 @@ export function parseBatch(body: Uint8Array): readonly Fields[] {
   );
 }
 
-/** Counts an operation as so many requests until it ends. @throws QUEUE_FULL */
+/** Counts an operation as `requestCount` requests until it ends. @throws QUEUE_FULL */
 export function countAs({ parts }: HttpContext, part: BatchPart, requestCount: number): void {
   for (; part.requestCount > requestCount; part.requestCount--) parts.end();
   while (part.requestCount < requestCount) {

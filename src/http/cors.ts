@@ -1,7 +1,8 @@
 // Which web pages may use the HTTP API (CORS, Fetch standard §3.3): those of the named origins, for
 // the routes that programs use. They authenticate like every client; only the preflight, which
-// browsers send without credentials, is answered before that. CORS only hides answers: where no
-// token is needed, what other pages send has to be refused too.
+// browsers send without credentials, is answered before authentication. CORS only hides answers,
+// and does not stop requests. So where no token is needed, the requests of other pages must also be
+// refused.
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { isIP } from 'node:net';
@@ -17,7 +18,7 @@ const usualHeaders =
 /** Which pages may use which routes. */
 export interface Sharing {
   readonly origins: readonly string[];
-  /** What the user calls the option that lists them. */
+  /** What the user calls the option that lists the origins. */
   readonly optionName: string;
   /** The first two segments of the routes' paths, such as `/v1/kv`. */
   readonly pathHeads: ReadonlySet<string>;
@@ -29,7 +30,7 @@ export function pathHeadOf(target: string): string {
 
 /**
  * Lets the page that has sent a request read the answer, if it may.
- * @returns whether it is answered, as a preflight is
+ * @returns whether the request has been answered here, as a preflight is
  */
 export function shareWithOrigins(
   sharing: Sharing,
@@ -46,7 +47,8 @@ export function shareWithOrigins(
   // A request with a body goes to the router, which bounds how much is read from unauthenticated
   // callers.
   if (request.method !== 'OPTIONS' || hasBody(request)) return false;
-  // The page is trusted, and each library for tracing has headers of its own.
+  // All headers that the page asks for are allowed: the page is trusted, and each tracing library
+  // has headers of its own.
   const wanted = request.headers['access-control-request-headers']?.match(/[\w.-]+/g) ?? [];
   response.writeHead(204, {
     'access-control-allow-methods': 'GET, PUT, DELETE',
@@ -102,8 +104,8 @@ export function pageProblem(
   const { origin, host = '', 'sec-fetch-site': site } = request.headers;
   if (rules.trustsLoopback && !isKnownHost(rules, host)) return 'foreign-host';
   if (request.method === 'GET' || request.method === 'HEAD') return undefined;
-  // Browsers name the site only to HTTPS and loopback addresses. Unlike the host, it passes proxies
-  // unchanged.
+  // `sec-fetch-site` is preferred, because unlike `host` it passes proxies unchanged. But browsers
+  // send it only to HTTPS and loopback addresses.
   const isOwn =
     site === undefined
       ? origin === undefined || URL.parse(origin)?.host === host

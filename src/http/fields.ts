@@ -1,5 +1,5 @@
 // Checks the fields of an operation in a body. As with query parameters, an unknown field is
-// refused: it may be a misspelt condition.
+// refused: it may be a misspelt condition, without which the operation must not run.
 
 import { invalidArgument } from '../base/errors.ts';
 import { expectedText, isValid, type Rule } from '../base/option-table.ts';

@@ -1,5 +1,6 @@
 // What a group of routes is, and what it works with. The port has the operators' group; the
-// key-value store, the recipes and the services of a team each add one, with a state of its own.
+// key-value store, the recipes and the application's services each add one, with a state of its
+// own.
 
 import type { LeaderHint, Outcome } from '../client/protocol/batch.ts';
 import type { Answer, BoundedRoute, RouteContext, RouteTable } from '../net/index.ts';
@@ -26,14 +27,17 @@ export interface Attached {
   readonly backup?: NodeOptions['backup'];
   /** Why the node is not ready; empty if it is. */
   readonly unreadyReasons: () => Promise<readonly string[]>;
-  /** Of the partitions of `stateMachine`. Absent: that machine does not count its keys. */
+  /**
+   * The numbers of keys in the partitions of `stateMachine`. Absent: that machine does not count
+   * its keys.
+   */
   readonly keyCounts?: KeyCounts;
 }
 
 export interface KeyCounts {
-  /** Of this node's replica. */
+  /** The number of keys in this node's replica. */
   of(partitionId: PartitionId): number | undefined;
-  /** Asks other nodes where this one has no replica, and leaves out who does not answer. */
+  /** Asks other nodes where this one has no replica, and leaves out those that do not answer. */
   survey(
     partitionIds: readonly PartitionId[],
     signal: AbortSignal,
@@ -85,7 +89,7 @@ export type HttpRoute<State = Served> = (NodeRoute<State> | ServerRoute) & {
    * use the routes for `key-holders`.
    */
   readonly openTo?: Audience;
-  /** Such pages may use the route, although it is not for `key-holders` alone. */
+  /** Pages of the allowed origins may use the route, although it is not for `key-holders` alone. */
   readonly isForPages?: boolean;
 };
 
@@ -105,15 +109,18 @@ interface NodeRoute<State> extends BoundedRoute {
 export interface BatchOperations {
   /** The values of the field `op`. */
   readonly names: readonly string[];
-  /** Called for each batch that has such operations, before any runs. What it throws fails all. */
+  /**
+   * Called for each batch that has such operations, before any runs. If it throws, the whole batch
+   * fails.
+   */
   begin(context: HttpContext, body: Uint8Array): BatchRunner;
 }
 
 /** Runs the operations of one group in one batch. */
 export interface BatchRunner {
   /**
-   * The operation gets no signal, because a listener would cost more than a read. The node's
-   * time-out ends it.
+   * The operation gets no signal, because an abort listener would cost more than a read does. The
+   * node's time-out ends it.
    */
   run(fields: Fields, part: BatchPart): Promise<Outcome>;
   /** The leaders of the partitions that have answered since the last call. */

@@ -118,7 +118,8 @@ export class HttpGuard {
     const problem = this.#certificateProblem?.(request);
     if (problem !== undefined) throw this.#refusal(request, 'NOT_AUTHENTICATED', problem);
     if (this.#tokens === undefined) {
-      // A browser adds a certificate to the requests of any page, but never a token.
+      // A browser adds a certificate to the requests of any page, but never a token. So without
+      // tokens, foreign pages must be refused here.
       const denial = pageProblem(this.#pages, request);
       if (denial !== undefined) throw this.#refusal(request, 'PERMISSION_DENIED', denial);
       return fullCaller;
@@ -137,9 +138,9 @@ export class HttpGuard {
   }
 
   /**
-   * Accepts the upgrade to a WebSocket, or throws. It has no token, since each request on the
-   * socket brings its own. But a browser applies no CORS to it, and adds its cookies and its
-   * certificate, so a foreign page is refused even where tokens are required.
+   * Accepts the upgrade to a WebSocket, or throws. The upgrade has no token, since each request on
+   * the socket brings its own. But a browser applies no CORS to an upgrade, and adds the user's
+   * cookies and certificate. So a foreign page is refused even where tokens are required.
    *
    * @throws NOT_AUTHENTICATED or PERMISSION_DENIED
    */

@@ -18,12 +18,12 @@ export function answerInvalidRequest(
   error: NodeJS.ErrnoException,
   socket: Socket,
 ): void {
-  // The parser fails at every piece of what follows, and a client that is still sending must get
-  // its answer too.
+  // After the first error, the parser fails again at every further piece. Up to a limit, those
+  // failures are ignored, so that a client that is still sending gets its answer too.
   const isDiscarded = socket.writableEnded && error.code?.startsWith('HPE_');
   if (isDiscarded && socket.bytesRead <= limits.unauthenticatedBytesDiscardedMax) return;
   // Browsers and load balancers open connections in advance, and would mistake an error that is
-  // sent now for the answer to their next request.
+  // sent on such an unused connection for the answer to their next request.
   const hasBegun = socket.bytesRead > 0;
   // A client that waits would mistake the error for the answer to its earlier request, which may be
   // a write.

@@ -13,7 +13,10 @@ import { serverOf } from './sockets/upgrades.ts';
 const sweepMs = 250;
 
 export class MountedAnswers {
-  /** A server that has never listened gets its connections in another way, and is not closing. */
+  /**
+   * The servers that were seen listening. A server that has never listened gets its connections in
+   * another way, and is not closing.
+   */
   readonly #listened = new WeakSet<Server>();
   readonly #open = new Map<ServerResponse, Server>();
   #timer: Timer | undefined;

@@ -134,7 +134,7 @@ async function takeMounted(
     response.end(errorBody(invalidArgument('body', problem)));
     return;
   }
-  // Express has taken the path away already.
+  // Removes `path` from the URL, unless Express has done that already.
   if (originalUrl === url && url.startsWith(`${path}/`)) request.url = url.slice(path.length);
   await api.take(request, response, isDirect);
 }

@@ -1,5 +1,5 @@
-// Checks a token that a backend has signed with one of the port's tokens. Nothing of it is read
-// before its signature has passed.
+// Checks a token that a backend has signed with one of the port's tokens. No claim is read before
+// the signature has been verified.
 
 import { isUtf8 } from 'node:buffer';
 import { createHmac, timingSafeEqual } from 'node:crypto';
@@ -33,7 +33,7 @@ export function claimsOf(
   const [, signed = '', payload = '', signature] =
     /^([\w-]+\.([\w-]+))\.([\w-]{43})$/.exec(token) ?? [];
   if (signature === undefined) return 'wrong-token';
-  // The algorithm is fixed, so the header has nothing to say.
+  // The algorithm is fixed, so the token's header is ignored.
   const given = Buffer.from(signature, 'base64url');
   const isSignedWith = (key: string): boolean =>
     timingSafeEqual(createHmac('sha256', key).update(signed).digest(), given);

@@ -1,4 +1,5 @@
-// The page of the backup: the times that can be restored, their gaps, and the command for one.
+// The page of the backup: the times that can be restored, their gaps, and the command that restores
+// a chosen time.
 
 import { html, nothing, type TemplateResult } from 'lit-html';
 import type { BackupTimesJson } from '../../http/operators/backup-times.ts';
@@ -142,7 +143,8 @@ function barView(
 
 function choiceView(atMs: number, advice: unknown): TemplateResult {
   const local = new Date(atMs - 60_000 * new Date(atMs).getTimezoneOffset());
-  // Without a choice the time follows the present, which must not disturb somebody who types.
+  // Until a time is chosen, the field follows the newest restorable time. Focus pins its value, so
+  // that an update does not overwrite what the user types.
   const pin = (): void => choose(atMs);
   return html`<label>Restore to
       <input type="datetime-local" step="1" .value=${local.toISOString().slice(0, 19)} @focus=${pin}

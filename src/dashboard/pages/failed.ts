@@ -1,5 +1,5 @@
-// The pages of what has failed in a service: its messages, and the events of one consumer. The
-// node lists only the oldest of them, and the later ones move up as these are settled.
+// The pages of what has failed in a service: its messages, and the events of one consumer. The node
+// lists only the oldest of them, and the later ones move up as the oldest are retried or removed.
 
 import { html, type TemplateResult } from 'lit-html';
 import type { FailedMessage } from '../../index.ts';
@@ -28,7 +28,7 @@ interface FailedEvent extends Failed {
 interface Source<Item> {
   readonly noun: 'message' | 'event';
   readonly title: string;
-  /** What every request names. */
+  /** The fields that every request of this page has in its body. */
   readonly place: { readonly service: string; readonly consumer?: string };
   readonly retryEffect: string;
   readonly nameOf: (item: Item) => string;
@@ -185,7 +185,8 @@ async function* groupsOf<Item extends Failed>(source: Source<Item>): AsyncGenera
   const seen = new Set<string>();
   const startMs = clusterMs();
   let items = await oldestOf(source, limits.listedMax, answerSignal());
-  // The clock of a partition's leader may be ahead.
+  // The clock of a partition's leader may be ahead, so a listed failure may be dated after
+  // `startMs`.
   const untilMs = Math.max(startMs, ...items.map(({ failedAtMs }) => failedAtMs));
   while (items.length > 0) {
     for (const { id } of items) seen.add(id);

@@ -54,7 +54,7 @@ function jobView({ item, dueMs, owner, error, failedAtMs }: FoundItem): Template
     ${textBlock('Error', error, 'warning')}${textBlock('Value', indented(item.json))}`;
 }
 
-/** A text that would not come out the same, such as one with a huge number, stays as it is. */
+/** JSON that parsing would change, such as a huge number, is not indented but stays as it is. */
 function indented(json: string): string {
   try {
     const value: unknown = JSON.parse(json);

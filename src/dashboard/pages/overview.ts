@@ -1,4 +1,5 @@
-// The first page, below the verdict: what is wrong and what to do, the nodes, and their activity.
+// The first page, below the verdict on the cluster's health: what is wrong and what to do, the
+// nodes, and their activity.
 
 import { html, nothing } from 'lit-html';
 import { guard } from 'lit-html/directives/guard.js';

@@ -1,4 +1,4 @@
-// The page of the partitions, with the panel of the one that its address names.
+// The page of the partitions, with a panel for the partition that the address names.
 
 import { html } from 'lit-html';
 import type { Explanation } from '../../index.ts';

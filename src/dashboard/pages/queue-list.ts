@@ -79,7 +79,7 @@ function listView<Item extends { readonly name: string }>(
   </section>`;
 }
 
-/** The jobs are data of the application. */
+/** Only a token with full access gets the link, because jobs are data of the application. */
 function jobsHref(name: string, shown?: JobState): string | undefined {
   return state.access === 'full' ? hrefOf(['queues', name], { state: shown }) : undefined;
 }

@@ -85,7 +85,8 @@ function jobsView({ queue, shown, offset, jobs: items }: Jobs): TemplateResult {
     count: queue[each],
     tone: each === 'failed' ? ('warning' as const) : undefined,
   }));
-  // Ready jobs move while they are listed. Draining the queue is what removes all of them.
+  // Ready and taken jobs move while they are listed, so no action is offered for all of them. To
+  // remove all ready jobs, the user drains the queue.
   const isStill = shown === 'failed' || shown === 'delayed';
   const groups = (): AsyncIterable<FoundItem[]> => groupsOf(name, shown);
   return html`<section>
@@ -108,7 +109,7 @@ function jobsView({ queue, shown, offset, jobs: items }: Jobs): TemplateResult {
   </section>`;
 }
 
-/** All are listed before any is changed, because a change moves the positions of the others. */
+/** Lists all jobs before any is changed, because a change moves the positions of the others. */
 async function* groupsOf(name: string, shown: JobState): AsyncGenerator<FoundItem[]> {
   const jobs = new Map<number, FoundItem>();
   let offset = 0;

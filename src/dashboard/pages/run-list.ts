@@ -88,7 +88,7 @@ async function answerTo(
   return { counts, runs: runs.slice(0, limits.shownMax), hasOlder: runs.length === limit };
 }
 
-/** The cursors descend, so a run that fails again does not come again. */
+/** Each group continues with older runs, so a retried run that fails again is not listed twice. */
 async function* groupsOf({ workflow, status }: Question): AsyncGenerator<RunSummary[]> {
   const limit = limits.listedMax;
   let runs: RunSummary[] = [];

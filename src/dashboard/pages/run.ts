@@ -1,5 +1,5 @@
-// The page of one run: how it stands, why it has failed, what remains of it, its timeline and its
-// values.
+// The page of one run: its status, why it has failed, the effects that it has left behind, its
+// timeline and its values.
 
 import { html, nothing, type TemplateResult } from 'lit-html';
 import type { RemainingEffect } from '../../workflows/index.ts';

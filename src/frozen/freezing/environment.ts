@@ -45,7 +45,10 @@ function firstReading(
   return undefined;
 }
 
-/** The texts of `authorize` in all services of the bundle, which may send each other messages. */
+/**
+ * The source texts of `authorize` in all services of the bundle. A bundle has several services if
+ * one imports another to send it messages.
+ */
 async function authorizersIn(service: Service, text: string): Promise<string[]> {
   const names = Array.from(
     text.matchAll(/^var ([\w$]+) = defineMachine\d*\(/gm),

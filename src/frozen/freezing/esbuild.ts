@@ -1,5 +1,5 @@
-// Loads esbuild, which is an optional peer. Its types are repeated here as far as they are used,
-// because the package must compile without it.
+// Loads esbuild, which is an optional peer dependency. Its types are repeated here as far as they
+// are used, because the package must compile without it.
 
 import { createRequire } from 'node:module';
 import { KommanderError } from '../../base/errors.ts';

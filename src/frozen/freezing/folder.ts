@@ -151,7 +151,10 @@ function indexText({ versions, migrationsFolder }: VersionsRecord): string {
   ].join('\n');
 }
 
-/** The types of commands and queries come from the source, so these hardly ever change. */
+/**
+ * The types of commands and queries come from the source, so this file of types hardly ever
+ * changes.
+ */
 function typesText({ migrationsFolder }: VersionsRecord): string {
   const hasSql = migrationsFolder !== undefined;
   return [

@@ -8,8 +8,8 @@ import { migrationsIn } from '../sql-folder.ts';
 import { refusal, shown } from './refusal.ts';
 
 /**
- * The frozen migrations in their order, and then the new ones, even if a merge has brought one
- * whose name comes earlier.
+ * The frozen migrations in their order, and then the new ones, even if a Git merge has brought a
+ * new migration whose name sorts earlier.
  *
  * @throws INVALID_ARGUMENT
  */
@@ -28,7 +28,7 @@ export function migrationsAfter(record: VersionsRecord, folder: string): Migrati
   return [...record.migrations, ...present.filter(({ name }) => !frozen.has(name))];
 }
 
-/** `lostTriggers` of SQLite, which only the command line loads. */
+/** The type of `lostTriggers`, which is passed in because only the command line loads SQLite. */
 export type TriggerSearch = (
   schema: string,
   added: string,

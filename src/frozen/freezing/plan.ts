@@ -115,7 +115,8 @@ async function planFor(
   const changes = changesOf(start, bundle);
   const numbersAbove = (kept: number): number[] =>
     stored?.versions.map(({ number }) => number).filter((number) => number > kept) ?? [];
-  // Another release of esbuild may make a different text from the same files.
+  // Another release of esbuild may make a different text from the same files, so in that case the
+  // inputs are compared instead.
   const isSame =
     last?.hashes.code === code ||
     (last?.esbuild !== esbuild.version && last?.hashes.inputs === bundle.inputsHash);
@@ -152,8 +153,9 @@ async function planFor(
 }
 
 /**
- * The id of a new version. One that replaces a version only to correct its `migrate` keeps that
- * version's id, because some partitions may have switched before the migration failed in another.
+ * The id of a new version. If it replaces a version only to correct `migrate`, it keeps the
+ * replaced version's id, because some partitions may have switched before the migration failed in
+ * another.
  */
 function idFor(
   { stored, base }: Start,

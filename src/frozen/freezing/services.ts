@@ -1,5 +1,5 @@
 // Finds the services to freeze, without running any code: a module that imports the folder
-// `NAME.versions`, and exports `NAME`, defines one.
+// `NAME.versions`, and exports `NAME`, defines such a service.
 
 import { realpathSync, statSync } from 'node:fs';
 import { basename, dirname, resolve } from 'node:path';
@@ -20,7 +20,7 @@ export interface Service {
 export const versionsImport: RegExp = /^\.\.?\/(?:.*\/)?[\w$]+\.versions\/index\.m?js$/;
 
 /**
- * The services of these modules, and of all that they import outside of packages, by name.
+ * The services of these modules, and of all that they import outside of packages, sorted by name.
  *
  * @throws INVALID_ARGUMENT
  */

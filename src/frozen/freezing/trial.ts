@@ -99,7 +99,7 @@ function problemOf(next: Partial<AnyDefinition>, hasSql: boolean): string | unde
   return undefined;
 }
 
-/** Names a field that was meant for the last version only, and is still in the source. */
+/** Names a field that was meant only for the previous version, and is still in the source. */
 function leftoverOf(
   next: Partial<AnyDefinition>,
   last: Partial<AnyDefinition>,

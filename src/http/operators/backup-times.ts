@@ -6,13 +6,18 @@ import { type Answer, jsonAnswer, parseQuery } from '../../net/index.ts';
 import type { HttpContext, Served } from '../group.ts';
 
 export interface BackupTimesJson {
-  /** Milliseconds since 1970, both inclusive. None without a backup, and before its first cut. */
+  /**
+   * Milliseconds since 1970, both inclusive. The list is empty without a backup, and before its
+   * first cut.
+   */
   readonly periods: readonly { readonly fromMs: number; readonly untilMs: number }[];
   /** The newest records are damaged, so that their cuts are not listed. */
   readonly isDamaged: boolean;
 }
 
-/** A store may charge for each request, and many pages may be open. */
+/**
+ * How long a reading is cached. A store may charge for each request, and many pages may be open.
+ */
 export const backupTimesKeptMs = 5_000;
 
 export interface KeepsBackupTimes extends Served {
@@ -42,11 +47,12 @@ async function timesInStore({ node, backup, clock, closing }: Served): Promise<B
   const status = node.status().backup;
   assert(status !== undefined, 'a node with the option backup has its status');
   const { backupSettings, newestSound, periodsOf } = await import('../../backup/loaded.ts');
-  // The status has the absolute path, and the process may have changed its working directory.
+  // The absolute path of the status is used, because the process may have changed its working
+  // directory.
   const to = typeof backup.to === 'string' ? status.to : backup.to;
   const settings = await backupSettings({ ...backup, to }, clock);
   const newest = await newestSound({ ...settings, clock, signal: closing, mayRepeat: () => false });
-  // The place may have the backup of another cluster, which this one refuses to continue.
+  // The store may have another cluster's backup, which this cluster refuses to continue.
   if (newest === undefined || newest.record.clusterId !== node.status().clusterId)
     return { periods: [], isDamaged: false };
   return { periods: periodsOf(newest.record.spans), isDamaged: newest.damaged.length > 0 };

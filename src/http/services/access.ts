@@ -1,5 +1,6 @@
 // Who may call what. `admitCall` is the one way from the names in a request to a command or query:
-// it finds what is public, checks the input, computes the key, and asks the token and the hook.
+// it finds what is public, checks the input, computes the key, and asks the token and the service's
+// hook `authorize`.
 
 import { invalidArgument, KommanderError } from '../../base/errors.ts';
 import { shownJson } from '../../base/shown-json.ts';
@@ -36,7 +37,7 @@ export interface ServedService {
 }
 
 export interface ServedServices extends Served {
-  /** Those that have anything public. */
+  /** The services that have anything public. */
   readonly services: ReadonlyMap<string, ServedService>;
   readonly firstBeats: FirstBeats;
   /** Their OpenAPI document, once it has been asked for. */
@@ -48,7 +49,7 @@ export interface Admitted {
   readonly service: ServedService;
   readonly caller: Caller;
   readonly method: Method;
-  /** The input as the caller has sent it, and as the schema has given it. */
+  /** `given` is the input as the caller has sent it, and `input` as the schema has returned it. */
   readonly given: unknown;
   readonly input: unknown;
   /** Empty if the command or query has none. */
@@ -108,7 +109,8 @@ export function admitCall(
     const details = { reason: 'keys-only' };
     throw new KommanderError(message, { code: 'PERMISSION_DENIED', details });
   }
-  // Without a schema, nothing would check an input. Other languages send null for no input.
+  // Without a schema nothing would check an input, so an input is refused. Null is accepted,
+  // because other languages send it for no input.
   if (method.operation.options?.input === undefined && given !== undefined) {
     if (given === null) return admitCall(service, caller, { name, given: undefined });
     const problem = `${name} has no schema, and so takes no input through the port; send none, or add the option "input" to its definition`;
@@ -125,7 +127,7 @@ export function admitCall(
   return isThenable(parsing) ? timeOf(service).untilParsed(parsing).then(admit) : admit(parsing);
 }
 
-/** The workflows put this mark on the commands of their workers. */
+/** The workflows put this symbol on the commands of their workers. */
 const fullAccessKey = Symbol.for('kommander.fullAccess');
 
 export function needsFullAccess({ operation }: Method): boolean {

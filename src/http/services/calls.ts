@@ -54,10 +54,10 @@ type Outcome = ServiceOutcome | CommandGroupOutcome;
 interface Way {
   /** Learns how many requests a group counts as. */
   readonly onCount: (count: number) => void;
-  /** Present if it has a request of its own. */
+  /** Present if the operation has a request of its own. */
   readonly alone?: {
     readonly context: HttpContext;
-    /** Called if it is a query that is still running after a beat. */
+    /** Called if a query is still running after one beat (`slow-queries.ts`). */
     readonly onSlow: () => void;
   };
 }
@@ -70,7 +70,8 @@ export function serviceOperations(state: ServedServices): BatchOperations {
         const { at } = part;
         const onCount = (count: number): void => countAs(context, part, count);
         const outcome = await runOperation(state, context.caller, fields, { onCount });
-        // Every release of the client then makes the call alone.
+        // A query that is too slow also gets `tooLarge`, because every release of the client then
+        // repeats the call alone.
         return outcome === undefined || charsOf(outcome.result) > batchLimits.bytesMax
           ? { at, tooLarge: true }
           : { at, ...outcome };
@@ -125,7 +126,8 @@ async function runOperation(
   checkFields(fields, callRules, 'service');
   const operation = fields as Partial<ServiceOperation>;
   const { name = '', input = '', consistency, maxStalenessMs } = operation;
-  // This is how a client learns that a name is a command, so it is no failure of the request.
+  // From this error a client learns that the name is a command, so it is sent as the result, and
+  // does not fail the request.
   if (
     (consistency ?? maxStalenessMs) !== undefined &&
     methodNamed(service, name).kind === 'commands'
@@ -162,7 +164,7 @@ async function queryVerdict(
   const signal = alone?.context.signal;
   const options = { consistency, maxStalenessMs, signal, _work: { timeoutMs, isBrief } };
   const answer = runQuery(admitted, options as WorkOptions, alone ? undefined : isOutOfTime);
-  // If this fails, the client gets no signs of life, and asks another node too.
+  // If `tellIfRunning` fails, the client gets no signs of life, and asks another node too.
   const onBeat = alone && (() => watch(tellIfRunning(admitted, alone), () => {}));
   if (onBeat) firstBeats.add(onBeat);
   try {

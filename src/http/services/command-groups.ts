@@ -1,8 +1,8 @@
 // The operation `commands`: calls that take effect as one list with one session, in the version of
-// the range that the client names. A call that is not admitted, or whose key is elsewhere, is left
-// out. The receipt says which calls were written. So a repetition that would leave out other calls
-// fails with IDEMPOTENCY_KEY_REUSED, and a call that an answer leaves out has had no effect in any
-// attempt.
+// the range that the client names. A call that is not admitted, or whose key is outside that range,
+// is left out. The receipt says which calls were written. So a repetition that would leave out
+// other calls fails with IDEMPOTENCY_KEY_REUSED, and a call that an answer leaves out has had no
+// effect in any attempt.
 
 import { clientKeyPrefix } from '../../base/client-keys.ts';
 import { invalidArgument, isKommanderError, KommanderError } from '../../base/errors.ts';
@@ -40,7 +40,8 @@ const neededRules: Readonly<Record<string, Rule>> = {
   fromHash: { min: 0, max: hashEnd - 1 },
   endHash: { min: 1, max: hashEnd },
   rangeVersion: { min: 0, max: Number.MAX_SAFE_INTEGER },
-  // Nobody can guess such a key, so it needs no scope, which could differ between attempts.
+  // Nobody can guess such a key, so it need not be scoped to its caller. A scope could differ
+  // between attempts.
   idempotencyKey: {
     expected: `${clientKeyPrefix} and 22 random characters`,
     accepts: (key) =>
@@ -70,8 +71,8 @@ interface Writing {
   readonly caller: Caller;
   readonly group: CommandGroup;
   /**
-   * After a split or merge, every successor of the range has its receipts, so any of its hashes
-   * leads to them.
+   * After a split or merge, every successor of the range has the range's receipts, so the route of
+   * any hash in the range leads to them.
    */
   readonly route: Route;
   readonly once: HandleOptions;
@@ -81,7 +82,7 @@ interface Writing {
 /** A call's entry, or why it is left out. */
 type Prepared = ProposalInput | KommanderError;
 
-/** @throws as `replicate`; if all calls are left out, the reason of the first */
+/** @throws as `replicate`; if all calls are left out, the error of the first call */
 export async function writeGroup(
   service: ServedService,
   caller: Caller,

@@ -7,7 +7,9 @@ import type { Clock } from '../../ports/clock.ts';
 export class FirstBeats {
   readonly #clock: Clock;
   readonly #limits: { readonly beatMs: number };
-  /** When each is due, the earliest first. There is at most one for each request under way. */
+  /**
+   * When each callback is due, the earliest first. There is at most one for each request under way.
+   */
   readonly #waiting = new Map<() => void, number>();
   #hasTimer = false;
 

@@ -13,7 +13,8 @@ import type { Parts } from './stream.ts';
 
 const { noticeCharsMax } = streamLimits;
 /**
- * From this length on, an answer gets a digest, by which a client can say that it has it already.
+ * From this length on, an answer gets a digest, by which a client can say that it already has that
+ * answer.
  */
 const digestedCharsMin = 1_024;
 /** From this length on, an answer is turned into bytes once, which all streams share. */
@@ -30,12 +31,15 @@ interface Encoded {
   readonly digest: string;
 }
 
-/** The encoded answers of one port, for as long as the node has them. */
+/** The encoded answers of one port, each kept for as long as the node keeps its `SharedAnswer`. */
 export class Encodings {
   readonly #packed = new WeakMap<SharedAnswer, Encoded>();
   readonly #plain = new WeakMap<SharedAnswer, Encoded['json']>();
 
-  /** For the successive answers of one source. The function throws REQUEST_REFUSED. */
+  /**
+   * Returns the function that makes the notices for the successive answers of one live query. That
+   * function throws REQUEST_REFUSED.
+   */
   noticesOf({ id, after }: Source): (answer: SharedAnswer) => Parts {
     let known = after;
     return (answer) => {
@@ -43,7 +47,8 @@ export class Encodings {
       const isKnown = digest !== '' && digest === known;
       known = undefined;
       if (isKnown) return [noticeText({ id, cursor: digest })];
-      // A client of release 0.4.0 gives no `after`, and would keep a cursor beyond its answer.
+      // A client of release 0.4.0 gives no `after`, and gets no cursor, because it would keep the
+      // cursor after the answer has changed.
       const cursor = after === undefined || digest === '' ? '' : `,"cursor":"${digest}"`;
       return [`data: {"id":${id},"value":`, json, `${cursor}}\n\n`];
     };
@@ -78,8 +83,9 @@ export function checkAnswerSize(answer: unknown): void {
 }
 
 /**
- * What is left of `room` after the fewest characters that the value takes. It stops below zero.
- * @param around the objects that contain the value, which end a cycle
+ * What is left of `room` after the fewest characters that the value takes. Counting stops once the
+ * rest is negative.
+ * @param around the objects that contain the value, by which a cycle is detected
  */
 function roomAfter(value: unknown, room: number, around: Set<object>): number {
   if (typeof value === 'string') return room - value.length - 2;

@@ -1,6 +1,6 @@
 // `GET /v1/openapi.json`: the plain routes of the public commands and queries, as OpenAPI 3.1. The
-// schemas describe themselves (https://standardschema.dev/json-schema); one that cannot stands for
-// any value, and the document says why.
+// schemas describe themselves (https://standardschema.dev/json-schema); a schema that cannot do so
+// is shown as allowing any value, and the document says why.
 
 import { harmless } from '../../base/shown-json.ts';
 import { consistencies } from '../../client/protocol/batch.ts';

@@ -1,5 +1,6 @@
-// Lets plain JSON give a `Date` or a `bigint` in the form that results have. Standard Schema has no
-// word for types, but the issues of Zod and Valibot say what they have expected, and where.
+// Lets plain JSON give a `Date` or a `bigint` in the form that results have. Standard Schema does
+// not expose types, but the validation issues of Zod and Valibot say which type was expected, and
+// where.
 
 import { isKommanderError } from '../../base/errors.ts';
 import type { Admitted } from './access.ts';
@@ -40,9 +41,9 @@ function tryConvert(root: Holder, { expected, path = [] }: Issue): boolean {
   return value !== undefined && Reflect.set(holder, key, value);
 }
 
-/** Converting digits takes more than linear time. */
+/** The length is bounded, because converting digits takes more than linear time. */
 export const bigintPattern: RegExp = /^-?\d{1,1000}$/;
-/** Without its zone, a time would depend on the node. */
+/** The zone is required, or the time would depend on the node's zone. */
 const timePattern = /^(\d{4}-\d\d-\d\d)T\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)$/;
 
 function converted(text: string, expected: unknown): Date | bigint | undefined {

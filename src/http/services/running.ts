@@ -1,4 +1,5 @@
-// Runs a call that is admitted, with the very input that the token and the hook have seen.
+// Runs a call that is admitted, with the very input that the token's check and `authorize` have
+// seen.
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { errorFields, type HttpErrorBody } from '../../base/http-errors.ts';
@@ -13,7 +14,7 @@ import { reasonOf } from '../../typed/commands/thrown.ts';
 import { scopedOptions, writeTimeoutMs } from '../idempotency.ts';
 import { type Admitted, checkAdmitted } from './access.ts';
 
-/** The value of a text of `packValue`. @throws INVALID_ARGUMENT */
+/** Decodes a text that `packValue` has made. @throws INVALID_ARGUMENT */
 export function givenIn(text: string): unknown {
   return valid(unpackInput, text);
 }

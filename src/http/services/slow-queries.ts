@@ -11,11 +11,14 @@ import { isQueryError } from '../../typed/service/query-errors.ts';
 import type { Admitted, ServedServices } from './access.ts';
 
 export const slowQueryLimits = {
-  /** Between two signs of life, and before the first. */
+  /** One beat: the time between two signs of life, and before the first. */
   beatMs: 250,
-  /** A batch cannot tell which callers have given up, so a slower query must be sent alone. */
+  /**
+   * The time limit of a query in a batch. A batch cannot tell which callers have given up, so a
+   * slower query must be sent alone.
+   */
   batchedMs: 400,
-  /** For a query in a request of its own. */
+  /** The time limit of a query in a request of its own. */
   aloneMs: 600_000,
 };
 

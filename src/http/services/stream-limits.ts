@@ -7,17 +7,23 @@ export const portLimits = {
   /** Each counts towards `requestsMax` too. */
   streams: 2_000,
   'live queries and subscriptions': 100_000,
-  /** Of their requests, and of the errors and cursors that their readers have not taken yet. */
+  /**
+   * The bytes of the streams' requests, and of the errors and cursors that their readers have not
+   * taken yet.
+   */
   'bytes for streams': 67_108_864,
 } as const;
 
-/** Sources that a port opens or ends in one turn of the event loop, which heartbeats need too. */
+/**
+ * The most sources (live queries and subscriptions) that a port opens or ends in one turn of the
+ * event loop, so that heartbeats are not delayed.
+ */
 export const sourcesPerTurnMax = 64;
 
 /** Sources of one stream whose schemas and hooks run at a time. */
 const admittedCountMax = 64;
 
-/** Calls `admit` for all, a few at a time. It must not reject. */
+/** Calls `admit` for all items, a few at a time. `admit` must not reject. */
 export async function admitEach<Each>(
   all: readonly Each[],
   admit: (each: Each) => Promise<void>,

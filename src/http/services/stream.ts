@@ -1,6 +1,7 @@
-// One open answer with server-sent events, and the live queries and subscriptions that write to it.
-// A source is asked for its next notice only when the reader is ready for one, so neither a crowd
-// nor a slow reader makes copies pile up. Just before a notice leaves, its caller is checked again.
+// One open answer with server-sent events, and the live queries and subscriptions that write to it,
+// which are its sources. A source is asked for its next notice only when the reader is ready for
+// one, so neither many readers nor a slow one make copies pile up. Just before a notice leaves, its
+// caller is checked again.
 
 import { assert } from '../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
@@ -14,7 +15,7 @@ import type { Caller } from '../caller.ts';
 import type { HttpContext, Served } from '../group.ts';
 import { admitEach, type StreamBudget } from './stream-limits.ts';
 
-/** Milliseconds after which a stream says something, and checks its token again. */
+/** Milliseconds after which an idle stream sends a keep-alive, and checks its token again. */
 const keepAliveMs = 5_000;
 /** With more bytes queued, sources wait for the reader. */
 const queuedBytesMax = 65_536;
@@ -33,16 +34,16 @@ export interface Feeder {
   readonly ending: AbortController;
   /** Called with each keep-alive. */
   onKeepAlive?: () => void;
-  /** Called if a check refuses what it has sent. */
+  /** Called if the check of the caller refuses a notice of this feeder. */
   onRefused?: (error: unknown) => void;
-  /** Once a check has refused it, none of its notices is sent any more. */
+  /** Once a check has refused the feeder, none of its notices is sent any more. */
   isRefused?: true;
 }
 
 /** Who sends a notice. */
 export interface Sender {
   readonly feeder: Feeder;
-  /** Fails if the caller may no longer read what it sends. */
+  /** Fails if the caller may no longer read this sender's notices. */
   readonly check: (caller: Caller) => Promise<void> | undefined;
 }
 
@@ -69,7 +70,7 @@ export class Stream {
   #chargedBytes = 0;
   /** The reader waits for the next piece. */
   #isReaderReady = false;
-  /** Each queues a notice. The oldest comes first, and a feeder has at most one. */
+  /** The functions that each queue one waiting notice, oldest first. A feeder has at most one. */
   readonly #waiting = new Map<Feeder, () => void>();
   #wake = (): void => {};
   #timer: Timer;
@@ -93,7 +94,7 @@ export class Stream {
   }
 
   /**
-   * @param bodyBytes of the request, which the port holds until the answer ends
+   * @param bodyBytes the size of the request's body, which the port keeps until the answer ends
    * @throws QUEUE_FULL, after which the stream has ended
    */
   answer(firstText: string, bodyBytes: number): Answer {
@@ -207,7 +208,7 @@ export class Stream {
 
   #keepAlive(): void {
     this.#timer = this.#port.clock.setTimer(keepAliveMs, () => this.#keepAlive());
-    // A cursor must not overtake an item that waits.
+    // A keep-alive may send a subscription's cursor, which must not overtake an item that waits.
     if (this.#queue.length > 0 || this.#waiting.size > 0) return;
     this.#push({ parts: [':\n\n'], sender: undefined });
     try {
@@ -246,7 +247,7 @@ export class Stream {
       await new Promise<void>((resolve) => {
         this.#wake = resolve;
       });
-    // One piece takes all that a batch of commands has changed.
+    // Waits a turn, so that one piece takes all that a batch of commands has changed.
     await nextTurn(this.#port.clock);
   }
 

@@ -1,5 +1,5 @@
 // The routes of live queries and subscriptions: the stream of `kommander/client`, and one live
-// query with plain JSON. Each source is admitted like a call.
+// query with plain JSON. Each live query or subscription (a source) is admitted like a call.
 
 import { invalidArgument, isKommanderError, KommanderError } from '../../base/errors.ts';
 import { errorFields } from '../../base/http-errors.ts';
@@ -35,7 +35,7 @@ import { type Feeder, type Parts, type Sender, Stream, type StreamPort } from '.
 import { admitEach, StreamBudget, sourcesPerTurnMax } from './stream-limits.ts';
 
 export interface ServedStreams extends ServedServices, StreamPort {
-  /** Those of `kommander/client`, by their ids. */
+  /** The streams of `kommander/client`, by their ids. */
   readonly streams: Map<string, Stream>;
   readonly encodings: Encodings;
 }
@@ -50,7 +50,10 @@ export function withStreams(services: ServedServices): ServedStreams {
   };
 }
 
-/** Milliseconds for which a partition may be unavailable. Another node may reach it. */
+/**
+ * Milliseconds for which a partition may be unavailable before its source fails. Another node may
+ * be able to reach the partition.
+ */
 const timeoutMs = 5_000;
 
 const aText: Rule = { expected: 'text', accepts: (text) => typeof text === 'string' };
@@ -97,7 +100,8 @@ export async function openOrChange(state: ServedStreams, context: HttpContext): 
   const { stream: known, add, remove = [] } = parseStreamRequest(body);
   if (known !== undefined) {
     const stream = state.streams.get(known);
-    // Only the token of the stream is checked while it lasts.
+    // While a stream lasts, only its own token is checked again. So a change must come with that
+    // same token.
     const isChanged =
       stream !== undefined && stream.authorization === context.headers.authorization;
     if (isChanged) {
@@ -121,7 +125,10 @@ interface Adding {
   readonly caller: Caller;
 }
 
-/** Never rejects. All are counted at once, so that a later request can remove any of them. */
+/**
+ * Never rejects. All sources are added to the stream at once, so that a later request can remove
+ * any of them.
+ */
 async function addAll(adding: Adding, sources: readonly Source[]): Promise<void> {
   const { state, stream } = adding;
   const added = sources.flatMap((source) => {
@@ -280,7 +287,7 @@ export async function livePlainly(state: ServedStreams, context: HttpContext): P
   );
   if (context.method === 'HEAD') return { status: 200, body: '' };
   const stream = new Stream(state, context);
-  // An `EventSource` comes back after so many milliseconds.
+  // `retry` tells an `EventSource` after how many milliseconds to reconnect.
   const answer = stream.answer('retry: 1000\n\n', input.length);
   const fail = (error: unknown): void => stream.end(error);
   const run = async (): Promise<void> => {

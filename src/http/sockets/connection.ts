@@ -1,6 +1,6 @@
 // One open socket: gives its requests to the routes, and sends their answers. A browser reads a
-// socket as fast as it can, so each long answer has a credit that its reader renews. An answer
-// without credit waits, and the others go on.
+// socket as fast as it can, so TCP cannot slow the node down. Instead, each long answer has a
+// credit of bytes that its reader renews. An answer without credit waits, and the others go on.
 
 import type { IncomingHttpHeaders } from 'node:http';
 import type { Socket } from 'node:net';
@@ -20,7 +20,7 @@ import { lineBytesMax, parseClientMessage } from './messages.ts';
 
 /** The most bytes of a body in one message. Another answer waits for no more than that. */
 const pieceBytesMax = 65_536;
-/** With more bytes that the client has not taken, nothing is read from it. */
+/** While more bytes than this wait to be sent to a client, nothing is read from that client. */
 export const unsentBytesMax = 1_048_576;
 /** After so many pings without a word from the client, its connection counts as lost. */
 export const unansweredPingsMax = 6;
@@ -34,7 +34,7 @@ export interface SocketTerms {
   readonly limits: HttpLimits;
   /** Headers of the upgrade. They hold for every request, and override the request's own. */
   readonly headers: IncomingHttpHeaders;
-  /** Whether the socket may carry a request. @param count of those that it has begun */
+  /** Whether the socket may carry a request. @param count how many requests the socket has begun */
   readonly mayCarry: (line: RequestLine, count: number) => boolean;
   /** Never rejects. */
   readonly take: (request: CarriedRequest) => Promise<void>;
@@ -71,7 +71,7 @@ export class SocketConnection {
   /** When the last answer has ended. */
   #usedMs = this.#pingedMs;
 
-  /** @param socket beneath `webSocket`, which writes to it without a queue of its own */
+  /** @param socket the one beneath `webSocket`; `webSocket` writes to it without its own queue */
   constructor(webSocket: WebSocket, socket: Socket, terms: SocketTerms) {
     this.#webSocket = webSocket;
     this.#socket = socket;
@@ -124,7 +124,7 @@ export class SocketConnection {
     this.#unansweredCount += 1;
     this.#pingedMs = nowMs;
     this.#webSocket.ping();
-    // A script cannot see a ping.
+    // A script in a browser cannot see a ping, so it gets a message too.
     this.#send(['alive']);
   }
 
@@ -272,7 +272,8 @@ export class SocketConnection {
 
   #remove({ id }: Exchange): void {
     this.#exchanges.delete(id);
-    // Once the socket has failed, `unbegunCode` would deny requests that may have had an effect.
+    // A socket that has failed must not be drained: `unbegunCode` would tell the client that its
+    // unanswered requests were never begun, although they may have had an effect.
     if (this.#exchanges.size > 0 || !this.#isOpen) return;
     this.#usedMs = systemClock.monotonicMs();
     this.#terms.onIdle(true);

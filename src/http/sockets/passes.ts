@@ -1,7 +1,7 @@
 // Passes tie a socket to a request that was admitted over HTTP. An upgrade is a GET without a
 // token, so middleware and proxies may let it through although they would refuse the request that
-// follows on its socket. So a socket for a stream only takes over a request that has come through
-// them over HTTP, and whose answer has given the client a pass.
+// follows on its socket. A socket for a stream therefore only takes over a request that has already
+// passed those layers over HTTP. The answer to that request gives the client a pass as proof.
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { passHeader } from '../../client/protocol/socket.ts';
@@ -21,13 +21,15 @@ export class Passes {
     response.once('close', () => this.#requests.delete(pass));
   }
 
-  /** Whether a request on a socket has a pass for its method, target and token. Uses that up. */
+  /**
+   * Whether a request on a socket has a pass for its method, target and token. Uses the pass up.
+   */
   redeem([, , method, target, headers]: RequestLine): boolean {
     const { [passHeader]: pass = '', authorization } = headers;
     const passed = this.#requests.get(pass);
     this.#requests.delete(pass);
     if (passed?.method !== method || passed.url !== target) return false;
-    // Without one, the request gets the token that was added to its upgrade.
+    // Without a token of its own, the request gets the token that was added to its upgrade.
     return authorization === undefined || authorization === passed.headers.authorization;
   }
 }

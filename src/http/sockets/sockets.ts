@@ -50,7 +50,7 @@ export interface SocketsOptions {
 
 export class Sockets {
   readonly #options: SocketsOptions;
-  /** With the server that each came through, if that listened then. */
+  /** Each connection with the server that it came through, if that server was listening then. */
   readonly #open = new Map<SocketConnection, Server | undefined>();
   readonly #passes = new Passes();
   #upgrader: Promise<WebSocketServer> | undefined;
@@ -143,7 +143,8 @@ export class Sockets {
     const { connectionsMax } = this.#options.limits;
     if (this.#isClosing)
       throw new KommanderError('the server is shutting down', { code: 'SERVER_CLOSING' });
-    // The server of an application has no limit of ours.
+    // Sockets are counted here, because our limit on connections does not apply to an application's
+    // own server.
     if (this.#open.size < connectionsMax) return;
     const message = `this node has ${connectionsMax} WebSockets, the maximum; use HTTP`;
     throw new KommanderError(message, { code: 'QUEUE_FULL' });
@@ -152,7 +153,8 @@ export class Sockets {
   #sweep(): void {
     const nowMs = systemClock.monotonicMs();
     for (const [connection, server] of this.#open) {
-      // The `close` of an application's server waits for its connections.
+      // The `close` of an application's server waits for its connections, so they must end once it
+      // no longer listens.
       if (server?.listening === false && !this.#isClosing) connection.leave();
       connection.sweep(nowMs);
     }
@@ -169,7 +171,8 @@ function isOfStream({ url = '' }: IncomingMessage): boolean {
 function mayHavePassedGuard(headers: IncomingHttpHeaders): boolean {
   if ((headers['x-forwarded-for'] ?? headers.forwarded ?? headers.via) !== undefined) return true;
   const { cookie, origin, host } = headers;
-  // A page of another origin sends its cookies with an upgrade, but not with its calls.
+  // A page of another origin sends its cookies with an upgrade, but not with its calls, so those
+  // cookies cannot be what admits its calls.
   return cookie !== undefined && (origin === undefined || URL.parse(origin)?.host === host);
 }
 

@@ -11,7 +11,10 @@ import { hasBody } from '../../net/index.ts';
 
 /** Milliseconds that a client has to confirm the end of its socket. */
 const closeTimeoutMs = 1_000;
-/** Frames, and reads from the network, that one message may take. Each costs memory of its own. */
+/**
+ * The most frames, and reads from the network, that one message may take. Each costs memory of its
+ * own.
+ */
 const messagePartsMax = 1_024;
 
 /** Whether a request was sent as the upgrade of a client, even if a proxy has changed it since. */
@@ -31,7 +34,7 @@ export function checkUpgrade(request: IncomingMessage, response: ServerResponse)
   throw invalidArgument('upgrade', problem);
 }
 
-/** Loads the library, which most programs that have a port never need. */
+/** Loads the package `ws`, which most programs that have a port never need. */
 export async function openUpgrader(): Promise<WebSocketServer> {
   const { WebSocketServer } = await import('ws');
   const options = {

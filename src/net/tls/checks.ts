@@ -1,4 +1,4 @@
-// Keeps what is wrong with the certificates in use, and when they end, for the log and the
+// Keeps what is wrong with the certificates in use, and when they expire, for the log and the
 // diagnosis. Nothing here decides whom a connection accepts.
 
 import { X509Certificate } from 'node:crypto';
@@ -25,15 +25,15 @@ const dayMs = 86_400_000;
 const nodeNames = /DNS:|URI:urn:kommander:node:/;
 
 export const checkLimits = {
-  /** The different certificates of open connections that are kept. */
+  /** How many different certificates of open connections are kept. */
   callersMax: 256,
   /** How many of those are named as problems. */
   namedCallersMax: 4,
   /** How many certificates of the other side's chain are examined. */
   chainLengthMax: 8,
   /**
-   * The HTTP port may lose a name or change its authority on purpose, so that is reported only for
-   * this long.
+   * The HTTP port's certificate may lose a name or change its authority on purpose, so such a loss
+   * is reported only for this long.
    */
   clientLossMs: 86_400_000,
 } as const;
@@ -64,7 +64,10 @@ export class CertificateChecks implements PeerCertificates {
   /** By the fingerprint of the certificate. */
   readonly #callers: Map<string, Caller> = new Map();
   #loggedTexts: readonly string[] = [];
-  /** The expiry of the last warning, and when that was logged, on the monotonic clock. */
+  /**
+   * The expiry that the last warning was about, and when the warning was logged, on the monotonic
+   * clock.
+   */
   #endWarning: { readonly endsAtMs: number; readonly atMs: number } | undefined;
 
   constructor(context: ChecksContext, first: Inspection) {
@@ -98,7 +101,8 @@ export class CertificateChecks implements PeerCertificates {
   noteCaller(socket: TLSSocket): void {
     const shown = socket.destroyed ? undefined : socket.getPeerCertificate(true);
     if (shown?.raw === undefined) return;
-    // A peer is judged by the certificate that it would show next, and not by an earlier one.
+    // A peer is judged by the certificate that it would show next, and not by the one of this
+    // connection, so its certificate is not kept.
     if (!this.#context.isForClients && nodeNames.test(shown.subjectaltname ?? '')) return;
     const { fingerprint256: key } = shown;
     let caller = this.#callers.get(key);
@@ -184,7 +188,7 @@ export class CertificateChecks implements PeerCertificates {
     const pinned = pinnedKeys(files);
     if (pinned !== undefined) {
       const key = fingerprintOf(own);
-      // A node that joins may call its own address.
+      // The node's own key counts too, because a node that joins may call its own address.
       const isKnown = pinned.has(key) || key === fingerprintOf(contents.certificate);
       if (nodeId === undefined ? isKnown : belongsTo(own, nodeId, pinned))
         return { problem: undefined, end: undefined };
@@ -227,7 +231,7 @@ export class CertificateChecks implements PeerCertificates {
   }
 
   /**
-   * The end of the authority that expires last, after which nobody is accepted. One that expires
+   * The expiry of the authority that expires last, after which nobody is accepted. One that expires
    * earlier may be an unused leftover.
    */
   #lastAuthority(): CertificateEnd | undefined {
@@ -260,7 +264,7 @@ function refusal(kind: CertificateProblem['kind'], text: string): CertificateVer
   return { problem: { kind, text }, end: undefined };
 }
 
-/** Node.js makes a root its own issuer. */
+/** The chain ends at a root, which Node.js makes its own issuer. */
 function chainOf(shown: DetailedPeerCertificate): Chain {
   const chain: [X509Certificate, ...X509Certificate[]] = [new X509Certificate(shown.raw)];
   for (let last = shown; chain.length < checkLimits.chainLengthMax; ) {

@@ -1,7 +1,7 @@
 // Examines a certificate and its key: whether the certificate can work, and whether it has lost
 // something that made its predecessor work. Only such a loss is a sure sign of a mistake. An
 // unknown authority is not, because `caFile` lists the authorities of the other side, and need not
-// have the port's own.
+// include the authority of the port's own certificate.
 
 import { X509Certificate } from 'node:crypto';
 import * as nodeTls from 'node:tls';
@@ -72,7 +72,7 @@ export function lossesOf(
 ): CertificateProblem[] {
   const { path, caFile, files } = next;
   if (path === undefined || former.path === undefined) return [];
-  // Returning here spares a start from reading all public authorities.
+  // Returning here spares a starting node the reading of all public authorities.
   if (former.contents.chain === next.contents.chain && !former.path.isTrusted) return [];
   const losses: CertificateProblem[] = [];
   const isTrusted = (each: Inspection): boolean =>
@@ -98,7 +98,10 @@ function isPublic({ contents }: Inspection, nowMs: number): boolean {
   return signerPath(contents.shown, authorities, nowMs).isTrusted;
 }
 
-/** Whether a certificate is alone and not signed by the root that its predecessor's chain had. */
+/**
+ * Whether a certificate has no known signer, although its predecessor had one, and was not issued
+ * directly by the root of the predecessor's chain.
+ */
 function hasLostIntermediates(former: SignerPath, { certificates }: SignerPath): boolean {
   const [own, signer] = certificates;
   const { issuer: root } = former.certificates.at(-1) as X509Certificate;

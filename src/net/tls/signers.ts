@@ -1,9 +1,12 @@
 // Finds who has signed a certificate, up to a root. A handshake decides whom to accept; this only
-// tells ahead of it which certificates it will depend on, and whether one is missing.
+// tells in advance which certificates the handshake will depend on, and whether one is missing.
 
 import type { X509Certificate } from 'node:crypto';
 
-/** Signatures that are followed for one certificate; a chain may have loops and forks. */
+/**
+ * The most signatures that are followed for one certificate, because a chain may have loops and
+ * forks.
+ */
 const signaturesMax = 32;
 
 /** A certificate, followed by any intermediate ones. */
@@ -47,7 +50,8 @@ export function signerPath(
   }
   const isBegun = ({ certificates }: SignerPath): number =>
     Number(certificates.every((each) => each.validFromDate.getTime() <= nowMs));
-  // The certificate itself is in every path, and must not hide which of its signers lasts longer.
+  // The certificate itself is left out: it is in every path, and its expiry could hide which of its
+  // signers lasts longer.
   const endOf = ({ certificates }: SignerPath): number =>
     Math.min(Number.MAX_SAFE_INTEGER, ...certificates.slice(1).map(endMsOf));
   return paths.sort(

@@ -7,8 +7,9 @@ import { connect, createServer, type TLSSocket } from 'node:tls';
 import { type TlsContents, tlsVersions } from './contents.ts';
 
 /**
- * The errors that a trial ignores, because dates and signers are checked elsewhere. A server of
- * Node.js trusts no chain without its root, which a port need not know.
+ * The errors that a trial ignores, because dates and signers are checked elsewhere. Also, a Node.js
+ * server rejects every chain whose root it lacks, and a port need not know the root of its own
+ * chain.
  */
 const otherCodes = [
   'CERT_HAS_EXPIRED',

@@ -1,5 +1,5 @@
-// `POST /v1/call` runs any command or query of a service, without asking its hook. `POST /v1/state`
-// shows a state in memory. Values have the JSON of the public routes.
+// `POST /v1/call` runs any command or query of a service, without asking its hook `authorize`.
+// `POST /v1/state` shows a state in memory. Values have the JSON of the public routes.
 
 import * as v from 'valibot';
 import { utf8Bytes } from '../../../base/bytes.ts';
@@ -84,7 +84,7 @@ export async function showState(served: Served, context: HttpContext): Promise<A
     throw invalidArgument('service', `"${service}" keeps its state in SQLite; use kommander sql`);
   const query = { route: access.keys.route(key ?? ''), name: valueCall, input: key };
   const { value } = await askOwn(access, query, { signal });
-  // Only now, because the partition may have been split meanwhile.
+  // Checked only after the read, because the partition may have been split meanwhile.
   if (key === undefined && access.keys.ranges().length > 1)
     throw invalidArgument('key', `"${service}" has several partitions; name a key`);
   if (value !== undefined) return answerOf({ result: value });

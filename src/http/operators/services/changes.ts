@@ -37,7 +37,9 @@ const fields = {
   import: v.exactOptional(v.unknown()),
 };
 
-/** Pauses while a leader upgrades its journal, which takes it a tick and an entry. */
+/**
+ * The pauses between attempts while a leader upgrades its journal, which takes a tick and an entry.
+ */
 const gatePausesMs = [100, 200, 400, 800, 1_600];
 
 export async function applyRows(served: Served, context: HttpContext): Promise<Answer> {
@@ -109,8 +111,9 @@ function checkKeys({ keys }: ServiceAccess, range: MachineRange, { verb, rows }:
 
 /**
  * Makes sure that the partition's journal is upgraded. A replica of an earlier release would stop
- * at a change of rows, and no such replica can have an upgraded partition. The step that is written
- * here changes nothing, but makes the leader upgrade the journal if all members allow that.
+ * at a change of rows, and a partition with an upgraded journal can have no such replica. The entry
+ * that is written here changes nothing, but makes the leader upgrade the journal if all members
+ * allow that.
  *
  * @throws UPGRADE_NEEDED
  */
@@ -120,7 +123,7 @@ async function passGate(access: ServiceAccess, range: MachineRange): Promise<voi
     try {
       return await journals.write(range, { kind: 'configure', name: 'sql' });
     } catch (error) {
-      // An upgraded journal says that it has no such consumer.
+      // This error means success: only an upgraded journal says that it has no such consumer.
       if (isKommanderError(error, 'CURSOR_GONE')) return;
       if (!isKommanderError(error, 'INVALID_ARGUMENT')) throw error;
     }

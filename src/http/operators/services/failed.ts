@@ -1,5 +1,6 @@
 // `POST /v1/messages/failed` lists the messages that have failed in a service, and `retry` and
-// `remove` beside it settle one. `/v1/events` has the same for the events of a consumer.
+// `remove` beside it act on one such message. `/v1/events` has the same for the events of a
+// consumer.
 
 import type { Answer } from '../../../net/index.ts';
 import type { FailedMessage } from '../../../node/shared/api/events.ts';

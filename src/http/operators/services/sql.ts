@@ -28,8 +28,8 @@ import { askOwn, serviceFor } from './lookup.ts';
 export type { SqlCell } from '../../../typed/service/tables.ts';
 
 /**
- * The statements that run through one node at a time. Each may hold several times
- * `sqlLimits.bytesMax`.
+ * The most statements that run through one node at a time. Each may take several times
+ * `sqlLimits.bytesMax` of memory.
  */
 export const statementsMax = 2;
 /** How often a read begins again because ranges or versions have changed. */
@@ -40,7 +40,10 @@ const roundsMax = 3;
  */
 const graceMs = 2_000;
 
-/** What one partition is to change. It holds only in these versions of its range and service. */
+/**
+ * What one partition is to change. The part is valid only in these versions of its range and
+ * service.
+ */
 export interface PlanPart {
   readonly partition: number;
   readonly fromHash: number;
@@ -140,7 +143,7 @@ export async function planRows(served: Served, context: HttpContext): Promise<An
   });
 }
 
-/** An answer counts only if this node's map had the same ranges before and after it. */
+/** Calls `run`, and again if the ranges in this node's map have changed while it ran. */
 export async function withStatement(
   served: Served,
   asked: Asked,

@@ -100,7 +100,10 @@ async function* streamOf(copying: Copying): AsyncGenerator<Uint8Array, undefined
   }
 }
 
-/** A snapshot of partition 0 could have a later map than the one that the copies fit. */
+/**
+ * Builds the copy of partition 0 from the roster and the backup's map. A snapshot could have a
+ * later map than the one that the other copies fit.
+ */
 function systemCopy({ api, map, system: { index, term } }: Copying): Copy {
   const bytes = encodeSystemState({ ...api.cluster.roster, map });
   const parts = [{ name: machinePart, byteLength: bytes.byteLength }];

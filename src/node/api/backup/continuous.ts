@@ -1,8 +1,8 @@
 // What every node does for a continuous backup. The leader of partition 0 runs the shipper, whose
 // code is loaded only with the option `backup`. Once a second, every node asks that leader how far
-// the backup is and what it remembers (`sharing.ts`). The node holds its logs from that point on
-// (`holding.ts`), and believes the answer as long as its own view of the place agrees
-// (`watching.ts`).
+// the backup has come, and what the leader remembers of it (`sharing.ts`). The node does not
+// compact entries that the backup still lacks (`holding.ts`). It believes the answer as long as its
+// own view of the place, the backup's directory or bucket, agrees (`watching.ts`).
 
 import type { Head } from '../../../backup/chain.ts';
 import { flag, list, optional, record, text, whole } from '../../../base/codec.ts';
@@ -41,7 +41,8 @@ export async function loadBackup(backup: BackupOptions, clock: Clock): Promise<L
 }
 
 /**
- * Called before the node applies its log, whose checkpoints would compact it.
+ * Called before the node applies its log, because applying a checkpoint would compact entries that
+ * the backup still needs.
  * @throws WAL_CORRUPT
  */
 export function beginContinuous(
@@ -218,7 +219,7 @@ interface Belief extends Pick<BackupStatus, 'newestCutMs' | 'failure' | 'isRefus
 /** What the shipper reports, as far as this node's own checks of the place confirm it. */
 function believed(api: Api, continuous: Continuous): Belief {
   const { watch, progress } = continuous;
-  // The shipper need not wait for its own answer.
+  // On the shipper's node, the state is read directly, without waiting for the next answer.
   const own = continuous.shipper?.shipped();
   const head = own?.head;
   const told = own ?? { failure: continuous.failure, isRefused: progress?.isRefused ?? false };
@@ -253,7 +254,7 @@ export function backupStatus(api: Api): BackupStatus | undefined {
 
 /**
  * The age when no cut is known to be current. During an outage, a restart of all nodes must not
- * make it small again, so it then counts from the first cut that waits.
+ * make it small again, so it then counts from the first cut that waits to be stored.
  */
 function unknownAgeMs(api: Api, continuous: Continuous, failure: string | undefined): number {
   const { startMs, remembered, progress } = continuous;

@@ -22,7 +22,10 @@ import { type BackupWork, notCopied, stepLimits } from './local-copies.ts';
 import { findPauses, type Pauses } from './paused.ts';
 import { findLeads, type Lead, type Leads } from './positions.ts';
 
-/** Added to the length of a pause, because a round trip on one computer varies about this much. */
+/**
+ * Added to the time for which the leaders pause appending, because a round trip on one computer
+ * varies about this much.
+ */
 const pauseSlackMs = 5;
 
 /** A connected member whose release cannot take part in a cut. */
@@ -50,7 +53,8 @@ export function takeCut(work: BackupWork, known?: Cut): Promise<Cut> {
     const before = await findLeads(work, ids, Math.min(pauseMs, api.settings.electionMs));
     // The moment of the cut is here.
     let after = await findLeads(work, ids, 0);
-    // If a call was lost, its node may still be paused. Ask again: any later answer is as good.
+    // If a call was lost, its node may still be paused. Asking again ends that pause, and a later
+    // answer is as valid for the cut.
     if (after.size < before.size) after = await findLeads(work, ids, 0);
     const cut = cutAt(api, plan, after);
     const movedId = ids.find((id) => !stoodStill(before.get(id), after.get(id)));
@@ -117,7 +121,8 @@ function mapBefore(
 }
 
 /**
- * Called after the cut's moment.
+ * Confirms, after the cut's moment, that the partitions which were cut just before their split or
+ * merge have still had no write.
  *
  * @throws PARTITION_BUSY a paused partition has had a write meanwhile
  */
@@ -135,7 +140,7 @@ function isSameCut(one: Cut, other: Cut): boolean {
 }
 
 /**
- * Leaves out the target of a split that has no keys yet, and the source of a merge that has none
+ * Leaves out the target of a split that has no keys yet, and the source of a merge that has no keys
  * any more.
  */
 export function settledMap(map: PartitionMap): PartitionMap {

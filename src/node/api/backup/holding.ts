@@ -1,6 +1,6 @@
-// Holds this node's logs from where the continuous backup ends, so that any node can continue it.
-// The held entries have a bound. Beyond it, or on a full disk, they are given up, and the backup
-// continues with new snapshots after a gap.
+// Holds this node's logs from where the continuous backup ends, so that any node can continue the
+// backup. A hold keeps entries from being compacted. The held entries have a bound. Beyond it, or
+// on a full disk, they are given up, and the backup continues with new snapshots after a gap.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { isRetired } from '../../../cluster/partition-map.ts';
@@ -15,7 +15,10 @@ import type { BackupHold, Continuous } from '../state/backup.ts';
 import type { Api } from '../state/context.ts';
 import { holdLogAfter } from './local-copies.ts';
 
-/** Samples of the log's size for one hold. With fewer, the held bytes would be overestimated. */
+/**
+ * The most samples of the log's size (marks) for one hold. With fewer, the held bytes would be
+ * overestimated.
+ */
 const marksMax = 64;
 
 /** Holds the whole log of every partition that has no hold yet. */
@@ -23,7 +26,8 @@ export function holdAll(api: Api, continuous: Continuous): void {
   for (const partition of api.replicas.partitions.values()) {
     const { id, raft, ranging } = partition;
     if (id === 0 || continuous.holds.has(partition) || ranging.applied.isEmptied) continue;
-    // A log that is being opened may add its replica to the members only in a later entry.
+    // Before the first tick, every replica counts as a member: the entry that adds it to the
+    // members may not have been applied yet.
     const isMember = hasReplica(partition) || api.node.tickCount === 0;
     if (!isMember || raft.log.lastIndex === 0 || isRetired(api.cluster.map, id)) continue;
     const hold = { held: undefined, index: 0, marks: [markOf(partition)] };
@@ -89,7 +93,8 @@ function heldBytesOf(partition: Partition, { marks, index }: BackupHold): number
   while ((marks[1]?.index ?? Infinity) <= index) marks.shift();
   const [first = now] = marks;
   const bytes = now.bytes - first.bytes;
-  // The size of entries from before this node's start is unknown: assume that of the later ones.
+  // The size of entries from before this node's start is unknown, so they are assumed to be as
+  // large as the later ones.
   const unweighedCount = Math.max(0, first.index - index);
   return Math.round(bytes * (1 + unweighedCount / Math.max(1, now.index - first.index)));
 }

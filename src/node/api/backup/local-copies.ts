@@ -44,7 +44,10 @@ export interface BackupWork {
   readonly signal: AbortSignal | undefined;
   /** The entries up to a later cut will be added, so a copy need not be the latest. */
   readonly isForCut?: boolean;
-  /** The copies are held after the cut is taken, so a cut may be taken during a pause. */
+  /**
+   * The copies are held only after the cut is taken, so the cut may be taken while a split or merge
+   * pauses its ranges.
+   */
   readonly isContinuous?: boolean;
 }
 
@@ -57,7 +60,7 @@ export interface VersionedRange {
 export interface WantedCopy extends VersionedRange {
   /** The copy must include this entry. */
   readonly index: LogIndex;
-  /** The entries after a state are held with it. */
+  /** The log's entries after the copied state are held too. */
   readonly holdsLog?: boolean;
 }
 
@@ -70,7 +73,7 @@ export function stepLimits({ api, signal }: BackupWork): WaitLimits {
 
 /**
  * Waits until this node's replica has applied everything acknowledged so far.
- * @throws PARTITION_BUSY it is in doubt; and as a read
+ * @throws PARTITION_BUSY the replica is in doubt (`isInDoubt`); and as a read
  */
 export async function catchUpHere(
   work: BackupWork,
@@ -79,7 +82,7 @@ export async function catchUpHere(
   const { api } = work;
   checkOpen(api);
   const partition = partitionOf(api.replicas, partitionId);
-  // A linearizable read could wake the partition.
+  // A sleeping partition is read locally, because a linearizable read could wake it.
   const isAsleep = work.isForCut === true && partition.quiet.sleep !== undefined;
   const consistency = isAsleep ? 'local' : 'linearizable';
   const read = { ...stepLimits(work), consistency, mayForward: true } as const;
@@ -138,7 +141,7 @@ async function holdState(
   partition: Partition,
   wanted: WantedCopy,
 ): Promise<HeldCopy> {
-  // A snapshot takes as long as its state needs.
+  // There is no deadline, because the time for a snapshot depends on the size of the state.
   const limits = { deadlineMs: Number.POSITIVE_INFINITY, signal };
   // The backup of another node goes first.
   for (let attempt = 0; partition.snapshots.wait?.wait.isSettled === false; attempt++)
@@ -165,8 +168,8 @@ async function holdState(
 }
 
 /**
- * The lowest index that the snapshot may have. From there on it has the present range and version,
- * and the log has all entries after it.
+ * The lowest index that the snapshot may have. From that index on, the state has the present range
+ * and service version, and the log has all entries after it.
  */
 function earliestIndex(partition: Partition, { index, holdsLog }: WantedCopy): LogIndex {
   const { applying, ranging, versioning, raft } = partition;
@@ -181,7 +184,8 @@ function earliestIndex(partition: Partition, { index, holdsLog }: WantedCopy): L
  */
 export async function versionHere(api: Api, { partitionId, index }: CopyPlace): Promise<number> {
   const partition = partitionOf(api.replicas, partitionId);
-  // `versioning` lags behind a machine in another thread, which rejects if it is no service.
+  // The machine itself is asked, because `versioning` lags behind a machine in another thread. Such
+  // a machine rejects the call if it is not a service.
   const agenda = await Promise.resolve(partition.machine?.agenda?.()).catch((error: unknown) => {
     if (partition.versioning !== undefined) throw error;
   });

@@ -1,6 +1,6 @@
-// How the memory of a continuous backup is sent to peers, and kept in the metadata of the log
-// store. A cut names its map by version, because many cuts share one. Earlier releases ignore these
-// keys.
+// How the memory of a continuous backup (`memory.ts`) is sent to peers, and kept in the metadata of
+// the log store. A cut names its map by version, because many cuts share one map. Earlier releases
+// ignore these keys of the metadata.
 
 import type { KeptCut, Mark, Stamp, Summary, VersionNeed } from '../../../backup/memory.ts';
 import { must } from '../../../base/assert.ts';
@@ -34,7 +34,7 @@ export interface PackedCut {
   readonly indexes: readonly LogIndex[];
 }
 
-/** A new cut rewrites only the last page. */
+/** Cuts are stored in pages, so that a new cut rewrites only the last page. */
 export const cutsPerPage = 32;
 const any = Number.MAX_SAFE_INTEGER;
 

@@ -1,6 +1,7 @@
-// Keeps this node's copy of what the cluster remembers of its continuous backup. Only shippers add
-// to it, so two copies are merged by keeping the later summary and the cuts of both. It is not kept
-// in a log: a write there would wake a partition, and earlier releases could not read the entry.
+// Keeps this node's copy of what the cluster remembers of its continuous backup: a summary, and the
+// cuts that are not in the backup's store yet. Only shippers add to this memory, so two copies are
+// merged by keeping the later summary and the cuts of both. The memory is not kept in a Raft log: a
+// write there would wake a partition, and earlier releases could not read the entry.
 
 import type { Cut, KeptCut, Stamp, Summary } from '../../../backup/memory.ts';
 import { assert } from '../../../base/assert.ts';
@@ -41,7 +42,7 @@ export function keepCut(api: Api, continuous: Continuous, cut: Cut, term: Term):
   return kept;
 }
 
-/** Changes the summary. Its new stamp makes it replace those of the other nodes. */
+/** Changes the summary. Its new stamp makes it replace the summaries of the other nodes. */
 export function noteSummary(
   api: Api,
   continuous: Continuous,
@@ -83,7 +84,7 @@ function remember(api: Api, continuous: Continuous, given: Omit<Remembered, 'map
     storeMetaLazily(api.replicas, key, value);
 }
 
-/** The cuts that no record has yet. */
+/** The cuts that no record in the backup's store has yet. */
 export function unstoredCuts({ summary, cuts }: Omit<Remembered, 'maps'>): readonly KeptCut[] {
   return cuts.filter(({ stamp }) => compareStamps(stamp, summary.storedStamp) > 0);
 }
@@ -94,8 +95,9 @@ function withMaps(next: Omit<Remembered, 'maps'>, former: Remembered): Remembere
 }
 
 /**
- * The cuts to keep on disk. After an outage, those that the store has by now stay there until few
- * others are left. Removing them would shift, and so rewrite, all pages with every record.
+ * The cuts to keep on disk. After an outage, the cuts that the backup's store has by now stay on
+ * disk until few others are left. Removing them would shift, and so rewrite, all pages with every
+ * record.
  */
 function cutsToWrite(written: Remembered, { summary, cuts }: Remembered): readonly KeptCut[] {
   if (cuts.length <= cutsPerPage) return cuts;
@@ -103,7 +105,7 @@ function cutsToWrite(written: Remembered, { summary, cuts }: Remembered): readon
   return loadOf(stored) > 1 ? cuts : [...stored, ...cuts];
 }
 
-/** One for each version. */
+/** The maps of the cuts, one for each map version. */
 export function mapsOf(cuts: readonly KeptCut[]): PartitionMap[] {
   const maps = new Map<number, PartitionMap>();
   for (const { map } of cuts) if (!maps.has(map.version)) maps.set(map.version, map);

@@ -37,7 +37,7 @@ export function originOf(api: Api, continuous: Continuous): Origin {
     unique: () =>
       `${partitionOf(replicas, 0).raft.id}-${takeRequestId(api.node).toString(36)}-${tagOf(nonce)}`,
     isForeignName(name) {
-      // The names of 0.4.0 have no tag.
+      // The names that release 0.4.0 has written have no tag, and do not count as foreign.
       const [tag] = /d[\da-f]{12}$/.exec(name) ?? [];
       return tag !== undefined && !noncesOf(cluster).some((each) => tagOf(each) === tag);
     },
@@ -81,7 +81,7 @@ export function originOf(api: Api, continuous: Continuous): Origin {
   };
 }
 
-/** Stands for the nonce of a directory in names. */
+/** The tag that stands for the nonce of a node's data directory in the names of objects. */
 function tagOf(nonce: string): string {
   return `d${createHash('sha256').update(nonce).digest('hex').slice(0, 12)}`;
 }
@@ -91,7 +91,8 @@ async function hold(work: BackupWork, wanted: WantedBase): Promise<HeldBase> {
   const { partitionId, rangeVersion } = wanted;
   signal?.throwIfAborted();
   const { nodeId } = await catchUp(work, { partitionId, rangeVersion });
-  // A peer holds one copy of a partition for this node, and would drop that of a single backup.
+  // Waits until no single backup (`backup.ts`) runs here. A peer holds only one copy of a partition
+  // for this node, and would drop the single backup's copy.
   if (nodeId !== api.settings.nodeId)
     await poll(api.peers, { deadlineMs: Infinity, signal }, () => !api.backups.isRunning);
   const copy = await holdOn(work, nodeId, wanted);

@@ -16,10 +16,10 @@ import { gapsOf, isWrite, originalIndex } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 import { type BackupWork, stepLimits } from './local-copies.ts';
 
-/** Entries of new leaders and checkpoints that may follow a step. */
+/** The most entries of new leaders and checkpoints that are skipped in the search for a step. */
 const skippedEntriesMax = 16;
 
-/** What one replica says of its log: since which entry the log has been silent. */
+/** What one replica says of its log: the entry after which nothing of importance was appended. */
 interface Silence {
   readonly partitionId: PartitionId;
   readonly replicaId: ReplicaId;
@@ -71,7 +71,10 @@ function silentStep(silences: readonly Silence[], version: number): Silence | un
   return silences.find((each) => each.stepVersion === version && isSilentAfter(silences, each));
 }
 
-/** A committed write would be in the log of at least one member of any quorum. */
+/**
+ * Whether a quorum has no write after the step. Then no such write is committed, because it would
+ * be in the log of at least one member of any quorum.
+ */
 function isSilentAfter(silences: readonly Silence[], step: Silence): boolean {
   const votes = new Map(
     silences.map((each) => [each.replicaId, each.afterIndex <= step.afterIndex]),
@@ -127,8 +130,8 @@ async function silenceOf(api: Api, partition: Partition): Promise<Silence> {
   let entry = await entryAt(api, partition, afterIndex);
   while (entry !== undefined && isIdle(entry) && lastIndex - afterIndex < skippedEntriesMax)
     entry = await entryAt(api, partition, --afterIndex);
-  // A step is appended only when all earlier changes of members are committed. Once those are
-  // applied here, these are the voters from the step on.
+  // A step is appended only when all earlier changes of members are committed. Once those changes
+  // are applied here, the voters in `confState` are the voters from the step on.
   const isKnown = afterIndex <= commitIndex && raft.log.appliedIndex >= afterIndex - 1;
   const { voters, votersOutgoing } = raft.confState;
   return {

@@ -1,6 +1,6 @@
-// Asks all nodes where the logs of their replicas stand, in one call to each. No core gets a
+// Asks all nodes where the logs of their replicas stand, in one call to each. No Raft core gets a
 // message, so no partition wakes. A leader's answer counts once a quorum of its voters has named
-// the same term, as with a read index (dissertation 6.4).
+// the same term, as with a read index (Raft dissertation, section 6.4).
 
 import { list, optional, record, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';

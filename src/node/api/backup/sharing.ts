@@ -1,5 +1,6 @@
-// Spreads the memory of a continuous backup. Every node asks the shipper once a second. A new
-// shipper asks all running members, because its own node may have been down or lost its disk.
+// Spreads the memory of a continuous backup (`memory.ts`). Every node asks the shipper once a
+// second. A new shipper asks all running members, because its own node may have been down or lost
+// its disk.
 
 import type { Gathered, Memory, Stamp } from '../../../backup/memory.ts';
 import { flag, optional, record, text, whole } from '../../../base/codec.ts';
@@ -27,7 +28,7 @@ import { noteAgreed } from './watching.ts';
 
 /** An answer takes no further cut once it has this many indexes. */
 export const answerLimits = { indexesMax: 16_384 } as const;
-/** A full or slow disk must not stop the backup. */
+/** The longest wait for the disk, because a full or slow disk must not stop the backup. */
 const syncMsMax = 1_000;
 
 interface Question {
@@ -91,7 +92,7 @@ export const memoryTopic: Topic<Question, Answer | undefined, Api> = {
 
 interface Recalled {
   readonly place: string;
-  /** The last cut that the peer has told, or else the given one. */
+  /** The stamp of the last cut that the peer has sent, or else the stamp that was passed in. */
   readonly after: Stamp;
 }
 
@@ -134,7 +135,7 @@ export function shipperMemory(api: Api, continuous: Continuous): Memory {
     summary: () => continuous.remembered.summary,
     note(changes) {
       noteSummary(api, continuous, changes, term);
-      // The shipper has just found this record in its place.
+      // The shipper has just found the marked record in its place, which counts as a check.
       if (changes.marks !== undefined) noteAgreed(continuous.watch, changes.marks[0], nowMs(api));
     },
     cuts: () => continuous.remembered.cuts,
@@ -150,7 +151,7 @@ export function shipperMemory(api: Api, continuous: Continuous): Memory {
   };
 }
 
-/** @param heard the last cut that each peer has told this shipper */
+/** @param heard the stamp of the last cut that each peer has sent to this shipper */
 async function gather(
   api: Api,
   continuous: Continuous,

@@ -1,5 +1,5 @@
 // Finds copies of all partitions that fit one version of the map, so that every key is in exactly
-// one of them. A split or merge costs only the copies of its own partitions
+// one of them. After a split or merge, only the partitions that took part are copied again
 // (docs/internals/backups.md#a-single-backup).
 
 import type { Cut } from '../../../backup/memory.ts';
@@ -36,16 +36,16 @@ import {
 } from './local-copies.ts';
 import { type CaughtUp, catchUpThere, holdThere } from './remote-copies.ts';
 
-/** Partitions that ask their leaders at a time. */
+/** How many partitions ask their leaders at a time. */
 const readsMax = 64;
 /** Snapshots that are taken at a time; each may hold a whole state in memory. */
 const snapshotsMax = 2;
 /**
- * Rounds for the partitions that have changed. The pauses between them add up to about 30 election
- * timeouts.
+ * The most rounds in which sources are sought again for partitions that have changed. The pauses
+ * between them add up to about 30 election timeouts.
  */
 const roundsMax = 128;
-/** Copies that may fail for a damaged store before the backup does. */
+/** How many copies may fail because of a damaged store before the backup itself fails. */
 const damagesMax = 16;
 /** Pauses without a running rebuild after which a backup gives up on a damaged replica. */
 const idlePausesMax = 32;
@@ -81,9 +81,9 @@ export async function beginCopying(given: BackupWork): Promise<Copying> {
 }
 
 /**
- * Holds all copies, and then takes a cut, after which the map is final. There is no cut while a
- * member runs an earlier release. A partition that is copied as a log is then held only while it is
- * read, which is safe because such partitions cannot be split.
+ * Holds all copies, and then takes a cut, after which the map is final. No cut is taken while a
+ * member runs an earlier release. In that case, a partition that is copied as a log is held only
+ * while it is read, which is safe because such partitions cannot be split.
  */
 export async function holdCopies(copying: Copying): Promise<Cut | undefined> {
   const { api, sources, isForCut } = copying;
@@ -224,8 +224,9 @@ export function holdOn(work: BackupWork, nodeId: NodeId, wanted: WantedCopy): Pr
 }
 
 /**
- * Runs `work` for the ranges, `countMax` at a time. A partition that has changed loses its source.
- * Other errors are thrown only when no work is running, so that every hold can be released.
+ * Runs `work` for the ranges, `countMax` at a time. A partition that has changed loses its source,
+ * and the next round finds a new one. Other errors are thrown only when no work is running, so that
+ * every hold can be released.
  */
 async function forEach<Range extends VersionedRange>(
   copying: Copying,

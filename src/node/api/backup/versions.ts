@@ -1,5 +1,6 @@
-// The versions of services in a continuous backup: tells the shipper which the partitions have, and
-// the status of an upgrade which the cuts need (`backup/versions.ts`).
+// The versions of services in a continuous backup: tells the shipper which versions the partitions
+// have, and adds to the status of an upgrade which versions the cuts need
+// (`src/backup/versions.ts`).
 
 import type { ServiceVersion } from '../../../backup/origin.ts';
 import { machineField } from '../../../cluster/partition-map.ts';
@@ -29,7 +30,10 @@ export async function serviceVersions(
   return versions;
 }
 
-/** Adds what the backup needs. Until that is known, no code that a node has may be deleted. */
+/**
+ * Adds the versions that the backup needs. Until those are known, every version that a node has
+ * counts as needed, so that no code is deleted.
+ */
 export function withBackupNeeds({ backups }: Api, versions: MachineVersions): MachineVersions {
   if (backups.continuous === undefined) return versions;
   const { marks, needs } = backups.continuous.remembered.summary;

@@ -1,6 +1,7 @@
-// Checks that the place of the backup, as this node sees it, has the record that the cluster has
-// written last. Only then does the node believe the shipper: each node may have a directory of its
-// own under the same path, and a volume may go away while nothing is written.
+// Checks that the place of the backup (its directory or bucket), as this node sees it, has the
+// record that the cluster has written last. Only then does the node believe the shipper: each node
+// may have a directory of its own under the same path, and a volume may go away while nothing is
+// written.
 
 import type { Mark } from '../../../backup/memory.ts';
 import type { Objects } from '../../../backup/objects.ts';
@@ -18,9 +19,10 @@ const pausesMs = { agreed: 10_000, failed: 1_000, refused: 3_000 } as const;
 const trustMs = 2 * pausesMs.agreed;
 
 /**
- * Begins a check if one is due. The caller has just heard from the shipper, so the mark is fresh.
+ * Begins a check if one is due. The caller has just heard from the shipper, so the mark that
+ * identifies the last record is up to date.
  *
- * @param toldSequence the newest record of a shipper whose release makes no marks
+ * @param toldSequence the number of the newest record, from a shipper whose release makes no marks
  */
 export function reviewWatch(api: Api, continuous: Continuous, toldSequence?: number): void {
   const { watch, remembered } = continuous;
@@ -53,7 +55,8 @@ async function look(api: Api, continuous: Continuous, wanted: Mark | number): Pr
     const isRefused = code.isRefusal(error);
     if (isRefused && !watch.isRefused)
       api.observe({ level: 'error', name: 'backup-not-seen', fields: { error } });
-    // A store that is away, or denies access, still has what it had.
+    // A store that is away, or denies access, is assumed to keep its records, so the last
+    // successful check still counts.
     if (!isKommanderError(error, 'BACKUP_STORE_FAILED')) watch.agreedMs = undefined;
     watch.seen = undefined;
     watch.failure = messageText(messageOf(error));

@@ -1,6 +1,6 @@
-// Rebuilds the replicas whose stores are damaged, and those in doubt, without an operator. A state
-// is given up only when a peer's copy is stored, and a peer checks its own store before it gives
-// one.
+// Rebuilds the replicas whose stores are damaged, and those in doubt, without an operator. A
+// replica is in doubt if a command had another outcome on it than elsewhere. A state is given up
+// only when a peer's copy is stored, and a peer checks its own store before it gives a copy.
 
 import { doubled } from '../../../base/backoff.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -30,10 +30,11 @@ import { verifyOne } from './verifying.ts';
 export const healingLimits = {
   /** Attempts for one replica. The pause after each doubles, from one election timeout. */
   attemptsMax: 10,
-  /** A replica that is in doubt again after so many rebuilds has a cause that none mends. */
+  /** A replica that is in doubt again after so many rebuilds has a fault that no rebuild mends. */
   replacedMax: 3,
   /**
-   * After so long without damage, the count begins anew. A failing disk must not load the peers.
+   * After so long without damage, the attempts are counted anew. The time is long, so that a
+   * failing disk does not load the peers with rebuild after rebuild.
    */
   forgetMs: 3_600_000,
   /** Rebuilds that a node runs at a time. */
@@ -77,7 +78,10 @@ export function doubtedHere({ replicas }: Api): Partition[] {
   return [...replicas.outcomes.doubted].filter((each) => isInDoubt(each) && !each.stopped);
 }
 
-/** The leader comes first. No attempt is spent without one, or during a split or merge. */
+/**
+ * The nodes to rebuild from; for a damaged replica, the leader comes first. The list is empty
+ * without a leader or during a split or merge, so that no attempt is wasted.
+ */
 function sourcesOf(api: Api, partition: Partition): NodeId[] {
   const leader = leaderNode(api.replicas, partition);
   if (leader === undefined || !hasOtherVoter(partition)) return [];
@@ -119,7 +123,10 @@ async function heal(
   healing.dueMs = nowMs(api) + doubled(api.settings.electionMs, attempt - 1);
 }
 
-/** The comparison reports a difference as any other does. Never rejects. */
+/**
+ * Compares the replicas after a rebuild. A difference is reported as in any other comparison. Never
+ * rejects.
+ */
 async function compareRebuilt(api: Api, { id: partitionId }: Partition): Promise<void> {
   try {
     const { outcome } = await verifyOne(api, partitionId, {});
@@ -132,8 +139,8 @@ async function compareRebuilt(api: Api, { id: partitionId }: Partition): Promise
 }
 
 /**
- * Keeps the state of a replica in doubt aside. Either side may have met further differences while
- * the copy was made.
+ * Keeps the state of a replica in doubt aside. First checks again that `from` can be trusted,
+ * because either replica may have met further differences while the copy was made.
  *
  * @throws PARTITION_BUSY, and as `keepAside`
  */

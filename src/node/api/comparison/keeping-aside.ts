@@ -26,10 +26,11 @@ import {
 import type { Api } from '../state/context.ts';
 
 /**
- * The applier must pause, and no other snapshot be under way. A partition has two such files:
- * the first, which shows the cause best and stays until the operator deletes it, and the last.
+ * The applier must be paused, and no other snapshot may be under way. A partition has at most two
+ * such files: the first, which shows the cause best and stays until the operator deletes it, and
+ * the last.
  *
- * @returns its path; undefined if the node has no directory for states
+ * @returns the file's path; undefined if the node has no directory for states
  * @throws NODE_CLOSED, the errors of the disk, and those of the machine's `snapshot`
  */
 export async function keepAside(api: Api, { id, machine }: Partition): Promise<string | undefined> {

@@ -1,5 +1,6 @@
-// The facts about the certificates of a node's two ports. Only a peer knows whom it trusts, so each
-// node fetches the certificates that its peers would show next, and judges them by its own files.
+// The facts about the certificates of a node's two ports. A node cannot know whom its peers trust,
+// so each node fetches the certificates that its peers would show next, and judges them by its own
+// files.
 
 import { choice, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
 import { memberCountMax } from '../../../base/node-limits.ts';
@@ -89,7 +90,7 @@ async function judgePeers(api: Api, own: PeerCertificates): Promise<void> {
   await Promise.all(
     peers.map(async (peer) => {
       const chain = await tryInquire(api.peers, peer, { topic: chainTopic, request: undefined });
-      // Without a connection, the failures of the attempts tell what is wrong.
+      // A peer without a connection is skipped: the failed attempts to connect tell what is wrong.
       if (chain === undefined) return;
       const verdict = own.judgePeer(peer, chain);
       verdicts.set(peer, verdict);
