@@ -25,9 +25,12 @@ import {
 } from './replica/index.ts';
 import { decodeMetadata, type EventHub, metaKeys } from './shared/index.ts';
 
-/** Snapshots that a stop takes at a time. */
+/** The snapshots that a stopping node takes at a time. */
 const snapshotsAtOnce = 4;
-/** Refusals that a stop stores for all partitions together. Further partitions are replayed. */
+/**
+ * The most indexes of refused commands that a stopping node stores, for all partitions together.
+ * Further partitions are replayed.
+ */
 const refusedCountMax = 262_144;
 /** The partitions that a warning names. */
 const namedMax = 32;
@@ -217,9 +220,10 @@ async function outcomesOf(
 }
 
 /**
- * Gives a machine the outcomes that its feeds knew before the stop, or reads them for the next one.
+ * Gives a machine the outcomes that its feeds knew before the last stop, or reads them for the next
+ * stop.
  *
- * @returns undefined if the application listens to replays, and so must get them
+ * @returns undefined if the application listens to replays, so that the commands must be replayed
  */
 export function exchangeOutcomes(
   instance: Instance<unknown>,

@@ -1,5 +1,5 @@
 // What the parts below `ranges` ask about splits and merges: the version of a range by which a
-// request was routed, the one that a replica has, and the entries that change it.
+// request was routed, the version that a replica has, and the entries that change that version.
 
 import { decode } from '../../base/codec.ts';
 import { KommanderError } from '../../base/errors.ts';

@@ -18,7 +18,8 @@ const cutOffReason =
 export function passesGate(replicas: Replicas, { id }: Partition, peer: NodeId): boolean {
   const { skips, peers } = replicas;
   if (skips.decided.size === 0) return true;
-  // Another node may have made the split. Without this node's help, its target commits nothing.
+  // The target of a split that was given up. Another node may have made the split all the same, so
+  // this node withholds its help, and the target commits nothing.
   if (skips.givenUpIds.has(id)) return false;
   const own = skips.decided.get(id);
   if (own === undefined) return true;

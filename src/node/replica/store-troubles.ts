@@ -1,7 +1,7 @@
 // Takes what the store of a service reports about itself. A replica whose store is damaged keeps
 // its log and its vote, so the partition has no fewer voters. If the store is unusable, the replica
 // skips the entries of the machine and leaves its callers to the leader, until a copy replaces its
-// state (`services/comparison/healing.ts`).
+// state (`api/comparison/healing.ts`).
 
 import { KommanderError } from '../../base/errors.ts';
 import type { PartitionId } from '../../ports/wal.ts';
@@ -66,8 +66,8 @@ export function endStoreTrouble({ stores }: Replicas, partition: Partition): voi
 
 /**
  * Offers the leadership of an unusable replica to one voter after another, and stops the replica if
- * there is no other voter. Such a replica may still win an election: if only its log is complete,
- * no other one could. Called at every tick.
+ * there is no other voter. Such a replica must be able to win an election, because no other can if
+ * only its log is complete. Called at every tick.
  */
 export function attendUnusable(replicas: Replicas, partition: Partition): void {
   if (!isUnusable(partition)) return;
@@ -79,7 +79,7 @@ export function attendUnusable(replicas: Replicas, partition: Partition): void {
   transferTo(replicas, partition, successor);
 }
 
-/** For the calls that a damaged store cannot serve. */
+/** The error for the calls that a damaged store cannot serve. */
 export function damageOf(partition: Partition): KommanderError {
   const advice = hasOtherVoter(partition)
     ? 'ask another node until this one has rebuilt its replica'

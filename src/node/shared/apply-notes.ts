@@ -26,7 +26,7 @@ export interface ApplyNote {
   remove(): void;
 }
 
-/** Whether an earlier process of this node may have ended in the entry. */
+/** Whether an earlier process of this node may have ended while it applied the entry. */
 export function isFromBefore({ restored, timestamp }: CommittedEntry, startMs: number): boolean {
   return restored || timestampWallMs(timestamp) < startMs;
 }
@@ -61,7 +61,7 @@ export function openNote(
 export function readNotes(directory: string | undefined): Stop[] {
   if (directory === undefined) return [];
   const names = attempt(() => readdirSync(directory)) ?? [];
-  // Only the beginning is read, because the end of an earlier, longer note may follow. After a
+  // Only the beginning is decoded, because the end of an earlier, longer note may follow. After a
   // power cut, the file may hold anything.
   const read = (name: string): readonly Stop[] =>
     stopsCodec.read(new ByteReader(readFileSync(join(directory, name))));

@@ -68,7 +68,8 @@ export class Life {
     };
     for (const attachment of this.#lastFirst()) {
       this.#stop(attachment);
-      // A node without such attachments must refuse calls as soon as `close` has returned.
+      // A node that has nothing to finish must refuse calls as soon as `close` has returned its
+      // promise, so nothing is awaited for an attachment that lacks `beforeClose`.
       if (attachment.beforeClose !== undefined) await attempt(() => attachment.beforeClose?.());
     }
     await attempt(this.#closeLayers);

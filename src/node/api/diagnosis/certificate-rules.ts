@@ -1,5 +1,5 @@
 // The rules for certificates that will not work, or not for long, although the open connections
-// still do. `contact-rules.ts` has those for connections that have already failed.
+// still do. `contact-rules.ts` has the rules for connections that have already failed.
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText, few, timeText } from '../../../base/wording.ts';
@@ -59,7 +59,8 @@ export function certificateFindings(facts: Facts): Finding[] {
 /** The certificates of one node that have expired, or will soon. */
 function expiryFindings(report: NodeReport, known: CertificateReport | undefined): Finding[] {
   const { nodes, http } = known ?? {};
-  // A node of an earlier release, or with another kind of transport, reports only this end.
+  // A node of an earlier release, or with another kind of transport, reports only when its own
+  // certificate expires.
   const plainEnd = report.certificate && {
     ...report.certificate,
     role: 'own' as const,
@@ -72,7 +73,8 @@ function expiryFindings(report: NodeReport, known: CertificateReport | undefined
     { port: 'http', isOwn: false, end: http?.othersEnd },
   ] as const;
   return ends.flatMap(({ end, ...use }, at) => {
-    // Both ports may have the same files, and one authority may sign for both sides.
+    // Both ports may have the same files, and one authority may sign for this node and for others.
+    // Each certificate is reported once.
     const isRepeated = ends.slice(0, at).some((earlier) => isSameEnd(earlier.end, end));
     if (end === undefined || isRepeated) return [];
     const isNear = end.endsAtMs - report.wallMs <= thresholds.certificateRestMs;
@@ -150,7 +152,7 @@ function endFinding(
     return { ...finding, cause: 'certificate-expiring', severity: 'warning', summary };
   }
   const summary = `${what} has expired: new connections with it fail`;
-  // `certificate-expired` is kept for a node that is about to lose all its peers.
+  // `certificate-expired` is reserved for a node that is about to lose all its peers.
   if (port === 'nodes' && isOwn) return { ...finding, summary };
   return { ...finding, cause: 'certificate-unusable', summary };
 }

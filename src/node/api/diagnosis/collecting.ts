@@ -1,5 +1,5 @@
-// Collects the facts of all members. Replicas are asked for in pages, so that no event loop is held
-// up; a peer that misses one call is not asked again.
+// Collects the facts of all members. The reports of replicas are fetched in pages, so that no event
+// loop is held up; a peer that misses one call is not asked again.
 
 import { nextTurn } from '../../../base/sleep.ts';
 import { partitionIdsOf } from '../../../cluster/partition-map.ts';
@@ -113,7 +113,10 @@ export async function collectFacts(api: Api, partitionId?: PartitionId): Promise
   };
 }
 
-/** The facts of this node alone, with only those replicas that are remarkable. */
+/**
+ * The facts of this node alone, with only those replicas that `replicaReports` finds worth
+ * reporting although their leader reports too.
+ */
 export function ownFacts(api: Api): Facts {
   const own = { ...nodeReport(api), ...stateReport(api) };
   const leaders = [...api.peers.replicaIds.keys()];

@@ -12,7 +12,7 @@ const { listMax } = healthLimits;
 export const healthCodec: Codec<Health> = record<Pick<Health, 'findings'>>({
   findings: list(
     record<MachineFinding>({
-      // `checkedHealth` gives every finding a cause.
+      // `checkedHealth` gives every finding a cause, if only an empty one, so it is not optional.
       cause: text,
       severity: choice(['critical', 'warning', 'info']),
       summary: text,

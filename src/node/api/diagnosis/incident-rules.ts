@@ -1,5 +1,5 @@
-// The rules for slow queries, commands and migrations, and for the bugs of queries. Each name has a
-// finding of its own.
+// The rules for slow queries, commands and migrations, and for the bugs of queries. Each query,
+// command or migration has a finding of its own.
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText, listed } from '../../../base/wording.ts';

@@ -1,5 +1,6 @@
 // Logs the slow queries, commands and migrations that the machines of this node report, and the
-// bugs of their queries. It remembers the last incident of each name, for peers that ask.
+// bugs of their queries. It remembers the last incident of each query, command or migration, by its
+// name, for peers that ask.
 
 import { choice, flag, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
 import { thresholds } from '../../../base/thresholds.ts';
@@ -11,7 +12,9 @@ import type { Api } from '../state/context.ts';
 import type { IncidentReport } from './facts.ts';
 
 export const incidentLimits = {
-  /** Every call may be slow, or meet the same bug. So each name is logged once in this time. */
+  /**
+   * Every call may be slow, or meet the same bug. So each name is logged at most once in this time.
+   */
   periodMs: 10_000,
   /** The names that are remembered. The one that was reported longest ago makes room. */
   namesMax: 64,

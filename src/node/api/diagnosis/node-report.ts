@@ -1,4 +1,4 @@
-// The facts of this node. The rules judge them.
+// Gathers the facts of this node, which the rules in `*-rules.ts` judge.
 
 import { releaseVersion } from '../../../base/release.ts';
 import { thresholds } from '../../../base/thresholds.ts';
@@ -69,8 +69,8 @@ function recentSyncMs(api: Api): number | undefined {
 }
 
 /**
- * For how long the present write has been running, without the time for which the event loop stood
- * still.
+ * For how long the present disk write has been running, without the time for which the event loop
+ * stood still.
  */
 function busyMs(api: Api): number {
   const { busySinceMs = Number.POSITIVE_INFINITY } = api.replicas.writer;

@@ -4,8 +4,9 @@
 import type { Explanation, Finding, FindingCause, KommanderNode } from '../../shared/index.ts';
 
 /**
- * The causes whose next steps may name such a command. The cause decides, because it is the one
- * field of a machine's finding that every release sends to its peers and is not a text for people.
+ * The causes whose next steps may name such a command. The advice goes by the cause, because every
+ * release sends the cause of a machine's finding to its peers, and the other fields that could tell
+ * are texts for people.
  */
 const causesThatNeedPort: ReadonlySet<FindingCause> = new Set<FindingCause>([
   'node-failed',

@@ -40,7 +40,8 @@ export async function watchServices(api: Api): Promise<void> {
       stages: new Map(),
     };
     known.set(partition.id, history);
-    // A machine's own health also changes as time passes, so that report is never current.
+    // A machine's own health also changes as time passes, so a machine that reports its health is
+    // asked every time.
     const isCurrent = history.index === partition.applying.lastApplied && !history.troubles?.health;
     if (history.isAsking || isCurrent) logStages(api, partition, history);
     else asked.push(ask(api, partition, history));

@@ -1,6 +1,6 @@
 // Reports and findings about troubled databases of services, and about replicas that are in doubt
-// or cut off by a skipped entry. The reports travel in a call of their own, because releases have
-// fixed the format of the other facts.
+// or cut off by a skipped entry. The reports travel in a call of their own, because earlier
+// releases read the other facts, whose format therefore cannot change.
 
 import { flag, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
 import { few } from '../../../base/wording.ts';

@@ -1,6 +1,7 @@
-// The work of `consume` on one partition, under one claim. Positions are kept by hash, so a key
-// whose handler is slow or has failed stays behind while the others go on
-// (docs/internals/sessions-and-feeds.md#attempts).
+// The work of `consume` on one partition, under one claim. A claim is the right to deliver the
+// partition's records to the consumer, and a runner is whoever asks for one. The consumer's
+// positions in the journal are kept by the hash of the key, so a key whose handler is slow or has
+// failed stays behind while the others go on (docs/internals/sessions-and-feeds.md#attempts).
 
 import { must } from '../../../base/assert.ts';
 import { errorText } from '../../../base/error-text.ts';
@@ -38,7 +39,9 @@ import { contentOf, placeOf } from './items.ts';
 import { retryPauseMs } from './journals.ts';
 import { busyMs, holdsClaim, type ReadPage, readPage, turnMsOf } from './subscription.ts';
 
-/** What one round of an assignment reads: the records of the keys that may go on. */
+/**
+ * What one iteration of an assignment (`tryRound`) reads: the records of the keys that may go on.
+ */
 interface Round {
   /** The consumer's positions, claims and failures, as the partition has stored them. */
   readonly state: ReadPage;
@@ -67,14 +70,14 @@ export async function runAssignment(assignment: Assignment): Promise<void> {
 }
 
 /**
- * Reads a page, and starts handlers for its records for the length of one turn.
+ * Reads a page, and starts handlers for its records for at most `turnMsOf`.
  *
  * @returns whether the assignment goes on
  */
 async function tryRound(assignment: Assignment): Promise<boolean> {
   const { subscription } = assignment.pool;
   const { alarms, access } = subscription;
-  // Local answers never wait, and many of them in a row would block the node.
+  // Yields to the event loop: local reads never wait, so many in a row would block the node.
   await nextTurn(access.owner.timing.clock);
   const round = await readRound(assignment);
   if (round === undefined) return false;
@@ -92,7 +95,7 @@ async function tryRound(assignment: Assignment): Promise<boolean> {
     return false;
   }
   // Since the page was read, another runner may have handled some of these records, or have lost
-  // its claim on them, which counts as an attempt.
+  // its claim on them, which counts as an attempt. So the batch is chosen again.
   const batch = batchOf(wanted, state, timeMsOf(assignment, state));
   if (batch[0]?.isSuspect !== first.isSuspect) return true;
   await dispatch(assignment, batch, state);
@@ -125,7 +128,7 @@ async function readRound(assignment: Assignment): Promise<Round | undefined> {
   const failing = state.deliveries?.failures ?? [];
   const dueMs = Math.min(...failing.flatMap((it) => (it.dueMs > timeMs ? it.dueMs : [])));
   if (Number.isFinite(dueMs)) alarms.ringIn(range, dueMs - timeMs);
-  // Keys that have failed before may go on in any case, and all others only while there is room.
+  // Keys that have failed before may go on in any case, and all others only while `hasRoom`.
   const open = only(evenSpans(Number(hasRoom(assignment, state))), range);
   for (const { hash } of failing) advance(open, hashRange(hash), 1);
   closeHashes(open, [...running.keys(), ...failures.keys(), ...waitingHashes(state, timeMs)]);
@@ -248,7 +251,8 @@ async function claimBatch(
   });
   const state = await stateOf(assignment);
   if (state === undefined || holdsClaim(state, assignment.runner)) return state;
-  // If this node's clock is ahead, the other claim only seems to have run out.
+  // If this node's clock is ahead, the other claim only seems to have run out. The pause keeps this
+  // node from claiming again at once.
   unreserve(assignment);
   await assignment.pool.subscription.journals.pause(retryPauseMs);
   return undefined;
@@ -256,7 +260,7 @@ async function claimBatch(
 
 /**
  * Starts handlers in the order of the records, at most one for each key, until all are started or
- * the turn ends.
+ * the time of `turnMsOf` is over.
  */
 async function dispatch(
   assignment: Assignment,
@@ -324,7 +328,7 @@ async function reportIfDue(assignment: Assignment): Promise<void> {
   if (nowMs(assignment) >= reportAtMs(assignment)) await exchange(assignment, {});
 }
 
-/** Renews the claim until the handlers have ended, and then ends it. */
+/** Renews the claim until the handlers have ended, and then gives the claim up. */
 async function finish(assignment: Assignment): Promise<void> {
   while (assignment.running.size > 0) {
     await pause(assignment, reportAtMs(assignment));

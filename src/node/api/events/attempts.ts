@@ -1,5 +1,5 @@
-// The rules for attempts: which delivery of a record this is, which records are taken together,
-// and when one has failed for good.
+// The rules for attempts: which delivery of a record this is, which records are taken together, and
+// when a record has failed for good.
 
 import { pauseAfterAttempt } from '../../../base/backoff.ts';
 import { spanAt } from '../../../base/hash-spans.ts';
@@ -11,7 +11,8 @@ import type { ReadPage } from './subscription.ts';
 
 /**
  * A record is a suspect once so many claims on it have run out: its handler may be what kills the
- * process. A suspect is taken alone, so that it costs other records no attempts.
+ * process. A suspect is taken alone, so that a further crash does not use up attempts of other
+ * records.
  */
 const suspectLostCount = 2;
 
@@ -90,7 +91,7 @@ export function failureOf(
   const report = { hash, position: record.position, count: failedCount + Number(isRun) };
   if (attempt < attempts) return { ...report, backoffMs: waitMs };
   const final = { key: record.key, id, attempt: isRun ? attempt : attempt - 1, error };
-  // The record has failed for good. Its pause matters only if the partition has no room to keep
+  // The record has failed for good. `backoffMs` matters only if the partition has no room to keep
   // another failed record.
   return { ...report, backoffMs: Math.max(waitMs, 1_000), final };
 }

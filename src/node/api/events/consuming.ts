@@ -1,6 +1,6 @@
-// `consume`: runs a handler for the records of a named consumer, with one assignment for each
-// partition that has records. Like the worker of a queue, it goes on after the cluster was
-// unavailable.
+// `consume`: runs a handler for the records of a named consumer, with one assignment
+// (`assignment.ts`) for each partition that has records. Like the worker of a queue, it goes on
+// after the cluster was unavailable.
 
 import { errorText } from '../../../base/error-text.ts';
 import { isKommanderError } from '../../../base/errors.ts';

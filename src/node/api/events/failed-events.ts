@@ -52,7 +52,7 @@ export async function settleFailed(
   return isFound;
 }
 
-/** A replica of an earlier release has no such query, and no such records. */
+/** A replica of an earlier release lacks the query, but has no failed events either. */
 async function failedIn(
   journals: Journals,
   range: MachineRange,

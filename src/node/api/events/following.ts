@@ -1,5 +1,6 @@
-// How a subscription goes on once it has begun. A consumer or hold reads for itself. A subscription
-// without a name shares its reads with others (`sharing.ts`), for all keys or for one.
+// How a subscription goes on once it has begun. With the option `consumer` or `hold`, it reads for
+// itself. Any other subscription, whether of all keys or of one, shares its reads with others
+// (`sharing.ts`).
 
 import { must } from '../../../base/assert.ts';
 import { advance, evenSpans, update } from '../../../base/hash-spans.ts';
@@ -65,7 +66,7 @@ function narrowed(access: ServiceAccess, key: string): ServiceAccess {
 
 async function nextRange({ access, alarms, limits }: Subscription): Promise<MachineRange> {
   const range = await alarms.next(limits.signal);
-  // Local answers never wait, and many of them in a row would block the node.
+  // Yields to the event loop: local reads never wait, so many in a row would block the node.
   await nextTurn(access.owner.timing.clock);
   return range;
 }
@@ -101,9 +102,9 @@ async function* allSteps(subscription: Subscription): AsyncGenerator<Step, never
 }
 
 /**
- * The steps of a subscription of one key. It reads only after a command of that key. In between,
- * the cursor advances with the watch, so the records of other keys are never read, and the journal
- * may drop them.
+ * Reads the pages for a subscription of one key, and does so only after a command of that key. In
+ * between, the cursor advances with the partition's watch (`watches.ts`), so the records of other
+ * keys are never read, and the journal may drop them.
  */
 async function* keySteps(
   subscription: Subscription,

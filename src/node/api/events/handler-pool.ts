@@ -1,5 +1,6 @@
-// What the assignments of one `consume` share: the handler, and the places in which it runs. An
-// assignment is the work on one partition under one claim.
+// What the assignments of one `consume` share: the handler, and the places in the pool, each of
+// which lets one call of the handler run. An assignment is the work on one partition under one
+// claim.
 
 import type { Spans } from '../../../base/hash-spans.ts';
 import type { FailureReport } from '../../../typed/service/deliveries.ts';
@@ -21,7 +22,10 @@ export interface HandlerPool extends WorkSettings {
   readonly queue: Set<Assignment>;
   /** The places that are reserved or in use. Invariant: at most `concurrency`. */
   usedCount: number;
-  /** Only one suspect (`attempts.ts`) runs at a time, so that it costs no other one an attempt. */
+  /**
+   * Only one suspect (`attempts.ts`) runs at a time, so that a crash which it causes does not use
+   * up an attempt of another suspect.
+   */
   hasSuspect: boolean;
 }
 
@@ -35,11 +39,11 @@ export interface Assignment {
   readonly running: Map<number, Stretch>;
   /** The failures that the partition has not been told yet, by hash. */
   readonly failures: Map<number, FailureReport>;
-  /** The place for the next handler. */
+  /** The place in the pool that is reserved for the next handler. */
   place: Place | undefined;
   /** Whether the assignment has asked for a claim, which it must then end. */
   hasClaimed: boolean;
-  /** When the last write began, on the monotonic clock. */
+  /** When the assignment's last write to the partition began, on the monotonic clock. */
   writtenAtMs: number;
   /** Whether `done` is further than the partition knows. */
   isAhead: boolean;

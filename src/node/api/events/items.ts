@@ -14,6 +14,7 @@ export function placeOf(
 ): { readonly hash: number; readonly id: string } {
   const keyHash = keys.hashOf(key);
   // A command that was sent to a partition by number may have a key outside the partition's range.
+  // Its record is read under the nearest hash of the range.
   const hash = Math.min(Math.max(keyHash, range.fromHash), range.endHash - 1);
   const parts = [spanAt(origins, hash).value, keyHash, position];
   return { hash, id: again?.id ?? parts.map((it) => it.toString(36)).join('-') };

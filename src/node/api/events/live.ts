@@ -1,6 +1,6 @@
 // Live queries. Those with the same input share one answer. The query is run again when its answer
-// may have changed and a reader waits. The reads are linearizable and follow one another, so no
-// answer is older than the one before.
+// may have changed and a reader (a caller that iterates over the answers) waits. The reads are
+// linearizable and follow one another, so no answer is older than the one before.
 
 import { isDeepStrictEqual } from 'node:util';
 import { isBlockedSwitch, KommanderError } from '../../../base/errors.ts';
@@ -29,7 +29,10 @@ import { type Watching, watchFor } from './watches.ts';
 export const liveLimits = {
   /** Live queries of one service on one node. */
   readersMax: 100_000,
-  /** The reads of one query that are under way. A slow query thus holds up no other. */
+  /**
+   * The reads of one query that may be under way. Each query has its own limit, so a slow query
+   * holds up no other.
+   */
   readsMax: 256,
   /** The reads that begin in one turn of the event loop, for example after a failover. */
   readsPerTurnMax: 64,
@@ -40,7 +43,7 @@ interface Question {
   /** Equal for equal queries and inputs. */
   readonly id: string;
   readonly name: string;
-  /** Undefined if the query has none. */
+  /** Undefined if the query has no key. */
   readonly key: string | undefined;
   readonly read: (options: WorkOptions) => Promise<unknown>;
 }
@@ -128,7 +131,7 @@ async function questionOf(
     : parsing;
   const key = validKey(operation, value);
   const text = valid(encodeValue, value);
-  // The caller may change its input afterwards.
+  // A copy, because the caller may change its input afterwards.
   const input = { value: decodeValue(text) };
   return {
     id: `${checkAnswer ? 'checked' : 'any'} ${name} ${text}`,
@@ -259,6 +262,7 @@ class LiveQueries {
     shared.reading = new AbortController();
     while (isWanted(shared)) {
       // The command that has woken the query is still running, and others may follow in its batch.
+      // So the read waits for the next turn of the event loop.
       await this.#nextTurn();
       try {
         // A blocked switch counts as retryable, but will last. It is returned, not thrown, so that
@@ -307,7 +311,7 @@ class LiveQueries {
       shared.answer = answerOf(await shared.read(options));
       shared.readCount = readCount;
     } finally {
-      // This read's place goes to the first read that waits.
+      // The first read that waits takes over this read's share of `readsMax`.
       const [next] = reads.queue;
       if (next === undefined) reads.runningCount -= 1;
       else if (reads.queue.delete(next)) next();

@@ -1,4 +1,5 @@
-// The methods of a node for events. They need only an `Owner`, and so work in either thread.
+// The methods of a node for events. They need only an `Owner`, and so work in the node's thread
+// and, with the option `worker`, in the application's.
 
 import { allHashes } from '../../../base/hash-spans.ts';
 import { isName } from '../../../base/option-table.ts';

@@ -1,5 +1,6 @@
-// Lets the subscriptions of a node that are at the same place read each page once. A subscriber
-// that falls behind goes on alone, and joins others again wherever it meets them.
+// Lets the subscriptions of a node that are at the same place in the journal share one read of each
+// page. A subscriber that falls behind goes on alone, and joins others again wherever it meets
+// them.
 
 import type { Spans } from '../../../base/hash-spans.ts';
 import { partOf } from '../../../base/parts.ts';

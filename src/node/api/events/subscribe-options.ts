@@ -1,4 +1,4 @@
-// Checks the options of a subscription, and those that exclude each other.
+// Checks the options of a subscription, and refuses those that exclude each other.
 
 import { type BackoffOptions, firstPauseMsOf } from '../../../base/backoff.ts';
 import { invalidOption } from '../../../base/errors.ts';
@@ -42,11 +42,11 @@ export interface SubscriptionSettings {
   readonly limits: { readonly timeoutMs: number; readonly signal?: AbortSignal };
 }
 
-/** The options of a subscription with the one that only the port passes. */
+/** The options of a subscription with one more that only the HTTP port passes. */
 export interface InnerOptions extends SubscribeOptions {
   /**
-   * Called once, after any `state` items. Between two turns, the function gives a cursor for the
-   * items so far, which also passes the records that are not for this subscription.
+   * Called once, after any `state` items. Between two turns, `cursorNow` gives a cursor for the
+   * items so far. That cursor also lies beyond the records that are not for this subscription.
    */
   readonly _onBegun?: ((cursorNow: () => string) => void) | undefined;
 }

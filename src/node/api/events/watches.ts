@@ -1,6 +1,6 @@
 // Wakes live queries, and subscriptions of one key, when a command may have concerned them. On each
-// node they share one watch for each partition, so a write costs nothing for those of other keys
-// (docs/internals/sessions-and-feeds.md#live-queries).
+// node they share one watch for each partition, so a write costs nothing for the queries and
+// subscriptions of other keys (docs/internals/sessions-and-feeds.md#live-queries).
 
 import { KommanderError } from '../../../base/errors.ts';
 import { partOf } from '../../../base/parts.ts';
@@ -18,13 +18,19 @@ import { Alarms } from './alarms.ts';
 import { Journals } from './journals.ts';
 
 export const watchTimes = {
-  /** Between two questions to this node's replica, which also reports each command directly. */
+  /**
+   * Between two requests for changes to this node's replica, which also reports each command
+   * directly.
+   */
   localPauseMs: 250,
-  /** Between two questions to another node. */
+  /** Between two requests for changes to another node. */
   remotePauseMs: 20,
   /** An idle partition is asked too, because no entry says that a replica is in doubt. */
   idleMs: 5_000,
-  /** The pause after a sweep, per woken query, so that sweeps take a few percent of the time. */
+  /**
+   * A sweep wakes a whole set of queries. This is the pause after it, per woken query, so that
+   * sweeps take a few percent of the time.
+   */
   sweepPauseMs: 2,
   /** A sweep of so few queries needs no pause. */
   freeCount: 16,
@@ -36,7 +42,10 @@ export const watchTimes = {
   distrustMs: 30_000,
 } as const;
 
-/** Somebody who is called once, at the first change after the watch has begun, perhaps in vain. */
+/**
+ * Somebody who is called once, at the first change after the watch has begun. The call may also
+ * come although nothing has changed.
+ */
 export interface Interest {
   /** Undefined for a query that may read any key. */
   readonly key: string | undefined;
@@ -116,7 +125,10 @@ export class Watch implements ChangeListener {
   index: LogIndex = 0;
   /** The commands of all records up to this position were reported. */
   position = 0;
-  /** As `position`, but as this node's replica has told. Valid only while the range is the same. */
+  /**
+   * As `position`, but including what this node's replica has reported directly. Valid only while
+   * the range is the same.
+   */
   localPosition = 0;
   readonly #access: ServiceAccess;
   readonly #onEnd: () => void;
@@ -149,7 +161,7 @@ export class Watch implements ChangeListener {
     if (key !== undefined && !isExact) this.#keyed.interests.add(interest);
   }
 
-  /** @returns whether the watch had it */
+  /** @returns whether the watch had this interest */
   delete(interest: Interest): boolean {
     const { key } = interest;
     if (key === undefined) return this.#keyless.interests.delete(interest);

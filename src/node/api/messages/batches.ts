@@ -1,6 +1,7 @@
 // Sends the messages of one partition to one other. A batch is an ordinary write without a session,
-// fenced by the range for which it was made. It has all messages for that range that are not known
-// to be received, up to its positions, so batches may be repeated, late or out of order.
+// and takes effect only while the receiver has the range for which it was made. It names the
+// positions in the sender's journal that it covers, and has all messages up to them that are for
+// that range and not known to be received. So batches may be repeated, late or out of order.
 
 import { assert } from '../../../base/assert.ts';
 import { doubled } from '../../../base/backoff.ts';
@@ -41,7 +42,8 @@ import type { Api } from '../state/context.ts';
 import type { Recipient, Relay } from '../state/messages.ts';
 
 /**
- * Each hash that waits costs the receiver a mark. Once this many wait, all later messages do too.
+ * For each of the sender's hashes whose messages wait, the receiver must store a position of its
+ * own. Once this many hashes wait, all later messages wait too.
  */
 const heldCountMax = 256;
 const batchBytesMax = 262_144;
@@ -62,7 +64,7 @@ export function isCurrent({ replicas, cluster, relays }: Api, relay: Relay): boo
   return partition.raft.currentTerm === term && isLed(replicas, partition);
 }
 
-/** The bytes that a step of messages should have at most. */
+/** The bytes that an entry of messages should have at most. */
 export function stepBytesOf({ settings }: Api): number {
   return Math.min(batchBytesMax, settings.entryBytesMax / 2);
 }
@@ -111,7 +113,10 @@ function resume(recipient: Recipient): void {
     if (message.firstVersion > recipient.version) recipient.early = message;
 }
 
-/** A receiver without a leader is tried again soon, because that costs no write. */
+/**
+ * Sets the time of the next attempt. A receiver without a leader is tried again soon, because that
+ * costs no write.
+ */
 function postpone(api: Api, { partition }: Relay, recipient: Recipient, reason: string): void {
   const { node, settings, replicas } = api;
   const ticksMax = settings.electionTicks * (recipient.isPaused ? 1 / 4 : pauseElectionsMax);
@@ -138,7 +143,7 @@ async function askVersion(api: Api, relay: Relay, recipient: Recipient): Promise
   recipient.version = Math.max(recipient.version, version);
   recipient.early = undefined;
   if (recipient.version >= firstVersion) return;
-  // Some machines switch only while a caller waits for that.
+  // Some machines switch only while a caller waits for the switch.
   const waiting = { timeoutMs: api.settings.electionMs };
   void awaitSwitch(api.replicas, { partitionId, version, command }, waiting).then(
     () => (recipient.retryTick = api.node.tickCount),
@@ -150,7 +155,8 @@ async function askVersion(api: Api, relay: Relay, recipient: Recipient): Promise
 export function nextBatch(api: Api, relay: Relay, recipient: Recipient): Batch | undefined {
   const { held, version, range, lastVersion } = recipient;
   const messages: Relayed[] = [];
-  // A hash that waits for a schema needs no further attempt: the schema's end sends the next batch.
+  // A hash that waits for a schema needs no timed retry: the next batch is sent when the schema has
+  // finished.
   const pending = new Map<number, number>();
   let [through, roomBytes] = [0, stepBytesOf(api)];
   for (const message of recipient.queue) {
@@ -198,7 +204,7 @@ interface Sending {
   readonly batch: Batch;
 }
 
-/** @returns undefined if the relay has ended, and with it what it knew of the ranges */
+/** @returns undefined if the relay has ended, so that its ranges may be out of date */
 async function write(
   api: Api,
   relay: Relay,

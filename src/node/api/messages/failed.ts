@@ -1,5 +1,5 @@
-// Lists the messages that have failed without an answer, and checks their retries. They are kept as
-// failed events are.
+// Lists the messages that have failed without an answer, that is, without a message that tells
+// their sender, and checks their retries. They are stored in the same way as failed events.
 
 import { invalidArgument } from '../../../base/errors.ts';
 import { causeIn } from '../../../typed/commands/kept-cause.ts';

@@ -21,7 +21,10 @@ export function pageOf(api: Api, relay: Relay, watched: readonly Relayed[]): Pro
   return ask(api, relay, { after: relay.position, watched: places });
 }
 
-/** A message after its asynchronous schemas; null if it is gone. @throws PARTITION_MOVED */
+/**
+ * What its asynchronous schemas make of a message; null if it has left the journal. @throws
+ * PARTITION_MOVED
+ */
 export function parsedLater(api: Api, relay: Relay, message: Relayed): Promise<Parsed | null> {
   return ask(api, relay, { pending: { position: message.position, key: message.from } });
 }

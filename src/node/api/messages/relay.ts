@@ -32,9 +32,12 @@ import type { Recipient, Relay, WantedMessages } from '../state/messages.ts';
 import { drain, isCurrent, isDue, noteSettled, stepBytesOf } from './batches.ts';
 import { pageOf, parsedLater } from './outbox.ts';
 
-/** Called when the leader of a service with a name has applied entries, or its term's first one. */
+/**
+ * Called when the leader of a service with a name has applied entries, or the first entry of its
+ * term.
+ */
 export function relayMessages(api: Api, partition: Partition): void {
-  // Only a machine in this thread can tell at once.
+  // Only a machine in this thread can tell at once that it has no unsent messages.
   if (!api.relays.has(partition.id) && instanceOf(partition.machine)?.hasUnsent?.() === false)
     return;
   const relay = relayOf(api, partition);
@@ -52,7 +55,7 @@ export function relayOf(api: Api, partition: Partition): Relay | undefined {
   known?.waits.fail(partitionMoved(partition.id));
   relays.delete(partition.id);
   const range = cluster.map.entries.get(partition.id)?.range;
-  // The target of a split may lead before the map has it.
+  // The target of a split may lead before the partition map lists it.
   const isKeyless = range === undefined && partition.ranging.applied.version === 0;
   if (isKeyless || !isLed(replicas, partition)) return undefined;
   const relay: Relay = {
@@ -148,7 +151,10 @@ export async function read(api: Api, relay: Relay, isSweep = false): Promise<voi
   }
 }
 
-/** The answered messages to look for next. They take turns, so that none is left out for ever. */
+/**
+ * The messages of `Relay.answered` to look for next in the journal, which drops a message once its
+ * answer has run. They take turns, so that none is left out for ever.
+ */
 function nextWatched({ answered }: Relay): Relayed[] {
   const watched: Relayed[] = [];
   for (const message of answered) if (watched.push(message) === messageLimits.countMax) break;
@@ -159,7 +165,8 @@ function nextWatched({ answered }: Relay): Relayed[] {
 function enqueue(api: Api, relay: Relay, given: OutboxPage['messages'][number]): void {
   const { map, range, unsettled } = relay;
   const { from, key } = given.message;
-  // A command that was written to a partition by its number may have a key of another.
+  // A command that was written to a partition by its number may have a key of another partition. It
+  // counts under the nearest hash of this range.
   const ownHash = Math.max(hashOfKey(from, map.keyRouting), range.fromHash);
   const fromHash = Math.min(ownHash, range.endHash - 1);
   const message = { ...given.message, fromHash, hash: hashOfKey(key, map.keyRouting) };
@@ -209,7 +216,8 @@ async function awaitSchemas(
   }
   if (!isCurrent(api, relay)) return;
   parsePending(api, relay);
-  // A long queue is not searched for a message that cannot leave yet.
+  // This message cannot leave while an earlier one of its hash is being parsed. `send` would then
+  // search a long queue in vain.
   for (const [{ fromHash, position }, to] of relay.parsing)
     if (to === recipient && fromHash === message.fromHash && position < message.position) return;
   send(api, relay, recipient);
@@ -258,7 +266,8 @@ function send(api: Api, relay: Relay, recipient: Recipient): void {
   void drain(api, relay, recipient, () => {
     settleWaits(relay);
     if (relay.delivered.length >= messageLimits.countMax) void forget(api, relay);
-    // An answer may have run before its sender has learned of the refusal.
+    // The answer to a refused message may have run before this relay has learned of the refusal.
+    // Then no further entry would make the relay read again.
     if (relay.answered.size > 0 && relay.waits.length > 0) void read(api, relay);
   });
 }

@@ -1,5 +1,5 @@
 // The metrics whose values machines report of themselves (`typed/health.ts`). They cover the
-// replicas on this node, as of the last look.
+// replicas on this node, as of the last call of `watchServices`.
 
 import type { Gauge } from '../../../typed/health.ts';
 import { serviceReports } from '../diagnosis/service-report.ts';
@@ -83,7 +83,10 @@ export const healthRows: readonly HealthRow[] = [
   }),
 ];
 
-/** A gauge that has no row, or not its labels, goes into the row for all others. */
+/**
+ * A gauge that has no row, or another number of labels than its row, goes into the row for all
+ * others.
+ */
 function placed(gauge: Gauge): Gauge {
   const [name, value, ...labels] = gauge;
   const row = healthRows.find((each) => each.name === `kommander.${name}`);
@@ -92,7 +95,7 @@ function placed(gauge: Gauge): Gauge {
     : [otherGauges, value, [name, ...labels].join('.')];
 }
 
-/** @param join makes one value of those of a machine's partitions */
+/** @param join combines the values of a machine's partitions into one */
 function rowOf(
   metric: string,
   join: (one: number, other: number) => number,

@@ -1,6 +1,7 @@
 // Decides when a replica has caught up. Knowing a leader is not enough: if another node stops while
-// this one lacks entries, writes wait for it. Heartbeats do not tell how far the leader is, but
-// appends do. If none comes, as while a snapshot is being prepared, a linearizable read finds out.
+// this one lacks entries, writes wait until this one has them. Heartbeats do not tell how far the
+// leader is, but appends do. If no append comes, as while a snapshot is being prepared, a
+// linearizable read finds out.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { termAt } from '../../../raft/log.ts';
@@ -13,7 +14,7 @@ import { limitsOf, waited } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 import type { CatchUp } from '../state/readiness.ts';
 
-/** Reads that run at a time. */
+/** The most such reads that run at a time. */
 const catchUpReadsMax = 256;
 
 /** @param staleIndex see `CatchUp` */
@@ -52,9 +53,9 @@ export function awaitsVote({ raft: { id, confState } }: Partition): boolean {
 }
 
 /**
- * The log has caught up when one round, which fetches what the leader had committed at its start,
- * takes at most an election timeout (dissertation 4.2.1). One long round is not enough, because the
- * leader has moved far ahead meanwhile.
+ * The log has caught up when one round of catching up, which fetches what the leader had committed
+ * at its start, takes at most an election timeout (dissertation 4.2.1). One long round is not
+ * enough, because the leader has moved far ahead meanwhile.
  */
 function hasLeadersLog(api: Api, partition: Partition, catchUp: CatchUp): boolean {
   const { raft, lag, quiet } = partition;
@@ -62,7 +63,8 @@ function hasLeadersLog(api: Api, partition: Partition, catchUp: CatchUp): boolea
   if (raft.leader === undefined) return false;
   // A replica falls asleep only with the whole log of its leader.
   if (quiet.sleep !== undefined) return true;
-  // Until a leader has committed in its own term, it does not know what earlier ones have.
+  // Until a leader has committed in its own term, it does not know what earlier leaders have
+  // committed.
   if (termAt(raft.log, commitIndex) !== raft.currentTerm) return false;
   if (raft.role === Role.leader) return true;
   if (!isInformed(partition, catchUp)) return false;
@@ -83,7 +85,8 @@ function isInformed({ lag }: Partition, { staleIndex, read }: CatchUp): boolean 
 /** Begins a read if the leader has not told its position for half an election timeout. */
 export function askSilentLeader(api: Api, partition: Partition, catchUp: CatchUp): void {
   const { readiness, node, settings } = api;
-  // A read without a leader would take the place of a client's read in the queue of elections.
+  // A read without a leader would take the place of a client's read in the queue of elections, so
+  // none is begun.
   if (partition.raft.leader === undefined || isInformed(partition, catchUp)) return;
   catchUp.silentSinceTick ??= node.tickCount;
   if (node.tickCount - catchUp.silentSinceTick < settings.electionTicks / 2) return;

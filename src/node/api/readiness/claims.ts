@@ -1,6 +1,7 @@
-// Finds the partitions that count on this node's vote although the node does not know it: after a
-// readmission it has no log at all, and a node can be made a voter before it has a log. Only the
-// other replicas know, so this node asks for their reports, which wakes no partition.
+// Finds the partitions that count on this node's vote although the node does not know it. Each such
+// partition, or candidate for one, is a `Claim`. There are two causes: after a readmission a node
+// has no log at all, and a node can be made a voter before it has a log. Only the other replicas
+// know, so this node asks for their reports. Asking wakes no partition.
 
 import { memberNamed } from '../../../cluster/roster.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -28,7 +29,10 @@ export function isFilling({ replicas }: Api, id: PartitionId): boolean {
   return isNew || partition.snapshots.receive !== undefined;
 }
 
-/** The roster tells the present replica id only once partition 0 has caught up. */
+/**
+ * Whether this node has another replica id than its first. The present id is taken from `peers`,
+ * because the roster has it only once partition 0 has caught up.
+ */
 export function wasReadmitted({ cluster, peers, settings }: Api): boolean {
   const own = memberNamed(cluster.roster, settings.nodeId);
   return own !== undefined && peers.replicaIds.get(own.nodeId) !== own.firstReplicaId;
@@ -62,7 +66,8 @@ async function examinePage(api: Api, partitionIds: readonly PartitionId[]): Prom
     const best = bestReplica(reports.get(id) ?? []);
     const isFromLeader = best !== undefined && best.leader === best.nodeId;
     if (claim === undefined || (waitsForSilent && !isFromLeader)) continue;
-    // A learner that has caught up meanwhile hears of its promotion a moment after its leader.
+    // A learner that has caught up meanwhile hears of its promotion a moment after its leader. Such
+    // a learner must not become unready for that moment.
     const mayBeOwed = claim.isFromStart || claim.isOwed === true || isFilling(api, id);
     // A partition whose replicas are all away must not take this node out of service.
     claim.isOwed = mayBeOwed && best !== undefined && countsOnNode(api, best, claim.isFromStart);
@@ -71,7 +76,7 @@ async function examinePage(api: Api, partitionIds: readonly PartitionId[]): Prom
   }
 }
 
-/** A readmitted voter is a learner until it has caught up. */
+/** A readmitted voter is a learner until it has caught up, so that learner counts too. */
 function countsOnNode(api: Api, report: ReplicaReport, isFromStart: boolean): boolean {
   const { nodeId } = api.settings;
   if (votersOf(report).includes(nodeId)) return true;

@@ -95,7 +95,8 @@ function problemOf(api: Api, partition: Partition): string | undefined {
 function hasLostState(partition: Partition): boolean {
   const { raft, trouble, outcomes } = partition;
   if (raft.role === Role.leader || !hasReplica(partition)) return false;
-  // Most differences turn out to be harmless at the first comparison.
+  // Most differences turn out to be harmless at the first comparison, so a doubt counts only after
+  // it.
   return (
     trouble?.kind === 'unusable' || (isInDoubt(partition) && outcomes?.doubt?.isChecked === true)
   );

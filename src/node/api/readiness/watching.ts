@@ -1,5 +1,6 @@
 // Notes when a replica must catch up: after the start, and whenever it may have missed much. Lag
-// under load is no such case, or it would take nodes out of service when they are needed most.
+// under load does not count, because that would take nodes out of service when they are needed
+// most.
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { partitionIdsOf } from '../../../cluster/partition-map.ts';
@@ -15,8 +16,8 @@ import { advanceCatchUp, askSilentLeader, beginCatchUp } from './catching-up.ts'
 import { examineClaims, isFilling, isYoung, wasReadmitted } from './claims.ts';
 
 /**
- * Milliseconds to wait for members that do not find this node: twice the time for which Kubernetes
- * caches names.
+ * Milliseconds to wait for members that have not reached this node since its start: twice the time
+ * for which Kubernetes caches DNS names.
  */
 export const foundMsMax = 60_000;
 const reviewsPerElection = 4;
@@ -67,7 +68,7 @@ export function reviewReadiness(api: Api): void {
   readiness.isFound ||= isFound(api) || nowMs(api) - readiness.unfoundSinceMs >= foundMsMax;
 }
 
-/** Whether the replica lacks a leader, and not only for an election that is about to end. */
+/** Whether the replica lacks a leader, other than during an election that is about to end. */
 export function isCutOff(api: Api, { id, raft }: Partition): boolean {
   if (raft.leader !== undefined) return false;
   const { waitedMs = 0 } = api.history.delays.get(id)?.get('leader') ?? {};
@@ -138,7 +139,7 @@ export function owedPartitionIds({ readiness }: Api): PartitionId[] {
  */
 function isFound({ peers }: Api): boolean {
   return [...peers.table.values()].filter(isTakingPart).every(({ nodeId, heardAtTick }) => {
-    // A release without pulses may have nothing to say for any time.
+    // A release without pulses may send nothing for any length of time, so it need not be heard.
     const isHeard = heardAtTick > 0 || peerLacks(peers, nodeId, 'sleep');
     return isHeard && hasContact(peers, nodeId) && !isUnheard(peers, nodeId);
   });

@@ -15,7 +15,7 @@ export interface Timing {
   readonly attemptMs: number;
 }
 
-/** Begins when it is made. */
+/** The call's time counts from the construction of this object. */
 export class CallTime<Options extends WaitOptions | undefined> {
   readonly #timing: Timing;
   readonly #options: Options;
@@ -60,7 +60,7 @@ export class CallTime<Options extends WaitOptions | undefined> {
     const { restMs } = this;
     const limits = { deadlineMs: Infinity, signal: this.#options?.signal ?? undefined };
     let timer: { cancel(): void } | undefined;
-    // The promise may still fail after the call has ended.
+    // The promise may still fail after the call has ended. That must not be an unhandled rejection.
     watch(promise, () => {});
     try {
       return await waited<Value>(limits, (wait) => {
@@ -84,7 +84,7 @@ export class CallTime<Options extends WaitOptions | undefined> {
       return await new CallTime(this.#timing, options).untilParsed(parsing);
     }
     const value = await this.until(parsing, () => slowSchema(timeoutMs));
-    // A schema that blocks the thread also holds up the timer.
+    // A schema that blocks the thread also holds up the timer, so the time is checked again.
     if (this.restMs <= 0) throw slowSchema(timeoutMs);
     return value;
   }

@@ -39,7 +39,7 @@ export function writeOptionsOf(call: Call, inputs: Inputs, options: HandleOption
     _beganMs,
     _feature: call.caller === undefined ? undefined : 'callers',
   };
-  // The node refuses a misspelt name, and warns of any other.
+  // The node refuses a misspelt name, and warns of any other unknown name.
   copyUnknownOptions(options, all, callNames);
   return all as HandleOptions;
 }

@@ -1,5 +1,5 @@
 // Calls a command of a service. Whatever its options, a call goes straight to the writes of its
-// partition. Only one that has to wait for something takes the way of `waiting-commands.ts`.
+// partition. Only one that has to wait for something goes through `waiting-commands.ts`.
 
 import { aCallerId, isCallerId } from '../../../base/caller-id.ts';
 import { passGuards } from '../../../base/command-guards.ts';
@@ -54,8 +54,8 @@ export function commandCaller(
 /**
  * Writes a command whose input the schema has accepted.
  *
- * @returns what `ending` makes of the commit; without one the commit, whose result may be a
- *   `Failure`
+ * @returns what `ending` makes of the commit; without `ending`, the commit itself, whose result may
+ *   be a `Failure`
  * @throws as `replicate`
  */
 export function writeParsed(
@@ -115,7 +115,8 @@ async function writeOnceParsed(
   parsing: PromiseLike<Parsed>,
   options: CallOptions,
 ): Promise<unknown> {
-  // The schema may still fail after a bad timeout has ended the call.
+  // The schema may still fail after an invalid `timeoutMs` has ended the call. That must not be an
+  // unhandled rejection.
   watch(parsing, () => {});
   const time = new CallTime(method.access.owner.timing, withRetry(options));
   const { value } = await time.untilParsed(parsing);

@@ -1,5 +1,5 @@
 // The direct path of a service's calls, for a node in the caller's thread. A command joins the
-// writes that its partition gathers, and a query runs on this node's replica, without bytes for its
+// writes that its partition gathers, and a query runs on this node's replica, without encoding its
 // answer. Each call has one promise.
 
 import { isKommanderError } from '../../../base/errors.ts';
@@ -22,8 +22,8 @@ import type { Destination, Ending } from '../state/sessions.ts';
 
 export interface Direct {
   /**
-   * Writes the entry of a command once. `data` must never change.
-   * @param options with `retry`; undefined for the usual ones
+   * Writes the entry of a command so that it takes effect once. `data` must never change.
+   * @param options of a write with `retry`; undefined for the defaults
    * @throws as `replicate`
    */
   write(

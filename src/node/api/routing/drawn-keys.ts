@@ -1,7 +1,8 @@
-// Chooses the partition of a command with an idempotency key whose schema draws its key, such as a
-// random id as a default. A repetition draws another key, but must reach the partition that has the
-// receipt. So the schema is run until the key falls into the range of the idempotency key's hash,
-// and the write is pinned to that range. Every later owner of that hash inherits the receipt.
+// Chooses the partition of a command that has an idempotency key, and whose schema draws the
+// command's key, for example a random id as a default. A repetition of the call draws another key,
+// but must reach the partition that has the receipt. So the schema is run until the drawn key falls
+// into the range of the idempotency key's hash, and the write is pinned to that range. Every later
+// owner of that hash inherits the receipt.
 
 import { invalidArgument } from '../../../base/errors.ts';
 import { hashEnd } from '../../../cluster/hash-ranges.ts';
@@ -17,7 +18,8 @@ export interface Draw {
 /** A key counts as fixed if this many further runs of the schema give the same hash. */
 const confirmationCount = 2;
 /**
- * The pause after a run that has given the same hash again, so that a key from the clock changes.
+ * The pause after a run that has given the same hash again, so that a key which is made from the
+ * time changes.
  */
 const pauseMs = 2;
 /**
@@ -32,7 +34,7 @@ export function isGivenKey(operation: Operation, given: unknown, key: string): b
   try {
     return keyOf(operation, given) === key;
   } catch {
-    // The function needs something that only the schema adds.
+    // The key function needs something that only the schema adds.
     return false;
   }
 }

@@ -1,5 +1,5 @@
-// Calls during a deployment. Such a call has the input of each version that its partition may be
-// in.
+// Calls during a deployment. Such a call carries an input for each version that its partition may
+// be in.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { sleep } from '../../../base/sleep.ts';
@@ -22,8 +22,8 @@ export interface Pending<Options> {
 }
 
 /**
- * Asks the partition for its version, and parses the input for it and for all later ones. If one of
- * them does not take the call, it waits for a switch.
+ * Asks the partition for its version, and parses the input for that version and all later ones. If
+ * one of them does not accept the input, the call waits for a switch.
  *
  * @returns the call, and the options with what is left of the timeout
  * @throws MACHINE_VERSION
@@ -73,7 +73,8 @@ async function callAt(
       const isSame = number >= method.sameSince;
       const schema = operation.options?.input;
       const value = isSame ? input : (await inTime(time, parsed(schema, given))).value;
-      // The call was routed by the key of the newest version.
+      // The call was routed by the key of the newest version, so every version must give the same
+      // key.
       if (operation.options?.key !== undefined && keyOf(operation, value) !== key) return {};
       inputs.push(value);
     } catch (cause) {

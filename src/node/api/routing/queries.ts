@@ -1,5 +1,5 @@
-// Calls a query of a service. Where this thread has a replica, the query runs on it directly; any
-// other is sent as bytes.
+// Calls a query of a service. Where this thread has a replica, the query runs on it directly;
+// otherwise it is sent as bytes.
 
 import { KommanderError } from '../../../base/errors.ts';
 import { isThenable, watch } from '../../../base/thenables.ts';
@@ -71,7 +71,8 @@ async function readOnceParsed(
   parsing: PromiseLike<Parsed>,
   options: ReadOptions,
 ): Promise<unknown> {
-  // The schema may still fail after a bad timeout has ended the call.
+  // The schema may still fail after an invalid `timeoutMs` has ended the call. That must not be an
+  // unhandled rejection.
   watch(parsing, () => {});
   const time = new CallTime(method.access.owner.timing, options);
   const checked = await time.untilParsed(parsing);
@@ -104,7 +105,8 @@ async function readRouted(
   for (let round = 1; ; round++) {
     const ranges = keys.ranges();
     const parts = await Promise.all(ranges.map(({ fromHash }) => askAt(keys.routeAt(fromHash))));
-    // Each part was read under the range that this node's map had for it then.
+    // Each part was read under the range that this node's map had for it then. So the parts fit
+    // together only if the ranges have not changed meanwhile.
     if (JSON.stringify(keys.ranges()) === JSON.stringify(ranges)) return combine(parts, input);
     if (round === roundsMax) throw keepsMoving(ranges[0]?.partitionId ?? 0);
   }

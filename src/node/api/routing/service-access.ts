@@ -42,12 +42,12 @@ export interface Method {
   readonly kind: 'commands' | 'queries';
   readonly name: string;
   readonly operation: Operation;
-  /** From this version on, the input of the newest version fits. */
+  /** The earliest version that accepts the input as the newest version has parsed it. */
   readonly sameSince: number;
   readonly counter: CallCounter;
   /** What commands get as `context.caller`. */
   readonly caller?: string;
-  /** Checks a command again whose schema has drawn another key than at first. */
+  /** Checks a command again if its schema has drawn a new key (`drawn-keys.ts`). */
   readonly checkDraw?: (draw: Draw) => Promise<void> | undefined;
 }
 
@@ -115,7 +115,7 @@ export function isSettled(
   options?: CallOptions,
 ): boolean {
   // A call with an idempotency key always learns the version first. If this node's code were too
-  // old, the partition would keep its refusal as the result for that key.
+  // old, the partition would keep the refusal of the call as the result for that key.
   if (sameSince === versions.oldest.number && options?.idempotencyKey === undefined) return true;
   return (reached.get(partitionId) ?? 0) >= sameSince;
 }
@@ -144,7 +144,7 @@ export function directDestination(
 
 /**
  * Encodes the entry of a command. Earlier releases would ignore the binary form, so it is used only
- * once the log has the step `journal`, at which those releases stop.
+ * once the log has the service step `journal`, at which those releases stop.
  *
  * @throws INVALID_ARGUMENT
  */

@@ -1,6 +1,7 @@
-// Writes a command that waits for something: for the partitions of its service, for a key that its
-// repetitions will reach too, for the version of its partition, or afterwards for its messages.
-// Commands without `retry`, and all commands for a node in another thread, come this way too.
+// Writes a command that waits for something: for the partitions of its service, for a key in the
+// partition that its repetitions will reach too (`drawn-keys.ts`), for the version of its
+// partition, or afterwards for its messages. Commands without `retry`, and all commands for a node
+// in another thread, come this way too.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { sleep } from '../../../base/sleep.ts';

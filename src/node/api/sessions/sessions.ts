@@ -1,6 +1,8 @@
 // Writes that take effect once (dissertation 6.3). A session has one write at a time, so the ledger
-// keeps only its last one. A caller names its session by an idempotency key; otherwise the write
+// keeps only its last write. A caller names its session by an idempotency key; otherwise the write
 // uses one of the node's own sessions for the time of the call, alone or in a group (`groups.ts`).
+// Each write has a stamp, the time at which it began. By that stamp the ledger tells a new write
+// from one that it may have forgotten.
 
 import { must } from '../../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
@@ -76,8 +78,8 @@ interface Unreceipted {
 }
 
 /**
- * The stamp with which a write may begin anew, because its own was below `forgottenStamp` and no
- * attempt can have had an effect.
+ * The stamp with which a write may begin anew, because its former stamp was not above
+ * `forgottenStamp` and no attempt can have had an effect.
  *
  * @throws SESSION_EXPIRED, PARTITION_MOVED the write must not begin anew
  */
@@ -93,7 +95,8 @@ function nextStamp(api: Api, { submission, id, outcome, keyedSinceMs }: Unreceip
   const isLate = isKeyed && nowMs(api) - keyedSinceMs >= graceMs(api.replicas);
   if (submission.wasUncertain || isLate)
     throw sessionExpired(partitionId, 'the call took too long for sessionMs');
-  // A key's stamp rises no further than it must, because the key may yet be forgotten.
+  // With an idempotency key, the stamp rises no further than it must. An earlier call with that key
+  // may yet be forgotten, and a later stamp would then let this write pass as new.
   return Math.max(id.stamp + 1, forgottenStamp + 1, isKeyed ? 0 : api.time.hybrid.now());
 }
 
@@ -105,13 +108,14 @@ export function takeSession(api: Api, to: Destination): OwnSession {
 }
 
 /**
- * If an attempt is still under way, it takes effect before the session's next write or never.
+ * Frees a session for another write. That is safe even while an attempt is still under way, which
+ * takes effect before the session's next write or never.
  *
- * @param failure of its write, if that has failed
+ * @param failure the error of the session's write, if it has failed
  */
 export function giveBack(api: Api, to: Destination, own: OwnSession, failure: unknown): void {
-  // If the unused sessions of a refused burst were kept, they would displace the sessions that have
-  // their places in the ledger.
+  // If the unused sessions of a refused burst were kept, they would displace the sessions that the
+  // ledger already knows.
   if (own.sequence === 1 && isKommanderError(failure) && !failure.mayHaveCommitted) return;
   const { sessionsMax, queuedEntriesMax } = api.settings;
   const idle = idleSessions(api, to);
@@ -138,13 +142,14 @@ function newSession(api: Api): OwnSession {
   return { session: parts.join('.'), sequence: 0 };
 }
 
-/** The time at which the call began. */
+/** The stamp of a write's first attempt: usually the time at which the call began. */
 export function firstStamp(api: Api, { partitionId, write }: SessionWrite): number {
   const { replicas, time } = api;
   const beganMs = write.once?.beganMs;
   const ageMs = beganMs === undefined ? 0 : Math.max(0, nowMs(api) - beganMs);
-  // Stamps from a wrong clock may have raised `forgottenStamp` above the time. But for an old call,
-  // the end of its own key may have done that.
+  // Stamps from a wrong clock may have raised `forgottenStamp` above the present time, so the stamp
+  // is raised above it. Not so for an old call: there, the expiry of its own idempotency key may
+  // have raised `forgottenStamp`, and the write must not pass as new.
   const isOld = ageMs > 0 && ageMs >= graceMs(replicas);
   const ledger = isOld ? undefined : replicas.partitions.get(partitionId)?.ledger;
   const stamp = time.hybrid.now() - Math.ceil(ageMs * timestampsPerMs);

@@ -1,5 +1,7 @@
 // What a node keeps for its own backups, and for those of peers that lack a replica which this node
-// has.
+// has. docs/internals/backups.md explains the terms: the place is the directory or bucket of a
+// continuous backup, the memory is what the cluster knows of that backup, and a `Mark` identifies
+// the last record in a place.
 
 import type * as code from '../../../backup/loaded.ts';
 import type { KeptCut, Mark, Stamp, Summary } from '../../../backup/memory.ts';
@@ -50,7 +52,7 @@ export interface PeerHold {
 
 /** Where the logs of a continuous backup end. */
 export interface ShippedLogs {
-  /** Of its newest record. */
+  /** The number of the backup's newest record. */
   readonly sequence: number;
   /** Of that record's map. */
   readonly nextPartitionId: PartitionId;
@@ -65,7 +67,7 @@ export interface Progress {
   readonly newestCutMs: number | undefined;
   readonly failure: string | undefined;
   readonly isRefused: boolean;
-  /** Undefined if the caller knows them, or the shipper does not yet. */
+  /** Undefined if the asking node already knows where the logs end, or the shipper does not yet. */
   readonly logs: ShippedLogs | undefined;
 }
 
@@ -78,13 +80,13 @@ export interface BackupHold {
 }
 
 export interface StampedSummary extends Summary {
-  /** Of its last change. */
+  /** The stamp of the summary's last change. */
   readonly stamp: Stamp;
 }
 
 const firstStamp: Stamp = { term: 0, count: 0 };
 
-/** That of a cluster which has never had a backup. */
+/** The summary of a cluster which has never had a backup. */
 export const noSummary: StampedSummary = {
   stamp: firstStamp,
   marks: [],
@@ -101,17 +103,20 @@ export interface Remembered {
   readonly maps: readonly PartitionMap[];
 }
 
-/** What this node has seen in its own place. Times are on the monotonic clock. */
+/**
+ * What this node has seen in the directory or bucket that its own option `to` names. Times are on
+ * the monotonic clock.
+ */
 export interface Watch {
   /** Aborted when the node closes. */
   readonly ended: AbortController;
-  /** Of the next look; infinite while one is under way. */
+  /** When the place is checked next; infinite while a check is under way. */
   dueMs: number;
   /** When the place last had the cluster's last record, unless it was seen to differ since. */
   agreedMs: number | undefined;
-  /** The mark of that record, unless a later look has failed. */
+  /** The mark of that record, unless a later check has failed. */
   seen: Mark | undefined;
-  /** Of the last look. */
+  /** Why the last check has failed. */
   failure: string | undefined;
   isRefused: boolean;
 }
@@ -126,7 +131,10 @@ export interface Continuous extends LoadedBackup {
   shipper: Shipper | undefined;
   /** Invariant: its cuts are later than its `storedStamp`. */
   remembered: Remembered;
-  /** What the disk has, or is about to have. It may lack cuts, or still have stored ones. */
+  /**
+   * What this node's disk has of `remembered`, or is about to have. It may lack cuts, or still have
+   * cuts that are in the backup by now.
+   */
   written: Remembered;
   readonly watch: Watch;
   /** The peers that have told the shipper that their place does not have the backup. */
@@ -136,7 +144,10 @@ export interface Continuous extends LoadedBackup {
   /** The last answer of the shipper, unless the last call has failed. */
   progress: Progress | undefined;
   logs: ShippedLogs | undefined;
-  /** When the backup last had everything, by a shipper's word; -Infinity if none has said. */
+  /**
+   * When the backup last had everything, according to a shipper; -Infinity if no shipper has said
+   * so.
+   */
   currentMs: number;
   newestCutMs: number | undefined;
   failure: string | undefined;

@@ -5,9 +5,9 @@ import type { NodeId } from '../../../ports/transport.ts';
 
 /** @owner api/diagnosis */
 export interface Certificates {
-  /** What the HTTP port has last told; undefined unless it speaks TLS. */
+  /** What the HTTP port has last reported of its certificates; undefined unless it speaks TLS. */
   http: CertificateState | undefined;
-  /** About the certificate that each connected peer would show next. */
+  /** By connected peer, this node's verdict on the certificate that it would show next. */
   verdicts: ReadonlyMap<NodeId, CertificateVerdict>;
   /** When the peers are asked next, on the monotonic clock; infinite while they are being asked. */
   dueMs: number;

@@ -18,13 +18,19 @@ export interface Relay {
   /** The sender's name, and the bytes of its messages, as of the last read. */
   service: string;
   unsentBytes: number;
-  /** The journal is read through this position, which has all messages up to this entry. */
+  /**
+   * The journal has been read through `position`. That includes all messages of the entries up to
+   * `readIndex`.
+   */
   position: number;
   readIndex: LogIndex;
   reading: 'idle' | 'busy' | 'again' | 'failed';
   /** The messages that are not settled, by the key that has sent them, each in order. */
   readonly unsettled: Map<string, Set<Relayed>>;
-  /** Those of them that have failed, and whose answers have yet to run. */
+  /**
+   * Those of them that have failed, and whose answers (the messages that tell their senders) have
+   * yet to run.
+   */
   readonly answered: Set<Relayed>;
   /** Those whose asynchronous schemas have yet to begin, and those for which they run. */
   readonly unparsed: Map<Relayed, Recipient>;
@@ -36,11 +42,11 @@ export interface Relay {
   readonly waits: Waits<true, WantedMessages>;
 }
 
-/** The messages that a key had sent when this entry was applied. */
+/** The messages that a key had sent when the entry `index` was applied. */
 export interface WantedMessages {
   readonly key: string;
   readonly index: LogIndex;
-  /** The last of their positions, once the journal is read so far. */
+  /** The last of their positions, once the journal has been read that far. */
   position?: number;
 }
 
@@ -52,7 +58,7 @@ export interface Recipient {
   readonly lastVersion: number;
   /** The receiver is known to have reached this version. */
   version: number;
-  /** A message that needs a later one, until the receiver is asked. */
+  /** A message that needs a later version, until the receiver is asked. */
   early: Relayed | undefined;
   /** Ascending by position. */
   readonly queue: Set<Relayed>;
@@ -62,7 +68,7 @@ export interface Recipient {
   /** Nothing is sent until `retryTick`, when the held messages are tried again too. */
   isPaused: boolean;
   retryTick: number | undefined;
-  /** The attempts since the last one that left nothing behind. */
+  /** The failed attempts since the last batch after which no message was held. */
   failureCount: number;
 }
 

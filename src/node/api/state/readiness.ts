@@ -5,7 +5,10 @@ import type { LogIndex } from '../../../raft/types.ts';
 
 /** A replica that is not known to have what its leader has committed. */
 export interface CatchUp {
-  /** `formed`: this is the first start of the node. `absent`: it has run, and missed entries. */
+  /**
+   * `formed`: this is the first start of the node. `restarted`: it is a later start, or the replica
+   * has just arrived. `absent`: the node was running, and has missed entries.
+   */
   readonly cause: 'formed' | 'restarted' | 'absent';
   /** A leader's position is news if it is above this one, which was known before. */
   readonly staleIndex: LogIndex;
@@ -14,7 +17,7 @@ export interface CatchUp {
   read: 'none' | 'running' | 'answered';
   /** The commit index that the log is to reach, and when that was set. */
   round: { readonly index: LogIndex; readonly sinceTick: number } | undefined;
-  /** Set once the log has caught up: what is left to apply. */
+  /** Set once the log has caught up: the index up to which the replica must apply. */
   applyIndex: LogIndex | undefined;
 }
 
@@ -22,13 +25,16 @@ export interface CatchUp {
 export interface Claim {
   /** The node had no replica when it started. Otherwise it has begun to get one since. */
   readonly isFromStart: boolean;
-  /** Whether they count on it; undefined until they were asked. */
+  /** Whether the other replicas count on the vote; undefined until they were asked. */
   isOwed: boolean | undefined;
 }
 
 /** @owner api/readiness */
 export interface Readiness {
-  /** Somebody has asked. Until then, only a readmitted node sends messages to find the answer. */
+  /**
+   * Somebody has asked whether the node is ready. Until then, only a readmitted node sends messages
+   * to find the answer.
+   */
   isAsked: boolean;
   /** The partitions seen since the start; undefined once the node has caught up with all. */
   started: Set<PartitionId> | undefined;
@@ -42,7 +48,7 @@ export interface Readiness {
   inquiryTick: number;
   /** Whether the members that this node reaches have reached it too, or the wait has ended. */
   isFound: boolean;
-  /** Since when the node has waited for that alone, on the monotonic clock. */
+  /** Since when the node has waited for nothing but `isFound`, on the monotonic clock. */
   unfoundSinceMs: number | undefined;
 }
 

@@ -1,5 +1,5 @@
 // Removes a split or merge from the partition map after an operator has skipped its failing step,
-// and most replicas have agreed (`replica/skips`).
+// and a majority of the voters has agreed (`replica/skips`).
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { partitionBusy, reopenedVersion } from '../../../cluster/map-commands.ts';

@@ -1,7 +1,8 @@
-// The life of a replica's doubt about its own state. A difference of outcomes raises it, and a
-// comparison of states ends it if that was harmless. While the rules (`judging.ts`) fence the
-// replica, it keeps its log and its vote and applies entries, but leaves its callers and the
-// leadership to others.
+// The life of a replica's doubt about its own state. The doubt begins when a command has had
+// another outcome on a peer, which is then a dissenter. It ends if a comparison of states shows
+// that the difference was harmless. Meanwhile the rules (`judging.ts`) may fence the replica: it
+// then keeps its log and its vote and applies entries, but leaves its callers and the leadership to
+// others.
 
 import { assert } from '../../../base/assert.ts';
 import { doubled } from '../../../base/backoff.ts';
@@ -48,7 +49,8 @@ export function raiseDoubt(replicas: Replicas, partition: Partition, evidence: E
   outcomes.isErratic = verdict !== undefined && (outcomes.isErratic || areAllAlone(verdict.groups));
   if (outcomes.isErratic && difference !== 'misfit') return;
   const former = outcomes.doubt;
-  // The leader alone has the states compared, so that the difference is reported.
+  // If no caller got either outcome, only the leader raises a doubt. It does so to have the states
+  // compared, so that the difference is reported.
   if (difference === 'untold' && (former || verdict || !isLeading(replicas, partition))) return;
   let doubt = former;
   if (doubt === undefined || isWorse(difference, doubt.difference)) {
@@ -124,7 +126,7 @@ export function reviewDoubt(replicas: Replicas, partition: Partition): void {
   observeMassEvent(replicas, { level: 'error', name: 'replica-in-doubt', fields });
 }
 
-/** Called when the state is replaced, about which the outcomes so far say nothing. */
+/** Called when the state is replaced: the outcomes so far say nothing about the new state. */
 export function forgetOutcomes(replicas: Replicas, partition: Partition): void {
   endDoubt(replicas, partition);
   partition.outcomes = undefined;
@@ -160,7 +162,7 @@ export function doubtText({ difference, index, dissenters }: Doubt): string {
   return `the command of entry ${index} ${how[difference]}`;
 }
 
-/** For what must not start from a replica in doubt. */
+/** The error for an operation that must not build on a replica in doubt. */
 export function inDoubt(partitionId: number, nodeId: NodeId): KommanderError {
   const reason = `its replica on "${nodeId}" is in doubt, because a command had another outcome there`;
   return new KommanderError(
@@ -200,7 +202,8 @@ function takeVerdict(replicas: Replicas, partition: Partition, doubt: Doubt): vo
   }
   const hasDissenter = compared.some((nodeId) => doubt.dissenters.has(nodeId));
   if (!hasDissenter || compared.length < (doubt.groups?.flat().length ?? 0)) return;
-  // The doubt must outlast the removal of a dissenter whose state others have too.
+  // The doubt must outlast the removal of a dissenter whose state other replicas have too, so those
+  // become dissenters.
   for (const group of groups)
     if (group.some((nodeId) => doubt.dissenters.has(nodeId)))
       for (const nodeId of group) doubt.dissenters.add(nodeId);
@@ -244,7 +247,7 @@ async function compareStates(
   if (outcomes.doubt === doubt || outcomes.doubt === undefined)
     outcomes.askAtMs = nowMs(replicas) + pauseMs;
   if (replicas.node.state === 'running') reviewDoubt(replicas, partition);
-  // The dissenter may have been out of reach.
+  // The dissenter may have been out of reach, so the comparison is repeated.
   if (doubt.groups === undefined && !known.isLarge) doubt.isStale = true;
 }
 
@@ -273,7 +276,10 @@ function setFenced(
   markDirty(replicas, partition);
 }
 
-/** A replica in doubt may still win an election: if only its log is complete, no other could. */
+/**
+ * Hands over the leadership of a fenced replica. Such a replica must be able to win an election,
+ * because no other can if only its log is complete.
+ */
 function handOver(replicas: Replicas, partition: Partition, { dissenters }: Doubt): void {
   const { raft, outcomes } = partition;
   if (!isLeading(replicas, partition) || raft.transferee !== undefined) return;

@@ -1,6 +1,7 @@
 // A replica that has applied commands asks each peer for its outcomes of them, and judges only
 // itself. So a replica that catches up or replays is compared too, and no leader is needed. One
-// call to a peer serves all partitions, wakes none, and ends when nothing is new.
+// call to a peer serves all partitions, and wakes none. The calls end when there are no new
+// outcomes.
 
 import { assert } from '../../../base/assert.ts';
 import { block, flag, list, optional, record, text, whole } from '../../../base/codec.ts';
@@ -31,7 +32,9 @@ import { replicaNodes } from './verdicts.ts';
 
 export const exchangeLimits = {
   pauseMs: 200,
-  /** Of one call. If more is due, the next call follows at once. */
+  /**
+   * This limit and the next are those of one call. If more is due, the next call follows at once.
+   */
   partitionsMax: 1_024,
   bytesMax: 262_144,
 } as const;
@@ -114,13 +117,15 @@ export function noteOutcomes(
   entries: readonly CommittedEntry[],
 ): Promise<void> | undefined {
   const suspectIndex = recordOutcomes(replicas, partition, entries);
-  // A statement that does not fit is most likely this replica's fault, so it does not wait.
+  // A statement that does not fit is most likely this replica's fault, so the next exchange begins
+  // without the usual pause.
   const hasMisfit = (partition.outcomes?.misfitIndex ?? -1) >= (entries[0]?.index ?? 0);
   if (hasMisfit) replicas.outcomes.exchangeAtMs = Number.NEGATIVE_INFINITY;
   if (suspectIndex === undefined) return undefined;
   return tryConfirm(replicas, partition, suspectIndex).then((isConfirmed) => {
-    // Without an answer, a bug is still COMMAND_FAILED, which says that it may have committed. But
-    // a command may have made a refusal or a result of a statement that does not fit.
+    // If the peers have not answered, a bug may still reach its caller: COMMAND_FAILED says that
+    // the command may have committed. But a command may have turned a statement that does not fit
+    // into a refusal or a result, which its caller must not get unconfirmed.
     if (!(isInDoubt(partition) || (hasMisfit && !isConfirmed))) return;
     const lastIndex = storedIndex(partition.gaps, partition.applying.machineIndex) ?? 0;
     settleSkipped(partition, lastIndex, 'a command has failed here, and perhaps only here');
@@ -186,7 +191,10 @@ export async function exchangeNow(replicas: Replicas): Promise<void> {
   await Promise.all(exchanging);
 }
 
-/** A replica in doubt keeps asking, because it must know whether its peers are in doubt too. */
+/**
+ * Makes the partitions with new outcomes due for each of their peers. A replica in doubt is always
+ * due, because it must know whether its peers are in doubt too.
+ */
 function distribute(replicas: Replicas): void {
   const { changed, doubted, exchanges } = replicas.outcomes;
   for (const peer of exchanges.keys())
@@ -247,14 +255,14 @@ async function exchangeWith(replicas: Replicas, peer: NodeId, due: Set<Partition
       }
     }
   } catch (error) {
-    // What is due stays so.
+    // The partitions stay due, so the next exchange asks again.
     const level = isKommanderError(error) ? 'debug' : 'error';
     replicas.observe({ level, name: 'outcomes-not-compared', fields: { peer, error } });
   }
   storeDoubts(replicas);
 }
 
-/** @returns whether the answer has reached its limit */
+/** @returns whether the answer has reached `bytesMax`, so that the peer may have more */
 async function ask(replicas: Replicas, peer: NodeId, asked: readonly Subject[]): Promise<boolean> {
   assert(asked.length <= exchangeLimits.partitionsMax, 'the peer can decode the questions');
   const request = asked.map(({ partition, outcomes, throughIndex }) => ({

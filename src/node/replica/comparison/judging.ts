@@ -1,6 +1,6 @@
 // The pure rules for a replica whose outcomes differ from a peer's: how they differ, whether the
-// replica must stop answering, and from whom it may take its state. The measure is what callers
-// were given, and not the majority, which may be the wrong one halfway through a deployment.
+// replica must stop answering, and from whom it may take its state. What callers were given counts
+// as right. The majority does not decide, because it may be wrong halfway through a deployment.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import { markBits, statuses } from '../../../typed/service/outcome-hashes.ts';
@@ -18,10 +18,16 @@ export interface Circle {
   readonly reachable: readonly NodeId[];
 }
 
-/** A comparison of a small state takes less. Beyond this, another result counts without it. */
+/**
+ * How long a differing result waits for a comparison of states before it fences the replica. The
+ * comparison of a small state takes less.
+ */
 const graceMs = 400;
 
-/** Whether a caller got this outcome. One who is told of a bug is promised nothing. */
+/**
+ * Whether a caller got this outcome and may rely on it. A caller who is told of a bug is promised
+ * nothing. For a mark, see `markBits`.
+ */
 export function isBinding(mark: number): boolean {
   return (mark & markBits.told) !== 0 && (mark & markBits.status) !== statuses.bug;
 }
@@ -54,7 +60,10 @@ export function areAllAlone(groups: Groups): boolean {
   return groups.length >= 3 && groups.every(({ length }) => length === 1);
 }
 
-/** By their digests if there are any, and otherwise by their outcomes of the command. */
+/**
+ * Groups the replicas by their digests if there are any, and otherwise by their outcomes of the
+ * command.
+ */
 function groupsOf({ groups, outcomes }: Doubt): Groups {
   const byOutcome = Map.groupBy(outcomes.keys(), (nodeId) => outcomes.get(nodeId));
   return groups ?? [...byOutcome.values()];
@@ -93,7 +102,8 @@ export function judge(
   if (difference === 'untold' || circle.voters.every((each) => each === circle.nodeId))
     return undecided;
   const groups = groupsOf(doubt);
-  // A statement that does not fit is no chance, whatever else differs.
+  // If all replicas differ, none is the reference. But a statement that does not fit never happens
+  // by chance, so it counts even then.
   if (difference !== 'misfit' && areAllAlone(groups)) return undecided;
   if (doubt.groups === undefined) {
     if (difference === 'unconfirmed' || !isWorse(difference, harmless)) return undecided;
@@ -102,11 +112,12 @@ export function judge(
   }
   const isOfValues = !isWorse(difference, 'effects');
   if (doubt.isFenced || !isOfValues || groups.some(({ length }) => length > 1)) return 'fenced';
-  // Two replicas that succeed differently may be those of a service on which all differ. If callers
-  // were given the outcomes of both, neither is a measure for the other.
+  // If two replicas succeed differently, the service may be one on which all replicas differ. If
+  // callers were given the outcomes of both, neither can serve as the reference for the other.
   const isMutual = [...doubt.dissenters].every((dissenter) => contradicted.has(dissenter));
   if (!doubt.isTold || isMutual) return 'open';
-  // A third replica would tell, but this one must not give wrong answers while that one is away.
+  // A third replica would decide. If none is in reach, this replica is fenced, so that it gives no
+  // wrong answers meanwhile.
   const compared = groups.flat();
   const isThirdNear = circle.reachable.some((nodeId) => !compared.includes(nodeId));
   return isThirdNear && !isChecked ? 'open' : 'fenced';

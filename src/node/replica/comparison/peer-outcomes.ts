@@ -28,7 +28,7 @@ export interface Question {
   readonly partitionId: PartitionId;
   readonly afterIndex: LogIndex;
   readonly throughIndex: LogIndex;
-  /** The command of the asking replica's doubt. */
+  /** The index of the command that has raised the asking replica's doubt. */
   readonly doubtIndex: LogIndex | undefined;
 }
 
@@ -99,8 +99,9 @@ function hasBecomeEqual(replicas: Replicas, partition: Partition, peer: NodeId):
 }
 
 /**
- * Whether a majority, with this peer, lacks what a caller got from here before a restart. Only
- * their doubts still say so, and these end if this replica falls into a worse one.
+ * Whether a majority that includes this peer lacks an outcome that a caller got from this replica
+ * before its restart. Only the doubts of those peers still show that, and they end if this replica
+ * gets a worse doubt. So this replica must note it.
  */
 function lacksForgotten({ settings }: Replicas, partition: Partition, answer: Answer): boolean {
   const { doubt, isChecked } = answer;
@@ -109,7 +110,11 @@ function lacksForgotten({ settings }: Replicas, partition: Partition, answer: An
   return outcomeAt(outcomesOf(partition).trail, doubt.index) === undefined;
 }
 
-/** A dissenter forgets its outcomes when it restarts, which is what a deployment does to it. */
+/**
+ * Evidence for which the dissenter's outcome is not at hand: the doubt of a peer with the same
+ * outcome as this replica, or a statement that does not fit here. It is needed because a dissenter
+ * forgets its outcomes when it restarts, as it does in a deployment.
+ */
 function indirectEvidence({ trail, misfitIndex }: Outcomes, reply: Reply): Evidence[] {
   const { peer, question, answer } = reply;
   const { doubt, stretches } = answer;

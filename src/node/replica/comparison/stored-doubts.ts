@@ -62,7 +62,10 @@ export function factsOf({ settings }: Replicas, doubt: Doubt): DoubtFacts {
   return { difference, index, isTold, dissenters: [...dissenters], outcome };
 }
 
-/** Open doubts have a key of their own, because release 0.4.0 takes all others for fences. */
+/**
+ * Doubts without a fence have a key of their own, because release 0.4.0 fences a replica for every
+ * doubt under `metaKeys.doubts`.
+ */
 const kinds = [
   { key: metaKeys.doubts, isFenced: true },
   { key: metaKeys.openDoubts, isFenced: false },

@@ -1,4 +1,5 @@
 // Keeps the hashes of a replica's latest outcomes, and which of them a caller got from this node.
+// This list is the replica's trail. For the mark of an outcome, see `markBits`.
 
 import { assert, must } from '../../../base/assert.ts';
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
@@ -15,7 +16,10 @@ export const outcomeBytes = 8;
 export const trailLimits = {
   /** Of all partitions of a node. A replica that is further behind is compared by its digest. */
   bytesMax: 4_194_304,
-  /** A partition's first chunk has room for so many outcomes, and each further one for twice. */
+  /**
+   * A partition's first chunk has room for so many outcomes, and each further one for twice as many
+   * as the one before has.
+   */
   chunkCountMin: 8,
   chunkCountMax: 4_096,
 } as const;
@@ -84,7 +88,10 @@ export function isToldSuccess(mark: number): boolean {
   return (mark & (markBits.told | markBits.status)) === (markBits.told | statuses.success);
 }
 
-/** The function tells whether a caller here waits for a command. Its indexes must ascend. */
+/**
+ * Returns a function that tells whether a caller here waits for the command at an index. It must be
+ * called with ascending indexes.
+ */
 function tellerOf(
   { proposals: { pending }, gaps }: Partition,
   entries: readonly CommittedEntry[],
@@ -130,7 +137,7 @@ function addChunk({ outcomes: all }: Replicas, trail: Chunk[], fromIndex: LogInd
   return chunk;
 }
 
-/** What the trail has of the indexes after one, through another. The bytes are views. */
+/** The trail's outcomes after `afterIndex`, through `throughIndex`. The bytes are not copied. */
 export function stretchesOf(
   trail: readonly Chunk[],
   { afterIndex, throughIndex }: { readonly afterIndex: LogIndex; readonly throughIndex: LogIndex },

@@ -24,7 +24,7 @@ const closingMsMax = 500;
 
 interface Position {
   readonly partitionId: PartitionId;
-  /** Original. */
+  /** An original index (`gaps.ts`), not a stored one. */
   readonly index: LogIndex;
 }
 
@@ -67,8 +67,8 @@ function isSuspect(partition: Partition): boolean {
 }
 
 /**
- * Asks the replicas on these nodes, by default all. One that does not answer counts as sound: it
- * cannot lead, and is compared when it is back.
+ * Checks that no replica on these nodes, by default all, is in doubt. A replica that does not
+ * answer counts as sound: it cannot lead, and is compared when it is back.
  *
  * @throws PARTITION_BUSY a replica is in doubt
  */

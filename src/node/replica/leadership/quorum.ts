@@ -10,7 +10,7 @@ import { hasReplica, type Partition } from '../state/partition.ts';
 const goneElections = 2;
 
 /**
- * Whether this node has lost both the leader and a majority of the voters of a partition, or, if
+ * Whether this node has lost both the leader and at least half of the voters of a partition, or, if
  * none is named, of every partition. For a partition without a replica here, partition 0 decides.
  */
 export function lacksQuorum(replicas: Replicas, partitionId?: PartitionId): boolean {

@@ -1,6 +1,6 @@
 // The invariants of a ledger. The simulator checks them after every step, with those of the node in
-// `../invariants.ts`. They visit every receipt; what is cheap is asserted in production too, where
-// the ledger changes.
+// `../invariants.ts`. These checks visit every receipt. The cheap ones are also asserted in
+// production, by the code that changes the ledger.
 
 import { assert } from '../../../base/assert.ts';
 import { type Ledger, ownerOf } from '../state/ledger.ts';

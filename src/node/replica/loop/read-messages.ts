@@ -20,7 +20,7 @@ export function tryStepForRead(
     step(partition.raft, message);
     if (hasReady(partition.raft)) handOut(replicas, partition);
   });
-  // Only a turn starts writes, applies entries and sends held notices.
+  // Only a turn starts writes, applies entries and sends held commit notices.
   const heldCount = partition.pace?.held.length ?? 0;
   if (writer.queue.length + turns.toApply.size + heldCount > 0) scheduleTurn(replicas);
   return true;

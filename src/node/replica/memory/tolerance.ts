@@ -1,7 +1,7 @@
 // Decides at which fullness writes are refused. A refusal helps only if the writes are what fills
-// memory, but the application's own data counts too. So unless the application has asked for the
-// guard, a node tolerates a high but steady level if its states have not caused that level, or if
-// it has started with it.
+// memory, but the application's own data counts towards fullness too. So unless the application has
+// asked for the memory guard, a node tolerates a high but steady level if its states have not
+// caused that level, or if it has started with it.
 
 import { fullnessMarks } from '../../../base/thresholds.ts';
 import type { MemoryStatus } from '../../shared/index.ts';
@@ -16,9 +16,9 @@ const smallShare = 1 / 64;
 /** How far fullness may rise above a steady level: 2.4 % of the heap. */
 const slack = 0.03;
 /**
- * Small states are not refused below this fullness, so the application may fill its memory slowly.
- * Other states are always refused from here on, so that restarts do not raise the mark step by
- * step.
+ * While the states are small, no write is refused below this fullness, so the application may fill
+ * its memory slowly. With larger states, writes are always refused from here on, so that restarts
+ * do not raise the threshold step by step.
  */
 const toleratedFullness = 1.06;
 

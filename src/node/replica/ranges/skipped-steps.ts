@@ -10,7 +10,7 @@ import type { Partition } from '../state/partition.ts';
 import { noteRange } from '../state/ranges.ts';
 import { sealedFor } from './fence.ts';
 
-/** The step may have been begun. */
+/** May be called even if the replica has begun the step. */
 export function skipStep({ gaps, ranging }: Partition, stored: Entry): void {
   const step = must(stepIn(originalEntry(gaps, stored)), 'the entry is a step');
   noteRange(

@@ -82,7 +82,10 @@ function run(
   }
 }
 
-/** A slow query has read a later state, in which the replica may have lost the right to answer. */
+/**
+ * Waits for a slow query. It reads a later state, in which the replica may have lost the right to
+ * answer, so the range and the doubt are checked again.
+ */
 function awaitAnswer(
   replicas: Replicas,
   partition: Partition,
@@ -114,7 +117,8 @@ function giveAnswer({ id: partitionId }: Partition, caller: QueryCaller, answer:
 }
 
 function giveError(partition: Partition, caller: QueryCaller, error: unknown): void {
-  // The query has met a failure of this replica, which is no fault of its caller.
+  // The query has met a failure of this replica, which is no fault of its caller. `fail` without an
+  // error has the query sent the ordinary way.
   const isClosed = isKommanderError(error, 'NODE_CLOSED');
   if (isClosed || partition.stopped !== undefined || isUnusable(partition)) caller.fail();
   else caller.fail(isKommanderError(error, 'MEMORY_FULL') ? error : refused('query', error));

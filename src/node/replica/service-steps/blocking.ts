@@ -1,6 +1,6 @@
 // Judges what a migration will cost this node, and prepares the cluster for that. One node at a
-// time is in a trial. If that may hold its event loop for long, it first hands its leaderships
-// over.
+// time is in a trial. If the trial may block its event loop for long, the node first hands its
+// leaderships over.
 
 import type { MigrationKind } from '../../../ports/service-steps.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -46,7 +46,7 @@ export function mayFallSilent(replicas: Replicas, partition: Partition, version:
 
 /**
  * For how long the migration may keep this node from answering; 0 if it does not. Until a trial has
- * measured it, it counts as long, unless the clock is that of a test.
+ * measured the migration, it counts as long, unless the clock is that of a test.
  */
 function silentMsMaxOf(replicas: Replicas, partition: Partition, version: number): number {
   const { electionMs, storeHome } = replicas.settings;
@@ -58,7 +58,10 @@ function silentMsMaxOf(replicas: Replicas, partition: Partition, version: number
   return longestMs < electionMs / 4 ? 0 : silenceFactor * (longestMs + Math.ceil(electionMs));
 }
 
-/** With the option `worker`, the node has only a stand-in, which has no outcomes of its own. */
+/**
+ * With the option `worker`, the node has only a stand-in for the machine, which lacks the field
+ * `outcomes`.
+ */
 function isInOtherThread({ machine }: Partition): boolean {
   const instance = instanceOf(machine);
   return instance !== undefined && !('outcomes' in instance);
@@ -79,7 +82,7 @@ export async function inTurn(
 ): Promise<void> {
   const limits = limitsIn(replicas, turnElectionsMax * replicas.settings.electionMs);
   const taking = poll(replicas.peers, limits, () => tryTakeTurn(replicas, partition, version));
-  // It rejects when the node closes.
+  // `poll` rejects when the node closes.
   const migration = await taking.catch(() => undefined);
   if (migration === undefined) return;
   if (migration.silentMsMax > 0)
@@ -114,7 +117,7 @@ async function tryTakeTurn(
   await tellPeers(replicas);
   if (!mustWait()) return migration;
   endMigration(replicas, migration);
-  // Another node may have given way too, and must not come back at the same moment.
+  // Another node may have given way too. A random pause keeps both from trying again together.
   await until(replicas, replicas.random.below(Math.ceil(replicas.settings.tickMs)), () => false);
   return undefined;
 }

@@ -1,6 +1,6 @@
-// Decides when the first partition of a machine may switch. That switch ends the way back for the
-// whole machine, so it waits until the migration has passed its trial on all of the machine's
-// partitions. These rules are pure, like those of `versions/switch-plan.ts`.
+// Decides when the first partition of a machine may switch. That switch rules out a return to the
+// earlier code for the whole machine, so it waits until the migration has passed its trial on all
+// of the machine's partitions. These rules are pure, like those of `versions/switch-plan.ts`.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -32,7 +32,8 @@ export interface FirstSwitch {
 
 /**
  * What the partitions of a machine need before any of them may have `version`. A replica that is
- * down holds back only its own partition, if another replica can make the trial.
+ * down holds back only the switch of its own partition, provided that another replica can make the
+ * trial.
  */
 export function planFirstSwitch(survey: MachineSurvey, version: number): FirstSwitch {
   const due: DueTrial[] = [];

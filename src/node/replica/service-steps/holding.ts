@@ -1,6 +1,6 @@
 // A node with `holdVersions` tries the migration that it holds back on each of its replicas, so
-// that a failure shows while there is a way back. It needs no leader for that: the node may be the
-// only one that has the new code.
+// that a failure shows while the earlier code can still be deployed again. It needs no leader for
+// that: the node may be the only one that has the new code.
 
 import { termAt } from '../../../raft/log.ts';
 import type { Replicas } from '../state/context.ts';
@@ -35,8 +35,9 @@ function isDue(replicas: Replicas, partition: Partition): boolean {
     return false;
   if (trial?.version !== facts.newestVersion) return true;
   if (!isLongAgo(replicas, trial)) return false;
-  // A hold may last for days, and a trial blocks the application. So a trial that has passed is
-  // repeated only if it is too quick to be noticed. The switch makes its own trial anyway.
+  // `holdVersions` may stay set for days, and a trial blocks the application. So a trial that has
+  // passed is repeated only if it is too quick to be noticed. The switch makes its own trial
+  // anyway.
   const isQuick = trial.durationMs <= replicas.settings.tickMs;
   return trial.failure !== undefined || (isQuick && trial.index < applying.lastApplied);
 }

@@ -1,6 +1,7 @@
 // A write after the trials may add a row at which the migration fails, and a failure in the switch
-// stops all replicas. So the leader appends nothing from the start of a last trial until the
-// switch, which therefore migrates exactly the state that has passed. The log shows none of this.
+// stops all replicas. So the leader makes one more trial, the last trial, and appends nothing from
+// its start until the switch. The switch therefore migrates exactly the state that has passed. The
+// log shows none of this.
 
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
@@ -20,7 +21,7 @@ export function needsLastTrial(replicas: Replicas, partition: Partition, version
 
 /**
  * Holds the partition's writes until `releaseWrites`, and tries the state that its log leads to.
- * They are not held while the trial waits for its turn. Never rejects.
+ * The writes are not held while the trial waits for its turn. Never rejects.
  *
  * @returns false if there was no trial, or if it has failed
  */

@@ -1,6 +1,6 @@
 // The leader gives its partition a first version, and switches it to a later one when the members
-// can run it (`../versions`) and the migration has passed its trials (`trials.ts`), for the
-// first switch of a machine on all its partitions (`first-switch.ts`).
+// can run it (`../versions`) and the migration has passed its trials (`trials.ts`). The first
+// switch of a machine waits for the trials on all its partitions (`first-switch.ts`).
 
 import { must } from '../../../base/assert.ts';
 import { changeOf } from '../../../cluster/partition-map.ts';
@@ -122,7 +122,10 @@ function groupsOf(
   });
 }
 
-/** A new partition does not get ahead of the others, which would end their way back. */
+/**
+ * A new partition does not get ahead of the others, because that would rule out a return to the
+ * earlier code.
+ */
 async function beginGroup(replicas: Replicas, group: Group): Promise<void> {
   const { isBuiltIn, oldestVersion } = group.first.versioning?.facts ?? {};
   const version =
@@ -175,7 +178,8 @@ async function tryEverywhere(replicas: Replicas, group: Group): Promise<boolean>
   const failed = due.filter(({ hasFailed }) => hasFailed);
   for (const { partitionId, nodeId } of failed) {
     if (await askForTrial(replicas, nodeId, { partitionId, version })) continue;
-    // While one fails, the others are tried once, so that the operator learns of all failures.
+    // While one trial fails, the other partitions are tried once, so that the operator learns of
+    // all failures.
     for (const partition of partitions)
       if (partition.versioning?.trial?.version !== version && isBehind(replicas, partition))
         await tryMigration(replicas, partition, version);
@@ -198,21 +202,22 @@ async function trySwitch(replicas: Replicas, partition: Partition, version: numb
     const isOpen = plan.version < version && plan.nextVersion === version;
     return isOpen && isBehind(replicas, partition) ? plan.untried : undefined;
   };
-  // A switch would end the way back to the code with which the replicas agreed.
+  // No switch while a replica is in doubt: it would rule out a return to the code with which the
+  // replicas agreed.
   await checkTrusted(replicas, partition);
   const untried = await untriedNow();
   if (untried === undefined || !(await tryOn(replicas, untried, { partitionId, version }))) return;
   const isLast = needsLastTrial(replicas, partition, version);
   const isRepeated = isLast || isWorthRepeating(replicas, partition, version);
-  // The merge would migrate the other partition without a trial.
+  // No switch during a merge, which would then migrate the other partition without a trial.
   const isMerging = (): boolean => changeOf(replicas.cluster.map, partitionId)?.kind === 'merge';
   if (isMerging()) return;
   let switching: Promise<LogIndex>;
   try {
     const repeat = isLast ? passesLastTrial : isTriedAgain;
     if (isRepeated && !(await repeat(replicas, partition, version))) return;
-    // The passes of other replicas may have expired during the last trial. They are renewed now,
-    // because they would expire again during another last trial.
+    // The passed trials of other replicas may have expired during the last trial. They are renewed
+    // now, because they would expire again during another last trial.
     const stale = isLast ? await untriedNow() : [];
     if (stale === undefined || !(await tryOn(replicas, stale, { partitionId, version }))) return;
     if (isRepeated || untried.length > 0) {
@@ -241,10 +246,10 @@ async function isTriedAgain(
 }
 
 /**
- * Whether the leader should repeat its trial, where no last trial is made. The writes since its
- * trial may have added a timer that the new version does not take. A recent trial is not repeated,
- * since the next one would miss as many writes. Nor is one that takes the leadership away, since
- * every successor would repeat it.
+ * Whether the leader should repeat its trial, if it makes no last trial (`last-trial.ts`). The
+ * writes since its trial may have added a timer that the new version does not take. A recent trial
+ * is not repeated, since the next one would miss as many writes. Nor is one that takes the
+ * leadership away, since every successor would repeat it.
  */
 function isWorthRepeating(replicas: Replicas, partition: Partition, version: number): boolean {
   const { index = 0, endedMs = 0, durationMs = 0 } = partition.versioning?.trial ?? {};
@@ -272,7 +277,8 @@ async function switched(
 }
 
 /**
- * One replica tries at a time. The leader comes last, because it may have to hand over for that.
+ * One replica tries at a time. The leader comes last, because it may have to hand its leadership
+ * over for the trial.
  */
 async function tryOn(
   replicas: Replicas,

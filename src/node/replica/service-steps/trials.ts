@@ -1,6 +1,6 @@
-// Tries a migration on a copy of a replica's state before the partition switches. One that throws
-// in the switch itself would stop all replicas at once. Every replica makes the trial, because
-// nodes may have different builds of one version while a correction is being deployed.
+// Tries a migration on a copy of a replica's state before the partition switches. A migration that
+// throws in the switch itself would stop all replicas at once. Every replica makes the trial,
+// because nodes may have different builds of one version while a correction is being deployed.
 
 import { flag, record, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -52,9 +52,9 @@ export const trialTopic: Topic<TrialRequest, boolean, Replicas> = {
 };
 
 /**
- * The last trial, unless it has expired: the state changes, so no trial holds for ever. A pass must
- * last until all other replicas of all partitions have made their trials, which run one at a time
- * and each after a call from the leader.
+ * The most recent trial, unless it has expired: the state changes, so no trial is valid for ever. A
+ * passed trial must stay valid until all other replicas of all partitions have made their trials,
+ * which run one at a time and each after a call from the leader.
  */
 export function validTrial(replicas: Replicas, partition: Partition): Trial | undefined {
   const { serviceSteps, partitions, settings } = replicas;
@@ -75,7 +75,7 @@ export function isLongAgo(replicas: Replicas, { endedMs, durationMs }: Trial): b
 /**
  * Makes a trial, or waits for the one that is under way, whatever its version. Never rejects.
  *
- * @param onTurn is called just before a trial of its own
+ * @param onTurn is called just before the trial, unless this call only waits for one under way
  */
 export function tryMigration(
   replicas: Replicas,
@@ -104,8 +104,9 @@ export function tryMigration(
 }
 
 /**
- * Begins the trial in a pause of the applier, which lasts only if the migration is `blocking`.
- * Never rejects. It leaves no result if no pause comes, or if the state is replaced meanwhile.
+ * Begins the trial in a pause of the applier, which lasts for the whole trial only if the migration
+ * is `blocking`. Never rejects. It leaves no result if no pause comes, or if the state is replaced
+ * meanwhile.
  */
 function tryFromPause(
   replicas: Replicas,
@@ -136,7 +137,8 @@ function tryFromPause(
     const [index, beganMs] = [triedIndex(), nowMs(replicas)];
     const verdict = await verdictOf(replicas, partition, version);
     if (verdict !== undefined) note({ ...verdict, index, durationMs: nowMs(replicas) - beganMs });
-    // The machine may have found that it can start no process.
+    // The machine may have found that it can start no process, which makes its migrations
+    // `blocking`. So its facts are read again.
     if (replicas.node.state === 'running' && partition.stopped === undefined)
       reviewVersion(replicas, partition);
   };
@@ -155,7 +157,8 @@ function tryFromPause(
 }
 
 /**
- * After a trial that outlasts a tick, the leader may need an election timeout to ask for the next.
+ * The time that a trial adds to a series of trials. After one that outlasts a tick, the leader may
+ * need an election timeout to ask for the next.
  */
 function costMs({ settings }: Replicas, trial: Trial | undefined): number {
   const durationMs = trial?.durationMs ?? 0;
@@ -186,7 +189,7 @@ async function verdictOf(
     if (isKommanderError(error, 'PARTITION_BUSY') || isKommanderError(error, 'NODE_CLOSED'))
       return undefined;
     const fields = { partitionId, version, error };
-    // A state that does not fit twice may well be migrated in place.
+    // A state that does not fit into memory twice may well be migrated in place.
     if (isKommanderError(error, 'MEMORY_FULL')) {
       replicas.observe({ level: 'warn', name: 'migration-not-tried', fields });
       return passed;

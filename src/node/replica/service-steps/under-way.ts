@@ -15,7 +15,7 @@ import type { Migration } from '../state/service-steps.ts';
 export const underWayLimits = {
   /** How many migrations a node reports. Its trial comes first. */
   toldMax: 16,
-  /** The durations that a node keeps. The oldest makes room. */
+  /** How many durations of trials a node keeps. The oldest makes room. */
   durationsMax: 64,
   /**
    * A peer's report expires if the peer is in contact for this many election timeouts without
@@ -130,7 +130,10 @@ export function tickMigrations(replicas: Replicas): void {
   void tellPeers(replicas);
 }
 
-/** Never rejects. A machine in another thread may be slow to answer, and is asked once. */
+/**
+ * Asks the machine what its migration is doing. Never rejects. A machine in another thread may be
+ * slow to answer, and is not asked again meanwhile.
+ */
 async function reviewStep(
   { partitions, serviceSteps }: Replicas,
   migration: Migration,
@@ -179,8 +182,9 @@ export function busyText(replicas: Replicas, peer: NodeId): string | undefined {
 }
 
 /**
- * Whether a trial on any node has stayed at one step for half an election timeout. The trial's
- * total time would mislead: on a busy computer, starting its process can take that long.
+ * Whether a trial on any node has stayed at one step of its migration for half an election timeout.
+ * The trial's total time would mislead: on a busy computer, starting its process can take that
+ * long.
  */
 export function isTrialLong({ serviceSteps }: Replicas): boolean {
   const { migrations, ofPeers } = serviceSteps;

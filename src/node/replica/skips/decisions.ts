@@ -85,7 +85,7 @@ export const skipsTopic: Topic<readonly NamedEntry[], Answer, Replicas> = {
   },
 };
 
-/** Asks the peers whose messages have met the gate. Called at every tick. */
+/** Asks the peers whose messages were held back by `skip-gate.ts`. Called at every tick. */
 export function askForAgreement(replicas: Replicas): void {
   for (const [partitionId, own] of replicas.skips.decided)
     for (const [peer, isAsking] of own.unasked)
@@ -93,8 +93,9 @@ export function askForAgreement(replicas: Replicas): void {
 }
 
 /**
- * The splits and merges that most voters have given up in a partition that this node leads, with
- * the version of that partition's range. The keys can never be written in their new place.
+ * The splits and merges that a majority of the voters has given up in a partition that this node
+ * leads, with the version of that partition's range. The keys can never be written in their new
+ * place.
  */
 export function givenUpChanges(
   replicas: Replicas,
@@ -112,7 +113,7 @@ export function givenUpChanges(
   });
 }
 
-/** Never rejects. The next message that meets the gate repeats a call that has failed. */
+/** Never rejects. The next message that the gate holds back repeats a call that has failed. */
 async function ask(
   replicas: Replicas,
   partitionId: PartitionId,
@@ -143,7 +144,7 @@ function decide(replicas: Replicas, partition: Partition, skip: NamedEntry): voi
   replicas.observe({ level: 'warn', name: 'skip-decided', fields: { ...fields, ...advice } });
 }
 
-/** Forces a write, because metadata reaches the disk only with the next one. */
+/** Forces a write of the log, because metadata reaches the disk only with the next write. */
 function awaitStored(replicas: Replicas): Promise<void> {
   return enqueueCommit(replicas, partitionOf(replicas, 0));
 }
@@ -165,7 +166,8 @@ function hasApplied(replicas: Replicas, partition: Partition, skip: NamedEntry):
   const target = skip.split && replicas.partitions.get(skip.split.targetId);
   if (target !== undefined && target.applying.machineIndex > skip.index) return true;
   if (partition.ranging.applied.isEmptied) return false;
-  // A command may have the index of a placeholder, which is applied before it.
+  // A command may have the index of a placeholder, which is applied before the command. So for a
+  // command, only `machineIndex` tells.
   const { machineIndex } = partition.applying;
   const isRangeStep = (skip.split ?? skip.merge) !== undefined;
   return Math.max(machineIndex, isRangeStep ? appliedIndex(partition) : 0) >= skip.index;

@@ -1,6 +1,6 @@
-// Finds out in which command, timer or step a state machine fails or hangs. A typed machine says
-// which command it runs. Any other machine takes batches, so the batch at which it has stopped is
-// given to it one entry at a time.
+// Finds out in which command, timer, switch, split or merge a state machine fails or hangs. A typed
+// machine says which command it runs. Any other machine takes batches, so the batch at which it has
+// stopped is given to it one entry at a time.
 
 import { FreeKommanderError, isKommanderError, type KommanderError } from '../../../base/errors.ts';
 import { isThenable } from '../../../base/thenables.ts';
@@ -150,7 +150,7 @@ export async function stepNaming<Result>(
   } catch (thrown) {
     if (!isKommanderError(thrown, 'APPLY_FAILED')) throw thrown;
     const error = stoppedAt(replicas, partition, stop, thrown);
-    // Waits until the stop is on the disk, because the application may exit at this failure.
+    // Waits until the `Stop` is on the disk, because the application may exit at this failure.
     if (error !== thrown) await enqueueCommit(replicas, partitionOf(replicas, 0));
     throw error;
   } finally {

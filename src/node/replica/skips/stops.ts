@@ -1,5 +1,5 @@
-// Remembers the entry at which a replica has failed, or in which its process has ended. An operator
-// can skip only such an entry, so a mistyped name costs no write.
+// Remembers the entry at which a replica has failed, or in which its process has ended. That record
+// is called a stop. An operator can skip only such an entry, so a mistyped name costs no write.
 
 import { encode } from '../../../base/codec.ts';
 import { FreeKommanderError, type KommanderError } from '../../../base/errors.ts';

@@ -6,7 +6,8 @@ import type { LogIndex } from '../../../raft/types.ts';
 import type { Verdict } from '../../shared/index.ts';
 
 /**
- * The outcomes of consecutive indexes. Each has a mark and the hash of its result, of 32 bits each.
+ * The outcomes of consecutive indexes. Each has a mark (see `markBits`) and the hash of its result,
+ * of 32 bits each.
  * @owner replica/comparison
  */
 export interface Chunk {
@@ -43,9 +44,9 @@ export type Difference = (typeof differences)[number];
  */
 export interface Doubt {
   readonly difference: Difference;
-  /** The command. */
+  /** The index of the command whose outcome differs. */
   readonly index: LogIndex;
-  /** Only a comparison of states at this stored index or later says anything about it. */
+  /** Only a comparison of states at this stored index or later says anything about the doubt. */
   readonly sinceIndex: LogIndex;
   /** The stored index that was applied when the last difference was found. */
   lastIndex: LogIndex;
@@ -54,7 +55,7 @@ export interface Doubt {
   readonly dissenters: Set<NodeId>;
   /** Whether a caller got the outcome of a dissenter. */
   isTold: boolean;
-  /** The outcome of the command on each replica that has told it, this one included. */
+  /** The outcome of the command on each replica that has reported it, this replica included. */
   readonly outcomes: Map<NodeId, string>;
   /** The replicas by their digests, once this one and a dissenter were compared. */
   groups: Verdict['groups'] | undefined;

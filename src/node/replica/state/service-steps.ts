@@ -11,7 +11,7 @@ export interface ServiceSteps<Partition> {
   readonly changed: Set<Partition>;
   /** The last agenda of each led partition that has timers. */
   readonly pending: Map<Partition, Agenda>;
-  /** Partitions whose machine is being asked, or whose step is not applied yet. */
+  /** Partitions whose machine is being asked, or whose service step is not applied yet. */
   readonly busy: Set<Partition>;
   /** Led partitions that have no version, or an earlier one than this node would run. */
   readonly behind: Set<Partition>;
@@ -22,9 +22,11 @@ export interface ServiceSteps<Partition> {
   readonly switching: Set<string>;
   /** Whether the migrations that `holdVersions` holds back are being tried. */
   isTryingHeld: boolean;
-  /** The time that the last trials of all replicas have cost together. */
+  /** The time that the most recent trials of all replicas on this node have cost together. */
   trialsMs: number;
-  /** Ends with the last trial of a migration on this node. One runs at a time. */
+  /**
+   * Resolves when the most recently queued trial on this node has ended. They run one at a time.
+   */
   lastTrial: Promise<unknown>;
   /** The surveys of a partition or a machine that are under way, which all who need one share. */
   readonly surveys: Map<PartitionId | string, Promise<unknown>>;
@@ -89,11 +91,14 @@ export interface Versioning {
   facts: Omit<Agenda, 'dueMs' | 'correctedBeforeMs'>;
   /** The last switch that was applied since the start, or 0. @owner replica/versions */
   switchIndex: LogIndex;
-  /** The last trial of a migration that has ended. */
+  /** The most recent trial that has ended. */
   trial: Trial | undefined;
   /** The trial that is under way. */
   trying: Promise<void> | undefined;
-  /** The term in which this leader appends nothing, from its last trial until the switch. */
+  /**
+   * The term in which this leader appends nothing, from the start of its last trial
+   * (`last-trial.ts`) until the switch.
+   */
   heldInTerm?: Term | undefined;
   /** Whether the leader's `begin` is queued or not applied yet. */
   isBeginning: boolean;

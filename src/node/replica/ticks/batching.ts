@@ -1,9 +1,9 @@
 // A busy leader sends each append, and each round of a read, only to the quickest followers that
 // make a quorum. The others get the entries in batches, and all learn the commit index with those
-// batches. So they sync, answer and apply once for many writes. If a quorum is late, a timer sends
-// what was held, and whoever answers first counts as quickest from then on. Followers with callers
-// of their own come first (`calling-followers.ts`). To Raft these messages are late or lost, so
-// safety does not depend on anything here.
+// batches. So those others sync, answer and apply once for many writes. If a quorum is late, a
+// timer sends what was held back, and whoever answers first counts as quickest from then on.
+// Followers with callers of their own come first (`calling-followers.ts`). To Raft these messages
+// are late or lost, so safety does not depend on anything here.
 
 import type { RaftState } from '../../../raft/state.ts';
 import {
@@ -30,14 +30,20 @@ import {
 const checkMs = 5;
 /** Appends that are further apart, or take longer to commit, are not held. */
 const gapMsMax = 10;
-/** Shorter bursts reach all followers at once. A gap halves the count, so one pause is forgiven. */
+/**
+ * Shorter bursts reach all followers at once. A pause above `gapMsMax` only halves the count of
+ * close appends, so one pause is forgiven.
+ */
 const closeAppendsMin = 32;
 const closeAppendsMax = 4 * closeAppendsMin;
 /** The next append ends a batch of this age, or of so many appends or entries. */
 const batchMsMax = 20;
 const batchAppendsMax = 32;
 const batchEntriesMax = 256;
-/** Beyond this size, the bytes cost more than the message and its sync. */
+/**
+ * Beyond this size, the bytes cost more than the message and its sync, so a larger batch would save
+ * little.
+ */
 const batchBytesMax = 65_536;
 /** With a shorter election timeout, a follower that waits for a batch could count as lagging. */
 const electionMsMin = 200;
@@ -70,7 +76,10 @@ export function noteBusyAppend(replicas: Replicas, partition: Partition): void {
   watchHolder(replicas, partition);
 }
 
-/** Notes that all nodes may wait for the log as it is now. */
+/**
+ * Notes that all nodes may wait for the log as it is now, so nothing is held back until it is
+ * applied.
+ */
 export function noteAwaitedByAll(replicas: Replicas, partition: Partition): void {
   if (partition.batching === undefined) return;
   partition.batching.awaitedIndex = partition.raft.log.lastIndex;
@@ -173,7 +182,7 @@ export function endAllBatching(replicas: Replicas): void {
   replicas.peers.outbox.flush();
 }
 
-/** Without a disk there is little to save. */
+/** Whether messages may be held back. Without a disk, that would save little. */
 function mayHold({ node, settings, wal }: Replicas, { raft }: Partition): boolean {
   if (raft.progress.size < 2 || !wal.durable) return false;
   return node.state === 'running' && settings.electionMs >= electionMsMin;

@@ -1,6 +1,7 @@
 // The followers on which callers wait for the log. A busy leader holds nothing back from them, so
 // it lets them make its quorum, and holds back from the others instead (`batching.ts`). A follower
-// that would slow the quorum down does not count. Each batch shows that: it goes to all at once.
+// that would slow the quorum down does not count. Each batch shows which followers are slow,
+// because it goes to all at once.
 
 import type { AppendEntriesResponse, ReplicaId } from '../../../raft/types.ts';
 import { nowMs } from '../../shared/index.ts';
@@ -15,7 +16,10 @@ const lateFactor = 1.5;
 /** After so many late batches in a row, the quorum does not rely on the follower. */
 export const lateBatchesMax = 3;
 
-/** Notes a call on a follower. The quorum relies on a newcomer once it has been in time. */
+/**
+ * Notes a call on a follower. The quorum relies on a newcomer once it has acknowledged a batch in
+ * time.
+ */
 export function noteCalling({ node }: Replicas, { calling }: Batching, id: ReplicaId): void {
   const follower = calling.get(id);
   if (follower !== undefined) follower.calledAtTick = node.tickCount;

@@ -41,13 +41,16 @@ import {
 } from './payload.ts';
 import { systemTypes } from './system-types.ts';
 
-/** The most skips that a node keeps, and also the most stops. */
+/** The most skips that a node keeps, and also the most records of the type `Stop`. */
 export const skipsMax = 1_024;
 
 /** A command, timer, split, merge or switch of version in a log. */
 export interface NamedEntry {
   readonly partitionId: PartitionId;
-  /** As the application knows it (`gaps.ts`). A command of a session has an index of its own. */
+  /**
+   * The index as the application knows it (`gaps.ts`). A command of a session has an index of its
+   * own.
+   */
   readonly index: LogIndex;
   readonly term: Term;
   /** Which of the timers or messages that the entry runs, from 0. */
@@ -121,8 +124,8 @@ export function stopText(stop: Stop): string {
 
 /**
  * The entries as every replica takes them. A command of a session or ticket keeps its place under
- * the type `_skipped`, a step of timers or messages leaves the skipped ones out, and any other
- * skipped entry is empty.
+ * the type `_skipped`, an entry that runs timers or messages leaves the skipped ones out, and any
+ * other skipped entry is empty.
  *
  * @param skips those of this partition
  */

@@ -9,7 +9,7 @@ import { nameOfMachine } from '../machine-options.ts';
 import { addDuration, newHistogram } from './histogram.ts';
 import { timedPerTick, timedStride } from './probes.ts';
 
-/** What the meters need of a node, whose host may be in another thread. */
+/** What the meters need of a node, which may run in another thread than its callers. */
 export type Metering = Pick<Observed, 'settings' | 'telemetry' | 'node'> & Pick<Shared, 'meters'>;
 
 type Outcome = keyof OperationMeter['outcomes'];

@@ -9,11 +9,14 @@ import type {
   ReplicaId,
 } from '../../../../raft/types.ts';
 
-/** Of a partition that has been busy as a leader. */
+/** Kept for a partition that has been busy as a leader. */
 export interface Batching {
   /** The members that the next three fields were made for. */
   confState: ConfState | undefined;
-  /** The other voters, in the order in which they are asked to store, or to confirm a round. */
+  /**
+   * The other voters, in the order in which they are asked to store entries (`byMatch`), or to
+   * confirm a read round (`byRound`).
+   */
   readonly byMatch: ReplicaId[];
   readonly byRound: ReplicaId[];
   /** How many of them a quorum needs. */
@@ -22,7 +25,7 @@ export interface Batching {
   readonly calling: Map<ReplicaId, CallingFollower>;
   /** Nothing is held until this entry is applied, because all nodes may wait for it. */
   awaitedIndex: LogIndex;
-  /** The last append, and how many have followed each other closely. */
+  /** The time of the last append, and how many appends have followed each other closely. */
   appendedAtMs: number;
   closeCount: number;
   /** Whether appends are being held. Invariant: if not, `appends` is empty. */
@@ -32,7 +35,7 @@ export interface Batching {
   dueAtMs: number;
   /** How long that batch took to commit; undefined until it has. */
   dueTookMs: number | undefined;
-  /** The commit index at that time, which followers keep until the next batch. */
+  /** The commit index at the end of that batch, which followers keep until the next batch. */
   dueCommitIndex: LogIndex;
   /** Appends since then. */
   appendCount: number;
@@ -54,7 +57,7 @@ export interface CallingFollower {
 
 export interface HeldAppend {
   readonly message: AppendEntries;
-  /** Of its payloads. */
+  /** The size of the message's payloads. */
   readonly bytes: number;
 }
 
@@ -81,7 +84,9 @@ export function newBatching(): Batching {
   };
 }
 
-/** The partitions that may hold messages. Invariant: there is a timer if there are any. */
+/**
+ * The partitions that may be holding messages back. Invariant: there is a timer if there are any.
+ */
 export interface Batches<Holder> {
   readonly holders: Set<Holder>;
   timer: Timer | undefined;
