@@ -1,5 +1,5 @@
 // `kommander/tools`: what `kommander serve` and the command line need beyond a node, for programs
-// like them. They describe stored data, replay crash reports and skip entries.
+// like them. These functions describe stored data, replay crash reports and skip entries.
 
 export { findingsMetric } from './node/api/metrics/collecting.ts';
 export {

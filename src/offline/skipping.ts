@@ -21,11 +21,13 @@ import type { StoreItem } from '../ports/store-items.ts';
 import type { StoredPartition, Wal } from '../ports/wal.ts';
 
 /**
- * Makes a stopped node skip the entry that it has named, or give up that split or merge. This is
- * what `kommander wal skip` does, for any log store. It may be repeated.
+ * Makes a stopped node skip the entry at which it has stopped. If that entry is a split or merge,
+ * the node gives that up. This is what `kommander wal skip` does, for any log store. It may be
+ * repeated.
  *
- * @param options `wal` is the node's store, which must be closed. `entry` is the name, such as
- *   `1:42:3`. `evidenceDirectory` is the node's, in which a process that was killed has left a note
+ * @param options `wal` is the node's store, which must be closed. `entry` is the name that the node
+ *   has given the entry, such as `1:42:3`. `evidenceDirectory` is the node's directory in which a
+ *   killed process has left a note of its entry
  * @returns what the entry is, in words
  * @throws INVALID_OPTION the node has not stopped at this entry; nothing was changed
  * @throws WAL_LOCKED the node runs; other errors of the store
@@ -75,7 +77,10 @@ export async function metadataIn(
   return meta;
 }
 
-/** The last stop of each partition. @throws WAL_CORRUPT */
+/**
+ * Where each partition has last stopped, unless that entry has been skipped since.
+ * @throws WAL_CORRUPT
+ */
 export function stopsIn(
   meta: ReadonlyMap<string, Uint8Array>,
   evidenceDirectory: string | undefined,

@@ -5,7 +5,7 @@ import { aFunction, type OptionTable, timerMsMax } from '../base/option-table.ts
 import { isObject } from '../base/plain-object.ts';
 
 export interface StoreCall {
-  /** The caller no longer waits. */
+  /** Fires when the caller no longer waits. */
   readonly signal: AbortSignal;
 }
 
@@ -27,7 +27,10 @@ export interface BackupStore {
    * @returns false if the name was taken, which an earlier attempt of this call may have done
    */
   putIfAbsent(name: string, bytes: Uint8Array, call: StoreCall): Promise<boolean>;
-  /** The pieces belong to the caller. @returns undefined if there is no such object */
+  /**
+   * Reads an object in pieces, which the caller may keep or change.
+   * @returns undefined if there is no such object
+   */
   get(name: string, call: StoreCall): Promise<AsyncIterable<Uint8Array> | undefined>;
   /** The first names that begin with `prefix` and come after `after`, in ascending order. */
   list(prefix: string, call: ListCall): Promise<ListedPage>;

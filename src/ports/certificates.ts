@@ -24,7 +24,7 @@ export interface CertificateProblem {
   readonly text: string;
 }
 
-/** The first of some certificates to expire. */
+/** Among some certificates, the one that expires first. */
 export interface CertificateEnd {
   readonly role: 'own' | 'intermediate' | 'authority';
   readonly subject: string;
@@ -34,9 +34,12 @@ export interface CertificateEnd {
 }
 
 export interface CertificateState {
-  /** Of what the port shows, up to its authority. Undefined if nobody checks the dates. */
+  /**
+   * The first expiry in the port's own chain, up to its authority. Undefined if nobody checks the
+   * dates.
+   */
   readonly end: CertificateEnd | undefined;
-  /** Of the authorities that have signed the certificates of others. */
+  /** The first expiry among the authorities that have signed the certificates of others. */
   readonly othersEnd: CertificateEnd | undefined;
   readonly problems: readonly CertificateProblem[];
 }
@@ -44,7 +47,7 @@ export interface CertificateState {
 /** What a port makes of somebody else's certificate. */
 export interface CertificateVerdict {
   readonly problem: CertificateProblem | undefined;
-  /** Of this port's authorities that it depends on. */
+  /** The first expiry among those of this port's authorities on which the certificate depends. */
   readonly end: CertificateEnd | undefined;
 }
 

@@ -29,7 +29,10 @@ export function listing(list: keyof Listed): RecipeRoute {
   };
 }
 
-/** The dashboard asks every second, so this needs no quorum, and starts nothing. */
+/**
+ * The dashboard asks every second, so this route needs no quorum, and does not start the recipes if
+ * they are unused.
+ */
 export const showOverview: RecipeRoute = {
   openTo: 'every-token',
   async answer({ recipes, clock }, { caller, query }) {

@@ -4,7 +4,7 @@ import { utf8Text } from '../base/bytes.ts';
 import { invalidArgument } from '../base/errors.ts';
 import { changedNumberIn } from '../base/json-numbers.ts';
 
-/** @param json is valid @throws INVALID_ARGUMENT */
+/** @param json must be valid JSON @throws INVALID_ARGUMENT */
 export function checkNumbers(json: Uint8Array | string): void {
   const change = changedNumberIn(typeof json === 'string' ? json : utf8Text(json));
   if (change !== undefined)

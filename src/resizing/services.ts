@@ -1,6 +1,7 @@
 // Automatic splits and merges of the typed machines whose state can be divided. Their keys cannot
-// be sampled, so a partition is split in the middle, which divides many keys evenly. A partition is
-// merged by the leader of its neighbour, if that node has replicas of both.
+// be sampled, so a partition is split in the middle of its range of hashes, which divides the keys
+// evenly if there are many. A partition is merged by the leader of its neighbour, if that node has
+// replicas of both.
 
 import type { PartitionInfo } from '../node/shared/api/map.ts';
 import type { KommanderNode } from '../node/shared/api/node.ts';
@@ -35,7 +36,8 @@ function resizedService({ node, limits, signal }: ServicesContext, name: string)
     const [own] = node.status({ fromPartition: id, limit: 1 }).partitions;
     if (own?.partitionId !== id || !own.hasReplica) return undefined;
     const { role, log, stateBytes: bytes = 0, lastApplied } = own;
-    // A state in memory is measured when it is encoded, and may have grown or been split since.
+    // A state in memory is measured when it is encoded, and may have grown or been split since. A
+    // checkpoint has it measured again.
     const isDoubted = bytes > splitBytes && measuredVersions.get(id) !== rangeVersion;
     if (role === 'leader' && (isDoubted || margin * log.bytesSinceCheckpoint > splitBytes)) {
       const measuring = node.checkpoint(id, { signal });

@@ -1,4 +1,4 @@
-// Finds the copy of Kommander that a user's module imports, if that is not the running one. A node
+// Finds the copy of Kommander that a user's module imports, if that is not the running copy. A node
 // and its services must come from one copy, because machines are recognized by identity, and a
 // project chooses its release in its own package.json. So a command that loads a module hands over
 // to the project's copy. It does so before it reads any other option, since only the project's
@@ -46,7 +46,7 @@ export function projectCopyOf(module: string): ProjectCopy | undefined {
 /**
  * The copy that should run a command line in the place of this one.
  *
- * @param words those behind the name of the program
+ * @param words the arguments after the name of the program
  */
 export function copyToRun(
   words: readonly string[],
@@ -61,7 +61,8 @@ export function copyToRun(
   const [command = '', ...others] = positionals;
   const firstRelease = Object.hasOwn(firstReleases, command) ? firstReleases[command] : undefined;
   if (firstRelease === undefined) return undefined;
-  // The values of the flags that are not listed above are among these words.
+  // The values of flags that are not listed above are among these words too, so the module is
+  // recognized by its extension.
   const argument = others.find((word) => /\.[cm]?[jt]sx?$/.test(word) && isFile(word));
   const module = argument ?? (command === 'serve' ? servedModule(values, environment) : undefined);
   const copy = module === undefined ? undefined : projectCopyOf(module);
@@ -83,7 +84,7 @@ function servedModule(
 }
 
 function machinesIn(configFile: unknown): unknown {
-  // A pipe can be read only once.
+  // A pipe is not read here, because the command could not read it a second time.
   if (typeof configFile !== 'string' || !isFile(configFile)) return undefined;
   const settings = unlessFailing(() => parseWrittenObject(readWrittenText(configFile), configFile));
   const isMachines = (key: string): boolean =>
@@ -95,7 +96,10 @@ function isFile(path: string): boolean {
   return unlessFailing(() => statSync(path).isFile()) === true;
 }
 
-/** The command meets the same missing or faulty file again, and then says what is wrong. */
+/**
+ * Ignores an error, because the command meets the same missing or faulty file again, and then says
+ * what is wrong.
+ */
 function unlessFailing<Result>(attempt: () => Result): Result | undefined {
   try {
     return attempt();

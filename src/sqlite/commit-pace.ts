@@ -1,7 +1,7 @@
-// Decides when applied entries are committed. The node's log has made them durable, so a commit
-// only shows them to other connections, and shortens a restart. A state that is seldom written
-// commits each batch before it is answered. A busy one commits a few times a second, and at each
-// pause.
+// Decides when SQLite commits the applied entries. The node's log has made them durable, so such a
+// commit only shows them to other connections, and shortens a restart. A state that is seldom
+// written commits each batch before it is answered. A busy one commits a few times a second, and at
+// each pause.
 
 import type { Clock, Timer } from '../ports/clock.ts';
 import type { StoreHome } from '../typed/instance.ts';
@@ -9,13 +9,13 @@ import type { StoreHome } from '../typed/instance.ts';
 export const paceLimits = {
   /** A transaction of this age is committed with its next batch. */
   openMs: 250,
-  /** After so long without a batch, the transaction is committed. */
+  /** A pause: after so long without a batch, the transaction is committed. */
   pauseMs: 20,
   /** A state counts as busy after this many batches in quick succession. */
   burstCount: 128,
   /**
-   * Each such time without a batch takes one off that count. It is longer than the pauses between
-   * the calls of a lone caller.
+   * Each period of this length without a batch takes one batch off those counted towards
+   * `burstCount`. The period is longer than the time between the calls of a lone caller.
    */
   restMs: 100,
 };
@@ -30,7 +30,7 @@ export class CommitPace {
   /** The batches that may still come before the state counts as busy. */
   #burstCount: number = paceLimits.burstCount;
   #lastMs = Number.NEGATIVE_INFINITY;
-  /** When the first batch has ended that waits for its commit. */
+  /** When the oldest batch that waits for its commit has ended. */
   #openedMs: number | undefined;
   #timer: Timer | undefined;
 
@@ -63,14 +63,17 @@ export class CommitPace {
     return nowMs - this.#openedMs < openMs;
   }
 
-  /** Called when no batch waits any more. */
+  /** Called when no batch waits for its commit any more. */
   end(): void {
     this.#openedMs = undefined;
     this.#timer?.cancel();
     this.#timer = undefined;
   }
 
-  /** Setting the timer anew for each batch would cost more. */
+  /**
+   * Calls `onPause`, or waits on if a batch has come meanwhile. Setting the timer anew for each
+   * batch would cost more.
+   */
   #awaitPause(clock: Clock): void {
     const leftMs = this.#lastMs + paceLimits.pauseMs - clock.monotonicMs();
     this.#timer = leftMs > 0 ? clock.setTimer(leftMs, () => this.#awaitPause(clock)) : undefined;

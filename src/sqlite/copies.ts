@@ -9,7 +9,9 @@ import { damageError } from './health.ts';
 import { corruptVirtualTableCode } from './result-codes.ts';
 import { quoted } from './sql.ts';
 
-/** A database up to this size is read at once, which is quicker than to start a thread. */
+/**
+ * A database up to this size is read on the event loop, which is quicker than starting a thread.
+ */
 const inlineBytesMax = 1_048_576;
 
 /**
@@ -34,11 +36,12 @@ export function readerOf({ path, disk }: Files): Disk {
 export async function checkPages(run: Disk['scan'], path: string, table?: string): Promise<void> {
   const rows = await run(path, [
     'PRAGMA busy_timeout = 1000',
-    // This connection has neither the time nor the random numbers of the commands.
+    // This connection has neither the time nor the random numbers of the commands, so a CHECK that
+    // uses them might fail on sound rows.
     'PRAGMA ignore_check_constraints = ON',
     `PRAGMA quick_check(${table === undefined ? 1 : quoted(table)})`,
   ]).catch((error: unknown) => {
-    // SQLite comes to the rows only when it has found the pages sound.
+    // SQLite checks the rows only after the pages, so after a row's error the pages are sound.
     if (rowErrorCodes.includes(sqliteCodeOf(error) ?? 0)) return [];
     throw error;
   });
@@ -49,10 +52,11 @@ export async function checkPages(run: Disk['scan'], path: string, table?: string
 }
 
 /**
- * Writes the rows of `source` to the file `target`, and checks that. Unlike a plain VACUUM, this
- * keeps all rowids, on which later commands and the digest depend.
+ * Writes the rows of `source` to the file `target`, and checks that file. Unlike a plain VACUUM,
+ * this keeps all rowids, on which later commands and the digest depend.
  *
- * @param isShrinkable whether the source has that setting, which cannot be repeated without a write
+ * @param isShrinkable whether the source already has the setting `shrinkable`, because setting it
+ *   again would write to the source
  */
 export async function copyRowsTo(
   files: Files,

@@ -1,6 +1,7 @@
 // The life of one replica's file: it is found or created, outlasts a full disk and the deletion of
-// its write-ahead log, and is set aside when it is damaged. The file is created by the first entry
-// or snapshot: a node also makes machines on trial, and for partitions of which it has no replica.
+// its write-ahead log, and is set aside when it is damaged. The file is created only by the first
+// entry or snapshot, because a node also makes machines just to check them, and for partitions of
+// which it has no replica.
 
 import { existsSync } from 'node:fs';
 import { dirname } from 'node:path';
@@ -22,14 +23,14 @@ import { Upkeep } from './upkeep.ts';
 import { type Tables, watchedTables } from './watched-tables.ts';
 
 export interface Opened extends open.OpenDatabase {
-  /** Those of `own`, for the code of services. */
+  /** The timers and the journal of `own`, wrapped for the code of services. */
   readonly tables: Tables;
   readonly upkeep: Upkeep;
   readonly transaction: Transaction;
 }
 
 export class DatabaseFile implements OwnStore {
-  /** The header of the former state during a restore, and of the last one after a failure. */
+  /** The header of the state that was open last. It serves during a restore and after a failure. */
   lastHeader: Header | undefined;
   readonly #versions: Versions;
   readonly #instance: Instance<object>;
@@ -37,7 +38,7 @@ export class DatabaseFile implements OwnStore {
   #setting: open.Setting | undefined;
   #hasLooked = false;
   #database: Opened | undefined;
-  /** Why the file could not be opened, or that it is closed. */
+  /** The error of opening the file, or the error that says it is closed. */
   #failure: unknown;
   #isClosed = false;
   /** Set while a deleted write-ahead log is being mended. It never rejects. */
@@ -121,7 +122,10 @@ export class DatabaseFile implements OwnStore {
     return opened;
   }
 
-  /** The database, once its write-ahead log is one that a start would find. */
+  /**
+   * The database. If another program has deleted its write-ahead log, this waits until that is
+   * mended, because a restart would not find what is written to a deleted log.
+   */
   async attached(): Promise<Opened | undefined> {
     for (let attempt = 0; ; attempt++) {
       const database = this.found();
@@ -161,7 +165,7 @@ export class DatabaseFile implements OwnStore {
   }
 
   /**
-   * Reports the failure of a connection that has happened outside of an entry, and so would not
+   * Reports that a connection has failed while no entry was being applied. Such a failure would not
    * stop the replica by itself.
    */
   noteFailure(connection: Connection): void {
@@ -193,7 +197,7 @@ export class DatabaseFile implements OwnStore {
     this.#database?.transaction.mend();
   }
 
-  /** Removes the files, unless they belong to another log. A damaged database is set aside. */
+  /** Removes the files, unless they belong to another Raft log. A damaged database is set aside. */
   async remove(): Promise<open.Setting> {
     this.found();
     const setting = this.#settled();
@@ -209,7 +213,7 @@ export class DatabaseFile implements OwnStore {
     return setting;
   }
 
-  /** The replica has left the node. */
+  /** Called when the replica has left the node. */
   async empty(): Promise<void> {
     const { files } = await this.remove();
     await disk.removeFile(files, disk.asidePath(files));
@@ -275,7 +279,7 @@ export class DatabaseFile implements OwnStore {
       throw abandon(database.connection, failure);
     }
     this.#instance.outcomes = noOutcomes();
-    // Later commits can then use the room that the log has.
+    // Later commits can then use the room that the write-ahead log already has.
     void database.log.checkpoint();
   }
 

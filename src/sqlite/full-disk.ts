@@ -1,5 +1,6 @@
 // Lets a database outlast a full disk: a transaction that has found no room is undone, in memory
-// too. Its last batch runs again when there may be room; `transaction.ts` sees to earlier ones.
+// too. Its last batch runs again when there may be room; `transaction.ts` repeats the earlier
+// batches.
 
 import { doubled } from '../base/backoff.ts';
 import { sleep } from '../base/sleep.ts';
@@ -11,13 +12,16 @@ import { OwnTables } from './own-tables.ts';
 
 const pollMs = 250;
 /**
- * The longest pause. Attempts should be rare, because each fills the disk again. But they must go
- * on, because a raised quota does not show as free space.
+ * The longest pause between two attempts. Attempts should be rare, because each fills the disk
+ * again. But they must go on, because a raised quota does not show as free space.
  */
 const pauseMsMax = 16_000;
 const gainBytesMin = 1_048_576;
 
-/** Takes the connection back to its last commit. @returns the database with what is stored */
+/**
+ * Takes the connection back to its last commit.
+ * @returns the database, whose state in memory is read again from the file
+ */
 export function rolledBack(failed: OpenDatabase): OpenDatabase {
   const { connection, logId, log } = failed;
   const { raw } = connection;

@@ -1,5 +1,6 @@
 // Tells what an error says about a database, and reports the database's worst trouble to the node,
-// which logs it, hands over, and rebuilds the replica (`node/replica/store-troubles.ts`).
+// which logs it, hands leadership over, and rebuilds the replica
+// (`node/replica/store-troubles.ts`).
 
 import { MalformedBytesError } from '../base/bytes.ts';
 import { isError } from '../base/thrown.ts';
@@ -36,7 +37,10 @@ export function isFull(error: unknown, files: Files): boolean {
   return mayBeFull && !takesBytes(files);
 }
 
-/** Whether the file cannot be trusted, unless the error is that of a full disk. */
+/**
+ * Whether the error means that the file cannot be trusted. A full disk can cause such an error too,
+ * which only `isFull` tells.
+ */
 export function isDamage(error: unknown): boolean {
   const root = rootOf(error);
   const code = sqliteCodeOf(root);

@@ -24,7 +24,7 @@ export class SqliteJournal implements JournalTable {
   }
 
   get tally(): JournalTally {
-    // The node still asks for the agenda of a replica that has stopped.
+    // The node still asks for the agenda of a replica that has stopped, so this must not throw.
     if (this.#connection.failure !== undefined) return new JournalTally();
     if (this.#tally !== undefined) return this.#tally;
     const tally = new JournalTally();
@@ -41,7 +41,7 @@ export class SqliteJournal implements JournalTable {
     return tally;
   }
 
-  /** Called when records have come or gone with their keys. */
+  /** Called when a split or merge has added or removed records, together with their keys. */
   recount(): void {
     const sql = 'SELECT total(bytes) AS bytes FROM _kommander_journal';
     this.#summary.journalBytes = this.#connection.own(sql).get()?.bytes as number;

@@ -1,6 +1,6 @@
 // Reports a command that updates or deletes the row of another key. Such a command works only until
-// a split takes that row away. It keeps its effect, but counts as a bug, and its partition is not
-// split in this version.
+// a split takes that row away. The command keeps its effect, but counts as a bug, and its partition
+// is not split while it runs this version of the service.
 
 import type { CommandEntry } from '../typed/definition.ts';
 import type { Instance } from '../typed/instance.ts';

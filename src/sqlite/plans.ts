@@ -17,7 +17,8 @@ export function planOf(database: DatabaseSync, sql: string): string[] {
 /** Describes a statement without the values of its parameters, which may be personal data. */
 export function describedStatement(database: DatabaseSync, sql: string): SlowStatement {
   const statement = shortened(sql.trim().replace(/\s+/g, ' '));
-  // A migration may fill a table that this connection does not have, from one that it has.
+  // A migration may fill a table that this connection does not have, from one that it has. Then
+  // only the SELECT has a plan.
   const select = statementsOf(sql)[0]?.tokens.find((token) => wordOf(token) === 'select');
   const plan =
     tryPlan(database, sql) ?? (select && tryPlan(database, `SELECT ${sql.slice(select.end)}`));
@@ -33,7 +34,10 @@ function tryPlan(database: DatabaseSync, sql: string): string | undefined {
   }
 }
 
-/** The end stays, because an ORM lists all columns before it comes to the conditions. */
+/**
+ * Cuts out the middle. The end stays, because an ORM lists all columns before it comes to the
+ * conditions.
+ */
 function shortened(text: string): string {
   if (text.length <= describedLengthMax) return text;
   const headLength = describedLengthMax / 4;

@@ -1,5 +1,6 @@
-// Tells the errors of SQLite that follow from the statement and the data, which every replica gets,
-// from those of one node. Only the former may become the result of a command.
+// Tells two kinds of SQLite's errors apart. Some follow from the statement and the data, so every
+// replica gets them; others arise on one node only. Only the first kind may become the result of a
+// command.
 
 import type { DatabaseSync } from 'node:sqlite';
 import { sqliteCodeOf } from '../wal/directory/node-sqlite.ts';
@@ -16,7 +17,8 @@ import { quoted } from './sql.ts';
  */
 const sharedCodes: ReadonlyMap<number, string> = new Map([
   [1, 'SQLITE_ERROR'],
-  // A read goes on after `transaction` has undone a change of the schema, or of its R*Tree.
+  // Arises if a read goes on after `transaction` has undone a change of the schema, or of its
+  // R*Tree.
   [4, 'SQLITE_ABORT'],
   [6, 'SQLITE_LOCKED'],
   [18, 'SQLITE_TOOBIG'],
@@ -49,7 +51,10 @@ export function areVirtualTablesSound(database: DatabaseSync): boolean {
   });
 }
 
-/** Reads the whole file. A CHECK on the date that no longer holds is no damage. */
+/**
+ * Reads the whole file. CHECK constraints are ignored: one that depends on the date may no longer
+ * hold, and that is no damage.
+ */
 export function isFileSound(database: DatabaseSync): boolean {
   return passes(() => {
     database.exec('PRAGMA ignore_check_constraints = ON');

@@ -15,7 +15,7 @@ export interface Select extends Readonly<Reading> {
   readonly values: readonly SQLInputValue[];
 }
 
-/** Runs the statements of a query. The rows are the application's to change. */
+/** Runs the statements of a query. The application may change the rows that it gets. */
 export interface SelectRunner {
   first(select: Select): object | undefined;
   all(select: Select): object[];
@@ -35,7 +35,7 @@ export function setTo(
   return statement;
 }
 
-/** The objects of node:sqlite have no prototype. */
+/** Copies a row into an ordinary object, because those of node:sqlite have no prototype. */
 export function plain(row: object): object {
   return Array.isArray(row) ? row : { ...row };
 }

@@ -1,13 +1,16 @@
-// SQLite keeps what undoes a large command, and what a large query sorts, in temporary files. They
-// go beside the database: the system's directory for them may be small or read-only, and in memory
-// they would grow with the state.
+// SQLite uses temporary files for the undo data of a large command, and for the sorts of a large
+// query. They go beside the database: the system's directory for them may be small or read-only,
+// and in memory they would grow with the state.
 
 import { dirname, resolve } from 'node:path';
 import process from 'node:process';
 import type { DatabaseSync } from 'node:sqlite';
 import { loadSqlite, sqliteCodeOf } from '../wal/directory/node-sqlite.ts';
 
-/** The setting holds for the whole process, but a connection in a transaction cannot change it. */
+/**
+ * A connection only for setting the directory. The setting holds for the whole process, but a
+ * connection in a transaction cannot change it.
+ */
 let setter: DatabaseSync | undefined;
 let present: string | undefined;
 

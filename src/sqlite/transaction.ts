@@ -1,7 +1,8 @@
 // The transaction in which a database applies its entries. It may span several batches, and SQLite
 // may undo it as a whole: on a full disk, even during a query, and after a full-text search that
-// has spoiled it. The entries are answered by then, so they are kept until the commit, and are run
-// again before anything reads the state (docs/internals/state-machines.md#commits).
+// has spoiled it. The callers of its entries have their answers by then. So the entries are kept
+// until the commit, and after such a rollback they are run again before anything reads the state
+// (docs/internals/state-machines.md#commits).
 
 import { assert, must } from '../base/assert.ts';
 import { FreeKommanderError } from '../base/errors.ts';
@@ -16,9 +17,15 @@ import { awaitRoom } from './full-disk.ts';
 import { fullError, type Health, isFull } from './health.ts';
 import * as open from './open-database.ts';
 
-/** A transaction that has reached one of these is committed before its last batch is answered. */
+/**
+ * A transaction that has reached one of these limits is committed before its last batch is
+ * answered.
+ */
 export const transactionLimits = {
-  /** Less than the cache holds, so that running the entries again seldom needs the disk. */
+  /**
+   * Changed pages. Fewer than the cache holds, so that running the entries again seldom needs the
+   * disk.
+   */
   pagesMax: 896,
   /** The bytes of the entries and their results. */
   bytesMax: 4_194_304,
@@ -40,12 +47,18 @@ export interface Host {
   readonly health: Health;
   readonly clock: Clock;
   readonly onCommit: () => void;
-  /** The connection has failed for good, where no entry would stop the replica. */
+  /**
+   * The connection has failed for good while no entry was being applied, so that nothing else would
+   * stop the replica.
+   */
   readonly onFailure: () => void;
 }
 
 export class Transaction {
-  /** Set while answered entries lack the room for their commit. Later ones wait. Never rejects. */
+  /**
+   * Set while the disk has no room to commit entries that are answered. Later entries wait for it.
+   * Never rejects.
+   */
   stall: Promise<void> | undefined;
   readonly #host: Host;
   readonly #pace: CommitPace;
@@ -58,7 +71,8 @@ export class Transaction {
   readonly #searching = new Set<LogIndex>();
   #isApplying = false;
   /**
-   * Remembers an error of the disk, which would look like a lack of room once the disk is full too.
+   * Remembers a failure that was not due to a full disk. If the disk fills up later, the same error
+   * would be mistaken for a lack of room.
    */
   #hasFailed = false;
   /** Set while the connection lacks the entries, because even running them has found no room. */
@@ -108,7 +122,10 @@ export class Transaction {
     }
   }
 
-  /** Gives the file all answered entries. @throws DISK_FULL, or the failure of the connection */
+  /**
+   * Commits all answered entries to the file.
+   * @throws DISK_FULL, or the failure of the connection
+   */
   commit(): void {
     if (this.tryCommit()) return;
     this.#database.connection.check();
@@ -147,7 +164,7 @@ export class Transaction {
     if (this.#entries.length > 0) this.#redo();
   }
 
-  /** Entries that cannot be committed now are applied from the log by the next start. */
+  /** Entries that cannot be committed now are applied from the node's log by the next start. */
   close(): void {
     this.mend();
     const { connection } = this.#database;
@@ -163,9 +180,9 @@ export class Transaction {
   }
 
   /**
-   * FTS5 reports a search with ORDER BY rank in an index that does not match its content as a
-   * damaged file, and SQLite then refuses to commit. So the transaction begins anew, once for each
-   * such entry.
+   * If a full-text index does not match its content, a search with ORDER BY rank makes FTS5 report
+   * a damaged file, and SQLite then refuses to commit. So the transaction begins anew, and this
+   * time the entry's ranked searches fail without being run.
    */
   #outlastingSearch(entry: CommittedEntry, run: Run): unknown {
     try {
@@ -188,7 +205,7 @@ export class Transaction {
     }
   }
 
-  /** Makes the transaction anew. */
+  /** Rolls the transaction back, and runs its entries again. */
   #runAgain(): void {
     this.#rollBack();
     const { summary } = this.#database.own;
@@ -196,7 +213,7 @@ export class Transaction {
     open.begin(this.#database);
     this.#isApplying = true;
     try {
-      // A switch commits the entries before it.
+      // Skips the entries that the file has, since a switch commits those before it.
       for (const entry of this.#entries) if (entry.index > summary.index) this.#runOne(entry, true);
     } finally {
       this.#isApplying = wasApplying;
@@ -245,7 +262,7 @@ export class Transaction {
       this.#runAgain();
       this.#commit();
     } catch {
-      // The log has the entries, and the replica stops for the first error.
+      // The node's log has the entries, and the replica stops for the first error.
     }
   }
 
@@ -285,11 +302,11 @@ export class Transaction {
     this.#catchUp();
     if (connection.failure !== undefined) return;
     this.stall = this.#awaitCommit();
-    // The next attempt can then use the room that the log has.
+    // The next attempt can then use the room that the write-ahead log already has.
     void log.checkpoint();
   }
 
-  /** Brings the answered entries back without a commit, or else makes queries wait. */
+  /** Runs the answered entries again without a commit. If even that finds no room, queries wait. */
   #catchUp(): void {
     if (this.#try(() => this.#runAgain())) return this.#endBehind();
     this.#try(() => this.#rollBack());

@@ -20,7 +20,10 @@ export const upkeepLimits = {
   scanPauseMs: 60_000,
   /** The scans of a node rest so many times as long as they have worked. */
   scanRestFactor: 100,
-  /** Free pages are given back when they are this many, and an eighth of the file. */
+  /**
+   * Free pages are given back when they are at least this many, and an eighth of the file. A
+   * database that must be rewritten for that waits until they are a quarter.
+   */
   freePagesMin: 256,
   /** The free pages that one turn of the event loop gives back. */
   pagesPerTurn: 128,
@@ -44,7 +47,7 @@ export class Upkeep {
   readonly #openedMs: number;
   #timer: Timer | undefined;
   #scanDueMs: number;
-  /** What is left of the present scan. */
+  /** The tables that the present scan has yet to read. */
   #tables: string[] = [];
   #shrinking: Promise<void> | undefined;
   #shrinkDueMs = 0;
@@ -69,7 +72,7 @@ export class Upkeep {
   /**
    * Begins to give free pages back, if there are many.
    *
-   * @param bytesMax of a database that has to be rewritten for that
+   * @param bytesMax the largest database that may be rewritten for that
    * @returns a promise, which never rejects, while a database is being rewritten
    */
   shrink(bytesMax: number = upkeepLimits.rewriteBytesMax): Promise<void> | undefined {
@@ -108,7 +111,10 @@ export class Upkeep {
     if (nowMs >= dueMs && !this.#health.isDamaged) void this.#scan(nowMs);
   }
 
-  /** One table at a time, because no checkpoint can end while a table is being read. */
+  /**
+   * One table at a time, because no checkpoint of the write-ahead log can end while a table is
+   * being read.
+   */
   async #scan(sinceMs: number): Promise<void> {
     const { connection, log, files } = this.#database;
     const { scanRestFactor, scanPauseMs, tickMs } = upkeepLimits;
@@ -146,7 +152,7 @@ export class Upkeep {
     }
   }
 
-  /** Nothing depends on this work, so after any other error it is only tried again later. */
+  /** Nothing depends on this work, so after any error but damage it is only tried again later. */
   #noteError(error: unknown): void {
     const { connection, files, log } = this.#database;
     if (connection.failure !== undefined || !log.isAttached()) return;

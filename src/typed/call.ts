@@ -11,7 +11,7 @@ export interface Call {
   /** One input for all these versions, or one for each. */
   readonly inputs: readonly unknown[];
   /**
-   * Only a command has one. Earlier releases take an entry with a caller for damaged: see the
+   * Only a command has a caller. Earlier releases treat an entry with a caller as damaged: see the
    * feature `callers`.
    */
   readonly caller?: string | undefined;

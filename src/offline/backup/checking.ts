@@ -1,5 +1,6 @@
-// Tells which times of a backup can be restored: by its newest record, or by reading every object
-// that any of its cuts needs, each once.
+// Tells which times of a backup can be restored: either from the list in its newest record, or by
+// reading every object that any of its cuts needs, each once. Records, spans and bases are
+// explained with the shipper (docs/internals/backups.md#the-shipper).
 
 import { type Base, type Layout, layoutCodec, type Span } from '../../backup/format.ts';
 import { getObject, isDamage, type Objects, unlessDamaged } from '../../backup/objects.ts';
@@ -16,7 +17,9 @@ import { checkSource } from './source.ts';
 
 export interface Listing {
   readonly clusterId: string;
-  /** Between them are the gaps. The last ends with the newest cut. */
+  /**
+   * The times that can be restored, with the gaps between them. The last ends with the newest cut.
+   */
   readonly periods: readonly Period[];
   /** Present if the newest records are damaged, so that their cuts are not listed. */
   readonly damage?: string;
@@ -26,7 +29,7 @@ export interface Listing {
 export interface Check extends Listing {
   readonly cutCount: number;
   readonly damagedCount: number;
-  /** The first few. */
+  /** The first `problemsMax` problems. */
   readonly problems: readonly string[];
 }
 
@@ -71,9 +74,9 @@ interface Reading {
   readonly problems: string[];
   /** For each partition, the last stretch of entries that has no hole. */
   readonly logs: Map<PartitionId, { readonly afterIndex: LogIndex; index: LogIndex }>;
-  /** The last record that could not be read. */
+  /** The sequence number of the last record that could not be read. */
   lostSequence: number;
-  /** The last layout, if it and all its bases are sound. */
+  /** The layout that was read last. `sound` is undefined if it or one of its bases is damaged. */
   layout: { readonly name: string; readonly sound: Layout | undefined } | undefined;
   /** Whether each base is sound, by its name. */
   readonly bases: Map<string, boolean>;

@@ -1,5 +1,6 @@
 // Finds the cut of a continuous backup that stands for a time, and reads it as the source of a
-// restore: the bases of its layout, and then the entries in the records since.
+// restore: first the bases that the cut's layout lists, one for each partition, and then the later
+// entries, which are in the records.
 
 import {
   type BackupRecord,
@@ -49,7 +50,7 @@ export async function findCut(
       : await reader.findLast(span, isEarlier);
   let record = before;
   if (record?.timeMs !== wantedMs && wantedMs < span.throughMs) {
-    // The next record ends after the time, but may begin before it.
+    // The last cut of the next record is after the wanted time, but its first cuts may be before.
     const next = await reader.get(
       before === undefined
         ? span.fromSequence

@@ -1,7 +1,8 @@
 // Fills the store of one first member of a new cluster. All members get the same logs (bases, terms
-// and entries), with the new members as voters. The genesis record contains the origin of the
-// source: the new cluster gets its own id, and only nodes restored from the same cut can form it.
-// The record is written last, so a node refuses to start from an interrupted restore.
+// and entries), with the new members as voters. The genesis record contains the source's `origin`,
+// which identifies its cut. So the new cluster gets its own id, and only nodes restored from the
+// same cut can form it. The record is written last, so a node refuses to start from an interrupted
+// restore.
 
 import { assert } from '../../base/assert.ts';
 import { utf8Bytes } from '../../base/bytes.ts';
@@ -67,7 +68,7 @@ export interface NewMember {
 interface Target {
   readonly wal: Wal;
   readonly confState: ConfState;
-  /** Every log is moved up so that it ends here. */
+  /** The end of the index gap. The indexes of every log are raised so that it ends here. */
   readonly gapEnd: LogIndex;
 }
 
@@ -123,8 +124,8 @@ export async function fillStore(source: RestoreSource, member: NewMember): Promi
 }
 
 /**
- * The same partitions, ranges and placement as the first map of a cluster. Ids that were used stay
- * used.
+ * Turns a map into the first map of a new cluster, with the same partitions, ranges and placement.
+ * Partition ids that were used stay used.
  */
 function withoutHistory(map: PartitionMap): PartitionMap {
   const origin = { kind: 'genesis' } as const;
@@ -176,9 +177,10 @@ async function fillLogs(
 }
 
 /**
- * Whether an entry is copied, or replaced by an empty one. Changes of the configuration are not
- * needed, because the new cluster has its own members. Nor are checkpoints after a state: the first
- * start would take a snapshot at each, and a continuous backup may have many.
+ * Whether an entry is copied. If not, an empty one replaces it. Changes of the configuration are
+ * not needed, because the new cluster has its own members. Nor are checkpoints that follow a
+ * restored state: the first start would take a snapshot at each, and a continuous backup may have
+ * many.
  */
 function isNeeded({ state }: SourceCopy, entry: Entry): boolean {
   if (entry.kind === EntryKind.confChange) return false;

@@ -1,6 +1,6 @@
 // Reads a continuous backup from one cut to a later one, for a replay. A partition begins with its
-// base at the first cut. It takes a later base only if its entries do not lead up to that base:
-// after a split, a merge or a gap.
+// base at the first cut. A later base is read only if the partition's entries do not lead up to it,
+// as happens after a split, a merge or a gap.
 
 import { type Base, type Layout, layoutCodec, type Span } from '../../backup/format.ts';
 import { getObject, type Objects } from '../../backup/objects.ts';
@@ -39,7 +39,7 @@ interface Followed {
   index: LogIndex;
 }
 
-/** Begins with the last cut up to `sinceMs`, or else the first. @throws BACKUP_CORRUPT */
+/** Begins with the last cut up to `sinceMs`, or else with the first cut. @throws BACKUP_CORRUPT */
 export async function* historyContents(
   history: History,
   wanted: Wanted,

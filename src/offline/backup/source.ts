@@ -1,5 +1,5 @@
-// What a restore reads, whether it comes from a single backup or from a continuous one: a map, a
-// copy of each partition, and the entries from each copy to the cut.
+// What a restore reads, whether it comes from a single backup or from a continuous one: a partition
+// map, a copy of each partition, and the entries from each copy to the cut.
 
 import { must } from '../../base/assert.ts';
 import { MalformedBytesError } from '../../base/bytes.ts';
@@ -18,7 +18,10 @@ import type { Entry, LogIndex, Term } from '../../raft/types.ts';
 /** Size limit of one run of entries. */
 const runBytesMax = 67_108_864;
 
-/** One partition of a source. Its indexes are those in the stored log, not those that users see. */
+/**
+ * One partition of a source. Its indexes are those in the stored log. After an earlier restore or
+ * recovery, `gaps` makes them differ from those that users see.
+ */
 export interface SourceCopy {
   readonly partitionId: PartitionId;
   /** Names the copy in error messages. */
@@ -27,7 +30,7 @@ export interface SourceCopy {
   /** The position of the state, after which the entries begin. */
   readonly baseIndex: LogIndex;
   readonly baseTerm: Term;
-  /** The last entry. */
+  /** The index of the last entry. */
   readonly index: LogIndex;
   /** Not below the timestamp of any entry in the state. */
   readonly timestamp: Timestamp;
@@ -47,7 +50,7 @@ export interface RestoreSource {
   readonly origin: string;
   readonly timestamp: Timestamp;
   readonly map: PartitionMap;
-  /** In ascending order. Of partition 0, which comes first, only the position counts. */
+  /** By ascending partition id. Of partition 0, which comes first, only the position counts. */
   readonly copies: readonly SourceCopy[];
   /** The contents of all partitions but 0. @throws BACKUP_CORRUPT */
   contents(): AsyncIterable<Content>;
@@ -92,7 +95,7 @@ export async function checkSource(source: RestoreSource): Promise<void> {
   }
 }
 
-/** The runs in the rest of a stream. @throws BACKUP_CORRUPT */
+/** The runs of entries in the rest of a stream. @throws BACKUP_CORRUPT */
 export async function* runsIn(bytes: ByteSource, file: string): AsyncGenerator<Entry[], undefined> {
   for (;;) {
     const head = await bytes.take(runHeaderBytes);

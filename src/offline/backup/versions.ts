@@ -1,4 +1,5 @@
-// Finds out, while a source is read, which versions of the services its replay goes through.
+// Finds out, while the source of a restore is read, which versions of the services are needed to
+// replay its entries.
 
 import { decode } from '../../base/codec.ts';
 import { machineField } from '../../cluster/partition-map.ts';
@@ -10,7 +11,7 @@ import type { Entry } from '../../raft/types.ts';
 import { type RestoreSource, type SourceCopy, unlessMalformed } from './source.ts';
 
 export interface NeededVersions {
-  /** Its name, or `stateMachine`. */
+  /** The machine's name, or `stateMachine`. */
   readonly machine: string;
   /** Both inclusive. */
   readonly oldest: number;
@@ -44,7 +45,7 @@ export function notingVersions(source: RestoreSource): {
   return { source: { ...source, contents }, versions: () => [...needed.values()] };
 }
 
-/** 0 unless the entry gives its partition a version. */
+/** The version that the entry gives its partition, or 0 if it gives none. */
 function versionIn({ file }: SourceCopy, entry: Entry): number {
   if (!isSystemType(entry) || !isWrite(entry) || payloadType(entry) !== systemTypes.service)
     return 0;

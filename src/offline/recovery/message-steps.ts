@@ -12,7 +12,9 @@ import {
 import { type Contents, logItems } from './contents.ts';
 import type { NewLog } from './layout.ts';
 
-/** The entries of each log ascend. Their indexes are those of the new cluster. */
+/**
+ * Yields the entries of each log in ascending order. Their indexes are those of the new cluster.
+ */
 export async function* keptEntries(
   contents: Contents,
   logs: readonly NewLog[] = contents.logs,
@@ -39,7 +41,7 @@ export function messageStepIn(entry: Entry): MessageStep | undefined {
     const isStep = hasPayload(entry) && payloadType(entry) === messagesType;
     return isStep ? decodeMessageStep(decodePayload(entry).data) : undefined;
   } catch {
-    // Any program may have written the entry, and the machine passes over it too.
+    // Any program may have written the entry, so it may be malformed. The machine ignores it too.
     return undefined;
   }
 }

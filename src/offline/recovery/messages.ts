@@ -31,7 +31,7 @@ export interface UnsettledMessage {
   /** The partition that has lost its side, and the name of its machine in the option `machines`. */
   readonly partitionId: PartitionId;
   readonly machine: string | undefined;
-  /** The services, by their names in `machines`, and the keys. */
+  /** The two services, by their names in `machines`. `from` and `to` are their keys. */
   readonly sender: string | undefined;
   readonly receiver: string | undefined;
   readonly from: string;
@@ -39,9 +39,12 @@ export interface UnsettledMessage {
   readonly command: string;
   /** The encoded input. A lost receipt in a log of release 0.4.0 has none. */
   readonly input?: string | undefined;
-  /** For an answer, encoded: the code and details of the refusal, or '' and the result. */
+  /**
+   * Set if the message is an answer. It encodes a pair: the code and the details of a refusal, or
+   * '' and the result.
+   */
   readonly answer?: string | undefined;
-  /** The run of a workflow to which it belongs, as `WORKFLOW/ID`. */
+  /** The run of a workflow to which the message belongs, as `WORKFLOW/ID`. */
   readonly run?: string | undefined;
   /** The time of the lost entry. */
   readonly timestamp: Timestamp;
@@ -52,7 +55,8 @@ export interface Losses {
   readonly unsettled: readonly UnsettledMessage[];
   /**
    * The messages whose receipt may be lost, by receiving partition, oldest first. The partition
-   * tells by its marks which of them it really lacks.
+   * knows up to which positions it has received messages, and so can tell which of these it really
+   * lacks.
    */
   readonly unreceived: ReadonlyMap<PartitionId, readonly LostMessage[]>;
   /** Whether the kept logs have any message. */
@@ -61,10 +65,15 @@ export interface Losses {
   readonly isComplete: boolean;
 }
 
-/** The plan of a recovery lists all these messages, and is held in memory as one text. */
+/**
+ * Limits the messages that are found, because the plan of a recovery lists them all, and is held in
+ * memory as one text.
+ */
 export const lossLimits = { countMax: 100_000, lengthMax: 67_108_864 } as const;
 
-/** A message as a kept entry names it. Its hashes are relative to the spaces of their machines. */
+/**
+ * A message as a kept entry names it. Its hashes are relative to the hash spaces of their machines.
+ */
 interface Named extends Pick<UnsettledMessage, 'lost' | 'timestamp'> {
   readonly message: Omit<LostMessage, 'input'> & { readonly input?: string };
   readonly receiverSpace: number;
@@ -109,7 +118,10 @@ export async function lossesOf(
   };
 }
 
-/** The messages that a kept step names: those that it has sent and forgets, or receives. */
+/**
+ * The messages that a kept entry names: either delivered ones that their sender now forgets, or a
+ * batch that the entry's partition receives.
+ */
 function namedIn(
   step: MessageStep | undefined,
   own: { readonly contents: Contents; readonly space: number },
@@ -128,7 +140,10 @@ function forgotten(delivered: Delivered, sender: Pick<Batch, 'service' | 'space'
   return { lost: 'receipt', timestamp, message, receiverSpace: spaceOfHash(place) };
 }
 
-/** An answer stands for the receipt of the message that it answers. */
+/**
+ * A received message may have lost its sending. A received answer may instead have lost the receipt
+ * of the message that it answers.
+ */
 function received(
   relayed: Relayed,
   { service, space }: Batch,
@@ -172,8 +187,8 @@ function idOf(
 }
 
 /**
- * The receipts that seem lost, but are in a kept log after all. A sender notes only the time of its
- * last delivery, which may have repeated an earlier one that is kept.
+ * The receipts that seem lost, but are in a kept log after all. A sender notes only the time of a
+ * message's last delivery. That delivery may have repeated an earlier one, which is kept.
  */
 async function keptReceipts(contents: Contents, all: readonly Found[]): Promise<Set<Found>> {
   const receipts = all.filter(({ lost }) => lost === 'receipt');

@@ -3,7 +3,7 @@
 
 import { propertyOf } from '../../typed/commands/thrown.ts';
 
-/** Its key in the option `machines`. */
+/** That service's key in the option `machines`. */
 export const workflowsName = 'workflows';
 
 /** @param value the tag of a call, or the input of a message to the service of the workflows */

@@ -15,10 +15,13 @@ import { isDoubted } from './timelines.ts';
 
 const shownCountMax = 10;
 const shownLengthMax = 200;
-/** Characters of the messages in one entry, unless it has only one. */
+/** The most characters of messages in one entry. A single message may have more. */
 const stepLengthMax = 65_536;
 
-/** The logs with those entries appended. A partition that was never written gets none. */
+/**
+ * Appends the entries that hand over lost messages and tell the workflows. A partition that was
+ * never written gets none.
+ */
 export function withRecoverySteps(
   logs: readonly NewLog[],
   prospects: readonly Prospect[],

@@ -1,7 +1,8 @@
 // Leaves out the unconfirmed entries that a later leader has replaced. They were never
 // acknowledged. If they were kept, their messages would get the same positions as messages of the
-// later leader, and receivers would drop them as repetitions. The proof of a replacement is in the
-// batches of messages that the later leader has sent, which name the terms of its log.
+// later leader, and receivers would drop them as repetitions. A replacement can be proved from the
+// batches of messages that the later leader has sent, because each batch names the terms in that
+// leader's log.
 
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex, Term } from '../../raft/types.ts';
@@ -13,7 +14,7 @@ import type { Stage } from './stages.ts';
 /** For each term in a partition's committed log, the lowest index that is known to have it. */
 type Terms = Map<Term, LogIndex>;
 
-/** @param contents made of `choice` */
+/** @param contents the logs that result from `choice` */
 export async function withoutSuperseded(choice: Choice, contents: Contents): Promise<Choice> {
   const known = new Map<PartitionId, Terms>();
   for (const { stage } of choice.partitions)
@@ -34,14 +35,15 @@ export async function withoutSuperseded(choice: Choice, contents: Contents): Pro
 }
 
 /**
- * The last index to keep. From an index at which the committed log has a later term than this
- * replica, the two logs differ.
+ * The last index to keep. If the committed log has a later term at some index than this replica
+ * has, the two logs differ from that index on.
  */
 function endOf({ replica, commitIndex, throughIndex }: Stage, terms: Terms): LogIndex {
   let end = throughIndex;
   for (const [term, index] of terms) {
     const own = replica.termRuns.findLast(({ firstIndex }) => firstIndex <= index)?.term;
-    // A lower index may be from before an earlier recovery, after which terms began lower.
+    // An index up to `commitIndex` proves nothing: it may be from before an earlier recovery, after
+    // which the terms began lower.
     if (index > commitIndex && own !== undefined && own < term) end = Math.min(end, index - 1);
   }
   return end;

@@ -26,7 +26,7 @@ export function isDoubted({ range, outcome }: Prospect): boolean {
   return range !== undefined && outcome !== 'complete';
 }
 
-/** The timelines of the doubted partitions. */
+/** The timelines of the partitions that may have lost writes. */
 export async function timelinesOf(
   contents: Contents,
   prospects: readonly Prospect[],

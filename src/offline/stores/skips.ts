@@ -1,4 +1,5 @@
-// The stops and skips of the store in a directory, for `kommander wal skip`.
+// For `kommander wal skip`: lists the entries at which the node of a data directory has stopped,
+// and those that it skips.
 
 import { entryName, stopText, storedSkips } from '../../node/shared/formats/skips.ts';
 import { evidenceIn, metadataIn, skipEntry, stopsIn } from '../skipping.ts';

@@ -1,5 +1,5 @@
-// Finds and lists the jobs of a queue. Jobs have no index, which every push would pay for, so a
-// search reads the whole queue.
+// Finds and lists the jobs of a queue. Jobs are not indexed by id, because that would slow every
+// push. So a search reads the whole queue.
 
 import type { JobState } from '../queues/types.ts';
 import type { StoredItem } from '../state.ts';

@@ -9,7 +9,10 @@ import { dropItem, type Place, removeFailedItem, timerIdOf, wake } from './store
 
 type Writable = Place & { readonly log: Log };
 
-/** One command drains no further page after so many jobs, or characters of their values. */
+/**
+ * One command stops draining once it has removed so many jobs, or so many characters of their
+ * values. It may exceed that by the rest of a list's page.
+ */
 export const drainLimits = { countMax: 10_000, lengthMax: 4_194_304 } as const;
 
 /** Removes a job that is not taken. The caller must put it elsewhere, or drop it. */

@@ -112,7 +112,7 @@ interface Wording<Entry> extends Pick<MachineFinding, 'cause' | 'nextStep'> {
   readonly severity?: MachineFinding['severity'];
   readonly kind: string;
   readonly problem: readonly [ofOne: string, ofSeveral: string];
-  /** The heaviest entries are the evidence. */
+  /** The entries with the highest weights are shown as evidence. */
   readonly weight: (entry: Entry) => number;
   readonly line: (entry: Entry) => string;
 }

@@ -25,8 +25,8 @@ export const seriesLimits = { queuesMax: 100, keptMs: 3_600_000 } as const;
 const labelledOf = new WeakMap<State, Map<string, number>>();
 
 /**
- * With more queues than this, an answer is cached for `keptMsPerQueue` per queue, so that the load
- * does not grow with their number.
+ * With more queues than this, the result of `healthOf` is cached, for `keptMsPerQueue` times the
+ * number of queues, so that the load does not grow with their number.
  */
 const freshQueuesMax = 1_000;
 const keptMsPerQueue = 0.5;

@@ -50,7 +50,7 @@ export const listJobs: Operation<
   },
 );
 
-/** Finds one job. An `id` that is a text stands for its `uniqueId`. */
+/** Finds one job. An `id` that is a string is the job's `uniqueId`. */
 export const find: Operation<Named & { id: number | string }, FoundItem | undefined> = operation(
   'queue.find',
   { name: aName, id: v.union([aNumber(), aName]) },

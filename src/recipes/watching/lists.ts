@@ -82,7 +82,7 @@ export const pageReaders: {
 } = {
   queues: (context, request, options) => ask(context, queuePage, request, options),
   locks: (context, request, options) => ask(context, lockPage, request, options),
-  // Replicas of earlier releases answer these queries too.
+  // Schedules are listed by older queries, which replicas of earlier releases answer too.
   async schedules(context, request, options) {
     const { entries, next } = pageIn(await ask(context, names, {}, options), request);
     const methods = scheduleMethods(context);
@@ -138,7 +138,7 @@ export function lockStatus({ locks, leases }: State, name: string): LockStatus {
   return { name, nodeId: leases.get(token)?.nodeId ?? '', token, waiting: line.length - 1 };
 }
 
-/** The first `count` of all in their order, without sorting the rest. */
+/** The first `count` items in the order of `compare`, found without sorting them all. */
 export function firstOf<Each>(
   all: Iterable<Each>,
   count: number,

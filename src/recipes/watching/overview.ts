@@ -72,12 +72,15 @@ export const overview: Operation<{ prefix: string; nowMs: number }, Overview> = 
 
 const queries = [queuePage, lockPage, overview];
 
-/** These queries concern no single name, so their routes check what a caller may see. */
+/**
+ * These queries concern no single name against which a token could be checked. So they are `own`:
+ * clients reach them only through routes that check what the caller may see.
+ */
 export const listOperations: Operations = { commands: [], freeing: [], queries, own: queries };
 
 /**
- * The status of all schedules. One whose processes ended before they had computed its first due
- * time counts as due from when it was stored.
+ * The status of all schedules. If the processes that run a schedule ended before they had computed
+ * its first due time, the schedule counts as due from when it was stored.
  */
 export function schedulesIn(state: State): ScheduleStatus[] {
   return Array.from(state.schedules ?? [], ([name, stored]) =>

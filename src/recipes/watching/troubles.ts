@@ -7,7 +7,10 @@ import type { ScheduleStatus } from '../schedules/schedule.ts';
 export const troubleMarks = {
   /** Milliseconds for which a ready job may wait. */
   waitMs: 300_000,
-  /** Milliseconds by which a run may be late, and the same while an earlier run still goes on. */
+  /**
+   * Milliseconds by which a schedule's run may be late. While an earlier run still goes on,
+   * `lateBehindRunMs` applies instead.
+   */
   lateMs: 30_000,
   lateBehindRunMs: 3_600_000,
   /** The share of the room for jobs that may be in use. */
@@ -25,7 +28,10 @@ export function isStalled(queue: QueueStatus, nowMs: number): boolean {
   return !queue.isPaused && waitMsOf(queue, nowMs) >= troubleMarks.waitMs;
 }
 
-/** For how long the next run could have begun. One that makes up for missed times is not late. */
+/**
+ * How late the next run is. That counts from the end of the last run at the earliest, so a run that
+ * makes up for missed times is not late.
+ */
 export function lateMsOf({ nextMs, last }: ScheduleStatus, nowMs: number): number {
   return Math.max(0, nowMs - Math.max(nextMs ?? nowMs, last?.endedMs ?? 0));
 }

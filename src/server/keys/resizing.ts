@@ -1,6 +1,6 @@
 // The key-value store as automatic splits and merges see it. A partition is split at the median of
-// a sample of its keys. Only the leader of partition 0 merges, so that two nodes do not both take
-// the last spare partition.
+// a sample of its keys. Only the leader of partition 0 merges, so that two nodes that merge at once
+// cannot leave fewer partitions than the minimum.
 
 import { hashOfKey, type KommanderNode, type PartitionId } from '../../index.ts';
 import { isBusy, medianHash, type ResizeLimits } from '../../resizing/plan.ts';

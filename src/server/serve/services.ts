@@ -15,18 +15,18 @@ import { projectCopyOf } from '../project-copy.ts';
 import { copyAdvice, isCopy } from './restored-copy.ts';
 
 /**
- * How long a stopping server waits for running steps of workflows. The node needs the rest of the
- * time for an orderly end.
+ * How long a stopping server waits for running steps of workflows. The rest of the time that a stop
+ * may take is left for the node to close in order.
  */
 const stepsMsMax = 8_000;
 
 interface Warning {
-  /** Of the event in the log. */
+  /** The name of the event in the log. */
   readonly name: string;
   readonly advice: string;
 }
 
-/** What the server looks at of a result of `defineMachine`. */
+/** The fields that the server reads from a result of `defineMachine`. */
 export interface DefinedMachine extends MachineFactory {
   readonly definition: {
     readonly version?: number;
@@ -37,8 +37,9 @@ export interface DefinedMachine extends MachineFactory {
 }
 
 /**
- * The export `machines`, or else each exported result of `defineMachine` under the name of its
- * export, except for the earlier versions of others. Exported workflows add their service.
+ * Returns the module's export `machines`. Without that, it returns each exported result of
+ * `defineMachine` under the name of its export, but leaves out those that are earlier versions of
+ * another. If the module exports workflows, their service is added.
  *
  * @throws INVALID_OPTION
  */
@@ -52,7 +53,7 @@ export async function importMachines(file: string): Promise<Record<string, Machi
     const isOfLoader = errorCodeOf(error)?.includes('NOT_FOUND') === true;
     throw refusal(`cannot be imported: ${isOfLoader ? String(error) : stackOf(error)}`, error);
   })) as Readonly<Record<string, unknown>>;
-  // `openNode` checks it.
+  // `openNode` checks that this export is valid.
   if ('machines' in exported)
     return withWorkflows(exported.machines as Record<string, MachineFactory>, exported);
   const defined = Object.entries(exported).filter((each): each is [string, DefinedMachine] =>
@@ -91,10 +92,13 @@ function keepsWorkflows(machine: unknown): boolean {
   return isDefined(machine) && Symbol.for('kommander.workflows') in machine.definition;
 }
 
-/** What a start logs about the options for a module and its workers, and `--check` prints. */
+/**
+ * The warnings about the options for a module and its workers. A start logs them, and `--check`
+ * prints them.
+ */
 export function warningsOf({ machines, worker, workerThread, data }: ServeOptions): Warning[] {
   const warnings: Warning[] = [];
-  // In `openNode`, the same word means the thread.
+  // In `openNode`, the option `worker` means the node's thread, so a user may confuse the two.
   if (worker === true && workerThread === undefined && !isCopy(data)) {
     const advice =
       'For serve, "worker" only says whether the node works on workflows, which it does anyway. To run the node in a thread of its own, give --worker-thread, or "workerThread": true';

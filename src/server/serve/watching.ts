@@ -39,7 +39,10 @@ export async function runWatched(entryFile: string, say: (line: string) => void)
   return code ?? 0;
 }
 
-/** The services as their sources are now. Otherwise a node would run their frozen code. */
+/**
+ * Defines frozen services anew from their present sources. Otherwise the node would run their
+ * frozen code, and ignore an edit.
+ */
 export function asEdited(
   machines: Readonly<Record<string, MachineFactory>>,
 ): Record<string, MachineFactory> {
@@ -64,7 +67,7 @@ export function fitDirectory(
   const present = Object.entries(machines).flatMap(([name, machine]) => {
     if (!isDefined(machine)) return [];
     const { version = 1, initial, _code } = machine.definition;
-    // Another branch may have frozen other code under the same number.
+    // Another branch may have frozen other code under the same version number.
     const shape = (initial._shape ?? fieldsOf(initial())) + (_code?.id ?? '');
     return { name, version, digest: hash('sha256', shape) };
   });

@@ -1,5 +1,6 @@
-// Reads from the statements of a migration which foreign keys they can have broken, because a check
-// reads every row of a table. In doubt a table counts as changed: a needless check only costs time.
+// Reads from the statements of a migration which foreign keys they can have broken. Only those are
+// checked, because a check reads every row of a table. In doubt a table counts as changed: a
+// needless check only costs time.
 
 import { isSign, type SqlStatement, statementsOf, type Token, wordOf } from '../sql.ts';
 
@@ -55,7 +56,7 @@ export class Changes {
     else Object.assign(this.#changeOf(name.value), { isInserted: true, isDeleted: true });
   }
 
-  /** Whether the rows or the columns of a table may be others than before. */
+  /** Whether the rows or the columns of a table may have changed. */
   concerns(table: string): boolean {
     this.#followTriggers();
     return [...this.#changes.keys(), ...this.#altered].some((each) => this.#isSame(each, table));
@@ -105,7 +106,7 @@ export class Changes {
     const last = names.at(-1) ?? '';
     this.#altered.add(table);
     if (words[0] === 'rename') this.#join(words[1] === 'to' ? table : (names.at(-3) ?? ''), last);
-    // The column may be added again, without its values.
+    // A dropped column counts as updated, because it may be added again without its values.
     else if (words[0] === 'drop') this.#changeOf(table).updatedColumns.add(last);
     else if (words.includes('references')) {
       // A new column is NULL, which refers to nothing, unless it is given a value.
@@ -208,7 +209,7 @@ function assignedColumns(tokens: readonly Token[], start: number): string[] {
   return columns;
 }
 
-/** Whether the word stands for the conflict resolution, and not for the function. */
+/** Whether the tokens have REPLACE as the conflict resolution, and not as the function. */
 function hasReplace(tokens: readonly Token[]): boolean {
   return tokens.some((token, at) => wordOf(token) === 'replace' && !isSign(tokens[at + 1], '('));
 }

@@ -1,4 +1,5 @@
-// Tells the statements of a migration that work on any rows from those that some rows make fail.
+// Tells whether a statement of a migration succeeds whatever rows the tables have, or may fail on
+// some.
 
 import { isSign, type SqlStatement, type Token, wordOf } from '../sql.ts';
 
@@ -18,7 +19,7 @@ export function canFailOnRows({ tokens, effect }: SqlStatement): boolean {
   return words.includes('add') && canNewColumnFail(tokens);
 }
 
-/** SQLite takes several kinds of column only while the table is empty. */
+/** SQLite lets several kinds of column be added only while the table is empty. */
 function canNewColumnFail(tokens: readonly Token[]): boolean {
   const words = tokens.map(wordOf);
   if (words.includes('check') || words.includes('as')) return true;

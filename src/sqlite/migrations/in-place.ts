@@ -37,7 +37,8 @@ export async function inPlace(
         log.checkAttached();
         await remote.open(files.path, moment);
         await remote.exec([...walSettings(files), 'BEGIN IMMEDIATE']);
-        // Otherwise the process has made a log of its own, of which the node would see nothing.
+        // If the write-ahead log was deleted meanwhile, the process has made one of its own, and
+        // the node would see none of its writes.
         log.checkAttached();
         await remote.run(ownStatements.resetCounters);
         await work(remote);

@@ -43,7 +43,8 @@ export function lostTriggers(schema: string, added: string): LostTrigger[] {
       tables.has(table) ? { name, table } : [],
     );
   } catch {
-    // The SQL needs tables that the definition makes in code, and was checked with those.
+    // The SQL needs tables that the definition makes in code, so it cannot run here. It was checked
+    // together with those tables.
     return [];
   } finally {
     connection.close();

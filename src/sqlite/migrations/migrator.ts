@@ -1,6 +1,7 @@
 // Decides where the migrations of one replica run, and begins them anew if their process is killed.
-// SQL runs in a process. A function runs on the event loop, and so does SQL where no process can be
-// started, or under the clock of a test. Both ways give the same database.
+// A migration in SQL runs in a child process. One that is a function runs on the event loop, and so
+// does SQL where no process can be started, or under the clock of a test. Both ways give the same
+// database.
 
 import { doubled } from '../../base/backoff.ts';
 import { decode } from '../../base/codec.ts';
@@ -40,14 +41,14 @@ export interface Batch {
   readonly entries: readonly CommittedEntry[];
   /** Applies one entry within the open transaction. */
   readonly outcomeOf: (entry: CommittedEntry) => unknown;
-  /** Applies all. A switch is committed at once. */
+  /** Applies all entries. A switch is committed at once. */
   readonly apply: () => unknown[];
 }
 
 export class Migrator {
   /** What the process is doing, in a few words. */
   step: string | undefined;
-  /** Set while `switchTo` must call this, instead of migrating. */
+  /** While this is set, the store's `switchTo` calls it instead of migrating. */
   standIn: StandIn | undefined;
   readonly #versions: Versions;
   readonly #instance: Instance<object>;
@@ -85,15 +86,15 @@ export class Migrator {
   }
 
   /**
-   * Tries the migration to version `to`. Entries may be applied meanwhile, except in the last
-   * trial.
+   * Tries the migration to version `to`. Entries may be applied meanwhile, except in the last trial
+   * before the switch (`isLast`).
    * @throws what the switch would throw; PARTITION_BUSY if the database has changed under the trial
    */
   async tryVersion(to: number, isLast = false): Promise<void> {
     const database = await this.#file.attached();
     const span = { from: database?.own.summary.header.version ?? 0, to };
     if (database === undefined || span.from === 0 || span.from >= to) return;
-    // The schemas were compared when the version was defined.
+    // Empty migrations need no trial: the schemas were compared when the version was defined.
     if (this.#kindsOf(span).every((kind) => kind === 'none')) return;
     const trial = new AbortController();
     this.#trial = trial;
@@ -227,7 +228,7 @@ export class Migrator {
     const { connection, log } = database;
     while (log.hold !== undefined) await log.hold;
     database.transaction.commit();
-    // A split or merge is under way.
+    // A transaction that is still open belongs to a split or merge.
     if (connection.raw.isTransaction) throw overtaken();
     try {
       holding(this.#instance, { kind: 'migration', name: String(to) }, () =>
@@ -271,7 +272,7 @@ export class Migrator {
     return this.#kindsOf(span).includes('blocking');
   }
 
-  /** A temporary database belongs to a test. */
+  /** A temporary database belongs to a test, and gets no process. */
   #wantsProcess(): boolean {
     const { directory, isRealTime } = this.#instance.home ?? {};
     return directory !== undefined && isRealTime === true && !this.#hasStartFailed;

@@ -13,7 +13,7 @@ import { temporaryDirectoryOf } from '../temporary-files.ts';
 import { type Check, type CheckedRow, type Stage, statementFailed } from './stages.ts';
 
 export const remoteLimits = {
-  /** Further migrations wait for one of these processes. A replica has at most two that wait. */
+  /** The most processes at a time. Further migrations wait, at most two for each replica. */
   countMax: 4,
   /** SQLite sorts in files, so only huge values need more than the cache. */
   residentBytesMax: 4_294_967_296,
@@ -25,7 +25,7 @@ export const remoteLimits = {
   idleMs: 2_000,
 };
 
-/** What `'now'` and `random()` follow from. */
+/** What determines `'now'` and `random()` in a migration. */
 export interface Moment {
   readonly entry: CommandEntry;
   readonly timeMs: number;
@@ -148,7 +148,10 @@ export class RemoteConnection {
     if (problem !== undefined) throw new Error(problem);
   }
 
-  /** After the last rowid, AUTOINCREMENT fails with the error of a full disk. */
+  /**
+   * Refuses a sequence at the highest rowid. AUTOINCREMENT would then fail with the error of a full
+   * disk, although there is room.
+   */
   async #checkSequences(): Promise<void> {
     const sql = "SELECT 1 FROM sqlite_schema WHERE name = 'sqlite_sequence'";
     if ((await this.#ask({ kind: 'all', sql })).length === 0) return;
@@ -178,7 +181,8 @@ function failedIn(sql: string): (error: unknown) => never {
   return (error) => {
     if (error instanceof ProcessFailure) throw error;
     const failure = statementFailed(sql, error);
-    // A full-text index that the application has not kept in step is no damage of the file.
+    // A full-text index that the application has not kept in step with its content is no damage of
+    // the file.
     throw sqliteCodeOf(error) === corruptVirtualTableCode ? new Error(failure.message) : failure;
   };
 }
@@ -191,8 +195,8 @@ const pool = {
 };
 
 /**
- * Lends `use` a process. Unless `use` has closed the connection and returned, the process is gone
- * when this ends.
+ * Lends `use` a process. If `use` returns, it must have closed the connection or ended the process.
+ * If it throws, the process is gone before this function ends.
  *
  * @param signal ends the process, even within a statement
  * @throws ProcessFailure, the reason of the signal, and what `use` throws

@@ -1,5 +1,6 @@
-// A migration as a list of stages: for each version its `migrate`, and then the checks of what that
-// has left. The node's own thread runs them here, and a process in `remote.ts`.
+// A migration as a list of stages: for each version its `migrate`, and then the checks of the
+// result. This file runs stages on the node's own thread, and `remote.ts` runs them in a child
+// process.
 
 import { notesOf } from '../../base/error-notes.ts';
 import { reasonOf } from '../../typed/commands/thrown.ts';
@@ -63,7 +64,7 @@ export function runStages(
   try {
     for (const stage of stages) {
       const { step, changes } = stage;
-      // A statement that is kept from an earlier run would not be noted.
+      // A statement is noted in `changes` when it is prepared, so a cached one would be missed.
       connection.forgetStatements();
       connection.within({ role: 'migration', sources, changes }, () =>
         typeof step === 'string' ? database.exec(step) : step(database),

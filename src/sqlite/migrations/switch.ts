@@ -63,7 +63,7 @@ export function switchRemotely(job: Job, given: SwitchEntry): Promise<void> {
     };
     try {
       await inPlace(job, { moment, dropUncommitted }, async (remote) => {
-        // A process of the node's last run may have outlived it for a moment.
+        // A child process from before a restart may have outlived its node, and committed.
         assert(own.storedIndex() < given.entry.index, 'a migration runs once');
         await remote.runStages(stagesOf(versions, span), onStep);
         onStep('committing');
@@ -137,7 +137,10 @@ async function writeOwnTables(
   await remote.run(ownStatements.saveSummary, [[JSON.stringify(summary)]]);
 }
 
-/** A process that is killed may have committed without saying so. The file tells. */
+/**
+ * A process that is killed may have committed without saying so. So after an error, the index in
+ * the file decides whether it has.
+ */
 async function commit(
   { own, log }: OpenDatabase,
   remote: RemoteConnection,

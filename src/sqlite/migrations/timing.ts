@@ -1,5 +1,5 @@
-// Times the steps of a migration in a process, so that the node can name a slow one by its slowest
-// statement.
+// Times the steps of a migration in a process, so that the node can report a slow migration with
+// its slowest statement.
 
 import { thresholds } from '../../base/thresholds.ts';
 import { systemClock } from '../../time/system-clock.ts';
@@ -15,7 +15,9 @@ export class MigrationTiming {
   #present: { readonly sql: string | undefined; readonly sinceMs: number } | undefined;
   #slowest: (SlowStatement & { readonly elapsedMs: number }) | undefined;
 
-  /** @param connection has the tables as they were before, for the plans */
+  /**
+   * @param connection has the tables as they were before the migration, and gives the query plans
+   */
   constructor(connection: Connection) {
     this.#connection = connection;
   }

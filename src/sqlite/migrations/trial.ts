@@ -1,6 +1,6 @@
-// Tries a migration in a process. That happens on a copy of the database, while entries go on. It
-// happens on the database itself if there is no room for a copy, and in the last trial, for which
-// the writes wait anyway.
+// Tries a migration in a process. A trial usually runs on a copy of the database, while entries go
+// on being applied. It runs on the database itself if there is no room for a copy. So does the last
+// trial before the switch, for which the writes wait anyway.
 
 import { removeFile } from '../files.ts';
 import { isFull } from '../health.ts';

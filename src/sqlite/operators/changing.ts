@@ -61,7 +61,10 @@ export function changeRows(database: OpenDatabase, changes: RowChanges, sources:
   );
 }
 
-/** The expressions for `hashOf`, whose values are the same in every version of Node.js. */
+/**
+ * The SQL expressions whose values `hashOf` takes. These values are the same in every version of
+ * Node.js.
+ */
 export function hashedValues({ columns }: Table): string[] {
   return columns.map(exactValue);
 }

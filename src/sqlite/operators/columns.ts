@@ -1,5 +1,5 @@
-// What SQLite says of the columns of a table. It is asked in an empty database that has only this
-// table, so that no replica is needed.
+// What SQLite says of the columns of a table. SQLite is asked in an empty database that has only
+// this table, so that no replica is needed.
 
 import type { SQLOutputValue } from 'node:sqlite';
 import { Connection } from '../connection.ts';

@@ -13,7 +13,7 @@ export interface Extract {
   readonly definition: string;
   readonly insert: string;
   /**
-   * Alternative statements that give the needed columns as their last ones. Those that give the
+   * Alternative statements that give the needed columns as their last columns. Those that give the
    * fewest rows come first, and the first that SQLite accepts is used.
    */
   readonly selects: readonly string[];
@@ -111,7 +111,8 @@ function singleTableOf(
   const [name] = from !== undefined && isOneTable(from.tokens) ? from.tokens : [];
   const table = name && schema.tables.find((each) => isNamed(name, each.name));
   if (table === undefined) return undefined;
-  // A condition that draws numbers must not be tested twice.
+  // A condition that draws random numbers must not be tested twice: in each partition, and then on
+  // the gathered rows.
   const isDrawn = tokens.some(({ value }) => value === 'random' || value === 'randomblob');
   const source = `FROM ${from?.text}${where ? ` WHERE ${where.text}` : ''}`;
   const [, count, offset = 0] =

@@ -16,7 +16,7 @@ import { columnsOf, hasSubquery } from './gathering.ts';
 import { checkValid, selectChecked } from './selecting.ts';
 import { clausesOf, isNamed, isOneTable, refusal, statementIn } from './statements.ts';
 
-/** The rows of a plan are parsed on the event loop. */
+/** Limits the rows of a `ChangePlan`, because they are parsed on the event loop. */
 const planBytesMax = 16_777_216;
 
 interface Rewritten {
@@ -116,7 +116,7 @@ function insertionIn(schema: Schema, sql: string, tokens: readonly Token[]): Rew
     throw refusal(`give ${table.key}, which decides the partition of a row`);
   const values = columns.map((_, at) => `value${at}`);
   const rows = sql.slice(tokens[last]?.end, tokens.at(-1)?.end);
-  // Otherwise SQLite might draw a random key twice.
+  // Without MATERIALIZED, SQLite might draw a random key twice: as the key, and as a value.
   const source = `(WITH "new rows" (${values.join()}) AS MATERIALIZED (${rows}) SELECT ${values.join()} FROM "new rows")`;
   return { table, columns, key: values[keyAt], values, source };
 }

@@ -1,4 +1,4 @@
-// Runs the statements of operators in the reader processes, which can be ended.
+// Runs the statements of operators in the reader processes, which can be killed within a statement.
 
 import { isKommanderError } from '../../base/errors.ts';
 import { systemClock } from '../../time/system-clock.ts';
@@ -19,7 +19,7 @@ export interface Job extends Selection {
 
 type Answer = SqlRows | { readonly thrown: Thrown } | { readonly isTooLong: true };
 
-/** Operators take turns with the queries, whose names cannot begin with `_`. */
+/** Operators take turns with the queries, under this name. No query's name can begin with `_`. */
 const partyName = '_operators';
 
 /**

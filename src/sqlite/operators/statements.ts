@@ -35,7 +35,8 @@ export function statementIn(sql: string): SqlStatement {
     const [first, second] = statementsOf(sql);
     if (first === undefined || second !== undefined) throw new Error('give exactly one statement');
     checkAllowed(first, 'command');
-    // A parameter would be NULL. SQLite takes a byte order mark for a space, unlike the check.
+    // Refuses a parameter, which would be NULL, and a byte order mark, which SQLite takes for a
+    // space while `checkAllowed` does not.
     const odd = first.tokens.find(
       ({ kind, value }) => (kind === 'word' || kind === 'sign') && /^[?:@$#]|\ufeff/.test(value),
     );
@@ -50,8 +51,8 @@ export function statementIn(sql: string): SqlStatement {
 }
 
 /**
- * Whether it is `EXPLAIN QUERY PLAN` of one statement. That is not run, so it may write, and may
- * have parameters.
+ * Whether `sql` is `EXPLAIN QUERY PLAN` of one statement. That statement is not run, so it may be a
+ * write, and may have parameters.
  * @throws REQUEST_REFUSED
  */
 export function isPlanWanted(sql: string): boolean {

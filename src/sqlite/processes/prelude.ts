@@ -4,14 +4,17 @@
 
 import { functionsProgram } from '../functions.ts';
 
-/** It ends the process, even within a statement, if the node is gone or the memory is spent. */
+/**
+ * The code of a thread that ends the process, even within a statement, if the node is gone or the
+ * memory is spent.
+ */
 const watchdog = `
   const { workerData: [parent, bytesMax] } = require('node:worker_threads');
   const cell = new Int32Array(new SharedArrayBuffer(4));
   while (process.ppid === parent && process.memoryUsage.rss() <= bytesMax) Atomics.wait(cell, 0, 0, 50);
   process.kill(process.pid, 'SIGKILL');`;
 
-/** What `thrownOf` gives. A copy of an error would lose its codes. */
+/** What `thrownOf` gives. The error itself would lose its codes when it is sent to the node. */
 export interface Thrown {
   readonly name: string;
   readonly message: string;

@@ -20,7 +20,7 @@ export const readerLimits = {
   idleMs: 30_000,
 };
 
-/** The callers of one query, or the operators. */
+/** Those who wait under one name: the callers of one query, or all operators. */
 interface Party {
   /** The oldest first. Each function gives its caller a reader. */
   readonly waiting: Set<() => void>;
@@ -29,7 +29,10 @@ interface Party {
 }
 
 class Readers {
-  /** In the order of their next turns. The names come from the code, so there are few. */
+  /**
+   * In the order of their next turns. The names come from the code, so there are few, and none is
+   * removed.
+   */
   readonly #parties = new Map<string, Party>();
   /** The most recently used reader is at the end. */
   readonly #idle: { readonly reader: SqlProcess; readonly timer: Timer }[] = [];
@@ -52,7 +55,7 @@ class Readers {
   }
 
   /**
-   * Lends a reader to `use`, which must leave it without a database, or end it.
+   * Lends a reader to `use`, which must close the reader's database, or end the reader.
    * @throws QUEUE_FULL, ProcessFailure, the reason of the signal, and what `use` throws
    */
   async lend<Result>(
@@ -106,7 +109,7 @@ class Readers {
 
   /**
    * Gives free readers to the parties in turn. The last reader is reserved for a quick query that
-   * has none, so that it never waits behind slow ones.
+   * has no reader yet, so that such a query never waits behind slow ones.
    */
   #admit(): void {
     while (this.#runningCount < readerLimits.countMax) {
@@ -155,7 +158,7 @@ class Readers {
 /** The readers of this process. */
 export const readers: Readers = new Readers();
 
-/** How often `watched` looks. */
+/** How often `watched` calls its `check`. */
 const checkMs = 100;
 
 /**

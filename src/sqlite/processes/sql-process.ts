@@ -21,7 +21,8 @@ export class ProcessFailure extends Error {
 
 /** Why this runtime can start no process, or `undefined` if it is worth a try. */
 export function processObstacle(): string | undefined {
-  // In these, the path would start something else, such as the application itself.
+  // In Bun, Deno and a single executable, `process.execPath` would start something else, such as
+  // the application itself.
   const { bun, deno } = process.versions;
   if ((bun ?? deno) !== undefined || process.getBuiltinModule('node:sea').isSea())
     return 'only the program `node` can start one';
@@ -29,7 +30,10 @@ export function processObstacle(): string | undefined {
   return undefined;
 }
 
-/** One process, which answers one request at a time. It keeps the node alive only meanwhile. */
+/**
+ * One process, which answers one request at a time. It keeps the node's event loop alive only
+ * during a request.
+ */
 export class SqlProcess {
   readonly #child: ChildProcess;
   readonly #exited = Promise.withResolvers<void>();
@@ -90,10 +94,11 @@ export class SqlProcess {
     this.#asking = asking;
     signal?.addEventListener('abort', abort);
     this.#child.channel?.ref();
-    // The channel closes a moment before the exit is reported.
+    // The channel closes a moment before the exit is reported, so the channel alone would not keep
+    // the event loop alive until then.
     this.#child.ref();
     try {
-      // If the process could not be started, the error follows.
+      // If the process could not be started, its event `error` follows.
       if (this.#child.connected) this.#child.send(request, () => {});
       return (await asking.promise) as Answer;
     } finally {

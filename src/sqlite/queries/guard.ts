@@ -1,7 +1,7 @@
 // Runs the statements of a query on the event loop, and stops them when the query has had its time.
-// A plan does not tell a slow statement from a quick one, so each is tried, with the ticks of
-// `ticks.ts` that let it be stopped. A statement that cannot be stopped is not even begun, unless
-// it is known to be quick.
+// A query plan does not tell a slow statement from a quick one, so each is tried. It runs with
+// ticks: conditions that `ticks.ts` adds, at which it can be stopped. A statement that cannot be
+// stopped is not even begun, unless it is known to be quick.
 
 import type { StatementSync } from 'node:sqlite';
 import type { Clock } from '../../ports/clock.ts';
@@ -30,7 +30,7 @@ const rowsPerLook = 32;
 
 /**
  * What a stopped statement throws. The query may catch it, so only `Guard.stop` tells reliably
- * whether the run was stopped.
+ * whether this run of the query was stopped.
  */
 export const stopped: Error = new Error('the query is slow, and begins again in another process');
 
@@ -39,8 +39,9 @@ interface Guarded {
   /** With ticks, unless it can have none. */
   readonly prepared: Prepared;
   /**
-   * What cannot be stopped: nothing, one pass over a table, the search in an index of a virtual
-   * table, or any part. The time of one pass does not depend on the values of parameters.
+   * Which part of the statement cannot be stopped: none, one pass over a table, the search in an
+   * index of a virtual table, or any part. The time of one pass does not depend on the values of
+   * parameters.
    */
   readonly gap: 'none' | 'pass' | 'search' | 'any';
   /** Present if the ticks have changed the names of its columns. */
@@ -60,7 +61,7 @@ export class Guard implements SelectRunner {
   readonly #guarded = new WeakMap<Prepared, Guarded>();
   #budgetMs = 0;
   #mayRefuse = true;
-  /** Of the statements of this run that have ended. */
+  /** The time of the statements that have ended in this run of the query. */
   #spentMs = 0;
   #rowCount = 0;
   #lookedAtRowCount = 0;
@@ -124,7 +125,7 @@ export class Guard implements SelectRunner {
     }
   }
 
-  /** Takes the CPU time that a process has needed for a statement. */
+  /** Grants or withdraws a statement's trust, by the CPU time that it has needed in a reader. */
   noteTime(select: Select, cpuMs: number): void {
     const guarded = this.#guardedFor(select.sql);
     const isQuick = cpuMs <= trustLimits.quickMs;
@@ -163,7 +164,7 @@ export class Guard implements SelectRunner {
       const elapsedMs = this.#clock.monotonicMs() - this.#beganMs;
       this.#spentMs += elapsedMs;
       this.connection.noteTime(select.sql, elapsedMs);
-      // One slow run may be due to a pause of the process.
+      // One slow run may be due to a pause of the process, so trust is lost only at the second.
       const isSlow = elapsedMs > 2 * trustLimits.quickMs;
       if (isSlow && guarded.wasSlow && guarded.gap !== 'none')
         this.trust.withdraw(keyOf(guarded, select));
@@ -229,7 +230,8 @@ function guardedOf(connection: Connection, original: Prepared): Guarded {
   if (shapeOf(planOf(raw, ticked.sql)) !== shapeOf(plan)) return asItIs;
   const hasPass = ticked.hasShortcut || plan.some((step) => /AUTOMATIC|BLOOM FILTER ON/.test(step));
   const ownGap = hasPass ? 'pass' : 'none';
-  // A column without a name has the text of its expression, which may have a subquery.
+  // A column without an alias is named by the text of its expression. If that has a subquery, the
+  // ticks have changed the name.
   const names = original.statement.columns().map(({ name }) => name);
   const isRenamed = statement.columns().some(({ name }, at) => name !== names[at]);
   return {
@@ -239,7 +241,10 @@ function guardedOf(connection: Connection, original: Prepared): Guarded {
   };
 }
 
-/** A view has become a subquery, which has another name and shifts the numbers of the others. */
+/**
+ * A plan without names and numbers. The rewriting turns a view into a subquery, which has another
+ * name and shifts the numbers of the other subqueries.
+ */
 function shapeOf(plan: readonly string[]): string {
   const nameless = /^(SCAN|SEARCH|MATERIALIZE|CO-ROUTINE) \S+|(SUBQUERY) \d+/;
   return plan.map((step) => step.replace(nameless, '$1$2')).join('\n');
@@ -268,8 +273,9 @@ function rowIn({ rowOf }: Guarded, { returnsArrays }: Select, row: object): obje
 }
 
 /**
- * The key under which a statement is trusted. Except for a pass, it includes the values: a quick
- * search for a rare word says nothing about one for a common word.
+ * The key under which a statement is trusted. Unless its `gap` is `pass`, the key includes the
+ * values of the parameters: a quick search for a rare word says nothing about one for a common
+ * word.
  */
 function keyOf({ gap }: Guarded, { sql, values }: Select): string {
   if (gap === 'pass') return sql;

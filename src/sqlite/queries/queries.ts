@@ -31,7 +31,10 @@ import { awaitGap, Session } from './session.ts';
 import { Trust } from './trust.ts';
 
 export const queryLimits = {
-  /** The runs of one call: one more for each slow statement, and for each slice of quick ones. */
+  /**
+   * How often one call may run its query. It needs one more run for each slow statement, and for
+   * each slice of quick ones.
+   */
   runCountMax: 10_000,
   /** The rows that one call keeps for its later runs. */
   bytesMax: 268_435_456,
@@ -53,7 +56,7 @@ export interface Host {
 /** One call that has left the event loop. */
 interface Call<Result> {
   readonly job: QueryJob<Result>;
-  /** The statement at which it was stopped there. */
+  /** The statement at which it was stopped on the event loop. */
   readonly slowSql: string | undefined;
   /** Present while it has a reader. */
   progress?: Progress | undefined;
@@ -70,12 +73,12 @@ interface Progress {
   isNamed: boolean;
 }
 
-/** The queries of one replica, in real time. */
+/** The queries of one replica, under a real clock and not that of a test. */
 export class Queries {
   readonly #host: Host;
   readonly #hasProcesses = processObstacle() === undefined;
   #guard: Guard | undefined;
-  /** The version for which the guard's trust was earned. */
+  /** The version of the service for which the guard's `Trust` holds. */
   #version = 0;
   #sessionCount = 0;
 

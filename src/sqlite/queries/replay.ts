@@ -53,9 +53,9 @@ export class Replay implements SelectRunner {
   readonly #beganMs: number;
   /** By the order in which the query makes its statements. */
   readonly #known: Known[] = [];
-  /** Likewise, the rows to read ahead where `aheadCount` was too few. */
+  /** In the same order, the number of rows to read ahead where `aheadCount` was too few. */
   readonly #aheadCounts = new Map<number, number>();
-  /** These were slow the last time, and are not tried on the event loop. */
+  /** The statements that were slow the last time, and are not tried on the event loop. */
   readonly #slowTexts = new Set<string>();
   #at = 0;
   #runBeganMs = 0;
@@ -63,7 +63,10 @@ export class Replay implements SelectRunner {
   #mayLeave = true;
   /** The furthest statement before which a run has used up its time. */
   #furthestAt = 0;
-  /** Doubles when a run gets no further, because its statements differ from those of the last. */
+  /**
+   * The time that a run has for new statements. It doubles when a run gets no further than the last
+   * one, as happens if their statements differ.
+   */
   #sliceMs = guardLimits.sliceMs;
 
   /** @param slowSql the statement at which the query was stopped before */
@@ -142,7 +145,7 @@ export class Replay implements SelectRunner {
    */
   #noteLoss({ cpuMs }: Known): void {
     if (cpuMs === undefined) return;
-    // What is quick may as well run here.
+    // A quick statement may as well run on the event loop, even if it cannot be stopped.
     if (cpuMs <= trustLimits.quickMs) this.#mayLeave = false;
     else this.wastedCount += 1;
   }
@@ -150,7 +153,8 @@ export class Replay implements SelectRunner {
   #tried(wanted: Wanted): Known {
     const guard = this.#guard;
     if (this.#isReplaying) {
-      // A run does at least as much new work as it has repeated, which bounds all repetitions.
+      // A run does at least as much new work as it has repeated, which bounds the total time of the
+      // repetitions.
       const replayedMs = this.#clock.monotonicMs() - this.#runBeganMs;
       guard.beginRun(Math.max(this.#sliceMs, replayedMs), this.#mayLeave);
       this.#isReplaying = false;
@@ -217,8 +221,9 @@ function bytesOf(cell: unknown): number {
 }
 
 /**
- * A query may take a value from the clock, as in `Date.now() - dayMs`. The rows for its earlier
- * value are right too, since that was read during the same call.
+ * Two statements count as the same even if a time among their values has advanced. A query may take
+ * a value from the clock, as in `Date.now() - dayMs`. The rows for the earlier value are right too,
+ * since that value was read during the same call.
  */
 function isSameSelect(before: Select, now: Select, elapsedMs: number): boolean {
   if (before.sql !== now.sql || before.readsBigInts !== now.readsBigInts) return false;
@@ -241,7 +246,10 @@ function flatValues({ values }: Select): readonly unknown[] {
   return isNamed ? [...Object.entries(first).flat(), ...rest] : values;
 }
 
-/** Of a text in ISO 8601, or of seconds or milliseconds since 1970; NaN for any other value. */
+/**
+ * The time in a text in ISO 8601, or in seconds or milliseconds since 1970; NaN for any other
+ * value.
+ */
 function timeMsIn(value: unknown): number {
   if (typeof value === 'string')
     return /^\d{4}-\d\d-\d\d[T ]\d\d:/.test(value) ? Date.parse(value) : Number.NaN;

@@ -1,5 +1,6 @@
-// A session holds one state of a database while writes go on. Two connections see that state: one
-// in a reader process, for slow statements, and one in this process, for quick ones.
+// A session of a slow query keeps reading one state of a database while writes go on. Two
+// connections see that state: one in a reader process, for slow statements, and one in this
+// process, for quick ones.
 
 import { statSync } from 'node:fs';
 import process from 'node:process';
@@ -15,7 +16,7 @@ import { walLimits } from '../write-ahead-log.ts';
 import type { Fetched, Wanted } from './replay.ts';
 
 const sessionLimits = {
-  /** For so long entries wait at most, while the process begins its transaction. */
+  /** The longest that entries wait while the reader begins its transaction. */
   holdMs: 20,
   /** How long a query that is usually brief waits in `awaitGap`. */
   briefGapMs: 100,
@@ -25,7 +26,7 @@ const sessionLimits = {
   closeMs: 1_000,
 };
 
-/** Between two looks at something that has no event. */
+/** The interval for polling a condition that has no event. */
 const pauseMs = 5;
 
 /** Keeps the files of a database open while it lives, and so must end before they are closed. */
@@ -45,7 +46,8 @@ export class Session {
 
   /**
    * Begins both transactions at the same commit. The signal bounds the attempts.
-   * @param choose is called while the replica is in that state; undefined if it must not be read
+   * @param choose is called while the replica is in the state of that commit. It returns undefined
+   *   if that state must not be read
    */
   async begin<Chosen>(choose: () => Chosen | undefined): Promise<Chosen> {
     const { connection: writer, files, log } = this.#database;
@@ -92,7 +94,7 @@ export class Session {
   async #beginThere(): Promise<unknown> {
     const { log } = this.#database;
     const { promise, resolve } = Promise.withResolvers<void>();
-    // Holds that overlap could keep the entries waiting for good.
+    // Makes the entries wait, unless they already do: overlapping holds might never end.
     if (log.hold === undefined) log.holdUntil(promise);
     const timer = systemClock.setTimer(sessionLimits.holdMs, resolve);
     try {

@@ -6,12 +6,12 @@ import { isSign, ownPrefix, quoted, statementsOf, type Token, wordOf } from '../
 
 /** Is called for some of the rows of a loop, and returns 1. */
 export const tickFunction: string = `${ownPrefix}_tick`;
-/** Likewise for each row, where no rowid lets SQLite choose some. */
+/** Like `tickFunction`, but called for every row, in loops that have no rowid to choose rows by. */
 export const rowFunction: string = `${ownPrefix}_row`;
 
 /**
- * Two in every `stride` rowids call `tickFunction`. It is a prime, because the rowids of a table
- * may themselves be evenly spaced.
+ * Two in every `stride` rowids call `tickFunction`. The stride is a prime, because the rowids of a
+ * table may themselves be evenly spaced.
  */
 const stride = 251;
 
@@ -58,7 +58,7 @@ const afterWhere = ['group', 'having', 'window', 'order', 'limit', 'union', 'exc
 const joinWords = ['natural', 'left', 'right', 'full', 'outer', 'inner', 'cross'];
 const afterAlias = ['on', 'using', 'indexed', 'not'];
 
-/** Without a column, SQLite tests it for each row of the outermost loop. */
+/** A tick that names no column, which SQLite therefore tests for each row of the outermost loop. */
 const outerTick = `${rowFunction}()`;
 
 /**
@@ -79,7 +79,8 @@ export function withTicks(sql: string, relationOf: Draft['relationOf']): TickedS
     hasShortcut: false,
     hasSearch: false,
   };
-  // Such a name would mean one thing here, and another in a view.
+  // A common table expression with the name of a table or view would also hide it from the views
+  // whose text is inserted here.
   if ([...draft.ownNames].some((name) => relationOf(name) !== undefined)) return undefined;
   // From the back, so that an inner SELECT is complete before an outer one adds to its end.
   for (let at = tokens.length - 1; at >= 0; at--)
@@ -120,7 +121,10 @@ function tryTickSelect(draft: Draft, select: number): boolean {
   return true;
 }
 
-/** `SELECT count(*) FROM table` counts pages, and `IN (SELECT column FROM table)` uses an index. */
+/**
+ * Whether a tick would cost SQLite a shortcut: `SELECT count(*) FROM table` counts by pages, and
+ * `IN (SELECT column FROM table)` uses an index.
+ */
 function isShortcut(
   { tokens, relationOf }: Draft,
   { select, from, end }: Readonly<Record<'select' | 'from' | 'end', number>>,
@@ -199,7 +203,10 @@ function bodyOf(definition: string): string | undefined {
   return first?.kind === 'word' ? definition.slice(first.end) : undefined;
 }
 
-/** SQLite tests conditions in their order, and stops at the first that fails. */
+/**
+ * Puts the ticks before a condition, because SQLite tests conditions in their order, and stops at
+ * the first that fails.
+ */
 function putFirst(draft: Draft, { start, end }: Span, ticks: readonly string[]): void {
   append(draft, start, ` ${conditionOf(ticks)} AND (`);
   append(draft, end - 1, ') ');

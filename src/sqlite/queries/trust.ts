@@ -4,9 +4,9 @@
 import type { Connection } from '../connection.ts';
 
 export const trustLimits = {
-  /** A statement loses its trust if more rows than this have changed between two of its runs. */
+  /** A statement that needs at most this time counts as quick. */
   quickMs: 10,
-  /** After so many changed rows between two of its runs, it has to prove itself again. */
+  /** A statement loses its trust if more rows than this have changed between two of its runs. */
   changeCountMax: 10_000,
   /**
    * The same for a statement without any ticks, whose time may grow with the square of the rows.

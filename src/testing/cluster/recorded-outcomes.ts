@@ -12,7 +12,7 @@ import { defineMachine, instanceOf } from '../../typed/machine.ts';
 import { Context, Refused } from '../../typed/service/context.ts';
 import { decodeValue } from '../../typed/service/formats.ts';
 
-/** It has only the fields that apply. A timer has no result. */
+/** What a command or timer has done. It has only the fields that apply. A timer has no result. */
 export interface CommandOutcome {
   readonly result?: unknown;
   /** The code that the command has given to `refuse`, and its details. */
@@ -22,7 +22,7 @@ export interface CommandOutcome {
   readonly error?: string;
   readonly events?: readonly { readonly name: string; readonly data: unknown }[];
   readonly messages?: readonly Readonly<Record<'service' | 'command' | 'key' | 'input', unknown>>[];
-  /** Those that it has set; one that it has cancelled has only its `id`. */
+  /** The timers that the command has set or cancelled. A cancelled one has only its `id`. */
   readonly timers?: readonly {
     readonly id: string;
     readonly dueMs?: number;

@@ -1,6 +1,7 @@
 // Tries a deployment on a backup. The deployed code replays each partition; at the time `since`,
-// the new code gets a copy of its state, migrates it, and runs the same commands at the same times,
-// with the same random numbers. At the end, the migration runs once more, on the newest state.
+// the new code gets a copy of the partition's state, migrates it, and runs the same commands at the
+// same times, with the same random numbers. At the end, the migration runs once more, on the newest
+// state.
 
 import { createReadStream } from 'node:fs';
 import { mkdtemp, readFile, rm, stat, writeFile } from 'node:fs/promises';
@@ -48,10 +49,13 @@ export interface ReplayDifference {
   readonly time: Date;
   readonly partitionId: number;
   readonly index: number;
-  /** Its name, or `apply`. */
+  /** The command's name, or `apply`. */
   readonly command: string;
   readonly key: string;
-  /** The input of a call, or else the id of a timer, or the position and sender of a message. */
+  /**
+   * The input of a call. For a timer, `timer` has its id instead; for a message, `timer` has its
+   * position and sender.
+   */
   readonly input?: unknown;
   readonly timer?: string;
   /** Undefined where a timer has not fired. */
@@ -77,7 +81,7 @@ interface Replay {
 interface Partition {
   readonly copy: SourceCopy;
   readonly old: Recorder;
-  /** From the first command that is compared. */
+  /** The machine with the new code. It exists from the first command that is compared. */
   next: Recorder | undefined;
   /** The last entry that was read. */
   index: number;
@@ -303,7 +307,10 @@ async function versionOf({ machine }: Recorder): Promise<number> {
   return must(await machine.agenda?.(), 'a typed machine has an agenda').version;
 }
 
-/** A step of `from`. The advice that a node gets for a missing version does not fit a check. */
+/**
+ * Runs work of the deployed code. If that code lacks a version, the error gets other advice,
+ * because the advice for a node does not fit a check.
+ */
 function oldStep<Result>(
   from: Versions,
   where: string,

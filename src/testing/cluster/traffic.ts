@@ -82,7 +82,8 @@ export async function openTraffic(
   const oldest = from.oldest.number;
   const contents = historyContents(history, {
     sinceMs,
-    // The deployed code may have dropped the version of an earlier snapshot.
+    // The deployed code may have dropped the version of an earlier snapshot, so the replay then
+    // waits for a later one.
     takes: (base, { map }, isLast) =>
       nameIn(map, base) === name && (isLast || Math.max(1, base.machineVersion) >= oldest),
   });

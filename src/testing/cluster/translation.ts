@@ -15,7 +15,10 @@ import { awaited, parsing } from '../../typed/service/messages/parsing.ts';
 import type { Versions } from '../../typed/service/versions.ts';
 import type { Applied } from './recorded-outcomes.ts';
 
-/** The entry that the same call would make after the switch, or else why it would make none. */
+/**
+ * The entry that the same call would make after the switch, or, if it would make none, the outcome
+ * of that call.
+ */
 export async function translated(
   { from, to }: { readonly from: Versions; readonly to: Versions },
   entry: CommittedEntry,
@@ -23,7 +26,8 @@ export async function translated(
   const relayed = entry.type === messagesType ? decodeMessageStep(entry.data) : undefined;
   if (relayed?.kind === 'batch') {
     const lastVersion = to.newest.number;
-    // What the deployed version has held back for another version comes again in a later batch.
+    // A message that the deployed version has held back for another version comes again in a later
+    // batch, so the new version must hold it back too.
     const held = { firstVersion: lastVersion + 1, inputs: undefined };
     const messages = await Promise.all(
       relayed.messages.map(async (each) =>
@@ -45,7 +49,8 @@ export async function translated(
     const operation = commands.get(name);
     if (operation === undefined && name !== '') throw new Error(`version ${number} lacks it`);
     if (operation !== undefined) {
-      // The log has what the old schema has returned, which that schema may not take again.
+      // The log has what the old schema has returned, which that schema may not accept as input. So
+      // the input is parsed again only if the command's schema has changed.
       if (sameSince(to, 'commands', name) > from.newest.number)
         input = (await parsed(operation.options?.input, input)).value;
       key = keyOf(operation, input);

@@ -42,7 +42,7 @@ export interface ReceivingCarrier {
   /**
    * Sends `event` as the last one, and closes the connection within a timeout.
    *
-   * @param isHandshake whether the handshake is refused, and not a message
+   * @param isHandshake true if the handshake is refused, false if a message is
    */
   refuse(event: Uint8Array, error: KommanderError, isHandshake: boolean): void;
   /** Closes the stream at once. */

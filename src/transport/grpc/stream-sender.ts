@@ -26,7 +26,7 @@ export interface SendingCarrier {
 
 /** One outbound stream, from its handshake to its end. */
 export class StreamSender {
-  /** Has what the request's headers say. */
+  /** This side of the handshake, from which the request's headers are made. */
   readonly client: HandshakeClient;
   readonly #node: NetworkNode;
   readonly #target: LaneTarget;

@@ -1,5 +1,6 @@
-// Opens the socket of a connection to another node: TCP, or TLS if the certificate belongs to the
-// peer. All addresses of a host name are tried (peer-addresses.ts).
+// Opens the socket of a connection to another node: TCP, or TLS if this node is set up for it. With
+// TLS, the certificate must belong to the peer. All addresses of a host name are tried
+// (peer-addresses.ts).
 
 import type { EventEmitter } from 'node:events';
 import { connect as connectTcp, isIP, type Socket } from 'node:net';
@@ -23,7 +24,7 @@ export interface SocketTarget extends Pick<LaneTarget, 'endpoint' | 'addresses'>
 
 /**
  * The part of `connectTimeoutMs` after which the next address is tried. So one attempt reaches four
- * addresses, and the next one begins with another.
+ * addresses, and the next attempt begins with another address.
  */
 const silentPart = 1 / 4;
 
@@ -76,7 +77,10 @@ export function destroyWithSecret(
   connection.on('close', unfollow);
 }
 
-/** The error for several addresses has no message of its own. */
+/**
+ * Why a connection has failed. The `AggregateError` for several addresses has no message of its
+ * own.
+ */
 export function reasonOf(error: Error): string {
   const errors = error instanceof AggregateError ? (error.errors as Error[]) : [error];
   return errors.map(({ message }) => message).join(', ');

@@ -26,9 +26,14 @@ export class SocketLink implements Link {
   /** Who waits for the answer to the PING of this number. */
   #waiting: { readonly number: number; readonly answered: (error: null) => void } | undefined;
   #unsentCount = 0;
-  /** The socket's `bytesRead` at the last `review`, and the bytes of signals since. */
+  /**
+   * The socket's `bytesRead` at the last `review`, plus the bytes of the signals that have come
+   * since. Any further bytes belong to frames.
+   */
   #reviewedBytes = 0;
-  /** Since the last `review`, a PING has come; the peer has shown that it hears us. */
+  /**
+   * Since the last `review`: whether a PING has come, and whether the peer has shown it hears us.
+   */
   #isPinged = false;
   #isHeard = false;
 
@@ -64,7 +69,7 @@ export class SocketLink implements Link {
    *
    * A PING and its answer cannot overtake a frame, which on a slow network takes seconds. So the
    * receiver counts the bytes of frames as answers, and tells the sender that they are arriving. A
-   * PING of the peer proves nothing: the peer may be deaf.
+   * PING of the peer proves nothing: the peer may be able to send, but not to receive.
    */
   review(): boolean {
     const hasReceived = this.socket.bytesRead > this.#reviewedBytes;
@@ -77,7 +82,7 @@ export class SocketLink implements Link {
   }
 
   /**
-   * Handles an empty message with flags.
+   * Handles a signal: an empty message with one of the `signalFlags`.
    *
    * @throws MALFORMED_MESSAGE it is unknown or answers nothing, or the peer does not read
    */

@@ -1,7 +1,7 @@
 // Chooses between a plain socket and gRPC, for one lane. The socket is tried first. If it is
-// declined, the same attempt goes on over gRPC, and later ones begin there. A node that takes plain
-// sockets says so when it answers over gRPC, and that offer is tried once for each of its starts:
-// if the socket is declined again, a proxy stands between the nodes.
+// declined, the same attempt goes on over gRPC, and later attempts begin with gRPC. A node that
+// takes plain sockets says so when it answers over gRPC, and that offer is tried once for each
+// start of that node. If the socket is declined again, a proxy stands between the nodes.
 //
 // The choice is made before a connection is ready, so it never changes the order of frames.
 
@@ -22,7 +22,9 @@ interface Choice {
   declinedFor: string | undefined;
   /** The offer that was tried last, unless the peer has answered on a socket since. */
   triedOffer: string | undefined;
-  /** What the log has said last. A socket is what operators expect without a word. */
+  /**
+   * The transport that was last logged. It begins as `socket`, since the default needs no event.
+   */
   told: 'socket' | 'grpc';
 }
 
@@ -40,7 +42,7 @@ interface ChoosingLane {
 
 function connect(lane: ChoosingLane, events: ConnectionEvents): Connection {
   const { node, target, choice } = lane;
-  /** Behind a load balancer, every answer could have another offer. */
+  /** One attempt tries one offer, since behind a load balancer every answer could have another. */
   let hasTriedOffer = false;
   let connection = choice.declinedFor === undefined ? overSocket() : overGrpc();
   return { finish: () => connection.finish(), close: () => connection.close() };

@@ -1,9 +1,10 @@
 // What a plain socket has that gRPC has not: the request that opens it, the answer, and PINGs. The
 // handshake's headers and all messages are those of gRPC (grpc/grpc-framing.ts).
 //
-// The request is a CONNECT of HTTP/1.1, for the sake of those who do not know it. Earlier releases
-// close the connection without a word in their logs, and HTTP proxies refuse it without passing it
-// on. Any other request would reach an earlier release as a call that fails to authenticate.
+// The request is a CONNECT of HTTP/1.1, because programs that know no plain sockets refuse that
+// quietly. Earlier releases close the connection without a word in their logs, and HTTP proxies
+// refuse it without passing it on. Any other request would reach an earlier release as a call that
+// fails to authenticate.
 
 import type { IncomingHttpHeaders } from 'node:http';
 
@@ -22,7 +23,7 @@ export function isForSocket(headers: IncomingHttpHeaders): boolean {
 }
 
 /**
- * The flags of the empty messages that gRPC lacks: a PING, its answer, and the word that frames are
- * arriving, behind which a PING may be waiting.
+ * The flags of the empty messages that gRPC lacks: a PING, its answer, and the notice that frames
+ * are arriving. That notice stands in for the answer while a PING waits behind those frames.
  */
 export const signalFlags = { ping: 2, pong: 3, receiving: 4 } as const;

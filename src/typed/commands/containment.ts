@@ -16,7 +16,7 @@ import { tryInTime } from './time-limit.ts';
 const lingerMs = 10_000;
 
 /**
- * Handles the rejections of all promises that come of some work. Zod, for one, drops the promise of
+ * Handles the rejections of all promises that some work creates. Zod, for one, drops the promise of
  * an asynchronous refinement that throws. A listener for `unhandledRejection` would not do, because
  * the application may have one that exits.
  */
@@ -55,7 +55,7 @@ class RejectionGuard {
     // Only Node.js has such hooks.
     if ('Bun' in globalThis || 'Deno' in globalThis) return undefined;
     const init = (promise: Promise<unknown>): void => {
-      // The constructor of a subclass has not run yet.
+      // A promise of a subclass is left alone, because its constructor has not run yet.
       if (!this.#isInside || Object.getPrototypeOf(promise) !== Promise.prototype) return;
       this.#own.add(promise);
       this.#hasPromised = true;

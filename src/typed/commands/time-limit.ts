@@ -7,7 +7,7 @@ import { propertyOf } from './thrown.ts';
 let caller: { readonly script: Script; readonly context: Context } | undefined;
 
 /**
- * Runs `work`, which V8 breaks off anywhere after so many milliseconds. The time limit costs a
+ * Runs `work`, which V8 breaks off after `timeoutMs`, wherever it is. The time limit costs a
  * thread, about 0.2 ms. Throws what `work` throws.
  *
  * @returns whether it has finished

@@ -15,8 +15,8 @@ import type { Timekeeping } from './state.ts';
 export function risingTimestamp(time: Timekeeping, count = 1): Timestamp {
   const now = time.hybrid.now(count);
   const first = Math.max(now, time.highest + 1);
-  // After a start, the clock may be hours off. It counts only once a peer has confirmed it, or an
-  // entry has been stamped with it.
+  // After a start, the clock may be hours off. So its time is kept as the highest only once a peer
+  // has confirmed that time, or an entry has been stamped with it.
   const isTrusted = time.start === undefined || time.start.use === 'stamped';
   if (isTrusted || first > now) time.highest = first + count - 1;
   return first;

@@ -90,7 +90,10 @@ function found(
     : { at, partition, index, term, value: text };
 }
 
-/** A few printable ASCII characters, without the native calls of `valueField`. */
+/**
+ * Decodes a short value of printable ASCII, which saves the native calls of `valueField`. Undefined
+ * for any other value.
+ */
 function shortText(value: Uint8Array): string | undefined {
   if (value.length > 64) return undefined;
   const codes: number[] = [];

@@ -9,5 +9,5 @@ export const listedKeysMax: number = answeredEntries.countMax;
 export const listedKeysDefault = 100;
 /** Bytes of the JSON of a transaction. Its keys and values must also fit into one entry. */
 export const transactionBytesMax = 4_194_304;
-/** Bytes of the body of an import, which is held as a whole. */
+/** Bytes of the body of an import, which is held in memory as a whole. */
 export const importBytesMax: number = lineBytesMax;

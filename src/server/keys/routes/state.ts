@@ -17,7 +17,10 @@ export interface KeyStore {
 export interface KeyWriter {
   readonly node: KommanderNode;
   readonly leaders: Leaders;
-  /** The keys that a request holds. Each promise resolves when its last holder is done. */
+  /**
+   * The keys whose other writes wait for a write of several steps (`withKeyHeld`). Each promise
+   * resolves when the last such write of its key is done.
+   */
   readonly heldKeys: Map<string, Promise<unknown>>;
   /** The partitions that are known to take the commands of version 2. */
   readonly switched: Set<PartitionId>;

@@ -1,6 +1,6 @@
-// The operator of a service with an entry that stops all replicas. The operator skips the entry
-// that a node has named, or only restarts that node, which may then learn the skip from its peers.
-// The tool runs on the node's disk, so a crash or a failed write can strike it too.
+// Simulates the operator of a service with an entry that stops all replicas. The operator skips the
+// entry that a node has named, or only restarts that node, which may then learn the skip from its
+// peers. `skipEntry` runs on the node's disk, so a crash or a failed write can strike it too.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { skipEntry } from '../../../offline/skipping.ts';
@@ -11,7 +11,7 @@ import type { Life, World } from '../world.ts';
 /** At one in this many stops, the operator only restarts the node. */
 const restartOneIn = 3;
 
-/** @returns whether the run expects this stop */
+/** @returns whether the simulation expects this stop */
 export function tryOrderSkip(world: World, { seat, number }: Life, error: unknown): boolean {
   const isExpected = (world.play?.stopsAll ?? world.play?.failsAt) !== undefined;
   if (!isExpected || !isKommanderError(error, 'APPLY_FAILED')) return false;
