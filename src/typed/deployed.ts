@@ -12,7 +12,7 @@ import type { MachineFinding } from './health.ts';
 export interface Deployed {
   readonly definition: AnyDefinition;
   create(partitionId: PartitionId): StateMachine;
-  /** Reads the sources, if they are there, and lists those that have changed. */
+  /** Lists the source files that have changed since the freeze, if the sources are present. */
   findEdits(): readonly string[];
 }
 

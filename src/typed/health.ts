@@ -13,7 +13,7 @@ export interface Health {
 
 /** A `Finding`, to which the node adds the partition. */
 export interface MachineFinding {
-  /** Default, also for a cause that the node does not know: `service-unhealthy`. */
+  /** Default: `service-unhealthy`, which also replaces a cause that the node does not know. */
   readonly cause?: string | undefined;
   readonly severity: 'critical' | 'warning' | 'info';
   readonly summary: string;
@@ -31,7 +31,10 @@ export type Gauge = readonly [name: string, value: number, ...labelValues: strin
 
 export const healthLimits = { listMax: 64, gaugesMax: 1_000 } as const;
 
-/** The answer of `health` as other nodes can read it, or else a finding about `health` itself. */
+/**
+ * The answer of `health`, cut to its limits and made fit to send to other nodes. If `health` throws
+ * or its answer is malformed, the result is a finding about that.
+ */
 export function checkedHealth(ask: () => Health | undefined): Health | undefined {
   try {
     const health = ask();

@@ -1,5 +1,6 @@
-// What a typed machine tells its node about single commands, queries and migrations: that one was
-// slow, or that a query has met a bug. The node logs it, and makes a finding of it.
+// What a typed machine tells its node about single commands, queries and migrations: that one of
+// them was slow, or that a query has met a bug. The node logs each such incident, and makes a
+// finding of it.
 
 import type { PartitionId } from '../ports/wal.ts';
 
@@ -18,7 +19,7 @@ export interface SlowWork extends SlowStatement {
   readonly name: string;
   /** Without the time for which it has waited for its turn. */
   readonly elapsedMs: number;
-  /** The longest time for which it has held the event loop. */
+  /** The longest time for which it has blocked the event loop. */
   readonly heldMs: number;
   /** It has not ended, and will be reported again when it does. */
   readonly isRunning?: boolean;

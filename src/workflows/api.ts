@@ -113,16 +113,18 @@ export interface Workflows extends AsyncDisposable {
     options?: { readonly idempotencyKey?: string | undefined },
   ): Promise<void>;
   /**
-   * Has a run stop its children, undo its steps and end. With `force`, it ends at once, without
-   * undos and without a worker. Resolves with false if it had ended.
+   * Makes a run stop its children, undo its steps and end. With `force`, it ends at once, without
+   * undos and without a worker. Resolves with false if it had ended already.
    */
   cancel(workflow: Named, id: string, options?: { readonly force?: boolean }): Promise<boolean>;
   /**
-   * Lets a failed or stuck run go on, and resolves with whether it was one. The step that failed
-   * and those that were undone run again. If an undo has failed, only that undo runs again.
+   * Lets a failed or stuck run go on. The step that failed and those that were undone run again. If
+   * an undo has failed, only that undo runs again. For a run that waits for something that a
+   * recovery may have lost, it only clears `isUnsettled`. Resolves with true in these cases, and
+   * with false for any other run.
    *
    * @throws COMMAND_REFUSED with RETRY_UNSAFE: the retry could forget or repeat an effect. `force`
-   *   retries all the same
+   * retries all the same
    */
   retry(workflow: Named, id: string, options?: { readonly force?: boolean }): Promise<boolean>;
   /** Deletes a run, and frees its id. Resolves with false if it has not ended. */

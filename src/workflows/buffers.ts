@@ -1,10 +1,10 @@
-// The port carries a Buffer as a plain Uint8Array. So a call or an answer of the service lists
+// The HTTP port carries a Buffer as a plain Uint8Array. So a call or an answer of the service lists
 // which of its byte arrays are Buffers, and the other side turns these back. A peer of release
 // 0.4.0 ignores the list.
 
 import { types } from 'node:util';
 
-/** The positions of the Buffers among the byte arrays of a message. */
+/** The positions of the Buffers among the byte arrays of a call or answer. */
 interface Marked {
   readonly buffers?: readonly number[] | undefined;
 }
@@ -36,7 +36,10 @@ export function hasBuffers(value: unknown): boolean {
   return false;
 }
 
-/** Properties are sorted, because a schema may change their order. The value must have no cycle. */
+/**
+ * The byte arrays of a value, in an order on which both sides agree. Properties are sorted, because
+ * a schema may change their order. The value must have no cycle.
+ */
 function bytesIn(value: unknown): Uint8Array[] {
   const found: Uint8Array[] = [];
   const pending = [value];

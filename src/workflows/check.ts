@@ -8,7 +8,10 @@ import { changedInputOf } from './worker/accounting.ts';
 import type { Records } from './worker/records.ts';
 import { Replay } from './worker/replay.ts';
 
-/** The unfinished runs, and the children that they may undo, which do not fit the code. */
+/**
+ * The runs that do not fit the code, among the unfinished runs and the children that these may
+ * undo.
+ */
 export async function check(link: Link, all: readonly Workflow[]): Promise<RunSummary[]> {
   const workflows = byName(all);
   const found = new Map<string, RunSummary>();

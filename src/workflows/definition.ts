@@ -12,9 +12,15 @@ export type { Duration };
 
 /** What the function of a step or of an undo gets. */
 export interface StepContext {
-  /** The same in every attempt and on every worker. Pass it on, so that a repetition is ignored. */
+  /**
+   * The same in every attempt and on every worker. Pass it to the system that the step calls, so
+   * that this system can ignore a repetition.
+   */
   readonly idempotencyKey: string;
-  /** Aborted at the timeout, when the worker has lost the run, and when the run ends without it. */
+  /**
+   * Aborted at the timeout, when the worker has lost the run, and when the run ends without waiting
+   * for the step.
+   */
   readonly signal: AbortSignal;
   /** Counts from 1. An attempt that was lost with its worker does not count. */
   readonly attempt: number;
@@ -36,7 +42,10 @@ export interface StepOptions<Result = unknown> {
    * succeeds only after its timeout, the undo runs then.
    */
   readonly undo?: (result: Result, context: StepContext) => unknown;
-  /** Lets the step call commands of services, because a repetition of these does no harm. */
+  /**
+   * Lets the step call commands of services. Set it only if a repetition of those calls does no
+   * harm.
+   */
   readonly idempotent?: boolean;
 }
 
@@ -65,8 +74,9 @@ export interface Flow {
   /** Waits for a duration, or until a time. It takes no worker meanwhile. */
   sleep(this: void, name: string, until: Duration | Date): Promise<void>;
   /**
-   * The data of the next signal with this name, or with the name `signal`. It may have come
-   * earlier. A wait that has lost a race takes no signal, unless it is awaited again.
+   * Resolves with the data of the next signal that has this name, or the name in the option
+   * `signal`. The signal may have come before the wait began. A wait that has lost a race takes no
+   * signal, unless it is awaited again.
    *
    * @throws WAIT_TIMEOUT
    */
@@ -77,7 +87,7 @@ export interface Flow {
   ): Promise<Data>;
   /**
    * Runs a command such as `wallet.commands.withdraw` exactly once, and gives its result. The
-   * service needs a `name`. `undo` is a command that gets the input with which this one has run.
+   * service needs a `name`. `undo` is a command that gets the input with which `command` has run.
    *
    * @throws COMMAND_REFUSED with the code in `details.refusal`, and the details as `cause`
    * @throws COMMAND_FAILED the command has thrown
@@ -123,7 +133,10 @@ export interface Flow {
    * steps or within one.
    */
   publish(this: void, progress: unknown): void;
-  /** Whether this run has passed this place before the code had a step with this name. */
+  /**
+   * Guards a step that a deployment has added. True if this run had already passed this point of
+   * the function before the code had a step with this name; the run must then skip the step.
+   */
   hasPassed(this: void, name: string): boolean;
 }
 

@@ -40,7 +40,10 @@ export type Calls = Pick<ServiceHandle<Machine>, CallName>;
 export type News =
   | { readonly name: 'ready' | 'arrived'; readonly key: string; readonly data: string }
   | { readonly name: 'ended'; readonly data: Ending }
-  /** Comes for each partition when the subscription begins: events may have been missed. */
+  /**
+   * Comes for each partition whenever the subscription begins, and means that earlier events may
+   * have been missed.
+   */
   | { readonly name: 'begun'; readonly data: readonly Backlog[] }
   | { readonly name: 'error'; readonly data: unknown };
 
@@ -100,7 +103,7 @@ export class Link {
     };
   }
 
-  /** Gives all listeners `begun` again. */
+  /** Subscribes again, so that all listeners get `begun` again. */
   beginAnew(): void {
     this.close();
     if (this.#listeners.size === 0) return;
@@ -122,7 +125,10 @@ export class Link {
     for (const listener of this.#listeners) listener(news);
   }
 
-  /** The entries of a history from `from` to the end of a tail. Undefined if the run is gone. */
+  /**
+   * The entries of a history from `from` to its end. Those that the given tail lacks are fetched.
+   * Undefined if the run is gone, or its history was rewritten meanwhile.
+   */
   async entriesOf(
     { run, stamp }: Pick<Script, 'run' | 'stamp'>,
     from: number,

@@ -43,8 +43,8 @@ export function openWorkflows(source: KommanderNode | Client): Workflows {
   }
 
   /**
-   * The start of a run. An id that is generated here cannot be repeated by any request, so it need
-   * not be remembered.
+   * The input of the command `start`. No later request can repeat an id that is generated here, so
+   * the service need not remember that id after the run.
    */
   function starting(workflow: Workflow | string, id: string | undefined): Start {
     const name = named(workflow, id ?? randomUUID());

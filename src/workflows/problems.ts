@@ -6,7 +6,7 @@ import { type ErrorCode, KommanderError } from '../index.ts';
 /** The bounds of what is kept. Lengths are in characters. */
 export const problemLimits = {
   messageLengthMax: 1_024,
-  /** Of the chain of an error and its causes. */
+  /** The length of the chain of an error and its causes, counting the error itself. */
   causesMax: 4,
   fieldsMax: 16,
   /** Of a name, a code, and the name of a field. */
@@ -143,7 +143,7 @@ function messageOf(thrown: unknown): string {
   let next = cause as { message?: unknown; cause?: unknown } | undefined;
   for (let count = 1; count < problemLimits.causesMax && next; count++) {
     const text = typeof next === 'string' ? next : next.message;
-    // The copy of an error has the messages of its causes in its own.
+    // An error that `errorOf` has made already has the messages of its causes in its own message.
     if (typeof text === 'string' && !texts[0]?.includes(causedBy + text)) texts.push(text);
     next = next.cause as typeof next;
   }

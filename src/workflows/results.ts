@@ -12,11 +12,11 @@ import { stored } from './values.ts';
 interface Waiter {
   readonly run: string;
   /**
-   * Undefined until the first answer. An event with another stamp belongs to another run with this
-   * id, or to another try of this run.
+   * The run's stamp (`Run.stamp`), undefined until the service first answers. An event with another
+   * stamp belongs to another run with this id, or to another try of this run.
    */
   stamp: string | undefined;
-  /** An event may have passed before the first answer. */
+  /** An event may have been missed before the first answer, so the service must be asked again. */
   mustAsk: boolean;
   readonly end: (ending: Ending | { readonly thrown: Error }) => void;
 }
@@ -31,7 +31,7 @@ export class Results {
     this.#link = link;
   }
 
-  /** @param begin starts the run, or asks for it */
+  /** @param begin starts the run, or asks how far it is */
   wait(
     run: string,
     options: WaitOptions,

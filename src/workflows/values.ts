@@ -4,7 +4,10 @@
 import { isDeepStrictEqual, types } from 'node:util';
 import { KommanderError } from '../index.ts';
 
-/** A write has several values, and the port takes 1 MiB and 64 levels. */
+/**
+ * These stay below the 1 MiB and 64 levels that the HTTP port takes, because one write carries
+ * several values.
+ */
 const valueLimits = { sizeMax: 262_144, depthMax: 50 } as const;
 
 /** A copy of a value, as a run keeps it. */
@@ -36,7 +39,7 @@ export function invalid(message: string): KommanderError {
   return new KommanderError(message, { code: 'INVALID_ARGUMENT' });
 }
 
-/** `Buffer.from` would put small ones into a pool, which each of them keeps alive. */
+/** `Buffer.from` would put small copies into a shared pool, which each of them keeps alive. */
 function copyOfBytes(bytes: Uint8Array): Uint8Array {
   const copy = new Uint8Array(bytes);
   return Buffer.isBuffer(bytes) ? Buffer.from(copy.buffer) : copy;

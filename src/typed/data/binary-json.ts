@@ -4,7 +4,9 @@
 
 import { ByteReader, MalformedBytesError, writeVarint } from '../../base/bytes.ts';
 
-/** The first byte, with which neither JSON nor a table begins. */
+/**
+ * The first byte. Neither JSON nor the table encoding begins with it, so it identifies this form.
+ */
 export const binaryTag = 1;
 
 export const binaryLimits = { bytesMax: 2_048, valuesMax: 64, depthMax: 8 } as const;
@@ -32,10 +34,10 @@ const tags = {
 
 /** Up to this length, a loop copies a text faster than Node.js does. */
 const loopLengthMax = 24;
-/** The most that a value needs besides its text. */
+/** The most bytes that a value needs besides its text: its tag, and a length or a number. */
 const headBytes = 10;
 
-/** Values share a buffer, because one of their own would cost more than the encoding. */
+/** Values share a buffer, because a buffer for each value would cost more than the encoding. */
 const slabBytes = 32_768;
 let slab = Buffer.alloc(0);
 let slabBuffer = slab.buffer;
@@ -48,7 +50,7 @@ export function encodeBinary(value: unknown): Uint8Array | undefined {
     slabBuffer = slab.buffer;
     slabUsed = 0;
   }
-  // A getter of the value may encode another one, so the room is taken first.
+  // A getter of the value may call this function too, so the room in the slab is reserved first.
   const [buffer, start] = [slabBuffer, slabUsed];
   const writer = new Writer(slab, start);
   slabUsed = writer.end;
@@ -92,7 +94,7 @@ class Writer {
       return true;
     }
     if (typeof value !== 'object' || depth === binaryLimits.depthMax) return false;
-    // The list at the top is the library's own.
+    // The outermost list is made by the library, so it needs no check for symbols.
     if (depth > 0 && Object.getOwnPropertySymbols(value).length > 0) return false;
     if (Array.isArray(value)) return this.#tryArray(value, depth + 1);
     return Object.getPrototypeOf(value) === Object.prototype && this.#tryObject(value, depth + 1);

@@ -10,7 +10,10 @@ export interface Backlog {
   readonly name: string;
   /** The time of the oldest event that the consumer has not acknowledged. */
   readonly pendingSinceMs: number | undefined;
-  /** The bytes from that event on, as a share of `bytesMax`; 1 if the consumer is overtaken. */
+  /**
+   * The bytes from that event on, as a share of `bytesMax`; 1 if the consumer is overtaken, that
+   * is, if the journal has dropped events that it had not acknowledged.
+   */
   readonly fullness: number;
   readonly isOvertaken: boolean;
   /** The partition refuses commands until this consumer catches up. */
@@ -46,7 +49,8 @@ function lagOf(
   const position = Math.min(lowest, lastPosition);
   const [pending] = journal.after(position, 'event');
   const [oldest] = pending === undefined ? [] : journal.after(0, 'event');
-  // A consumer is usually near one end of the journal, so the shorter side is summed.
+  // A consumer is usually near one end of the journal, so only the events on the shorter side of
+  // its position are summed. The total gives the other side.
   const bytes =
     oldest !== undefined && position - oldest.position < lastPosition - position
       ? journal.tally.bytes.event - journal.eventBytes(oldest.position - 1, position)

@@ -23,7 +23,7 @@ interface Source {
 export interface ChangesRequest {
   /** Becomes the id of the replica's log of changes if it has none yet, so it must be unique. */
   readonly id: string;
-  /** The `count` of the last answer. Absent: no keys are wanted. */
+  /** The `count` of the previous answer. If it is absent, the answer lists no keys. */
   readonly after?: number | undefined;
 }
 
@@ -48,7 +48,8 @@ export function noteCommand({ instance, store }: Source, { version, entry, key }
 
 /**
  * Called before a switch. A partition without a version already answers from the newest `initial`,
- * so its first switch may change no answer.
+ * so its first switch changes no answer if it leads to the newest version and that version keeps
+ * its keys apart. Any other switch may change every answer.
  */
 export function noteSwitch({ instance, store, versions }: Source, version: Version): void {
   const isSame = store.header.version === 0 && version === versions.newest && keepsToKeys(version);

@@ -1,5 +1,5 @@
-// Two branches can freeze different code under the same number. So a state remembers the id of the
-// frozen version that has made it, and no replica goes on from there with other code.
+// Two branches can freeze different code under the same version number. So a state remembers the id
+// of the frozen version that has made the state, and no replica goes on from there with other code.
 
 import { FreeKommanderError } from '../../base/errors.ts';
 import { codeIdsMax } from '../../ports/service-steps.ts';

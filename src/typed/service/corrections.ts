@@ -1,6 +1,6 @@
-// Applies the entries by which an operator changes or imports rows. They have no result, because
-// results pass the application's codec. Their failure is no bug of the service, and stops no
-// replica.
+// Applies the entries by which an operator changes or imports rows. They have no result, because a
+// result would go through the application's codec, which is made only for the results of its own
+// commands. Their failure is no bug of the service, and stops no replica.
 
 import type { Call } from '../call.ts';
 import { codeOf, Failure } from '../commands/outcome.ts';
@@ -44,7 +44,7 @@ export function applyRowChanges(
   }
 }
 
-/** @throws Refused the marks are not those that the batch expects */
+/** @throws Refused the import's marks in the header are not those that the batch expects */
 function importRows(store: ServiceStore, given: unknown, sources: Sources): void {
   const batch = Object(given) as { readonly changes: unknown; readonly step: unknown };
   const step = parseImportStep(batch.step);

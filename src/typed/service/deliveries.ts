@@ -1,6 +1,6 @@
-// What a partition remembers of the deliveries to a consumer with attempts: the records that are
-// handed out, those whose attempts have failed or were lost, and those that have failed for good
-// (docs/internals/sessions-and-feeds.md#attempts).
+// What a partition remembers of the deliveries to a consumer that has the option `attempts`: the
+// records that are handed out, those whose attempts have failed or were lost, and those that have
+// failed for good (docs/internals/sessions-and-feeds.md#attempts).
 
 import { errorTextLengthMax } from '../../base/error-text.ts';
 import {
@@ -29,14 +29,17 @@ import type { Version } from './versions.ts';
 export const deliveryLimits = {
   /** How many keys of a partition may be in a handler or wait for another attempt. */
   keyCountMax: 256,
-  /** The failures in one entry. */
+  /** The most failed attempts that one entry reports. */
   reportedCountMax: 32,
-  /** How many failures are remembered, and how many losses. Only merges bring so many. */
+  /**
+   * How many failures are remembered, and separately how many lost deliveries. Only merges of
+   * partitions can bring so many together.
+   */
   keptCountMax: 2_048,
   backoffMsMax: 86_400_000,
 } as const;
 
-/** A failed attempt at the next record of a hash. */
+/** A failed attempt to deliver the next record of the keys with this hash. */
 export interface FailureReport {
   readonly hash: number;
   readonly position: number;
@@ -58,7 +61,10 @@ export interface Failed extends Verdict {
   readonly record: Pick<JournalRecord, 'kind' | 'name' | 'timeMs' | 'data'>;
 }
 
-/** One write of a runner: what it has finished, and what it takes or keeps. */
+/**
+ * One write of a runner, which is the subscription that delivers a partition's records to a
+ * consumer. It says which records the runner has finished, and which it takes or keeps.
+ */
 export interface Exchange {
   readonly runner: string;
   /** 0 ends the claim. */
@@ -78,7 +84,10 @@ export function hashRange(hash: number): SpanRange {
   return { fromHash: hash, endHash: hash + 1 };
 }
 
-/** Ends the claim of `runner`, and those that have run out, whose deliveries count as lost. */
+/**
+ * Ends the claim of `runner`, and the expired claims of other runners. The records that were taken
+ * under those expired claims count as lost deliveries.
+ */
 export function endClaims(consumer: Consumer, runner: string, timeMs: number): void {
   const others = consumer.claims.filter((claim) => claim.runner !== runner);
   consumer.claims = others.filter(({ untilMs }) => untilMs > timeMs);
@@ -100,8 +109,8 @@ function addLoss(consumer: Consumer, { fromHash, endHash, after, through }: Stre
 }
 
 /**
- * Sets the record aside after its last attempt. Otherwise, or if there is no room for failed
- * records, it waits for another attempt.
+ * After the last attempt, stores the record as `failed` and acknowledges it. After an earlier
+ * attempt, or if there is no room for failed records, the record waits for another attempt.
  */
 export function noteFailure(scene: Scene, consumer: Consumer, report: FailureReport): void {
   const { hash, position, count, backoffMs } = report;

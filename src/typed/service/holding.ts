@@ -1,4 +1,4 @@
-// Tells the node of work that has held the event loop for long.
+// Tells the node of work that has held (blocked) the event loop for a long time.
 
 import { thresholds } from '../../base/thresholds.ts';
 import type { SlowWork } from '../incidents.ts';

@@ -1,7 +1,7 @@
 // What the header of a partition keeps about imports of rows, so that an interrupted import can go
-// on at any later time. Each batch changes the marks of its import in the transaction that inserts
-// its rows. Only `kommander sql --import` interprets the marks; a replica compares and replaces
-// them.
+// on at any later time. The progress of an import is kept as marks (`ImportMark`). Each batch
+// changes these in the transaction that inserts its rows. Only `kommander sql --import` interprets
+// the marks; a replica compares and replaces them.
 
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { isRange, isWhole, type SpanRange } from '../../base/hash-spans.ts';
@@ -69,7 +69,7 @@ export function splitImportMarks(
   );
 }
 
-/** The marks of both sides of a merge. The next batch brings them within the limit. */
+/** The marks of both sides of a merge. They may exceed `importsMax` until the next batch. */
 export function mergedImportMarks(
   target: readonly ImportMark[] = [],
   source: readonly ImportMark[] = [],
@@ -77,7 +77,7 @@ export function mergedImportMarks(
   return [...new Map([...target, ...source].map((mark) => [textOf(mark), mark])).values()];
 }
 
-/** Checks what an operator has sent, or an entry has. @throws MalformedBytesError */
+/** Checks what an operator has sent, or what an entry contains. @throws MalformedBytesError */
 export function parseImportStep(given: unknown): ImportStep {
   const { before, after, skipBy } = Object(given) as ImportStep;
   if (isImportMarks(before) && isImportMarks(after) && isListOf(skipBy, isKey)) {

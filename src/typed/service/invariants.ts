@@ -1,6 +1,7 @@
 // The invariants of what a service keeps beside the application's state. The simulator checks them
-// after every batch, restore, split and merge. They visit every record and timer; what is cheap is
-// asserted in production too, where it changes.
+// after every batch, restore, split and merge. The checks visit every record and timer. Those
+// invariants that are cheap to check are also asserted in production, by the code that changes the
+// data.
 
 import { assert } from '../../base/assert.ts';
 import { recordBytes } from './journal.ts';

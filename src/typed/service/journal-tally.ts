@@ -36,7 +36,10 @@ export class JournalTally {
     else this.failedCounts.set(name, count);
   }
 
-  /** The position after which a search for `kind` above `position` begins; undefined for none. */
+  /**
+   * Where a search for the records of `kind` above `position` can begin: it starts after the
+   * returned position. Undefined if the journal has no record of that kind.
+   */
   startOf(position: number, kind: RecordKind | undefined): number | undefined {
     if (kind === undefined) return position;
     return this.bytes[kind] === 0 ? undefined : Math.max(position, this.floors[kind]);

@@ -1,7 +1,8 @@
 // Hashes what each command did, so that replicas can compare it without reading their states. Only
-// what the application's code decides counts: messages and stacks of errors differ between
-// releases of Node.js. A release that hashes otherwise needs another name for the topic of
-// `node/replica/comparison/exchanging.ts`.
+// what the application's code decides counts: messages and stacks of errors differ between releases
+// of Node.js. A release that hashes otherwise needs another name for the topic of
+// `node/replica/comparison/exchanging.ts`, or its replicas would seem to differ from those of
+// earlier releases.
 
 import { types } from 'node:util';
 import { crc32 } from 'node:zlib';
@@ -10,7 +11,10 @@ import { Failure } from '../commands/outcome.ts';
 import type { Effect } from './context.ts';
 import type { ServiceStore, Timer } from './store.ts';
 
-/** The low bits of a mark. The others are a hash of the command's effects, or of its refusal. */
+/**
+ * A mark is the number that sums up the outcome of one entry. These are its low bits. The other
+ * bits are a hash of the command's effects, or of its refusal.
+ */
 export const markBits = {
   status: 3,
   /** SQLite could not prepare one of the command's statements. */
@@ -31,7 +35,10 @@ type StoreCounts = Pick<ServiceStore, 'changeSum' | 'misfitCount'>;
 export const resultLimits = { valuesMax: 4_096, depthMax: 32 } as const;
 /** From this length on, a checksum in native code is quicker. */
 const longLength = 128;
-/** Arbitrary words, unlike the small numbers that results tend to have. */
+/**
+ * Constants that are mixed into a hash. They are arbitrary, and large so that they differ from the
+ * small numbers that results tend to have.
+ */
 const words = {
   first: 0x3b9a_ca07,
   true: 0x2545_f491,
@@ -91,12 +98,14 @@ export class OutcomeHasher {
   /** Called when the entry is applied. */
   end(index: LogIndex, outcome: unknown): void {
     const { hashes } = this;
-    // A store may apply a batch again after a rollback.
+    // A store may apply a batch again after a rollback, so the hashes of the earlier try are
+    // dropped.
     while (hashes.length > 0 && (hashes[hashes.length - 3] as number) >= index) hashes.length -= 3;
     let effects = withWord(this.#effects, ((this.#store.changeSum ?? 0) - this.#changeSum) | 0);
     let status: number = statuses.success;
     let resultHash = 0;
-    // The test for a failure is slow, because it knows those of other copies of the package.
+    // `instanceof Failure` comes last: it is slow, because it also recognises the failures of other
+    // copies of the package.
     if (typeof outcome === 'object' && !isPlain(outcome) && outcome instanceof Failure) {
       const { code, details } = outcome.error;
       const { bug, refusal } = details as Readonly<Record<string, unknown>>;
@@ -164,7 +173,10 @@ function isPlain(object: object | null): boolean {
   return object !== null && Object.getPrototypeOf(object) === Object.prototype;
 }
 
-/** One lane of `data/hash.ts`: every command pays for this, and only 32 bits are kept. */
+/**
+ * A reduced form of the hash in `data/hash.ts`. It must be cheap, because it runs for every
+ * command, and only 32 bits are kept anyway.
+ */
 function withWord(hash: number, word: number): number {
   const product = Math.imul(hash ^ word, 0x9e3779b1);
   return product ^ (product >>> 15);
@@ -172,7 +184,7 @@ function withWord(hash: number, word: number): number {
 
 function withNumber(hash: number, number: number): number {
   if ((number | 0) === number) return withWord(hash, number);
-  // NaN has several patterns of bits.
+  // NaN has several patterns of bits, which must all give the same hash.
   if (Number.isNaN(number)) return withWord(hash, words.nothing);
   float.setFloat64(0, number);
   return withWord(withWord(hash, float.getInt32(0)), float.getInt32(4));

@@ -7,7 +7,10 @@ import type { PartitionId } from '../../ports/wal.ts';
 import { causeIn, type Kept, keptCause } from '../commands/kept-cause.ts';
 import { reasonOf } from '../commands/thrown.ts';
 
-/** For so long a query may hold the event loop if its limits have `isBrief`. */
+/**
+ * How long a query may block the event loop if its limits have `isBrief`. A client sets that when
+ * the same query may be blocking another node already.
+ */
 export const briefMs = 300;
 
 /** A query in one partition. */
@@ -93,7 +96,10 @@ export function queryQueueFull({ name }: NamedQuery, full: KommanderError): Komm
   });
 }
 
-/** Only the details of an error reach another node, so a refusal takes its cause there as JSON. */
+/**
+ * Only the details of an error reach another node, so the cause of a refusal is put into them as
+ * JSON.
+ */
 export function throwPacked(error: unknown): never {
   if (!isQueryError(error) || error.code !== 'COMMAND_REFUSED' || error.cause === undefined)
     throw error;

@@ -26,7 +26,7 @@ export interface Choice {
   readonly version: number;
   /** Undefined if this version does not take the call. */
   readonly query: Operation | undefined;
-  /** Each run gets a value of its own, because a query may change it. */
+  /** Each execution of the query gets an input of its own, because a query may change it. */
   readonly input: () => unknown;
   readonly timeMs: number;
 }
@@ -126,12 +126,15 @@ class Job<Result> implements QueryJob<Outcome> {
   }
 }
 
-/** After a brief run has failed, those of the same name are refused for this time. */
+/**
+ * After a query with `isBrief` has run out of time, further such calls of the same query are
+ * refused for this long.
+ */
 const refusedBriefMs = 5_000;
 
 /**
- * When a brief run of each query has last failed. All replicas of the thread share this, as they
- * share its event loop.
+ * When each query has last run out of time under `isBrief`. All replicas of the thread share this,
+ * as they share its event loop.
  */
 const briefFailuresMs = new Map<string, number>();
 
@@ -140,7 +143,7 @@ const briefFailuresMs = new Map<string, number>();
  * time limit costs too much to be used for every query.
  */
 function briefly(query: NamedQuery, read: () => Outcome): Outcome {
-  // Many brief runs in a row would hold the node as one long run does.
+  // Many brief attempts in a row would block the node as one long attempt does.
   if (systemClock.monotonicMs() - (briefFailuresMs.get(query.name) ?? -Infinity) < refusedBriefMs)
     throw queryNotBrief(query);
   let outcome: Outcome | undefined;

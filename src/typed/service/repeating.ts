@@ -1,6 +1,6 @@
 // Applies an entry a second time, for a store that has lost the entry's changes after the caller
-// was answered. The node already knows the outcome, the bugs and the changed keys, so this run
-// reports nothing.
+// was answered. The node already knows the outcome, the bugs and the changed keys, so the
+// repetition reports nothing.
 
 import type { CommittedEntry } from '../../ports/state-machine.ts';
 import { noOutcomes } from '../commands/recent-outcomes.ts';

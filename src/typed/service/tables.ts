@@ -1,6 +1,7 @@
 // What operators may do with the tables of a service, as the HTTP port and the store see it. A
-// statement never gets into the log, because nothing could stop it there: it is run as a read, and
-// the entry lists the rows that it would change (docs/internals/stored-formats.md#services).
+// statement never gets into the log, because nothing could stop a slow one while it is applied.
+// Instead it is run as a read, and the entry lists the rows that it would change
+// (docs/internals/stored-formats.md#services).
 
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { isObject } from '../../base/plain-object.ts';
@@ -42,10 +43,13 @@ export interface SqlRows {
 export interface RowChange {
   /** Null in a service without `keys`. */
   readonly key: string | null;
-  /** The rowid or the primary key, and a hash of the row as it was read. Empty for a new row. */
+  /**
+   * `at` is the rowid or the primary key, and `hash` is a hash of the row as it was read. Both are
+   * empty for a new row.
+   */
   readonly at: readonly SqlCell[];
   readonly hash: string;
-  /** For the `columns`. */
+  /** The new values, one for each of the `columns` of `RowChanges`. */
   readonly values: readonly SqlCell[];
 }
 
@@ -54,7 +58,10 @@ export interface RowChanges {
   readonly table: string;
   readonly columns: readonly string[];
   readonly rows: readonly RowChange[];
-  /** Only in an import: a row is left out if the table has its values of this primary key. */
+  /**
+   * Only in an import: the columns of the primary key. A row is left out if the table already has
+   * one with the same values in them.
+   */
   readonly skipBy?: readonly string[];
 }
 
@@ -79,7 +86,10 @@ export interface TableShape {
 }
 
 export interface ChangePlan extends RowChanges {
-  /** What becomes of each row depends on that row alone, so a part of the plan can be made anew. */
+  /**
+   * Whether what becomes of each row depends on that row alone. If so, a part of the plan can be
+   * made anew after other parts were applied.
+   */
   readonly isByRow: boolean;
 }
 
@@ -130,7 +140,7 @@ export interface TableTools {
   planChanges(reading: SqlReading, sql: string): Promise<ChangePlan>;
 }
 
-/** Checks what an operator has sent, or an entry has. @throws MalformedBytesError */
+/** Checks what an operator has sent, or what an entry contains. @throws MalformedBytesError */
 export function parseRowChanges(given: unknown): RowChanges {
   const { verb, table, columns, rows } = Object(given) as RowChanges;
   const isRow = (row: RowChange): boolean =>

@@ -10,8 +10,8 @@ import { beginAnew, versionAt } from './versions.ts';
 const fieldsShownMax = 16;
 
 /**
- * Called after a restore. The fields are not filled in: a command may have deleted them, and other
- * replicas would not have them.
+ * Warns of the fields that `initial` has and the state lacks. Called after a restore. The fields
+ * are not filled in: a command may have deleted them, and other replicas would not have them.
  */
 export function noteLackedFields(replica: Replica): void {
   const { store, versions, instance } = replica;

@@ -1,4 +1,5 @@
-// Answers what the application asks of its transport, whose twin runs in this thread.
+// Answers what the application asks of its transport, whose twin (the copy that the node really
+// uses) runs in this thread.
 
 import type { ThreadHandlers, TwinnedTransport } from '../protocol.ts';
 

@@ -1,5 +1,5 @@
-// What a child does with the messages of its parent. A name in the parent stands for one run of the
-// child for good: a retry of the parent resumes that run, so that the child repeats nothing.
+// What a child does with the messages of its parent. The name in `flow.child` always stands for the
+// same run of the child: a retry of the parent resumes that run, so that the child repeats nothing.
 
 import { ownProblem } from '../problems.ts';
 import { isSameValue } from '../values.ts';
@@ -83,7 +83,9 @@ export function endOrGoOn(turn: Turn, run: Run, end: End, resultSize: number): v
   setPinned(turn, run, isPinned);
 }
 
-/** Has a completed child undo its steps. It answers when it is cancelled, or an undo has failed. */
+/**
+ * Makes a completed child undo its steps. It answers when it is cancelled, or an undo has failed.
+ */
 export function undoChild(turn: Turn, given: ChildCall): void {
   const run = runAt(turn.shard, keyOf(given));
   if (run === undefined) return refuse(turn, given, 'is no longer kept');
@@ -94,15 +96,15 @@ export function undoChild(turn: Turn, given: ChildCall): void {
   else answerParent(turn, run);
 }
 
-/** The parent of a run has stopped or ended. */
+/** Cancels a child, because its parent has stopped or ended. */
 export function abandon(turn: Turn, name: RunName): void {
   const run = runAt(turn.shard, keyOf(name));
   if (run !== undefined) cancel(turn, run, {});
 }
 
 /**
- * Unpins children, so that they can be dropped like other runs. Their own pinned children are
- * released in turn.
+ * Unpins children that their parent will no longer undo, so that they can be dropped like other
+ * runs. Their own pinned children are released in turn.
  */
 export function release(turn: Turn, { workflow, ids }: Release): void {
   const children = ids.map((id) => ({ workflow, id }));

@@ -1,5 +1,5 @@
-// The findings and gauges of the service. The work grows with the workflows and with the runs that
-// workers hold, not with the runs that wait.
+// The findings and gauges of the service. The time to compute them grows with the number of
+// workflows and of the runs that workers hold, not with the runs that wait.
 
 import { durationText } from '../../base/wording.ts';
 import type { Health, QueryContext } from '../../index.ts';
@@ -7,7 +7,10 @@ import { indexedRun } from './shard-runs.ts';
 import { type Line, nameOf, runStatuses, type Shards } from './state.ts';
 import { countsOf, type RunCounts } from './views.ts';
 
-/** After how many milliseconds something is a finding. A deployment must not cause one. */
+/**
+ * After how many milliseconds a delay causes a finding. The times are long enough that a deployment
+ * causes none.
+ */
 export const patience = {
   readyMs: 60_000,
   /** For a step without a timeout. */

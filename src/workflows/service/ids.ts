@@ -1,6 +1,7 @@
 // Remembers the ids of finished runs that are no longer kept, so that they prevent a second start
 // for their whole lifetime. There may be millions, so each is a line of 31 to 87 characters in one
-// of a shard's 1,024 texts: no object for the collector to trace, or for a checkpoint to capture.
+// of a shard's 1,024 texts, called pages. So an id is no object that the garbage collector must
+// trace, or that a checkpoint must capture.
 
 import { hash } from 'node:crypto';
 import { assert } from '../../base/assert.ts';
@@ -20,10 +21,11 @@ export const idLimits = {
 /** The ids of one shard. */
 export interface Ids {
   /**
-   * By a hash of the run's key. Invariant: the lines of a page ascend by the end of their lives.
+   * The page of an id follows from a hash of the run's key. Invariant: the lines of a page ascend
+   * by the time at which their ids expire.
    */
   readonly pages: Map<number, string>;
-  /** Invariant: the characters of all pages. */
+  /** Invariant: equals the number of characters in all pages. */
   size: number;
   /** The id that `sizeMax` has dropped last: when that was, and when its life would have ended. */
   dropped?: { readonly atMs: number; readonly untilMs: number };
@@ -148,7 +150,8 @@ function shortTextOf(result: unknown): string | undefined {
     `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
   const text = valueText(result, resultLengthMax)?.replace(/[^ -~]/g, escaped);
   if (text === undefined || text.length > resultLengthMax) return undefined;
-  // V8 keeps two bytes for each character of a text that was made from one that needed them.
+  // V8 keeps two bytes for each character of a text that was made from one that needed them, so the
+  // text is copied into one byte for each.
   return Buffer.from(text, 'latin1').toString('latin1');
 }
 

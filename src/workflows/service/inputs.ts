@@ -1,5 +1,5 @@
 // The inputs of the service's public commands and queries, which may come from any caller of the
-// port.
+// HTTP port.
 
 import * as v from 'valibot';
 import type { Schema } from '../../index.ts';
@@ -32,9 +32,9 @@ const text = (what: string, lengthMax: number): v.GenericSchema<string> =>
 const count = (max = Number.MAX_SAFE_INTEGER): v.GenericSchema<number> =>
   v.pipe(v.number(), v.integer(), v.minValue(0), v.maxValue(max));
 
-/** Says in messages what `workflowName` takes. */
+/** Says in error messages what `workflowName` takes. */
 export const workflowNames = "1 to 100 letters, digits and the characters '_', '.', ':' and '-'";
-/** Has no slash, which ends it in the key of a run. */
+/** Has no slash, because a slash separates it from the id in the key of a run. */
 export const workflowName: v.GenericSchema<string> = v.custom<string>(
   (given) => typeof given === 'string' && /^[\w.:-]{1,100}$/.test(given),
   `the name of a workflow must have ${workflowNames}`,
@@ -52,7 +52,7 @@ const data = v.optional(v.unknown());
 const short = v.optional(text('a text', 512));
 const longText = v.pipe(v.string(), v.maxLength(8_192));
 
-/** An entry's name may have a prefix before that of its step. */
+/** An entry's name may have a prefix, such as `undo:`, before the name of its step. */
 const entryName = v.pipe(v.string(), v.maxLength(256));
 
 /** Starts a run, unless its id is in use. */
@@ -98,7 +98,10 @@ export type Running = readonly [name: string, ageMs: number, hasTimeout: boolean
 /** How a run continues as new. */
 export interface NextHistory {
   readonly input?: unknown;
-  /** The signals that waits have taken in vain, oldest first. They return to the queue. */
+  /**
+   * The signals that went to waits which had lost a race, and that the function never saw, oldest
+   * first. They return to the queue.
+   */
   readonly unread?: readonly Pick<Signal, 'name' | 'data'>[] | undefined;
 }
 
@@ -130,10 +133,10 @@ export interface Renew {
 /** The result of an attempt that was given up, or whose worker had lost the run. */
 export interface Late {
   readonly run: string;
-  /** With `repeat`, what the attempt's idempotency key was made of. */
+  /** `uid` and `repeat` are what the attempt's idempotency key was made of. */
   readonly uid: string;
   readonly repeat: number;
-  /** The entry that the attempt would have had in time. */
+  /** The entry that the attempt would have had if it had ended in time. */
   readonly change: Change;
 }
 
@@ -208,7 +211,10 @@ function forWorkers<Input>(input: v.GenericSchema, key: (input: Input) => string
   return Object.assign(options(input, key), { [Symbol.for('kommander.fullAccess')]: true });
 }
 
-/** The key of a call is its shard, but a token for one run must not cover the whole shard. */
+/**
+ * The key of a call is its shard, but a token for one run must not cover the whole shard. So the
+ * access token is checked against a key of the run itself.
+ */
 function forOneRun(input: v.GenericSchema): Options<RunName> {
   return Object.assign(options(input, byName), { [Symbol.for('kommander.tokenKey')]: tokenKeyOf });
 }

@@ -62,7 +62,10 @@ const byName = { key: (name: RunName): string => shardOf(keyOf(name)) };
 const byRun = { key: ({ run }: { readonly run: string }): string => shardOf(run) };
 const byShard = { key: ({ shard }: { readonly shard: string }): string => shard };
 
-/** The versions of this service come with releases, so `holdGeneration` must hold them too. */
+/**
+ * The versions of this service come with releases, so the option `holdGeneration` must also keep it
+ * from switching to a new one.
+ */
 const releaseMark: object = { [Symbol.for('kommander.workflows')]: true };
 /** After a recovery, the lost messages run again, and then this command runs in every shard. */
 const recoveryMark: object = { [Symbol.for('kommander.afterRecovery')]: 'recovered' };
@@ -77,7 +80,8 @@ const machine = defineMachine({
   keyed: true,
   events,
   publicEvents: ['ready', 'arrived', 'ended'],
-  // A listener that falls behind begins again with the state.
+  // Events need not be kept for long: a listener that falls behind begins again with the query
+  // `backlogs`.
   journal: { keptMs: 5_000 },
   health: healthOf,
   commands: {

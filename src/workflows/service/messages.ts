@@ -31,7 +31,10 @@ export interface Outcome extends Pick<Change, 'value' | 'error' | 'left' | 'obst
 export interface Answer extends Address, Outcome {
   /** The child that answers, if it is kept until its parent releases it. */
   readonly pinned?: RunName | undefined;
-  /** The child that answers, as `WORKFLOW/ID`. Unlike a stamp, it outlasts the parent's history. */
+  /**
+   * The child that answers, as `WORKFLOW/ID`. Unlike the `stamp` of the address, it stays valid
+   * after the parent was retried or has continued as new.
+   */
   readonly child?: string | undefined;
 }
 
@@ -69,16 +72,19 @@ export interface Leaving {
   readonly run: string;
 }
 
-/** In the entry of a call or child that is `done` without its result. */
+/** The `error` in the entry of a call or child that is `done` without its result. */
 export const unavailable: Problem = ownProblem(
   'RESULT_UNAVAILABLE',
   'it has taken effect, but its result is not data, or is too large for a message',
 );
 
-/** The ids in one release. They fit into a message. */
+/** The most ids in one `Release`, so that it fits into a message. */
 const releasedCountMax = 1_000;
 
-/** Sends what a wait waits for, if that is a message. @returns why it cannot be sent */
+/**
+ * Sends the message that begins a call or a child, or that asks for a place. @returns why it cannot
+ * be sent
+ */
 export function sendFor(turn: Turn, run: Run, wait: Entry): Problem | undefined {
   const { name, kind, target = '', command = '', key = '', version = 1, value: input } = wait;
   const from = { run: run.key, stamp: run.stamp, name };
@@ -88,7 +94,7 @@ export function sendFor(turn: Turn, run: Run, wait: Entry): Problem | undefined 
       turn.context.send(address, input, { onReply: 'reply', tag: from });
     } else if (kind === 'child') sendToChild(turn, run, wait, from);
     else if (kind === 'place') {
-      // A run that has continued as new may have another key now.
+      // A run that has continued as new may have another `concurrencyKey` now.
       if (run.place !== target) leavePlace(turn, run);
       sendOwn(turn, 'enter', target, { place: target, limit: Number(input), from });
       run.place = target;
@@ -126,7 +132,7 @@ export function stopChildren(turn: Turn, run: Run): void {
   }
 }
 
-/** Lets go of the children that a run could have undone. @returns whether it had any */
+/** Unpins the children that a run could have undone. @returns whether it had any */
 export function releaseChildren(turn: Turn, { history }: Run): boolean {
   const children = history
     .filter(({ kind, state, hasUndo }) => kind === 'child' && state === 'waiting' && hasUndo)
@@ -176,8 +182,8 @@ export function answerParent(turn: Turn, run: Run): void {
 }
 
 /**
- * Runs `change` on a run's history. If the run is a child that has already reported what it has
- * left, and that changes, it reports again.
+ * Runs `change` on a run's history. If the run is a child that has already told its parent which
+ * effects it has left, and `change` alters that answer, it tells the parent again.
  */
 export function keepingParentInformed(turn: Turn, run: Run, change: () => unknown): void {
   const hasTold = run.parent !== undefined && isEnd(run.status) && run.status !== 'completed';

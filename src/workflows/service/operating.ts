@@ -26,14 +26,14 @@ import { stopWaits } from './waits.ts';
 /** The answer to a start. */
 export interface Started {
   readonly stamp: string;
-  /** If the caller's worker has the run. */
+  /** The token of the lease, if the start has claimed the run for the caller's worker. */
   readonly token?: number;
   /** With `token`, the version of the service. Version 1 leaves it out. */
   readonly version?: number;
   readonly ending?: Ending | undefined;
 }
 
-/** Starts a run. If one has this id and input, it only tells how far that one is. */
+/** Starts a run. If a run with this id and input exists, it only tells how far that run is. */
 export function start(turn: Turn, given: Start): Started | Refusal<'OTHER_INPUT', undefined> {
   const known = runAt(turn.shard, keyOf(given));
   if (known !== undefined)
@@ -110,7 +110,9 @@ function noteForced(turn: Turn, run: Run): void {
     run.history.push(entryOf(turn, run, noteOf('lost', name)));
 }
 
-/** Lets a failed or stuck run go on. @returns whether it was one */
+/**
+ * Lets a failed or stuck run go on. @returns whether it was one, or was in doubt after a recovery
+ */
 export function retry(
   turn: Turn,
   run: Run,
@@ -151,7 +153,10 @@ export function resume(turn: Turn, run: Run, isForced: boolean): void {
   run.isRetryForced = isForced;
 }
 
-/** One loss is kept, so that the next worker still knows that steps may have run unseen. */
+/**
+ * `lossCount` stays at 1 if it was higher, so that the next worker still knows that steps may have
+ * run unseen.
+ */
 function forgiveLosses(run: Run): void {
   run.lossCount = Math.min(run.lossCount, 1);
   if (run.stuckCount !== undefined) run.stuckCount = 0;

@@ -69,7 +69,8 @@ export function packed(run: Run): PackedRun | undefined {
 
 /** The reverse of `packed`, except that a field which was undefined is absent. */
 export function unpacked(key: string, text: PackedRun): Run {
-  // A slice would keep the whole text alive, for as long as a timer has the uid in its id.
+  // The uid is parsed to get a new string. A slice would keep the whole text alive, for as long as
+  // a timer has the uid in its id.
   const uid = JSON.parse(text.slice(0, text.indexOf('\n'))) as string;
   const fields = valueIn(text.slice(text.lastIndexOf('\n') + 1)) as Fields;
   const [startedAtMs, sinceMs, size, inputSize, entries, places, rest] = fields;

@@ -1,5 +1,6 @@
-// The limits of concurrency. Each is kept in the shard of its name, and gives its places to runs in
-// the order in which they have asked.
+// The limits of concurrency. A place is the right of one run to proceed under a limit. Each limit
+// has a name, which the code also calls `place`, and is kept in the shard of that name. It gives
+// its places to runs in the order in which they have asked.
 
 import { type Entering, type Leaving, sendAnswer } from './messages.ts';
 import { type Address, limits, type Turn } from './state.ts';
@@ -13,7 +14,7 @@ export function enter(turn: Turn, { place, limit, from }: Entering): void {
     queue: new Map<string, Address>(),
   };
   places.set(place, own);
-  // The newest run has the newest code.
+  // The latest request sets the limit, because it is likely to come from the newest code.
   own.limit = limit;
   if (own.holders.has(from.run)) sendAnswer(turn, { ...from, state: 'done' });
   else own.queue.set(from.run, from);

@@ -1,7 +1,7 @@
 // What a shard does after `kommander recover`. The messages that the recovery's plan lists have run
-// again by then. But others may be lost unnoticed behind a snapshot, and a lost signal leaves no
-// trace. So every wait that may lack its answer is a finding until it ends, or until an operator
-// has looked at it.
+// again by then. But the plan cannot list a message whose entries survive only as part of a
+// snapshot, and a lost signal leaves no trace. So every wait that may lack its answer causes a
+// finding until it ends, or until an operator retries its run.
 
 import { unpacked } from './packed-runs.ts';
 import { runAt } from './shard-runs.ts';
@@ -20,13 +20,13 @@ export interface Recovered {
   readonly hasLostWrites: boolean;
 }
 
-/** Notes the waits that are in doubt. One with a timer ends by itself. */
+/** Notes the waits that are in doubt. A wait with a timer is not, because it ends by itself. */
 export function recovered(turn: Turn, { hasLostWrites }: Recovered): void {
   const { shard } = turn;
   const isInDoubt = ({ kind, dueMs }: Entry): boolean =>
     kind === 'call' || (hasLostWrites && dueMs === undefined);
   for (const [key, kept] of shard.runs) {
-    // There may be millions, so they stay packed.
+    // There may be millions, so the runs stay packed in the shard, and only a copy is unpacked.
     const run = typeof kept === 'string' ? unpacked(key, kept) : kept;
     const names = isEnd(run.status) ? [] : (run.waits ?? []).filter(isInDoubt).map(nameIn);
     if (names.length === 0) continue;
@@ -43,7 +43,7 @@ function nameIn({ name }: Entry): string {
 
 /**
  * Asks the runs that hold or await a place to confirm it, because a lost run would keep its place
- * for good. Only so many are asked as one command may send.
+ * for good. What one command may send is bounded, so only the first ones are asked.
  */
 function askHolders(turn: Turn): void {
   const places = [...turn.shard.places];

@@ -17,7 +17,7 @@ import {
 export interface Account {
   target: string | undefined;
   hasUndo: boolean;
-  /** It has succeeded. */
+  /** The step, call or child has succeeded, so its effect has taken place. */
   isTaken: boolean;
   /** An attempt may have succeeded unseen. */
   isInDoubt: boolean;
@@ -48,8 +48,9 @@ export function accountsOf(history: readonly Change[]): Map<string | undefined, 
 }
 
 /**
- * The effects that remain of a run's present history. If its function has returned, only those
- * count that it has not used, because the others are what the run was meant to do.
+ * The effects that remain of a run's present history. If its function has returned, an effect
+ * counts only if the function has not used its result, because the others are what the run was
+ * meant to do.
  */
 export function effectsIn(history: readonly Change[], hasReturned: boolean): RemainingEffect[] {
   return [...accountsOf(history)].flatMap(([name, account]) => {
@@ -78,7 +79,7 @@ function beyondUndoIn({ status, continuation }: Run): readonly RemainingEffect[]
   return status === 'completed' ? [] : (continuation?.beyondUndo ?? []);
 }
 
-/** The one reason that stands for all that a child has left. */
+/** The most serious reason among the effects that a child has left. Its parent gets only that. */
 export function worstOf(remaining: readonly RemainingEffect[]): NonNullable<Change['left']> {
   const has = (reason: string): boolean => remaining.some((each) => each.reason === reason);
   return (['not-undone', 'unknown', 'no-undo'] as const).find(has) ?? 'nothing';
@@ -101,7 +102,7 @@ export function isUnsettled(run: Run): boolean {
   );
 }
 
-/** Why something remains; undefined if it does not. */
+/** Why an effect remains; undefined if it does not. */
 export function reasonOf(
   account: Account,
   hasReturned: boolean,

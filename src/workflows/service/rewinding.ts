@@ -66,7 +66,7 @@ export function rewind(run: Run, timeMs: number): void {
       run.repeats.set(name, (run.repeats.get(name) ?? 0) + 1);
     }
     if (reasonOf(account, false) === undefined) continue;
-    // The entries that have told of this effect are gone.
+    // The entries that have told of this effect are gone, so a note keeps it on record.
     const note = noteOf('lost', name, account.hasUndo);
     run.history.push({ ...note, atMs: timeMs, isOptional: true });
     run.size += note.size;
@@ -89,7 +89,8 @@ function droppedIn(history: readonly Entry[]): Set<string> {
   const dropped = new Set<string>();
   const { target } = history[stopAt] ?? {};
   if (target !== undefined) dropped.add(target);
-  // The function has not seen these failures, which the run's own stop or end may have caused.
+  // The function has not seen these failures, which the run's own stop or end may have caused. So
+  // their steps run again.
   const unused = new Set(history.filter(({ kind }) => kind === 'unused').map((it) => it.target));
   for (const [at, { name, state }] of history.entries()) {
     const isUnseen = (stopAt !== -1 && at > stopAt) || unused.has(name);

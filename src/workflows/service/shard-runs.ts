@@ -25,7 +25,7 @@ export function indexedRun(shard: AnyShard, key: string): Run {
   return must(runAt(shard, key), 'the indexes of a shard have only its runs');
 }
 
-/** Runs one command. Throws what it throws. */
+/** Runs one command, and then packs the runs that it has asked for. Throws what `work` throws. */
 export function withOpenRuns<Result>(turn: Turn, work: () => Result): Result {
   const { shard } = turn;
   const opened = new Set<string>();

@@ -85,7 +85,7 @@ function takerOf(run: Run, name: string): Entry | undefined {
   return listenerOf(run, name, { isOldest: !run.signals?.length });
 }
 
-/** Whether the function has seen its whole history, so that `listening` is still true. */
+/** Whether the function has seen its whole history, so that the list `listening` is up to date. */
 function isAtRest({ status, lossCount }: Run): boolean {
   return status === 'waiting' && lossCount === 0;
 }
@@ -103,7 +103,7 @@ function isFor({ kind, target }: Entry, name: string): boolean {
   return kind === 'signal' && target === name;
 }
 
-/** Has the worker that holds a run write soon, and so say which waits are listening. */
+/** Asks the worker that holds a run to write soon. The write says which waits are listening. */
 export function callWorker({ shard, context }: Turn, run: Run): void {
   const held = shard.leases.get(run.key);
   if (held === undefined || held.hasBacklog) return;
@@ -156,7 +156,10 @@ export function serveOpenWaits(turn: Turn, run: Run): void {
   endOverdue(turn, run, Infinity);
 }
 
-/** After the changes of such a worker, each new wait takes the oldest signal of its name. */
+/**
+ * After the changes of a worker of release 0.4.0, each new wait takes the oldest signal of its
+ * name.
+ */
 function serveNewWaits(turn: Turn, run: Run): void {
   if (!hasBacklog(run)) return;
   for (const wait of run.waits?.slice() ?? []) {

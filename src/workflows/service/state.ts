@@ -7,7 +7,9 @@ import { type CommandContext, type Schema, unchecked } from '../../index.ts';
 import { type Problem, problemSizeOf } from '../problems.ts';
 import type { Ids } from './ids.ts';
 
-/** For messages, for clients, and in the option `machines`. */
+/**
+ * The name by which messages and clients address the service, and its key in the option `machines`.
+ */
 export const serviceName = 'workflows';
 
 /** The present version of the service. A worker learns from each claim which one it talks to. */
@@ -18,25 +20,31 @@ export const limits = {
   shardCount: 32,
   /** Bytes of one run's history and unread signals. Undos may go beyond it. */
   runSizeMax: 16 * 1_048_576,
-  /** What an entry counts besides its name and value. */
+  /** The bytes that are counted for an entry besides its name and value. */
   entrySize: 128,
   /** The unread signals of one run. */
   signalsMax: 1_000,
   /** The idempotency keys of signals that one run remembers. */
   signalKeysMax: 10_000,
   /**
-   * How many running steps of one run a worker reports, and how many are remembered of lost
-   * workers.
+   * How many running steps of one run a worker reports, and how many steps of lost workers a run
+   * remembers.
    */
   shownStepsMax: 100,
   /** The remaining effects that a run carries over when it continues as new. */
   carriedMax: 100,
   /** How many timers one command cancels. Any others fire later, and find no wait. */
   cancelledTimersMax: 2_000,
-  /** The failed runs that a shard keeps, and separately the other finished ones. */
+  /**
+   * How many failed runs a shard keeps, and how many bytes of them. The same limits apply
+   * separately to its other finished runs.
+   */
   keptCountMax: 2_048,
   keptSizeMax: 4 * 1_048_576,
-  /** Workers in a row that may die with a run before it has made progress. */
+  /**
+   * A run is stuck once this many workers in a row have fallen silent with it, without any progress
+   * between them.
+   */
   lossesMax: 10,
   /** How often a stuck run tries again by itself. */
   stuckCountMax: 10,
@@ -68,10 +76,11 @@ export type EndStatus = 'completed' | 'failed' | 'cancelled';
 export const kinds = ['step', 'sleep', 'signal', 'call', 'child', 'place'] as const;
 /** One of `kinds`. */
 export type Kind = (typeof kinds)[number];
-/** After an entry of these kinds, a run only undoes its steps. */
+/** An entry of these kinds is called a stop. After it, a run only undoes its steps. */
 export const stopKinds = ['failure', 'cancel'] as const;
 /**
- * Entries that the function never gets. Each tells something about the name in its `target`:
+ * Notes are entries that the function never gets. Each tells something about the name in its
+ * `target`:
  *
  * - `lost`: an attempt may have taken effect, and its outcome is not in the history.
  * - `late`: an attempt has succeeded after it was given up. The note has its result.
@@ -81,7 +90,10 @@ export const noteKinds = ['lost', 'late', 'unused'] as const;
 /** One of `noteKinds`. */
 export type NoteKind = (typeof noteKinds)[number];
 
-/** What has happened to one name. A wait has one entry as it begins, and one as it ends. */
+/**
+ * What has happened to one step or wait, which `name` identifies. A wait has one entry as it
+ * begins, and one as it ends.
+ */
 export interface Change {
   /** Empty for a stop or a note. */
   readonly name: string;
@@ -106,7 +118,10 @@ export interface Change {
   readonly dueMs?: number | undefined;
   readonly afterMs?: number | undefined;
   readonly hasUndo?: boolean | undefined;
-  /** The worst of what remains of a child that has failed, was cancelled or was undone. */
+  /**
+   * The most serious kind of effect that remains of a child that has failed, was cancelled or was
+   * undone.
+   */
   readonly left?: RemainingEffect['reason'] | 'nothing' | undefined;
   /** Why a child that has failed cannot be retried. */
   readonly obstacle?: string | undefined;
@@ -172,7 +187,10 @@ export interface Run {
   readonly key: string;
   /** Sorts by the time of the start, and is never used again, unlike an id. */
   readonly uid: string;
-  /** The `uid` at first. Whatever rewrites the history draws another. */
+  /**
+   * Identifies the present history, so that an answer to an earlier one can be ignored. It is the
+   * `uid` at first, and a retry or `continueAsNew` draws a new one.
+   */
   stamp: string;
   /** The input of the start, even after the run has continued as new. */
   readonly input: unknown;
@@ -190,21 +208,27 @@ export interface Run {
    */
   waits: Entry[] | undefined;
   /**
-   * What has happened while a worker holds the run. It follows that worker's next changes.
-   * Invariant: only a `running` run has it.
+   * What has happened while a worker holds the run. These entries join the history after that
+   * worker's next changes. Invariant: only a `running` run has it.
    */
   arrived?: Entry[] | undefined;
   /** Oldest first. */
   signals?: UnreadSignal[] | undefined;
   /** Oldest first. */
   signalKeys?: Set<string>;
-  /** Absent if the last write was of release 0.4.0: then every signal waits for the next write. */
+  /**
+   * Absent if the run has never waited for a signal, or if release 0.4.0 has written it last. Every
+   * signal then stays in the queue until a worker's next write.
+   */
   listening?: Listening | undefined;
   /** A sleep or timeout is due, but a signal that came before it may have to be read first. */
   hasOverdue?: boolean;
-  /** The calls that have come back because their service lacks the version, and why. */
+  /**
+   * The calls that have come back because their service does not have the needed version yet, each
+   * with the reason.
+   */
   earlyCalls?: Map<string, { readonly reason: string; isSent: boolean }> | undefined;
-  /** The workers that have fallen silent since the run's last progress. */
+  /** How many workers have fallen silent since the run's last progress. */
   lossCount: number;
   /** What those workers may have begun. */
   losses?: Losses | undefined;
@@ -227,7 +251,10 @@ export interface Run {
   progress?: { readonly value: unknown; readonly size: number };
   /** The wait that gets the run's outcome. */
   parent?: Address;
-  /** Its parent may still undo it, so once it has completed, it is not among the `Kept`. */
+  /**
+   * Its parent may still undo it, so once it has completed, it is not among the `Kept`, and their
+   * limits cannot drop it.
+   */
   isPinned?: boolean;
   /** The limit of concurrency at which the run holds or awaits a place. */
   place?: string | undefined;
@@ -249,11 +276,14 @@ export type PackedRun = string;
 
 /** What takes the place of the start in a run that has continued as new. */
 export interface Continuation {
-  /** For the idempotency keys, because the names of the steps repeat. */
+  /**
+   * Replaces the run's `uid` in idempotency keys, because the new history uses the same names of
+   * steps again.
+   */
   readonly uid: string;
   readonly input: unknown;
   readonly inputSize: number;
-  /** What the earlier histories have left, newest last. */
+  /** The effects that remain of the earlier histories, newest last. */
   readonly remaining: readonly RemainingEffect[];
   /**
    * Only in a child with an undo: the other effects of the earlier histories. They can no longer be
@@ -282,9 +312,12 @@ export interface Lease {
   readonly token: number;
   /** A hash of the option `removed` in the worker's code; 0 or absent without that option. */
   readonly codeMark?: number;
-  /** The worker has had no news since its last write, so it has begun only the listed steps. */
+  /**
+   * The answer to the worker's last write had no new entries, so the worker can have begun only the
+   * steps that the lease lists.
+   */
   hasListedAll?: boolean;
-  /** For how many checks the lease lasts. */
+  /** For how many of the shard's periodic checks (`limits.checkMs`) the lease lasts. */
   readonly checkCount: number;
   /** The checks since the worker was last heard. */
   missedCount: number;
@@ -305,17 +338,23 @@ export interface Line {
   unsettled?: Set<string>;
   /** The runs with `earlyCalls` that have waited for long. */
   early?: Set<string>;
-  /** The runs with open waits whose answers a recovery may have lost, and the names of those. */
+  /**
+   * The runs with open waits whose answers a recovery may have lost, and the names of those waits.
+   */
   doubted?: Map<string, Set<string>>;
 }
 
-/** Ended runs, oldest first, and their bytes. */
+/**
+ * The keys of the ended runs that a shard still keeps, oldest first, and the bytes of those runs.
+ */
 export interface Kept {
   readonly keys: Set<string>;
   size: number;
 }
 
-/** One limit of concurrency. It lies in the shard of its name, and its runs in any. */
+/**
+ * One limit of concurrency. It lies in the shard of its name, while its runs may lie in any shard.
+ */
 export interface Places {
   limit: number;
   readonly holders: Set<string>;
@@ -366,7 +405,7 @@ export interface Ending {
 
 /** What workers and callers listen to. */
 export const events: {
-  /** The shard had no ready run of this workflow, and now has. */
+  /** The shard had no ready run of this workflow, and now has one. */
   readonly ready: Schema<string>;
   /** Something has arrived for this run, which a worker holds. */
   readonly arrived: Schema<string>;
@@ -376,7 +415,7 @@ export const events: {
 /** The context of the service's commands. */
 export type Context = CommandContext<typeof events>;
 
-/** One command at work in its shard. */
+/** One command at work in its shard. It has nothing to do with a turn of the node's loop. */
 export interface Turn {
   readonly shard: Shard;
   readonly context: Context;
@@ -405,7 +444,7 @@ export function shardIn(state: State, key: string): Shard {
   return shard;
 }
 
-/** The prefix lets a token of the port cover the workflows and nothing else. */
+/** The prefix lets an access token of the HTTP port cover the workflows and nothing else. */
 export const shardKeys = Array.from({ length: limits.shardCount }, (_, at) => `workflows:${at}`);
 
 /** The key of the shard that has a run or a place. It must never change. */
@@ -433,7 +472,7 @@ export function nameOf(key: string): RunName {
 /** Begins the name of a step's undo. */
 export const undoPrefix = 'undo:';
 
-/** The key that a token needs to read what one run publishes. No shard has such a key. */
+/** The key that an access token needs to read what one run publishes. No shard has such a key. */
 export function tokenKeyOf(name: RunName): string {
   return `${serviceName}:${keyOf(name)}`;
 }

@@ -21,7 +21,9 @@ export const timelineLimits = { stepsMax: 50, phasesMax: 20, namesMax: 100 } as 
 
 /** Which steps of which run. */
 export interface TimelineQuestion extends RunName {
-  /** The position of the first step, among those that pass `isNarrowed`. */
+  /**
+   * The position of the page's first step. With `isNarrowed`, it counts only the selected steps.
+   */
   readonly from?: number | undefined;
   /** Only undos, and the steps that are not done or have not succeeded at once. */
   readonly isNarrowed?: boolean | undefined;
@@ -35,7 +37,10 @@ export interface Phase {
   readonly fromMs: number;
   /** Absent while it lasts. */
   readonly untilMs?: number | undefined;
-  /** The history has only the end of a first attempt, so `fromMs` is the last entry before that. */
+  /**
+   * The history records only the end of a first attempt, so `fromMs` is the time of the write
+   * before that.
+   */
   readonly isStartUnknown?: boolean;
   /** Except in the opened step, it has only a name and a message. */
   readonly error?: Problem | undefined;
@@ -108,7 +113,8 @@ function phasesOf(
   startedAtMs: number,
 ): Map<string, Phase[]> {
   const phases = new Map(steps.map(({ name }): [string, Phase[]] => [name, []]));
-  // Entries of one write have one time, which tells nothing about the start of any of them.
+  // Entries of one write have one time, which tells nothing about the start of any of them. So the
+  // time of the write before is used.
   let [earlierMs, lastMs] = [startedAtMs, startedAtMs];
   for (const entry of entries) {
     if (entry.atMs > lastMs) [earlierMs, lastMs] = [lastMs, entry.atMs];

@@ -4,7 +4,10 @@
 
 import { types } from 'node:util';
 
-/** How much of a value is written. A cycle or much sharing ends here too. */
+/**
+ * How many more parts of a value may be written. This also stops a cycle, or a value that refers to
+ * the same parts very often.
+ */
 interface Budget {
   valueCount: number;
   readonly isSorted: boolean;

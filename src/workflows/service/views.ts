@@ -88,7 +88,8 @@ export interface RunDetails extends RunSummary {
   readonly unreadSignals: readonly string[];
   /**
    * For a run that has failed or was cancelled: all that has taken effect, or may have, and is not
-   * undone. For any other run: only the effects whose results its function has not used.
+   * undone. For a completed run: only the effects whose results its function has not used. For a
+   * run that has not ended: only such effects from before a `continueAsNew`.
    */
   readonly remaining: readonly RemainingEffect[];
 }
@@ -99,7 +100,7 @@ export interface Progress {
   readonly ending: Ending | undefined;
 }
 
-/** What a token for one run can read of it. */
+/** What an access token for one run can read of it. */
 export interface Published {
   readonly status: RunStatus;
   readonly progress?: unknown;
@@ -127,7 +128,7 @@ export interface Script extends Tail {
 
 /** A run that a worker has taken. */
 export interface Claim extends Script {
-  /** Of the service. Version 1 leaves it out. */
+  /** The version of the service. Version 1 leaves it out. */
   readonly version?: number | undefined;
   readonly token: number;
   /** A step may have been running on a worker that has fallen silent. */
@@ -141,7 +142,7 @@ export interface Claim extends Script {
  */
 const tailSize = 4_096;
 
-/** The last entries from `from` on that have `sizeMax` bytes together. */
+/** The last entries from `from` on that have at most `sizeMax` bytes together. */
 export function tailOf({ history }: Run, from = 0, sizeMax: number = tailSize): Tail {
   let at = history.length;
   for (let size = 0; at > from; at--) {
@@ -234,7 +235,8 @@ function stepsOf(run: Run, running: readonly RunningStep[]): StepSummary[] {
     steps.set(name, withEntry(known(name, entry.atMs), entry));
     if (!isNote(entry) && isFinal(entry)) ended.add(name);
   }
-  // A renewal may have been overtaken by the write with the step's outcome.
+  // A renewal may arrive after the write with a step's outcome, so the lease may list a step that
+  // has ended.
   for (const { name, sinceMs } of running)
     if (!ended.has(name)) steps.set(name, { ...known(name, sinceMs), status: 'running', sinceMs });
   for (const [name, { reason }] of run.earlyCalls ?? [])
@@ -276,7 +278,8 @@ export function listOf(state: Shards, listing: Listing): RunSummary[] {
         (!unsettled || isUnsettledIn(shard.lines.get(nameOf(key).workflow), key));
       if (fits) fitting.push(key);
     }
-    // They are in the order of their starts, but the cursors of one millisecond are not.
+    // The keys are in the order of the runs' starts, but the cursors within one millisecond are not
+    // in that order. So the last millisecond is taken whole, even beyond the limit.
     const runs: Run[] = [];
     for (const key of fitting.reverse()) {
       const run = indexedRun(shard, key);

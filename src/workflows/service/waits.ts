@@ -39,7 +39,7 @@ import {
 
 /** A call that has come too early is sent again after a quarter of the time that it has waited. */
 const resendLimits = { share: 0.25, msMin: 500, msMax: 30_000 } as const;
-/** A call that has waited for this long is a finding. A usual deployment should take less. */
+/** A call that has waited for this long causes a finding. A usual deployment should take less. */
 const reportedAfterMs = 60_000;
 
 /**
@@ -136,8 +136,9 @@ export function answer(turn: Turn, given: Answer): void {
 }
 
 /**
- * A child answers again when a late result or a repeated undo has changed what it has left. The
- * function never sees that part of an outcome, so the entry is replaced and no worker is needed.
+ * A child answers again when a late result or a repeated undo has changed which effects it has
+ * left. The function never sees that part of an outcome, so the entry is replaced and no worker is
+ * needed.
  */
 function correctLeft(turn: Turn, given: Answer): void {
   const run = runAt(turn.shard, given.run);
@@ -148,7 +149,10 @@ function correctLeft(turn: Turn, given: Answer): void {
   );
 }
 
-/** The entry may have outlasted a retry. The answers of one child arrive in their order. */
+/**
+ * The stamp is not compared, because the entry may have outlasted a retry. The answers of one child
+ * arrive in their order, so the latest one is right.
+ */
 function correctEntry({ history, arrived = [] }: Run, { name, left }: Answer): void {
   for (const entries of [history, arrived]) {
     const at = entries.findLastIndex((entry) => entry.name === name);
@@ -171,7 +175,10 @@ function correctCarried(run: Run, { child, left, pinned }: Answer): void {
   run.continuation = { ...run.continuation, remaining };
 }
 
-/** What the run can keep of an answer. The details of a refusal may hold errors. */
+/**
+ * What the run can keep of an answer. A value that cannot be stored, such as an error in the
+ * details of a refusal, is left out.
+ */
 function keptOf({ state, value, error, left, obstacle }: Answer): Outcome & { size: number } {
   const kept = { state, error, ...(left && { left }), ...(obstacle && { obstacle }) };
   try {
@@ -189,7 +196,10 @@ export function reply(turn: Turn, to: Address): void {
   if (found !== undefined) postpone(turn, found.run, found.wait, String(refusal.details));
 }
 
-/** The call has not run, because its service lacks the version so far. Only this run waits. */
+/**
+ * The call has not run, because its service does not have the needed version yet. It is sent again
+ * later, and holds up no other run meanwhile.
+ */
 function postpone(turn: Turn, run: Run, wait: Entry, reason: string): void {
   if (isUnwanted(run, wait)) {
     forgetEarlyCall(turn, run, wait.name);

@@ -51,7 +51,7 @@ import { beginWait, endOrphans, stopWaits } from './waits.ts';
 /** The answer to `take`. */
 export interface Taken {
   readonly claims: readonly Claim[];
-  /** Otherwise an event announces the next ready run. */
+  /** Whether further runs are ready. If not, an event announces the next ready run. */
   readonly hasMore: boolean;
 }
 
@@ -88,8 +88,8 @@ function backlogOf(run: Run): Pick<Tail, 'hasBacklog'> {
 /** The answer to `save`: what follows the worker's changes in the history. */
 export interface Saved extends Tail {
   /**
-   * The worker still holds the run. If it has news to look at, that is so even if it has asked for
-   * another status.
+   * The worker still holds the run. That is so even if it has asked for another status, when
+   * something has arrived that it must see first.
    */
   readonly isHeld: boolean;
 }
@@ -129,7 +129,7 @@ export function save(turn: Turn, given: Save): Saved | undefined {
 }
 
 function append(turn: Turn, run: Run, { changes, status, listening }: Save): void {
-  // The note of a lost attempt is no progress: the step may end the next worker too.
+  // The note of a lost attempt is no progress: the step may crash the next worker too.
   if (status === 'waiting' || changes.some((change) => !isNote(change))) {
     forgetLosses(run);
     resetStuckCount(run);
@@ -143,7 +143,7 @@ function append(turn: Turn, run: Run, { changes, status, listening }: Save): voi
   }
   if (run.isStopping) stopWaits(turn, run);
   if (run.isStopping && status === 'waiting' && !awaitsAnswer(run)) endOrphans(turn, run);
-  // The code of a stuck run does not know which waits the run has.
+  // The code of a stuck run does not know which waits the run has, so the earlier list stays.
   if (status !== 'stuck' && (listening ?? run.listening) !== undefined) run.listening = listening;
   if (goesOn) serveBacklog(turn, run);
 }
@@ -179,7 +179,7 @@ function setStuck(turn: Turn, run: Run, { error, hasLostWork }: Save): void {
   run.error = error;
   if (hasLostWork) run.lossCount = Math.max(run.lossCount, 1);
   run.stuckCount = (run.stuckCount ?? 0) + 1;
-  // During a deployment, the next worker may have other code.
+  // During a deployment, the next worker may have other code, so the run tries again by itself.
   if (run.stuckCount <= limits.stuckCountMax)
     setTimer(turn, run, '', turn.context.timeMs + doubled(500, run.stuckCount));
 }
@@ -227,7 +227,8 @@ function continueAsNew(turn: Turn, run: Run, { value: input, size: inputSize }: 
 export function late(turn: Turn, { run: key, uid, repeat, change }: Late): void {
   const run = runAt(turn.shard, key);
   const { name, value, hasUndo, size } = change;
-  // Otherwise the step has another idempotency key by now, and this result is not its own.
+  // If `uid` or `repeat` differs, the step has another idempotency key by now, and this result
+  // belongs to the earlier key.
   if (run === undefined || (run.continuation ?? run).uid !== uid) return;
   if ((run.repeats?.get(stepOf(name)) ?? 0) !== repeat) return;
   const account = accountsOf([...run.history, ...(run.arrived ?? [])]).get(stepOf(name));
@@ -271,7 +272,8 @@ function lossesWith({ losses }: Run, held: Lease): Losses {
   const listed = [...writtenSteps, ...steps].map(({ name }) => name);
   const names = new Set([...(losses?.steps ?? []), ...listed]);
   const codeMarks = new Set([...(losses?.codeMarks ?? []), ...(hasListedAll ? [] : [codeMark])]);
-  // Two marks are enough: at least one of them differs from the mark of any worker.
+  // Two different code marks are enough: whatever the next worker's mark is, at least one of them
+  // differs from it.
   return {
     steps: [...names].slice(0, limits.shownStepsMax),
     codeMarks: [...codeMarks].slice(0, 2),

@@ -14,7 +14,8 @@ const sequelsMax = 10;
 
 /**
  * The effects without an undo that the function has begun because of outcomes that a retry would
- * replace. Nobody can tell a refund from a notification, so all of them count.
+ * replace. These are called sequels. Nobody can tell a refund from a notification, so all of them
+ * count.
  */
 export function sequelsOf(replay: Replay): string[] {
   const fromRound = firstReplacedRound(replay);
@@ -28,7 +29,8 @@ function firstReplacedRound({ mistake, thrown, effects, outcomeRounds }: Replay)
   if (mistake !== undefined || thrown === undefined) return Infinity;
   if (thrown.target !== undefined) return outcomeRounds.get(thrown.target) ?? Infinity;
   if (isBug(thrown.error)) return Infinity;
-  // The function has decided to fail, perhaps by the result of a step that will run again.
+  // The function has decided to fail, perhaps because of the result of a step with an undo, which a
+  // retry will run again.
   const undone = effects.filter(({ task }) => task.undo !== undefined);
   return Math.min(...undone.map(({ task }) => outcomeRounds.get(task.name) ?? Infinity));
 }

@@ -35,7 +35,10 @@ export class StepAttempt {
   readonly beganMs: number;
   outcome: Outcome | undefined;
   readonly #owner: Owner;
-  /** Most steps never look at their signal, and one costs more than the rest of an attempt. */
+  /**
+   * Most steps never look at their signal, and an AbortController costs more than the rest of an
+   * attempt.
+   */
   #aborting: AbortController | undefined;
   /** Gives the attempt up. */
   #timer: Timer | undefined;
@@ -81,7 +84,8 @@ export class StepAttempt {
         },
         (error: unknown) => {
           present.task = undefined;
-          // Whatever an aborted step throws, its request may have been on its way.
+          // Whatever an aborted step throws, its request may have been on its way. So the reason of
+          // the abort is recorded in place of its error.
           this.#end({ error: this.#aborting?.signal.reason ?? error });
         },
       );
@@ -98,7 +102,7 @@ export class StepAttempt {
     this.abort(reason);
   }
 
-  /** Gives the attempt up after this time, unless that is planned for an earlier one. */
+  /** Gives the attempt up after this time, unless an earlier limit is set already. */
   limit(afterMs: number, reasonOf: () => Error): void {
     const { clock } = this.#owner;
     const limitMs = clock.monotonicMs() + afterMs;

@@ -20,13 +20,19 @@ import { errorAt } from './reporting.ts';
 import { Steps } from './steps.ts';
 import { Unsaved } from './unsaved.ts';
 
-/** The errors of a write that another worker would get too, after it had run the steps again. */
+/**
+ * The errors of a write that another worker would get too, after it had run the steps again. So
+ * they make the run stuck.
+ */
 const unwritable: ReadonlySet<string> = new Set(['INVALID_ARGUMENT', 'ENTRY_TOO_LARGE']);
 
 /** Once this share of a lease has passed, it is renewed before a step begins under it. */
 const staleShare = 0.75;
 
-/** It lasts for as long as the worker holds the run, or keeps its function while it waits. */
+/**
+ * An execution lasts for as long as the worker holds the run, or keeps the run's function in memory
+ * while the run waits.
+ */
 export class Execution implements Hold {
   readonly host: Host;
   readonly replay: Replay;
@@ -79,7 +85,10 @@ export class Execution implements Hold {
     this.#wake?.();
   }
 
-  /** An event says that the run has ended. It may be older than the claim, so a write checks it. */
+  /**
+   * An event says that the run has ended. The event may be older than the claim, so a write finds
+   * out whether the run is really lost.
+   */
   checkEnded(): void {
     this.#mayHaveEnded = true;
     this.wake(true);
@@ -88,7 +97,7 @@ export class Execution implements Hold {
   /**
    * Aborts the steps, and writes nothing more under the lease. Their results are still handed in.
    *
-   * @param isExpected the application has asked for it, and needs no report
+   * @param isExpected the application has caused the loss, and needs no report
    */
   lose(reason: string, isExpected = false): void {
     if (this.#isLost) return;
@@ -201,7 +210,10 @@ export class Execution implements Hold {
     await replay.advance();
   }
 
-  /** The last worker may have run whatever is due now. Nobody knows with what outcome. */
+  /**
+   * Notes as lost the steps that are due now, because the previous worker may have run them, with
+   * an unknown outcome.
+   */
   async #noteLostSteps(): Promise<void> {
     const { replay } = this;
     if (replay.mismatch() !== undefined) return;
@@ -297,7 +309,7 @@ export class Execution implements Hold {
       try {
         return await call();
       } catch (error) {
-        // A write that has committed would add its changes twice.
+        // A write that may have committed is not repeated, because it would add its changes twice.
         if (!isKommanderError(error) || !error.retryable || error.mayHaveCommitted) throw error;
         reporter.ofService(error);
       }

@@ -1,5 +1,5 @@
 // What the parts of an execution know of their worker, and of its hold on the run. Only
-// `execution.ts` changes it.
+// `execution.ts` changes the `Hold`.
 
 import type { Link } from '../link.ts';
 import type { Claim } from '../service/views.ts';
@@ -22,6 +22,6 @@ export interface Hold {
   readonly isFirstVersion: boolean;
   /** Nothing may be written under the lease any more. */
   readonly isLost: boolean;
-  /** Has the execution look for something to do. */
+  /** Makes the execution look for something to do. */
   wake(): void;
 }

@@ -1,5 +1,5 @@
-// Hands in the result of an attempt that its run no longer waits for. Without it, the step would
-// run again, or its effect could not be undone.
+// Hands in the result of an attempt that its run no longer waits for. Without the result, the step
+// would run again, or its effect could not be undone.
 
 import { doubled } from '../../base/backoff.ts';
 import { isKommanderError } from '../../index.ts';
@@ -13,7 +13,10 @@ import type { Claim } from '../service/views.ts';
  */
 export const handInsMax = 10;
 
-/** The service ignores a result that it has, so the call may be repeated. @throws its last error */
+/**
+ * The service ignores a result that it already has, so the call may be repeated. @throws its last
+ * error
+ */
 export async function handIn(link: Link, claim: Claim, change: Change): Promise<void> {
   if (claim.version !== serviceVersion) return;
   const { run, uid, repeats } = claim;

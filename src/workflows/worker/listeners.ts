@@ -1,6 +1,7 @@
 // Decides which of a function's open waits may take a signal. A wait that has lost a race takes
-// none until it is awaited again, so a loop may keep its waits or begin new ones, and loses
-// nothing. The service only follows this decision, so it may change between releases.
+// none until it is awaited again, so a loop may keep its waits or begin new ones, and loses no
+// signal. The service only follows this decision, so the rules may change between releases. A round
+// is the stretch in which the function reacts to one outcome (`tracer.ts`).
 
 import { LazyMap } from '../../base/lazy-collections.ts';
 import type { Change, Listening } from '../service/state.ts';
@@ -11,7 +12,7 @@ import { hasCodeBehind, lastUseOf, standingOf, type Trace } from './traces.ts';
 
 /**
  * A callback may set a flag that the function reads without ever awaiting the wait, so the function
- * may need a signal that is held back. These bounds keep it from waiting for ever.
+ * may need a signal that is held back. These bounds keep the function from waiting for ever.
  */
 export const holdLimits = {
   /** For how many outcomes a wait lets older signals go first. */
@@ -23,11 +24,14 @@ export const holdLimits = {
 /** `yields`: the wait takes a signal only if no unread one is older. */
 type Stance = 'listens' | 'yields' | 'deaf';
 
-/** What a function does beside its signal waits. After that, it may wait anew. */
+/**
+ * What a function has under way besides its signal waits. When that work ends, the function may
+ * begin further waits.
+ */
 export interface Activity {
-  /** The newest round that has begun a step or call which is under way, and which has not lost. */
+  /** The round that has begun the newest step or call that is under way and has not lost a race. */
   readonly busyRound: number | undefined;
-  /** Whether nothing is open but what has lost a race. */
+  /** Whether all open steps and waits have lost a race. */
   readonly isIdle: boolean;
 }
 
@@ -35,7 +39,7 @@ export interface Activity {
 interface Unheeded {
   readonly outcome: Change;
   readonly round: number;
-  /** The promises through which the function could still come to see it. */
+  /** The promises through which the function could still come to see the signal. */
   readonly traces: readonly Trace[];
 }
 
@@ -59,7 +63,10 @@ export class Listeners {
   #sleepCount = 0;
   /** The last round in which a signal wait has ended, and that wait. */
   #last: { readonly round: number; readonly asked: Asked } | undefined;
-  /** The last of those rounds in which the function has asked for anything. */
+  /**
+   * The last round in which a signal wait has ended and the function has then asked for a step or
+   * wait.
+   */
   #reactionRound = 0;
 
   constructor(tracer: Tracer) {
@@ -68,7 +75,7 @@ export class Listeners {
 
   /**
    * Refuses a new wait if an earlier one for its signal is still wanted, because it is unclear
-   * which of them should get it.
+   * which of them should get the signal.
    *
    * @returns whether it follows waits that have lost
    * @throws INVALID_ARGUMENT
@@ -86,7 +93,8 @@ export class Listeners {
   /**
    * The function has asked for a step or wait of any kind.
    *
-   * @returns for a signal wait, the outcome of an earlier one that the function has left unheeded
+   * @returns for a signal wait, the outcome of an earlier wait for the same signal that the
+   * function has left unheeded
    */
   add(asked: Asked): Change | undefined {
     if (this.#last?.round === asked.round) {
@@ -108,7 +116,10 @@ export class Listeners {
     return unheeded && isDropped(unheeded) ? unheeded.outcome : undefined;
   }
 
-  /** The signals that waits have taken in vain, and that no later wait has got, oldest first. */
+  /**
+   * The signals that went to waits which had lost a race, and that neither the function nor a later
+   * wait has got, oldest first.
+   */
   dropped(): { readonly name: string; readonly data: unknown }[] {
     return [...this.#unheeded]
       .filter(([, unheeded]) => isDropped(unheeded))
@@ -157,7 +168,7 @@ export class Listeners {
     const usedRound = lastUseOf(traces);
     const heldRounds = this.#tracer.round - Math.max(usedRound, this.#last?.round ?? 0);
     if (busyRound === undefined || heldRounds >= holdLimits.roundsMax) return 'listens';
-    // After its present steps, the function may race it against a wait for an older signal.
+    // After its present steps, the function may race this wait against a wait for an older signal.
     if (attention !== 'awaited') return 'yields';
     // Another branch works on a signal, and may then wait for the next one.
     const isOtherBusy = usedRound < this.#reactionRound && this.#reactionRound <= busyRound;
@@ -171,7 +182,8 @@ export class Listeners {
   #stanceOfLoser(asked: Asked, { isReplaced, sleepCount }: Listener, { isIdle }: Activity): Stance {
     if (isReplaced || !hasCodeBehind(asked.answer.trace)) return 'deaf';
     if (isIdle || this.#sleepCount - sleepCount >= holdLimits.sleepsMax) return 'listens';
-    // A wait with a name of its own is one of several for its signal, as in a loop.
+    // A wait whose name differs from its signal's is one of several for that signal, as in a loop.
+    // It leaves the signal to a later one.
     return asked.task.name === signalOf(asked) ? 'yields' : 'deaf';
   }
 }

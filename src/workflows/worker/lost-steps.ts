@@ -1,8 +1,10 @@
 // Finds the steps that a lost worker may have begun. A step begins without a write, so these steps
-// must be derived from the history and the code. But `flow.hasPassed` (a guard) may have led that
-// worker another way. Older code may have begun what follows a guarded step. And a guarded step
-// looks passed once a parallel branch has an entry. So other answers of the guards are tried too.
-// Steps that this code cannot reach at all are known only from the lapsed lease.
+// must be derived from the history and the code. But a call of `flow.hasPassed` (a guard) may have
+// led that worker another way, in two cases. If its code was older and lacked the guarded step, it
+// may have begun what follows that step. And it may have begun a guarded step that now looks
+// passed, only because a parallel branch has an entry. So the function is also replayed with other
+// answers of the guards. Steps that this code cannot reach at all are known only from the lapsed
+// lease.
 
 import { crc32 } from 'node:zlib';
 import type { Workflow } from '../definition.ts';
@@ -11,7 +13,10 @@ import type { Script } from '../service/views.ts';
 import { Replay } from './replay.ts';
 import type { Task } from './tasks.ts';
 
-/** How many guards ahead of the history are tried, and how many within it. Each costs a replay. */
+/**
+ * How many guards that have answered false are tried with true, and how many the other way round.
+ * Each costs a replay.
+ */
 export const triedGuardsMax = 16;
 
 /** @param replay has had the whole history */
@@ -38,7 +43,10 @@ export async function lostStepsOf(
   return [...new Map(steps.map((task) => [task.name, task])).values()];
 }
 
-/** Tells apart the versions of a workflow of which one has removed a step. */
+/**
+ * A hash of the option `removed`. It tells two deployments of a workflow apart if one of them has
+ * removed a step.
+ */
 export function codeMarkOf({ removed = [] }: Workflow): number {
   return removed.length === 0 ? 0 : crc32(JSON.stringify(removed.toSorted()));
 }
@@ -53,7 +61,8 @@ export function otherLostStepsOf(
   { steps, codeMarks }: Losses,
   { records }: Replay,
 ): (string | undefined)[] {
-  // A renewal may have been overtaken by the write with the step's outcome.
+  // A renewal may arrive after the write with a step's outcome, so the lease may list a step that
+  // has ended.
   const lacksOutcome = (name: string): boolean =>
     (records.get(name)?.entry.state ?? 'due') === 'due' && !records.lost.has(name);
   const listed = steps.filter((name) => !isUndo(name) && lacksOutcome(name));

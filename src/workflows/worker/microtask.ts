@@ -1,6 +1,7 @@
 // Follows which asynchronous function is running within one microtask of a workflow. Such a
 // function runs from its call until it awaits, settles, or returns a promise. V8 has an event for
-// all but the last, which shows only in that the `then` of the promise is read and not called.
+// all but the last, which can be told only from the fact that the `then` of the returned promise is
+// read but not called.
 
 import { type Caller, isSameFunction } from './promise-hooks.ts';
 import { newTrace, type Trace } from './traces.ts';
@@ -13,9 +14,12 @@ export class Microtask {
   hasReadThen = false;
   /** The newest promise from `new Promise`, until something is awaited or uses that promise. */
   host: Trace | undefined;
-  /** The functions that it has called and that still run, the innermost last. */
+  /**
+   * The asynchronous functions that the microtask has called and that still run, the innermost
+   * last.
+   */
   readonly #calls: { readonly trace: Trace; readonly caller: Caller }[] = [];
-  /** The other promises that it has made, the newest last. */
+  /** The other promises that the microtask has made, the newest last. */
   readonly #made: Trace[] = [];
   /** The innermost function has read a `then`. Unless it calls that next, it has returned. */
   #mayHaveReturned = false;
@@ -38,7 +42,10 @@ export class Microtask {
     return this.#made.findLast(({ isSettled }) => !isSettled);
   }
 
-  /** Runs `call`, which calls an asynchronous function at once. No stack need tell that. */
+  /**
+   * Runs `call`, which calls an asynchronous function at once. So the stack need not be read to
+   * find that out.
+   */
   enter<Result>(call: () => Result): Result {
     this.running();
     const depth = this.#calls.length;

@@ -15,7 +15,10 @@ import type { Task } from './tasks.ts';
 import { Undos } from './undos.ts';
 import type { Unsaved } from './unsaved.ts';
 
-/** Milliseconds for which a run that has stopped waits for a step, before it begins its undos. */
+/**
+ * Milliseconds for which a run that has stopped (it has failed or was cancelled) waits for a step,
+ * before it begins its undos.
+ */
 export const stopLimits = {
   /** For a step that the cancellation has aborted. */
   abortedMs: 10_000,
@@ -133,8 +136,8 @@ export class Planner {
     this.limitSteps();
     if (!steps.isAtRest) return;
     if (fresh.size > 0) return;
-    // Only its answer tells whether a call or child must be undone. Version 1 stops no child before
-    // its parent has ended.
+    // Only its answer tells whether a call or child must be undone. Under version 1 the run does
+    // not wait for children, because that version stops no child before its parent has ended.
     for (const { kind } of records.unanswered.values())
       if (kind === 'call' || !hold.isFirstVersion) return;
     this.undos.advance();

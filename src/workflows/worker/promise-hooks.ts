@@ -1,6 +1,6 @@
 // What V8 tells about promises: when one is made, when its callback runs, and when it settles. The
-// hooks serve the whole process, so they are on only while the function of some run has a round.
-// Bun lacks them.
+// hooks serve the whole process, so they are on only while the function of some run is executing,
+// in one of its rounds (`tracer.ts`). Bun lacks them.
 
 import v8 from 'node:v8';
 

@@ -8,10 +8,10 @@ export type Noted = Change & { readonly isOptional?: boolean };
 
 /** The entries of one name. */
 export interface Recorded {
-  /** Of a call or child, it has the input that was sent. */
+  /** The first entry. For a call or child, it has the input that was sent. */
   readonly first: Noted;
   readonly entry: Noted;
-  /** Of `entry` in the history. */
+  /** The position of `entry`, the latest entry, in the history. */
   readonly position: number;
   readonly failureCount: number;
 }
@@ -25,7 +25,10 @@ export class Records {
   stop: Change | undefined;
   /** The steps whose last attempt has left no outcome. */
   readonly lost = new LazySet<string>();
-  /** The results that came too late, as the entries that they would have had in time. */
+  /**
+   * The results that came too late, as the entries that they would have had if they had come in
+   * time.
+   */
   readonly late = new LazyMap<string, Pick<Recorded, 'entry' | 'position'>>();
   /** The calls and children that have not answered, without the undos. */
   readonly unanswered = new LazyMap<string, Change>();

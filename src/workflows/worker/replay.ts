@@ -58,11 +58,11 @@ export class Replay {
   readonly records = new Records();
   /** What has been asked for, and has had no outcome. */
   readonly open = new Map<string, Asked>();
-  /** Those of them that have to begin, or to be tried again. Whoever begins one deletes it. */
+  /** The open tasks that have to begin, or to be tried again. Whoever begins one deletes it. */
   readonly fresh = new Set<Task>();
   /**
-   * The fresh waits that get a signal which an earlier wait has taken in vain, each with its
-   * outcome.
+   * The fresh waits that get a signal which an earlier wait took after it had lost a race, each
+   * with its outcome.
    */
   readonly inherited = new LazyMap<Task, Change>();
   /** The steps, calls and children that the function has asked for, in that order. */
@@ -96,7 +96,7 @@ export class Replay {
   readonly #undelivered = new Map<string, Change>();
   /** The errors that the function has been given, and the names of their steps. */
   readonly #errors = new LazyMap<unknown, string>();
-  /** The outcomes for which nobody waited when they came. */
+  /** The tasks that nothing awaited when their outcomes came. */
   readonly #unawaited: Asked[] = [];
   #lastFailed: string | undefined;
   #otherKind: string | undefined;
@@ -253,7 +253,8 @@ export class Replay {
       return method() as Promise<never>;
     } catch (error) {
       this.fail(error, outer?.name);
-      // The outer step must end. Elsewhere nobody might catch the error.
+      // Within a step the promise is rejected, so that the step ends. Elsewhere it stays pending,
+      // because nobody might catch the error.
       const answer = this.#tracer.answer();
       if (outer !== undefined) answer.fail(error);
       return answer.promise as Promise<never>;
@@ -303,7 +304,10 @@ export class Replay {
       );
   }
 
-  /** A loop of races leaves sleeps and waits behind, which need no work when the run ends. */
+  /**
+   * A loop of races leaves sleeps and waits behind, which need no work when the run ends. So they
+   * do not count towards `openMax`.
+   */
   #wantedCount(): number {
     const isWanted = (asked: Asked): boolean => hasEffect(asked.task) || !hasLost(asked);
     return [...this.open.values()].filter(isWanted).length;
@@ -381,7 +385,10 @@ export class Replay {
     });
   }
 
-  /** A rejection that the function leaves unhandled would end the process, and all its runs. */
+  /**
+   * Gives the function an error. If the function leaves the rejection unhandled, only this run
+   * fails, instead of the process ending with all its runs.
+   */
   async #deliverError(entry: Change): Promise<void> {
     const { name, kind, value } = entry;
     const cause = kind === 'child' && value !== undefined ? errorOf(value as Problem) : value;

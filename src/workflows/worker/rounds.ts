@@ -6,21 +6,23 @@ import { systemClock } from '../../index.ts';
 const resolved = Promise.resolve();
 
 /**
- * Resolves when no microtask is left. Node.js runs a tick only then, provided that the tick is
- * queued from a microtask.
+ * Resolves when no microtask is left. Node.js runs a callback of `process.nextTick` only then,
+ * provided that the callback is queued from a microtask.
  */
 export function drained(): Promise<void> {
   return new Promise((resolve) => void resolved.then(() => process.nextTick(resolve)));
 }
 
-/** One listener serves all runs of the process, because Node.js warns of more than ten. */
+/**
+ * One listener serves all runs of the process, because Node.js warns of more than ten listeners.
+ */
 const caught = new Map<unknown, () => void>();
 
 /**
  * Calls `onCaught` if this error, or one that it has caused, is left unhandled.
  *
- * @returns the function that stops watching, after the turn in which Node.js reports such
- * rejections
+ * @returns the function that stops watching, after the turn of the event loop in which Node.js
+ * reports such rejections
  */
 export function catchUnhandled(error: Error, onCaught: () => void): () => Promise<void> {
   if (caught.size === 0) process.on('unhandledRejection', onUnhandled);

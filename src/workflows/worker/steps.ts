@@ -1,5 +1,6 @@
-// The steps of one run on one worker: it begins their attempts, shows them to the service, and
-// queues their outcomes for the function. Which steps may begin is decided in `planner.ts`.
+// The steps of one run on one worker: it begins their attempts, reports ("shows") the running ones
+// to the service, and queues their outcomes for the function. Which steps may begin is decided in
+// `planner.ts`.
 
 import { assert } from '../../base/assert.ts';
 import { LazyMap } from '../../base/lazy-collections.ts';
@@ -20,11 +21,14 @@ export class Steps {
   readonly #replay: Replay;
   readonly #owner: Owner;
   readonly #running = new Set<StepAttempt>();
-  /** The outcomes that the function has yet to get. A change is one that has needed no attempt. */
+  /**
+   * The outcomes that the function has yet to get. A `Change` is an outcome that has needed no
+   * attempt.
+   */
   readonly #ended: (StepAttempt | Change)[] = [];
   /** The steps that the service was last told of. */
   #shown: readonly Running[] = [];
-  /** The guarded steps that were about to begin at the last write. */
+  /** The steps under `flow.hasPassed` that were about to begin at the last write. */
   #toldGuarded: readonly Task[] = [];
 
   constructor(hold: Hold, replay: Replay) {
@@ -105,7 +109,10 @@ export class Steps {
     return shown;
   }
 
-  /** As `show`. Unlike a renewal, a write is answered before a step begins. */
+  /**
+   * As `show`. Unlike a renewal, a write is answered before a step begins, so only a write lets a
+   * guarded step begin.
+   */
   showInWrite(): readonly Running[] {
     this.#toldGuarded = this.#freshGuarded();
     return this.show();
@@ -127,7 +134,10 @@ export class Steps {
         this.#handIn(successOf(ended.task, ended.outcome.value));
   }
 
-  /** Older code may take the run over, and lacks these steps. So a write lists them first. */
+  /**
+   * The fresh steps under `flow.hasPassed`. A worker with older code, which lacks these steps, may
+   * take the run over. So a write must list them in the lease before they begin.
+   */
   #freshGuarded(): Task[] {
     const { fresh, guards } = this.#replay;
     if (guards.size === 0 || this.#hold.isFirstVersion) return [];

@@ -41,7 +41,7 @@ export interface Done {
 export interface Asked {
   readonly task: Task;
   readonly answer: Answer;
-  /** How many outcomes the function had had when it asked. */
+  /** The round in which the function has asked for it (`Tracer.round`). */
   readonly round: number;
 }
 

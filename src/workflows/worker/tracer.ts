@@ -4,7 +4,8 @@
 // Nothing global is replaced. The promises that the function makes get a prototype that sees how
 // they are used: by the standard, `await` reads the `constructor` of a promise and calls nothing,
 // while `Promise.race` and its like read it and then call `then`. The hooks of V8 tell who uses
-// them. Without the hooks, only the promises of `flow` and of their `then` are traced.
+// them. A call of `Promise.race` or its like is called a contest. Without the hooks, only the
+// promises of `flow` and of their `then` are traced.
 
 import { must } from '../../base/assert.ts';
 import { Microtask } from './microtask.ts';
@@ -36,13 +37,15 @@ interface Mark {
 
 type Marked = Promise<unknown> & { [markKey]?: Mark };
 
-/** The hooks are those of the process, and so is what they must remember between two events. */
+/**
+ * The hooks are shared by the whole process, and so is what they must remember between two events.
+ */
 const now: {
   /** Set while a microtask of some workflow's function runs. */
   work: { readonly tracer: Tracer; readonly microtask: Microtask } | undefined;
   /** The promise whose `constructor` was just read, by an `await` or by a contest. */
   read: Marked | undefined;
-  /** This file itself is using a promise. */
+  /** This file itself is using a promise, and that use must not be traced. */
   isQuiet: boolean;
 } = { work: undefined, read: undefined, isQuiet: false };
 
@@ -57,7 +60,7 @@ const hooks = new PromiseHooks({
 export class Tracer {
   /** How many rounds have begun. */
   round = 0;
-  /** The function may use `flow` only then. */
+  /** The function may use `flow` only during a round. */
   isInRound = false;
   readonly root: Trace = newTrace('root');
   /**
@@ -113,7 +116,7 @@ export class Tracer {
 
   /** Begins to trace a promise. */
   follow(promise: Marked, trace: Trace): Trace {
-    // An instance of a subclass needs its own prototype.
+    // An instance of a subclass must keep its own prototype, so it is not traced.
     if (Object.getPrototypeOf(promise) !== Promise.prototype) return trace;
     promise[markKey] = { tracer: this, trace };
     Object.setPrototypeOf(promise, tracedPrototype);
@@ -134,7 +137,8 @@ function onConstructorRead(this: Marked): PromiseConstructor {
   const { tracer, trace } = mark;
   trace.lastRound = tracer.round;
   now.read = this;
-  // No hook will tell who awaits it: a step does, or the runtime lacks the hooks.
+  // No hook will tell who awaits it: either a step does, or the runtime lacks the hooks. So it
+  // counts as awaited.
   if (tracer.caller === undefined) trace.uses.push({ kind: 'await', by: tracer.root });
   return Promise;
 }
@@ -160,7 +164,8 @@ function tracedThen(this: Marked, onValue: Callback, onError: Callback): Promise
   if (onValue && onError && wasRead) return enterContest(this, mark, [onValue, onError]);
   const derived = plainThen(this, onValue, onError);
   if (microtask?.hasReadThen === false) {
-    // The base was resolved with this promise, as by `return`, and now begins to follow it.
+    // The microtask's `base` was resolved with this promise, as by `return`, and now begins to
+    // follow it.
     trace.uses.push({ kind: 'await', by: microtask.base });
   } else {
     const by = tracer.follow(derived, newTrace('callback', tracer.caller, microtask?.host));
@@ -194,7 +199,8 @@ function enterContest(
     return callback(given);
   });
   // In release 0.4.0, the promise of a step or wait took two more microtasks than others. That
-  // decides a race of settled promises, and stored runs must decide theirs as they first did.
+  // decides a race of settled promises, and stored runs must decide their races as they first did.
+  // So the delay is kept.
   const delayed = trace.kind === 'answer' ? plainThen(plainThen(promise)) : promise;
   return plainThen(delayed, onValue, onError);
 }

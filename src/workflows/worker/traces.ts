@@ -19,7 +19,10 @@ export interface Trace {
   /** The last round in which the function has used it; undefined if it never has. */
   lastRound: number | undefined;
   isSettled: boolean;
-  /** A contest was decided without it. Such uses are dropped, because a loop adds one each turn. */
+  /**
+   * A contest was decided without it. Such uses are dropped, because a loop would add one in each
+   * iteration.
+   */
   hasLost: boolean;
   /** It has given a value other than `undefined` to a contest that was decided already. */
   hasValueDropped?: boolean;
@@ -40,7 +43,8 @@ export type Use =
  *
  * - `unused`: nothing waits for it so far, apart from callbacks.
  * - `lost`: it has lost a race, or all that wait for it have.
- * - `detached`: a function or race waits for it, for which nothing waits so far.
+ * - `detached`: a function or race waits for it, but nothing waits for that function or race so
+ *   far.
  * - `awaited`: the workflow's function waits for it.
  */
 const attentions = ['unused', 'lost', 'detached', 'awaited'] as const;
@@ -56,7 +60,7 @@ export interface Standing {
 
 /**
  * The longest path that is followed; a promise with a longer one counts as awaited. A function that
- * calls itself in each turn makes such paths.
+ * calls itself for each iteration makes such paths.
  */
 export const pathLengthMax = 500;
 

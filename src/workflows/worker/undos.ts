@@ -16,7 +16,7 @@ export class Undos {
   readonly #unstored: Pick<Map<string, unknown>, 'has' | 'get'>;
   /** What remains to be undone, the next one last. */
   #pending: Task[] | undefined;
-  /** The late results that `#pending` includes. */
+  /** How many late results `#pending` includes. */
   #lateCount = 0;
 
   /** @param unstored the results of steps that could not be stored, and that this worker has */
@@ -76,7 +76,7 @@ export class Undos {
     this.#lateCount = records.late.size;
     const positionOf = ({ name }: Task): number => {
       const entry = records.get(undoPrefix + name)?.entry;
-      // An undo that has begun is finished before that of a late result begins.
+      // An undo that has begun is finished before the undo of a late result begins.
       if (entry !== undefined && !isFinal(entry)) return Number.MAX_SAFE_INTEGER;
       return records.successOf(name)?.position ?? 0;
     };

@@ -29,7 +29,8 @@ export class Unsaved {
 
   /** Adds a change to the history that the function sees, and to the next write. */
   record(given: Change): void {
-    // The function must get now what it will get in a replay, and version 1 drops these parts.
+    // The function must get now what it will get in a replay, and version 1 does not store an
+    // error's `fields` and `causes`. So they are dropped here too.
     const { error } = given;
     const change =
       this.#hold.isFirstVersion && error !== undefined

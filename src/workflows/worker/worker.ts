@@ -1,5 +1,5 @@
 // A worker: takes ready runs when it hears of them, and renews their leases. Every write of a run
-// renews its lease, and those in long steps are renewed together.
+// renews its lease, and the leases of runs in long steps are renewed together, by shard.
 
 import { must } from '../../base/assert.ts';
 import { waitUnless } from '../../base/wait-unless.ts';
@@ -34,10 +34,10 @@ export class RunWorker implements Host {
   readonly reporter: Reporter;
   readonly leaseMs: number;
   readonly #workflows: ReadonlyMap<string, Workflow>;
-  /** Only those that are not 0. */
+  /** The code mark of each workflow (`codeMarkOf`), unless it is 0. */
   readonly #codeMarks = new Map<string, number>();
   readonly #held = new Map<string, Execution>();
-  /** The one that has waited for longest comes first. */
+  /** The waiting runs whose functions are kept. The one that has waited for longest comes first. */
   readonly #parked = new Map<string, Execution>();
   #parkedSize = 0;
   /** The shards that may have ready runs, in the order of their turns. */
@@ -45,7 +45,9 @@ export class RunWorker implements Host {
   readonly #renewing = new Set<string>();
   readonly #reviewed = new Set<string>();
   readonly #concurrency: number;
-  /** The places of runs, and of claims that are under way. */
+  /**
+   * How much of the worker's `concurrency` is in use, by its runs and by claims that are under way.
+   */
   #usedCount = 0;
   #isLookPlanned = false;
   #stopped: PromiseWithResolvers<void> | undefined;
@@ -101,7 +103,8 @@ export class RunWorker implements Host {
       const started = await this.link.service.start({ ...name, input, ...claiming });
       const { stamp, token, version } = started;
       const script = { run: keyOf(name), uid: stamp, stamp, input, length: 0, entries: [] };
-      // A step of another run may be the caller.
+      // A step of another run may be the caller, and the new run must not count as inside that
+      // step.
       if (token !== undefined)
         presentStep.run(
           undefined,
@@ -161,7 +164,10 @@ export class RunWorker implements Host {
     });
   }
 
-  /** Gives places back, and divides the free ones among the shards that have ready runs. */
+  /**
+   * Gives `count` of the worker's `concurrency` back, and divides what is free among the shards
+   * that have ready runs.
+   */
   #free(count: number): void {
     this.#usedCount -= count;
     if (this.#usedCount === 0) this.#stopped?.resolve();
@@ -266,7 +272,8 @@ export class RunWorker implements Host {
     for (const execution of this.#held.values()) {
       const endMs = execution.confirmedMs + leaseMs;
       // If the process was blocked past the end of a lease, it is too late to abort in time. The
-      // service may have been blocked too, so it is asked first.
+      // service may have been blocked too, so the lease may still be valid. The steps go on while a
+      // renewal finds that out.
       if (plannedMs < endMs && endMs <= nowMs) execution.reprievedUntilMs = nowMs + leaseMs / 2;
       if (nowMs >= Math.max(endMs - lookMs, execution.reprievedUntilMs) && execution.isWorking)
         execution.lose(

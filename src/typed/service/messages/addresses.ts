@@ -1,6 +1,6 @@
 // Lets a command of `service.commands` stand for its service and its name, so that the compiler can
-// check a message or a timer. Both come from definitions alone, and so are equal on every replica,
-// whatever the options of its node.
+// check a message or a timer. The service and the name come from definitions alone, and so are
+// equal on every replica, whatever the options of its node.
 
 import { isName } from '../../../base/option-table.ts';
 import type { Operation } from '../../commands/operations.ts';
@@ -11,8 +11,8 @@ interface Place {
   readonly service: string | undefined;
   readonly command: string;
   /**
-   * The version of the definition. A workflow uses it to tell a call that comes before its
-   * deployment from one that is wrong.
+   * The version of the definition. A workflow uses it to tell a call of a command that is not
+   * deployed yet from a call that is wrong.
    */
   readonly version: number;
 }
@@ -21,8 +21,8 @@ interface Place {
 const placeKey = Symbol.for('kommander.command');
 
 /**
- * The commands of a definition, each marked with its service and name. One function may serve
- * several commands, so each mark goes on a copy.
+ * The commands of a definition, each labelled with its service and name. One function may serve
+ * several commands, so each label goes on a copy of the function.
  */
 export function placedCommands({
   name: service,

@@ -12,7 +12,8 @@ import { decodeValue, encodeValue } from '../formats.ts';
 import { inputOf, type Origin } from './origins.ts';
 
 /**
- * Work with schemas. It yields the promise of an asynchronous one, and is resumed with its result.
+ * A generator that runs schemas. It yields the promise of an asynchronous schema, and is resumed
+ * with that promise's result.
  */
 export type Parsing<Result> = Generator<PromiseLike<Parsed>, Result, Parsed>;
 
@@ -71,11 +72,11 @@ function* unrepeatableConversions(
 ): Parsing<Conversion[]> {
   if (texts.input === texts.output) return [];
   const all = conversionsBetween(decodeValue(texts.input), decodeValue(texts.output));
-  // The items of a list have one schema, so one of them stands for all.
+  // The items of a list share a schema, so one item stands for all.
   const byField = new Map(all.map((each) => [each.path.join('.').replace(/\b\d+\b/g, ''), each]));
   const found: Conversion[] = [];
   for (const conversion of [...byField.values()].slice(0, conversionsMax)) {
-    // Each is tried alone, because a schema may reject other parts of its own output.
+    // Each conversion is tried alone, because a schema may reject other parts of its own output.
     const again = yield* outputIfValid(schema, withConversion(texts.input, conversion));
     if (!isDeepStrictEqual(valueAt(again, conversion.path), conversion.output))
       found.push(conversion);

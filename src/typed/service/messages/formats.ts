@@ -23,16 +23,25 @@ export const messagesType = 'kommander.messages';
 export const failedName = '_messages';
 
 export const messageLimits = {
-  /** Characters of an encoded input. An entry must have room for it in several versions. */
+  /**
+   * Characters of an encoded input. An entry must have room for one copy for each of several
+   * versions.
+   */
   lengthMax: 65_536,
   tagLengthMax: 4_096,
-  /** The most messages in one page or entry. Those with the same position stay together even so. */
+  /**
+   * The most messages in one page or entry. Messages with the same position are never separated,
+   * even if they exceed this.
+   */
   countMax: 256,
   /** The time that the schemas of one message have. */
   schemaMsMax: 5_000,
 } as const;
 
-/** The refusal of a message with a `version`. It has not run, and may be sent again later. */
+/**
+ * The refusal of a message whose `version` is not deployed yet. The message has not run, and may be
+ * sent again later.
+ */
 export const tooEarly = '_TOO_EARLY';
 
 /**
@@ -55,11 +64,14 @@ export interface Message {
   readonly timestamp: Timestamp;
   readonly caller?: string | undefined;
   readonly onRefusal?: string | undefined;
-  /** With `onReply`, which is then in `onRefusal`: the input of the answer, by `encodeValue`. */
+  /**
+   * Only for a message that was sent with `onReply`: the input of its answer, by `encodeValue`. The
+   * field `onRefusal` then names the command for `onReply`.
+   */
   readonly tag?: string | undefined;
   /**
-   * Only in an answer, and encoded by `encodeValue`: the code and the details of the refusal, or,
-   * after a success, '' and the result.
+   * Only in an answer, which is the message that runs `onRefusal` or `onReply`. It is the code and
+   * the details of the refusal or, after a success, '' and the result, encoded by `encodeValue`.
    */
   readonly refusal?: string | undefined;
   /** Only in an answer: the position of the original message, which its sender still keeps. */
@@ -68,12 +80,14 @@ export interface Message {
   readonly hops?: number | undefined;
   /**
    * Only from a workflow: the version of the receiver that it was written for. Such a message does
-   * not wait for a deployment, with others behind it, but is answered with `tooEarly`.
+   * not wait for a deployment, which would hold up the messages behind it. It is answered with
+   * `tooEarly` instead.
    */
   readonly version?: number | undefined;
   /**
    * Only in the answer to a message with a `version` that has taken effect: the content of that
-   * message. The answer deletes the message at its sender, so a recovery finds it nowhere else.
+   * message. The answer deletes the message at its sender, so a recovery would find the content
+   * nowhere else.
    */
   readonly asked?: Pick<Message, 'command' | 'input' | 'caller'> | undefined;
 }
@@ -89,9 +103,12 @@ export interface Parsed extends Message {
   readonly position: number;
   /** The sender's key. */
   readonly from: string;
-  /** It waits while its receiver is in an earlier version. */
+  /** The message waits while its receiver is in an earlier version than this. */
   readonly firstVersion: number;
-  /** One for each version from that one on. Absent if all take `input` as it is. */
+  /**
+   * The input or the rejection for each version from `firstVersion` on. Absent if all versions take
+   * `input` as it is.
+   */
   readonly inputs?: readonly (string | Rejection)[] | undefined;
 }
 
@@ -110,7 +127,7 @@ export interface Batch {
   readonly service: string;
   readonly space: number;
   readonly positions: Spans;
-  /** What the sender's partition has left to send. */
+  /** The bytes of all messages that the sender's partition still has to deliver. */
   readonly unsentBytes: number;
   readonly range: SpanRange;
   /** The last version of the receiver for which the messages were parsed. */
@@ -156,7 +173,7 @@ export interface LostMessage
 export interface RecoveryStep {
   readonly kind: 'recovery';
   readonly messages: readonly LostMessage[];
-  /** Only in a partition's last such step: whether its service may have lost writes. */
+  /** Only in the last `RecoveryStep` of a partition: whether its service may have lost writes. */
   readonly hasLostWrites?: boolean | undefined;
 }
 
@@ -171,11 +188,11 @@ export type MessageStep =
     };
 
 /**
- * What the receiver of a batch reports unless all has gone well. The numbers are indexes in the
- * batch's `messages`.
+ * What the receiver of a batch reports if it has held back or answered any message. The numbers are
+ * indexes in the batch's `messages`.
  */
 export interface BatchReport {
-  /** These have to be sent again, for this reason. */
+  /** These could not run yet and must be sent again. `reason` says why. */
   readonly held: readonly number[];
   readonly reason: string;
   /** The sender keeps these until their answers come. */

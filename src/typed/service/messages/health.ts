@@ -9,7 +9,7 @@ import { failedName, lostInRecovery, type Message } from './formats.ts';
 import { type Source, serviceNamed } from './outbox.ts';
 import { isFull } from './sending.ts';
 
-/** A chain of messages counts as ended after this time without one. */
+/** A chain of messages counts as ended after this time without a further message. */
 const chainPauseMs = 10_000;
 
 /** Adds to what the machine itself reports. Without messages it adds nothing. */

@@ -1,7 +1,7 @@
 // Remembers, for each unsent message of a replica, the parsed input of the command that sent it.
 // `conversions.ts` needs that input to notice a message that passes a converted value on. The
-// journal cannot hold it, because replicas of earlier releases must store the same bytes. So it is
-// taken from the entries as they are applied, and a message from a snapshot has no origin.
+// journal cannot hold the input, because replicas of earlier releases must store the same bytes. So
+// it is taken from the entries as they are applied, and a message from a snapshot has no origin.
 
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
 import { decodeCall, decodeValue, inputAt } from '../formats.ts';
@@ -23,8 +23,8 @@ export interface Origin {
 
 export const originLimits = {
   /**
-   * How much longer than its message an input may be. Thus the journal's bound limits the origins
-   * too.
+   * How much longer than its message an input may be. A longer input is not remembered, so the
+   * journal's bound also limits the memory that the origins take.
    */
   surplusMax: 1_024,
   /** The origins of delivered messages are swept out only once there are this many origins. */
@@ -48,13 +48,17 @@ export class Origins {
   ): void {
     const { given } = origin;
     if (given.length > input.length + originLimits.surplusMax) return;
-    // An entry is a view of the log, which must not be kept alive.
+    // An entry's bytes are a view into a larger buffer of the log. A copy lets that buffer be
+    // freed.
     const own = typeof given === 'string' ? given : new Uint8Array(given);
     this.#all.set(position, { ...origin, given: own });
     if (this.#all.size >= this.#sweptCount) this.#sweep(journal);
   }
 
-  /** After a merge or a restore, another message may have the position. */
+  /**
+   * After a merge or a restore, another message may have the same position, so the timestamp must
+   * match too.
+   */
   of({ position, timestamp }: Parsed): Origin | undefined {
     const origin = this.#all.get(position);
     return origin?.timestamp === timestamp ? origin : undefined;

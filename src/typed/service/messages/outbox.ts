@@ -41,10 +41,10 @@ export interface Receiver {
 export interface OutboxPage {
   /** The sender's name. */
   readonly service: string;
-  /** Those of one position are in the same page. */
+  /** Messages with the same position are always in the same page. */
   readonly messages: readonly {
     readonly service: string;
-    /** Absent if this node lacks it. */
+    /** Absent if this node does not have the receiving service. */
     readonly receiver?: Receiver;
     readonly message: Parsed;
     /** The message is not parsed yet, and needs a `PendingRequest`. */
@@ -65,8 +65,8 @@ export interface Source {
 }
 
 /**
- * @returns as JSON, which is quicker than a table: an `OutboxPage`; or for a `PendingRequest` the
- *   parsed message, or null if it is gone
+ * @returns as JSON, which is quicker than the table encoding: an `OutboxPage`; or for a
+ *   `PendingRequest` the parsed message, or null if it is gone
  * @throws TypeError
  */
 export async function outboxOf(source: Source, given: unknown): Promise<string> {

@@ -1,5 +1,6 @@
-// Decides what each version of its receiver makes of a message. As with a call, the outcome of a
-// schema goes into the entry, so it need not be deterministic.
+// Decides, for each version of a message's receiver, whether it takes the message and with what
+// input. As with a call, the outcome of a schema goes into the entry, so the schema need not be
+// deterministic.
 
 import { reasonOf } from '../../commands/thrown.ts';
 import { keyOf } from '../calls.ts';
@@ -54,9 +55,9 @@ export async function awaited<Result>(
 }
 
 /**
- * Adds the verdicts to a message. It will wait until the receiver has the first version that takes
- * it, unless it has a `version` and so is answered with `tooEarly`. A message that no version takes
- * fails in the receiver's present version, so that no other message waits behind it.
+ * Adds the verdicts to a message. The message will wait until the receiver has the first version
+ * that takes it, unless it has a `version` and so is answered with `tooEarly`. A message that no
+ * version takes fails in the receiver's present version, so that no other message waits behind it.
  */
 function withVerdicts<Given extends Parsed>(
   { all, newest }: Versions,
@@ -76,7 +77,8 @@ function withVerdicts<Given extends Parsed>(
   const [first] = inputs;
   const early = `${command} needs version ${all[takerAt]?.number}, to which the receiver has not switched`;
   const filler = typeof first !== 'string' ? first : senderVersion && rejection(tooEarly, early);
-  // Built-in and on-demand machines switch only for a message that waits, so it must wait.
+  // Built-in and on-demand machines switch only when a message waits for the new version. So their
+  // earlier versions get no rejection as a filler, and the message waits.
   if (filler && !all.some(({ definition }) => definition.builtIn || definition.switchOnDemand)) {
     const earlier = all.slice(0, -inputs.length).filter(({ isPlain }) => !isPlain);
     inputs = [...earlier.map(() => filler), ...inputs];

@@ -1,6 +1,7 @@
-// What the header of a partition keeps about messages, and what splits and merges make of that. A
-// message was received if its position is not above the mark for the hashes of its two keys. Marks
-// only grow and never expire, and there are as many as there are ranges.
+// What the header of a partition keeps about messages, and what splits and merges make of that. For
+// each pair of a sender's hash and a receiver's hash there is a mark: the position up to which all
+// messages have been received. Marks only grow and never expire. They are stored by ranges of
+// hashes, so their number does not grow with the number of messages.
 
 import { assert } from '../../../base/assert.ts';
 import {
@@ -43,7 +44,7 @@ export function isReceived(
   return receipt !== undefined && position <= spanAt(receipt.positions, fromHash).value;
 }
 
-/** The receipts with all marks that are lower than those of `added` raised to them. */
+/** The receipts after each of their marks has been raised to at least the mark in `added`. */
 export function raised(receipts: readonly Receipt[], added: Receipt): Receipt[] {
   const { space } = added;
   const own = [...receipts.filter((each) => each.space === space), added];

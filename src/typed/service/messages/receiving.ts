@@ -41,14 +41,20 @@ export interface Arrival extends Scene {
   readonly run: (occasion: Occasion & { readonly entry: CommittedEntry }, cause: Timer) => unknown;
 }
 
-/** The code and the kept details of a failure, and its text, which may differ between replicas. */
+/**
+ * The code and the kept details of a failure, and its text, which may differ between replicas and
+ * so is only logged. The result for an `onReply` has this form too, with an empty code.
+ */
 export interface Fault {
   readonly code: string;
   readonly details: unknown;
   readonly text: string | undefined;
 }
 
-/** Results pass the application's codec, so a report travels as a failure. */
+/**
+ * The `BatchReport` is returned as a failure, because a result would go through the application's
+ * codec.
+ */
 export function applyMessageStep(
   arrival: Arrival,
   step: Exclude<MessageStep, RecoveryStep>,
@@ -58,7 +64,10 @@ export function applyMessageStep(
   return undefined;
 }
 
-/** The outcome of a step that needs an upgraded journal. */
+/**
+ * The outcome of a `MessageStep` while the journal is not upgraded yet: all its messages are held
+ * back.
+ */
 export function allHeld({ messages }: MessageStep): Failure {
   const reason = 'its journal is not upgraded yet';
   return failureWith({ held: messages.map((_, at) => at), answered: [], reason });
@@ -105,7 +114,7 @@ function receive(arrival: Arrival, batch: Batch): Failure | undefined {
   }
   const { fromHash, endHash } = range;
   marks.receipts = raised(marks.receipts, { space, fromHash, endHash, positions });
-  // No leader sends the position 0, which every mark includes.
+  // Position 0 is exempt, because it always counts as received. No leader sends it.
   for (const held of report.held.map((at) => messages[at] as Relayed))
     assert(held.position === 0 || !isReceived(marks, space, held), 'a held message can still run');
   return report.held.length + report.answered.length === 0 ? undefined : failureWith(report);
@@ -173,7 +182,10 @@ export function faultOf(arrival: Arrival, message: Relayed, ordinal: number): Fa
     : { code, details: undefined, text };
 }
 
-/** A result travels as a refusal with the empty code, which `refuse` does not take. */
+/**
+ * A result travels as a refusal with the empty code. No real refusal has that code, because
+ * `refuse` does not take it.
+ */
 function replyOf(result: unknown): Fault {
   try {
     if (!(result instanceof Failure) && encodeValue(result).length <= messageLimits.lengthMax)
@@ -242,7 +254,10 @@ export function keep(
   addRecord(store, { version, entry }, record);
 }
 
-/** The state keeps no text of an error, and a message has no caller who would get it. */
+/**
+ * Logs the text of an error, which would otherwise be lost: the state does not keep it, and a
+ * message has no caller who would get it.
+ */
 function tryLog({ instance, entry }: Arrival, { command, key }: Relayed, fault: Fault): boolean {
   if (fault.text === undefined || fault.code === tooEarly) return false;
   const { partitionId, index } = entry;

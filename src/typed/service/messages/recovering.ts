@@ -1,7 +1,7 @@
 // Applies what `kommander recover` has appended to a log: the messages that their senders have
-// forgotten, and that this partition may have lost. The marks tell which ones it has really lost.
-// Those are kept as failed messages, because only an operator knows what was done about them
-// meanwhile.
+// forgotten, and that this partition may have lost. The marks of `receipts.ts` tell which ones it
+// has really lost. Those are kept as failed messages, because only an operator knows what was done
+// about them meanwhile.
 
 import type { AnyDefinition } from '../../definition.ts';
 import { encodeValue } from '../formats.ts';
@@ -44,7 +44,10 @@ function afterRecoveryOf(definition: AnyDefinition): string | undefined {
   return Reflect.get(definition, afterRecoveryKey) as string | undefined;
 }
 
-/** Schemas run only when a message is relayed, so a message that needs one must be retried. */
+/**
+ * Schemas run only when a message is relayed, so a message that needs a schema cannot run here. It
+ * is kept as failed, for an operator to retry.
+ */
 function canRunUnparsed({ version }: Arrival, { command, refusal }: LostMessage): boolean {
   const operation = version.commands.get(command);
   return operation !== undefined && (refusal !== undefined || !operation.options?.input);
@@ -54,7 +57,7 @@ function tellKeys(arrival: Arrival, command: string, step: RecoveryStep): void {
   const { store, version, entry } = arrival;
   if (!version.commands.has(command)) return;
   const { timeMs } = store.header;
-  // The order of a map's keys depends on its splits and merges.
+  // The order of a map's keys depends on the partition's splits and merges, so they are sorted.
   const keys = [...(store.state as ReadonlyMap<string, unknown>).keys()].sort();
   for (const [at, key] of keys.entries()) {
     const input = encodeValue({ key, hasLostWrites: step.hasLostWrites });

@@ -1,6 +1,6 @@
-// Runs the schemas of a replica's unsent messages so that none can hold up or harm another message.
-// Synchronous schemas run as a page is read. A message with an asynchronous one is left pending,
-// and the relay asks for it alone.
+// Runs the schemas of a replica's unsent messages so that no schema can hold up or harm another
+// message. Synchronous schemas run as a page is read. A message with an asynchronous schema is left
+// pending, and the relay asks for that message separately.
 
 import { watch } from '../../../base/thenables.ts';
 import { durationText } from '../../../base/wording.ts';
@@ -23,8 +23,9 @@ export interface Unparsed {
 }
 
 /**
- * Messages are parsed in turns that share one time limit. After this share of the limit, the next
- * message begins a new turn.
+ * Several messages in a row are parsed under one time limit, which is called a turn here. Once this
+ * share of the limit has passed, the next message begins a new turn, so that each message has
+ * nearly the whole limit.
  */
 const turnShare = 1 / 50;
 /**
@@ -42,7 +43,7 @@ export class SchemaRunner {
   readonly #asynchronous = new Set<string>();
   /**
    * The latest messages whose schemas have run out of time. They are not parsed again, because a
-   * schema that blocks the thread may cost the leadership.
+   * schema that blocks the thread may cost this node its leadership.
    */
   readonly #overdue = new Set<string>();
 
@@ -107,7 +108,7 @@ export async function isConverted(
   input: string,
   clock: Clock,
 ): Promise<boolean> {
-  // The relay will report why the schema rejects the input.
+  // An error is ignored here, because the relay will report why the schema rejects the input.
   return (await contained(convertsUnrepeatably(schema, input), clock).catch(() => false)) ?? true;
 }
 

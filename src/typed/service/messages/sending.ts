@@ -1,5 +1,6 @@
-// Records the messages that a partition sends, and bounds them. They are records of the journal
-// that no bound drops, so they move with their sender's key, and their positions only grow.
+// Records the messages that a partition sends, and bounds them. They are records of the journal,
+// but are never dropped to keep it within its bounds. Like all records, they move with their
+// sender's key, and their positions only grow.
 
 import { Failure } from '../../commands/outcome.ts';
 import type { Scene } from '../deliveries.ts';
@@ -27,8 +28,9 @@ export function noteSender({ header }: ServiceStore, command: string): void {
 }
 
 /**
- * Whether a command must not run, because it may add to too many messages. A command in memory
- * cannot be undone, so it is judged by whether it has ever sent one.
+ * Whether a command must not run, because the unsent messages have reached their bound and it may
+ * send more. A command in memory cannot be undone, so this is decided before it runs, by whether it
+ * has ever sent a message.
  */
 export function lacksRoom(store: ServiceStore, version: Version, command: string): boolean {
   return store.header.messages?.senders.includes(command) === true && isFull(store, version);
