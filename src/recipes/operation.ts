@@ -42,7 +42,7 @@ export interface Operations {
    */
   readonly freeing: readonly Operation[];
   readonly queries: readonly Operation[];
-  /** The commands that only nodes and timers write. The server takes all others from clients. */
+  /** The operations that only nodes and timers call. The server takes all others from clients. */
   readonly own?: readonly Operation[];
 }
 

@@ -15,6 +15,7 @@ import {
   through,
 } from '../support/changing-cluster.ts';
 import { withoutRoster } from '../support/earlier-version.ts';
+import { loseAppends } from '../support/lost-appends.ts';
 import {
   electionMs,
   type NodeCluster,
@@ -72,11 +73,7 @@ test('a node takes writes and reads as soon as it is open (slow)', async () => {
 
 test('a node has no vote until it has caught up (slow)', async () => {
   await using cluster = await running();
-  cluster.network.dropWhen(
-    ({ to, frame }) =>
-      to === 'd' &&
-      frame.items.some((item) => item.kind === 'raft' && item.message.type === 'appendEntries'),
-  );
+  const endLosses = loseAppends(cluster, ({ to }) => to === 'd');
   await cluster.open('d', through(cluster, 'a'));
   await cluster.run(25 * electionMs);
   assert.deepEqual(membersOf(cluster), ['abc/', 'abc/d', 'abc/d']);
@@ -86,7 +83,7 @@ test('a node has no vote until it has caught up (slow)', async () => {
     cluster.node('a').setMembers({ d: 'learner' }, { timeoutMs: 500 }),
   );
   assert.match(error.message, /another change is under way: d is still joining/);
-  cluster.network.dropWhen(undefined);
+  endLosses();
   await joinsEnd(cluster, 'ad');
   assert.deepEqual(membersOf(cluster), ['abcd/', 'abcd/', 'abcd/']);
 });

@@ -13,6 +13,7 @@ import {
   withoutReports,
   withoutRoster,
 } from '../support/earlier-version.ts';
+import { loseAppends } from '../support/lost-appends.ts';
 import {
   electionMs,
   type NodeCluster,
@@ -159,12 +160,7 @@ test('only the use of a stored feature ends the way back, and restarts do not fo
 
 test('the way back waits for a split that has not ended (slow)', async () => {
   await using cluster = await counterCluster();
-  cluster.network.dropWhen(({ frame }) =>
-    frame.items.some(
-      (item) =>
-        item.kind === 'raft' && item.partitionId === 1 && item.message.type === 'appendEntries',
-    ),
-  );
+  loseAppends(cluster, ({ partitionId }) => partitionId === 1);
   await cluster.driveFailure(cluster.node('a').splitPartition(1, { timeoutMs: electionMs }));
   assert.deepEqual((await statusAt(cluster)).wayBack.waitsFor, ['a', 'b', 'c']);
 });
