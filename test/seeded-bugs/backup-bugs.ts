@@ -51,7 +51,7 @@ export const backupBugs: readonly SeededBug[] = [
     says: 'Retention deletes a base that is older than the first kept cut, but still serves it.',
     profile: 'quick',
     model: 'continuous-backups',
-    seed: 2,
+    seed: 7,
     places: [{ function: 'needlessRule', change: { only: 'left', of: '&&' } }],
   },
   {
@@ -83,7 +83,7 @@ export const backupBugs: readonly SeededBug[] = [
     says: 'A node tells the age that the shipper tells, whatever its own place has.',
     profile: 'calm',
     model: 'backup-places',
-    seed: 1,
+    seed: 3,
     places: [{ function: 'checkMark', beside: 'checkPlace', change: { returns: 'undefined' } }],
   },
   {
@@ -91,7 +91,7 @@ export const backupBugs: readonly SeededBug[] = [
     says: 'A shipper looks for the objects of its newest cut only in a sweep.',
     profile: 'calm',
     model: 'backup-places',
-    seed: 2,
+    seed: 1,
     places: [{ function: 'confirmedLoss', change: { returns: 'undefined' } }],
   },
   {

@@ -89,7 +89,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'previous-term-not-compared',
     says: 'An append is taken when there is an entry before it, whatever its term.',
     profile: 'quick',
-    seed: 21,
+    seed: 12,
     places: [
       {
         function: 'matches',
@@ -144,7 +144,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'transfer-never-times-out',
     says: 'A transfer whose notice was lost never ends, and the leader takes no more writes.',
     profile: 'moments',
-    seed: 7,
+    seed: 10,
     places: [{ function: 'tickLeader', change: { condition: 'never', at: 5 } }],
   },
 
@@ -300,7 +300,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'change-before-first-commit',
     says: 'A new leader takes a change of the members before what it inherited is applied.',
     profile: 'membership',
-    seed: 3,
+    seed: 15,
     places: [{ function: 'becomeLeader', change: { without: 'pendingConfChangeIndex' } }],
   },
   {
@@ -387,14 +387,14 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'read-without-round',
     says: 'A leader answers a read without asking whether it still leads.',
     profile: 'moments',
-    seed: 4,
+    seed: 22,
     places: [{ function: 'handleReadIndex', change: { condition: 'always', at: 3 } }],
   },
   {
     id: 'old-answer-confirms-read',
     says: 'The answer of one peer confirms a read for all.',
     profile: 'moments',
-    seed: 23,
+    seed: 17,
     places: [{ function: 'confirmRounds', change: { condition: 'always', at: 2 } }],
   },
   {
@@ -431,14 +431,14 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'any-range-version',
     says: 'A replica serves what was routed by another version of its range.',
     profile: 'ranges',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'isAtVersion', change: { only: 'right', of: '&&' } }],
   },
   {
     id: 'read-across-split',
     says: 'A read is not repeated when the range changes while its reader runs.',
     profile: 'ranges',
-    seed: 5,
+    seed: 25,
     places: [{ function: 'readAndUse', change: { without: 'check' } }],
   },
   {

@@ -33,7 +33,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A write is repeated after its receipt has expired.',
     profile: 'quick',
     model: 'sessions',
-    seed: 4,
+    seed: 17,
     // Either of the two would raise the stamp.
     places: [
       { function: 'forget', beside: 'absorb', change: { without: 'forgottenStamp' } },
@@ -45,7 +45,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'The error of the last attempt says that the write had no effect, although an earlier one may have.',
     profile: 'quick',
     model: 'sessions',
-    seed: 4,
+    seed: 1,
     places: [{ function: 'uncertain', beside: 'retry', change: { condition: 'always' } }],
   },
   {
@@ -263,7 +263,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A replica that was current once serves bounded reads for ever.',
     profile: 'leases',
     model: 'reads',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'tryWithin', change: { condition: 'never', at: 2 } }],
   },
   // Change feed
@@ -307,7 +307,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'comparison',
     isCompared: true,
-    seed: 1,
+    seed: 6,
     places: [
       { function: 'noteChanged', beside: 'compareAtCheckpoint', change: { returns: 'undefined' } },
     ],
@@ -336,7 +336,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'comparison',
     isCompared: true,
-    seed: 2,
+    seed: 3,
     places: [{ function: 'replaceByCopy', change: { without: 'useSnapshot' } }],
   },
   {
@@ -372,7 +372,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A refusal goes on for ever if the notice of its end is lost.',
     profile: 'quick',
     model: 'memory',
-    seed: 5,
+    seed: 3,
     places: [{ function: 'tickMemory', change: { without: 'delete' } }],
   },
   {
@@ -441,7 +441,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A split leaves every timer in both partitions.',
     profile: 'ranges',
     model: 'timers',
-    seed: 1,
+    seed: 5,
     places: [{ function: 'partOf', beside: 'initialState', change: { condition: 'always' } }],
   },
   {
@@ -524,7 +524,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A query of a service runs on the local replica without waiting for the leader.',
     profile: 'moments',
     model: 'busy',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'submitQuery', change: { condition: 'always', at: 3 } }],
   },
 ];

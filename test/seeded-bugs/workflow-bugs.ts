@@ -22,7 +22,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'The answer to an earlier history of a run ends a wait of the present one.',
     profile: 'calm',
     model: 'workflows',
-    seed: 15,
+    seed: 16,
     places: [{ function: 'waitAt', change: { only: 'right', of: '&&' } }],
   },
   {
