@@ -101,6 +101,8 @@ function checkAccounted({ scene, order, runs, check }: Books, effect: Effect): v
     const isSeen = isCompleted && (details.result as Result).seen.includes(member.path + name);
     // Nobody can know of an effect that its step has denied.
     if (effect.isDenied && link === effect && !isNamed && !isSeen) return;
+    // Version 1 keeps no note of a step that was in flight.
+    if (!isNamed && !isSeen && scene.forcedByVersion1.has(keyOf(member))) return;
     if (isNamed) scene.run.count('remainsNamed');
     check(
       isCompleted

@@ -6,7 +6,7 @@ import { must } from '../../../../src/base/assert.ts';
 import { type CommandContext, command, defineMachine } from '../../../../src/index.ts';
 import { workflowMachine } from '../../../../src/workflows/index.ts';
 import { checkBeginning, effectWith, enter, receiptOf, standing, undo } from './ledger.ts';
-import { expect, type Receipt, type Scene } from './orders.ts';
+import { expect, keyOf, type Receipt, type RunName, type Scene } from './orders.ts';
 import type { CallPart } from './programs.ts';
 
 export interface Payment extends Omit<CallPart, 'kind'> {
@@ -62,8 +62,27 @@ export function serviceOf(scene: Scene) {
     ),
   };
   const { definition, commands } = workflowMachine;
-  const extended = { ...definition, commands: { ...commands, ...own } };
+  const extended = {
+    ...definition,
+    previous: version1Of(scene),
+    commands: { ...commands, ...own },
+  };
   return defineMachine(extended as never) as unknown as typeof workflowMachine & {
     readonly commands: typeof own;
   };
+}
+
+/** A partition runs version 1 until all its replicas are there. This one tells what it forces. */
+function version1Of(scene: Scene) {
+  const { definition } = must(workflowMachine.definition.previous, 'version 1 is kept');
+  const frozen = definition.commands.cancel;
+  const cancel = command(
+    frozen.options,
+    (state: object, input: RunName & { readonly force?: boolean }, context) => {
+      const isCancelled = frozen(state, input, context);
+      if (isCancelled && input.force) scene.forcedByVersion1.add(keyOf(input));
+      return isCancelled;
+    },
+  );
+  return defineMachine({ ...definition, commands: { ...definition.commands, cancel } } as never);
 }
