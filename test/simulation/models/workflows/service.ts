@@ -5,8 +5,9 @@
 import { must } from '../../../../src/base/assert.ts';
 import { type CommandContext, command, defineMachine } from '../../../../src/index.ts';
 import { workflowMachine } from '../../../../src/workflows/index.ts';
+import { firstVersion } from '../../../../src/workflows/service/v1/machine.ts';
 import { checkBeginning, effectWith, enter, receiptOf, standing, undo } from './ledger.ts';
-import { expect, keyOf, type Receipt, type RunName, type Scene } from './orders.ts';
+import { expect, keyOf, type Receipt, type Scene } from './orders.ts';
 import type { CallPart } from './programs.ts';
 
 export interface Payment extends Omit<CallPart, 'kind'> {
@@ -74,15 +75,14 @@ export function serviceOf(scene: Scene) {
 
 /** A partition runs version 1 until all its replicas are there. This one tells what it forces. */
 function version1Of(scene: Scene) {
-  const { definition } = must(workflowMachine.definition.previous, 'version 1 is kept');
-  const frozen = definition.commands.cancel;
+  const { definition, commands } = firstVersion;
   const cancel = command(
-    frozen.options,
-    (state: object, input: RunName & { readonly force?: boolean }, context) => {
-      const isCancelled = frozen(state, input, context);
+    commands.cancel.options,
+    (...[state, input, context]: Parameters<typeof commands.cancel>) => {
+      const isCancelled = commands.cancel(state, input, context);
       if (isCancelled && input.force) scene.forcedByVersion1.add(keyOf(input));
       return isCancelled;
     },
   );
-  return defineMachine({ ...definition, commands: { ...definition.commands, cancel } } as never);
+  return defineMachine({ ...definition, commands: { ...commands, cancel } } as never);
 }
