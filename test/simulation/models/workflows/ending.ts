@@ -3,6 +3,8 @@
 // operator has repaired everything, and retried every run that has failed.
 
 import type { RunDetails, RunSummary, Workflows } from '../../../../src/workflows/index.ts';
+import { shardKeys } from '../../../../src/workflows/service/state.ts';
+import { isBlockedByLoss } from '../support/blocked-switch.ts';
 import { type ModelClient, type ModelProcess, within } from '../support/model.ts';
 import { answerOf } from '../support/play.ts';
 import { audit } from './audit.ts';
@@ -138,6 +140,7 @@ async function comeToRest(desk: Desk): Promise<boolean> {
     if (++pollCount % 8 === 0 && counts.some(({ stuck }) => stuck > 0))
       await retryAll(desk, await desk.read((flows) => flows.list({ status: 'stuck' })));
   }
+  if (await isSwitchBlocked(desk)) return false;
   for (const order of scene.orders) {
     const runs = await inspectAll(desk, order.runs.values());
     const open = runs.find(isOpen);
@@ -148,6 +151,18 @@ async function comeToRest(desk: Desk): Promise<boolean> {
   const left = [all.filter(isOpen), attemptsOf(desk.crew).map(({ name }) => name)];
   run.check(false, 'Liveness: every run ends', () => `these are left: ${JSON.stringify(left)}`);
   return false;
+}
+
+/** Calls and some waits need version 2 of the service, so their runs rightly wait for the switch. */
+async function isSwitchBlocked({ crew, client }: Desk): Promise<boolean> {
+  const answer = await client.call(async (process) => {
+    if (!crew.accessOf(process).isReplicated) return false;
+    const keys = new Map(shardKeys.map((key) => [process.node.partitionOf(key), key]));
+    for (const key of keys.values())
+      if (await isBlockedByLoss(crew.scene.run, process, { key, latest: 2 })) return true;
+    return false;
+  });
+  return answer.kind === 'done' && answer.value;
 }
 
 function isOpen({ status }: RunSummary): boolean {

@@ -24,7 +24,7 @@ export function workflowParts(
     features,
     orders: [],
     troubled: [],
-    forcedByVersion1: new Set(),
+    begunInVersion1: new Set(),
     version: 0,
     isReleased: false,
   };

@@ -73,16 +73,19 @@ export function serviceOf(scene: Scene) {
   };
 }
 
-/** A partition runs version 1 until all its replicas are there. This one tells what it forces. */
+/** A partition runs version 1 until all its replicas are there. This one tells what it begins. */
 function version1Of(scene: Scene) {
   const { definition, commands } = firstVersion;
-  const cancel = command(
-    commands.cancel.options,
-    (...[state, input, context]: Parameters<typeof commands.cancel>) => {
-      const isCancelled = commands.cancel(state, input, context);
-      if (isCancelled && input.force) scene.forcedByVersion1.add(keyOf(input));
-      return isCancelled;
+  const start = command(commands.start.options, (...given: Parameters<typeof commands.start>) => {
+    scene.begunInVersion1.add(keyOf(given[1]));
+    return commands.start(...given);
+  });
+  const startChild = command(
+    commands.startChild.options,
+    (...given: Parameters<typeof commands.startChild>) => {
+      scene.begunInVersion1.add(keyOf(given[1]));
+      return commands.startChild(...given);
     },
   );
-  return defineMachine({ ...definition, commands: { ...commands, cancel } } as never);
+  return defineMachine({ ...definition, commands: { ...commands, start, startChild } } as never);
 }
