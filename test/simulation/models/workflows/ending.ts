@@ -32,6 +32,19 @@ export async function finish(crew: Crew, processes: readonly ModelProcess[]): Pr
   await checkHanging(desk);
   scene.isReleased = true;
   await auditAll(desk, scene.orders);
+  // A retry under version 1 may run a child twice, as in release 0.4.0.
+  const isBlocked = await isSwitchBlocked(desk);
+  if (!isBlocked) await repairAll(desk);
+  for (const counts of await desk.read((flows) => flows.counts()))
+    for (const status of ['completed', 'failed', 'cancelled'] as const)
+      for (let count = 0; count < counts[status]; count++) scene.run.count(status);
+  for (const worker of crew.workers.values()) worker.kill();
+  // Runs are still open, and the logs are compared only after their leases have ended.
+  if (isBlocked) await scene.run.sleep(2.5 * leaseMs);
+}
+
+async function repairAll(desk: Desk): Promise<void> {
+  const { scene } = desk.crew;
   for (const order of scene.orders) order.isRepaired = true;
   const failed = await desk.read((flows) => flows.list({ status: 'failed', limit: 1_000 }));
   const retried = await retryAll(desk, scene.run.random.below(2) ? failed : failed.toReversed());
@@ -41,10 +54,6 @@ export async function finish(crew: Crew, processes: readonly ModelProcess[]): Pr
     retried.map(({ root }) => root),
   ))
     if (status === 'completed') scene.run.count('completedAfterRetry');
-  for (const counts of await desk.read((flows) => flows.counts()))
-    for (const status of ['completed', 'failed', 'cancelled'] as const)
-      for (let count = 0; count < counts[status]; count++) scene.run.count(status);
-  for (const worker of crew.workers.values()) worker.kill();
 }
 
 function deskOf(crew: Crew, processes: readonly ModelProcess[]): Desk {
