@@ -162,7 +162,7 @@ async function comeToRest(desk: Desk): Promise<boolean> {
   return false;
 }
 
-/** Calls and some waits need version 2 of the service, so their runs rightly wait for the switch. */
+/** Calls and some waits need version 2 of the service, so their runs wait for the switch. */
 async function isSwitchBlocked({ crew, client }: Desk): Promise<boolean> {
   const answer = await client.call(async (process) => {
     if (!crew.accessOf(process).isReplicated) return false;
