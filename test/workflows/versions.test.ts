@@ -132,3 +132,20 @@ test('a call waits for the version of its service, alone and visibly, and can be
   assert.deepEqual([await balance('ada'), await balance('bob')], [-99, 0]);
   await flows.close();
 });
+
+test('workflows that are deployed while a node is down begin with version 2 (slow)', async () => {
+  await using cluster = await testCluster({ nodes: 3, machines: { bank } });
+  await cluster.node('a').service(bank).deposit({ account: 'ada', cents: 1 });
+  await cluster.stop('c');
+  for (const nodeId of ['a', 'b']) await cluster.restart(nodeId, { machines });
+  const twice = defineWorkflow(
+    'twice',
+    async (flow, isLast: boolean) => isLast || flow.continueAsNew(true),
+  );
+  const flows = openWorkflows(cluster.node('a'));
+  flows.work([twice]);
+  await cluster.advance(20_000);
+  await flows.start(twice, false, { id: 'a' });
+  await reached({ cluster, flows }, [twice, 'a'], 'completed');
+  await flows.close();
+});

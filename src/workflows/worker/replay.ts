@@ -316,7 +316,7 @@ export class Replay {
   #checkNew({ name, kind, wait, undo }: Task): void {
     if (kind === 'child' && undo !== undefined) this.newFeature = `the undo of the child "${name}"`;
     if (kind === 'signal' && this.#listeners.checkNew(name, wait?.target ?? name))
-      this.newFeature = `the wait "${name}", which follows one that has lost a race`;
+      this.newFeature = `the wait "${name}", which follows one that has lost a race,`;
   }
 
   #continueAsNew(input: unknown): Promise<unknown> {

@@ -3,12 +3,12 @@
 // Each version counts in a unit a tenth as large as the one before, so a migration that is missed
 // or repeated shows in the counts. The simulator's own rules compare the replicas.
 
+import { isKommanderError } from '../../../src/base/errors.ts';
 import { standstillMsMax } from '../../../src/base/log-time.ts';
 import { type CommandContext, command, defineMachine, query } from '../../../src/index.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
 import { type Database, sqlite } from '../../../src/sqlite/index.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
-import { isBlockedByLoss } from './support/blocked-switch.ts';
 import { type Model, type ModelProcess, type ModelRun, within } from './support/model.ts';
 import { serviceParts } from './support/service-model.ts';
 
@@ -216,6 +216,24 @@ export const model: Model<StateMachine, keyof typeof counters> = {
     };
   },
 };
+
+/**
+ * A replica that is down blocks the switch until it is removed, and the operator of most profiles
+ * removes no node. The cluster must then give that reason, and name no other obstacle.
+ */
+async function isBlockedByLoss(
+  run: Run,
+  { node }: ModelProcess,
+  { key, latest }: { readonly key: string; readonly latest: number },
+): Promise<boolean> {
+  const refusal = await node
+    .requireVersion(node.partitionOf(key), latest)
+    .catch((error: unknown) => error);
+  if (!isKommanderError(refusal, 'MACHINE_VERSION') || refusal.details.reason !== 'down')
+    return false;
+  const obstacles = (await node.upgradeStatus()).machines?.[0]?.heldBackBy ?? [];
+  return obstacles.length > 0 && obstacles.every(({ nodeId }) => run.isLost(nodeId));
+}
 
 /** The time may stand still for a minute after a clock was corrected. */
 const patienceMs = standstillMsMax + 30_000;

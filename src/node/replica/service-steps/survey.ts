@@ -9,7 +9,7 @@ import { codeIdsMax } from '../../../ports/service-steps.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/index.ts';
-import { callPeer, hasContact, obstaclesOf, peerLacks } from '../../peers/index.ts';
+import { callPeer, hasContact, isAvailable, obstaclesOf, peerLacks } from '../../peers/index.ts';
 import type { WaitLimits } from '../../shared/index.ts';
 import { nowMs } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
@@ -24,6 +24,8 @@ import { busyText } from './under-way.ts';
 const askedMax = 1_024;
 /** Election timeouts of silence after which a member is taken to be down. */
 const downElections = 2;
+/** The version of the workflows that every release with the feature `workflows` has. */
+const laterWorkflowsVersion = 2;
 
 interface Question {
   readonly partitionIds: readonly PartitionId[];
@@ -145,7 +147,26 @@ export async function survey(
       };
     }),
   );
-  return { members, gate: obstaclesOf(peers, 'services'), laterGate: obstaclesOf(peers, 'queues') };
+  return {
+    members,
+    gate: obstaclesOf(peers, 'services'),
+    laterGate: obstaclesOf(peers, 'queues'),
+    assuredVersions: assuredVersions(replicas, partitionIds),
+  };
+}
+
+/**
+ * The service of the workflows comes with Kommander, so the release of a silent member tells its
+ * version. Otherwise a node that is down at the first deployment would hold a new partition at
+ * version 1, and most features of the workflows with it.
+ */
+function assuredVersions(
+  { peers, partitions }: Replicas,
+  partitionIds: readonly PartitionId[],
+): Map<PartitionId, number> {
+  if (!isAvailable(peers, 'workflows')) return new Map();
+  const ids = partitionIds.filter((id) => partitions.get(id)?.versioning?.facts.isWorkflows);
+  return new Map(ids.map((id) => [id, laterWorkflowsVersion]));
 }
 
 /**

@@ -53,6 +53,8 @@ export interface Survey {
   readonly gate: readonly FeatureObstacle[];
   /** What is in the way of the versions of built-in machines beyond `ungatedVersionMax`. */
   readonly laterGate?: readonly FeatureObstacle[];
+  /** For some partitions, a version that every member has because it comes with its release. */
+  readonly assuredVersions?: ReadonlyMap<PartitionId, number>;
 }
 
 /** Every release with the feature `services` has the built-in machines up to this version. */
@@ -100,7 +102,8 @@ export function planSwitch(
     wantedVersion,
     ...limits.map((limit) => limit?.[0] ?? Infinity),
   );
-  const nextVersion = version === 0 ? firstVersion(parties) : Math.max(version, allowed);
+  const assured = survey.assuredVersions?.get(partitionId) ?? 0;
+  const nextVersion = version === 0 ? firstVersion(parties, assured) : Math.max(version, allowed);
   const obstacles: VersionObstacle[] = [];
   const failures: VersionObstacle[] = [];
   const untried: NodeId[] = [];
@@ -230,15 +233,15 @@ function limitOf(
 }
 
 /**
- * A partition without a version waits for nobody. It begins with the latest one that all can run,
- * or with the earliest one if a replica has not answered.
+ * A partition without a version waits for nobody. It begins with the latest one that all can run.
+ * A replica that has not answered is taken to have only the earliest one, or the `assured` one.
  */
-function firstVersion(parties: readonly Party[]): number {
+function firstVersion(parties: readonly Party[], assured: number): number {
   const able = parties.flatMap(({ facts }) => (facts?.newestVersion ? facts : []));
   if (able.length === 0) return 0;
   const earliest = Math.max(...able.map(({ oldestVersion }) => oldestVersion));
   const latest = Math.min(...able.map(({ newestVersion }) => newestVersion));
   const held = Math.min(...able.map(({ heldVersion = Infinity }) => heldVersion));
   const isUnknown = parties.some(({ hasReplica, facts }) => hasReplica && facts === undefined);
-  return Math.min(latest, isUnknown ? earliest : Math.max(earliest, held));
+  return Math.min(latest, Math.max(earliest, isUnknown ? Math.min(assured, held) : held));
 }

@@ -10,8 +10,6 @@ import type { ModelProcess } from '../support/model.ts';
 
 /** What `openWorkflows` uses of a node. */
 export interface Access {
-  /** Whether the nodes themselves run the service. */
-  readonly isReplicated?: boolean;
   /** Runs a command or a query. */
   call(name: string, ...given: unknown[]): Promise<unknown>;
   subscribe(options: { readonly signal: AbortSignal }): AsyncIterable<unknown>;
@@ -20,7 +18,6 @@ export interface Access {
 export function throughNode(node: KommanderNode, machine: WorkflowMachine): Access {
   const handle = node.service(machine) as object;
   return {
-    isReplicated: true,
     call: (name, ...given) => (Reflect.get(handle, name) as Access['call'])(...(given as [never])),
     subscribe: (options) => node.subscribe(machine, options),
   };

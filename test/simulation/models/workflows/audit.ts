@@ -101,9 +101,6 @@ function checkAccounted({ scene, order, runs, check }: Books, effect: Effect): v
     const isSeen = isCompleted && (details.result as Result).seen.includes(member.path + name);
     // Nobody can know of an effect that its step has denied.
     if (effect.isDenied && link === effect && !isNamed && !isSeen) return;
-    // Version 1 keeps no note of an attempt that was lost, or cut short by a forced cancellation.
-    const isUnnoted = scene.begunInVersion1.has(keyOf(member)) && !isListedAsDone(details, name);
-    if (isUnnoted && !isNamed && !isSeen) return;
     if (isNamed) scene.run.count('remainsNamed');
     check(
       isCompleted

@@ -2,9 +2,8 @@
 // run must end once they answer, and the ledger must be right. It must be right again after an
 // operator has repaired everything, and retried every run that has failed.
 
+import { standstillMsMax } from '../../../../src/base/log-time.ts';
 import type { RunDetails, RunSummary, Workflows } from '../../../../src/workflows/index.ts';
-import { shardKeys } from '../../../../src/workflows/service/state.ts';
-import { isBlockedByLoss } from '../support/blocked-switch.ts';
 import { type ModelClient, type ModelProcess, within } from '../support/model.ts';
 import { answerOf } from '../support/play.ts';
 import { audit } from './audit.ts';
@@ -13,8 +12,11 @@ import { type Attempt, expect, keyOf, type Order, orderWith, type RunName } from
 import { leaseMs } from './worker-process.ts';
 import type { Crew } from './workers.ts';
 
-/** Milliseconds in which all runs must end. Twice this is less than the simulator waits. */
-const restMsMax = 40_000;
+/**
+ * Milliseconds in which all runs must end, and those that are retried end again. Timers may stand
+ * still for a minute after a clock was corrected. The simulator waits a little longer than this.
+ */
+const restMsMax = standstillMsMax + 35_000;
 /** Milliseconds after which a step that runs must be visible, and a lost race must be over. */
 const noticeMs = 3_000;
 const pollMs = 250;
@@ -22,6 +24,8 @@ const pollMs = 250;
 interface Desk {
   readonly crew: Crew;
   readonly client: Pick<ModelClient, 'call'>;
+  /** When all runs must have ended. */
+  readonly endMs: number;
   /** Repeats a query until it has an answer. */
   read<Value>(query: (flows: Workflows) => Promise<Value>): Promise<Value>;
 }
@@ -32,19 +36,6 @@ export async function finish(crew: Crew, processes: readonly ModelProcess[]): Pr
   await checkHanging(desk);
   scene.isReleased = true;
   await auditAll(desk, scene.orders);
-  // A retry under version 1 may run a child twice, as in release 0.4.0.
-  const isBlocked = await isSwitchBlocked(desk);
-  if (!isBlocked) await repairAll(desk);
-  for (const counts of await desk.read((flows) => flows.counts()))
-    for (const status of ['completed', 'failed', 'cancelled'] as const)
-      for (let count = 0; count < counts[status]; count++) scene.run.count(status);
-  for (const worker of crew.workers.values()) worker.kill();
-  // Runs are still open, and the logs are compared only after their leases have ended.
-  if (isBlocked) await scene.run.sleep(2.5 * leaseMs);
-}
-
-async function repairAll(desk: Desk): Promise<void> {
-  const { scene } = desk.crew;
   for (const order of scene.orders) order.isRepaired = true;
   const failed = await desk.read((flows) => flows.list({ status: 'failed', limit: 1_000 }));
   const retried = await retryAll(desk, scene.run.random.below(2) ? failed : failed.toReversed());
@@ -54,6 +45,10 @@ async function repairAll(desk: Desk): Promise<void> {
     retried.map(({ root }) => root),
   ))
     if (status === 'completed') scene.run.count('completedAfterRetry');
+  for (const counts of await desk.read((flows) => flows.counts()))
+    for (const status of ['completed', 'failed', 'cancelled'] as const)
+      for (let count = 0; count < counts[status]; count++) scene.run.count(status);
+  for (const worker of crew.workers.values()) worker.kill();
 }
 
 function deskOf(crew: Crew, processes: readonly ModelProcess[]): Desk {
@@ -67,6 +62,7 @@ function deskOf(crew: Crew, processes: readonly ModelProcess[]): Desk {
   return {
     crew,
     client: { call },
+    endMs: crew.scene.run.nowMs() + restMsMax,
     async read(query) {
       for (;;) {
         const answer = await call((process) => query(flowsOn(crew, process)));
@@ -140,8 +136,7 @@ async function auditAll(desk: Desk, orders: readonly Order[]): Promise<void> {
 async function comeToRest(desk: Desk): Promise<boolean> {
   const { scene } = desk.crew;
   const { run } = scene;
-  const endMs = run.nowMs() + restMsMax;
-  for (let quietCount = 0, pollCount = 0; run.nowMs() < endMs; await run.sleep(pollMs)) {
+  for (let quietCount = 0, pollCount = 0; run.nowMs() < desk.endMs; await run.sleep(pollMs)) {
     const counts = await desk.read((flows) => flows.counts());
     const isBusy = counts.some((it) => it.ready + it.running + it.waiting + it.stuck > 0);
     quietCount = isBusy || attemptsOf(desk.crew).length > 0 ? 0 : quietCount + 1;
@@ -149,7 +144,6 @@ async function comeToRest(desk: Desk): Promise<boolean> {
     if (++pollCount % 8 === 0 && counts.some(({ stuck }) => stuck > 0))
       await retryAll(desk, await desk.read((flows) => flows.list({ status: 'stuck' })));
   }
-  if (await isSwitchBlocked(desk)) return false;
   for (const order of scene.orders) {
     const runs = await inspectAll(desk, order.runs.values());
     const open = runs.find(isOpen);
@@ -160,18 +154,6 @@ async function comeToRest(desk: Desk): Promise<boolean> {
   const left = [all.filter(isOpen), attemptsOf(desk.crew).map(({ name }) => name)];
   run.check(false, 'Liveness: every run ends', () => `these are left: ${JSON.stringify(left)}`);
   return false;
-}
-
-/** Calls and some waits need version 2 of the service, so their runs wait for the switch. */
-async function isSwitchBlocked({ crew, client }: Desk): Promise<boolean> {
-  const answer = await client.call(async (process) => {
-    if (!crew.accessOf(process).isReplicated) return false;
-    const keys = new Map(shardKeys.map((key) => [process.node.partitionOf(key), key]));
-    for (const key of keys.values())
-      if (await isBlockedByLoss(crew.scene.run, process, { key, latest: 2 })) return true;
-    return false;
-  });
-  return answer.kind === 'done' && answer.value;
 }
 
 function isOpen({ status }: RunSummary): boolean {

@@ -24,7 +24,6 @@ export function workflowParts(
     features,
     orders: [],
     troubled: [],
-    begunInVersion1: new Set(),
     version: 0,
     isReleased: false,
   };

@@ -90,8 +90,6 @@ export interface Scene {
   readonly orders: Order[];
   /** The orders whose workers have met a fault during a step, the latest last. */
   readonly troubled: Order[];
-  /** The runs that version 1 of the service has begun, by `WORKFLOW/ID`. */
-  readonly begunInVersion1: Set<string>;
   /** The version of the code that a new worker gets. */
   version: number;
   /** Steps hang no longer, even those of orders that are not repaired. */

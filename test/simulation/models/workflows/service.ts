@@ -5,9 +5,8 @@
 import { must } from '../../../../src/base/assert.ts';
 import { type CommandContext, command, defineMachine } from '../../../../src/index.ts';
 import { workflowMachine } from '../../../../src/workflows/index.ts';
-import { firstVersion } from '../../../../src/workflows/service/v1/machine.ts';
 import { checkBeginning, effectWith, enter, receiptOf, standing, undo } from './ledger.ts';
-import { expect, keyOf, type Receipt, type Scene } from './orders.ts';
+import { expect, type Receipt, type Scene } from './orders.ts';
 import type { CallPart } from './programs.ts';
 
 export interface Payment extends Omit<CallPart, 'kind'> {
@@ -63,29 +62,8 @@ export function serviceOf(scene: Scene) {
     ),
   };
   const { definition, commands } = workflowMachine;
-  const extended = {
-    ...definition,
-    previous: version1Of(scene),
-    commands: { ...commands, ...own },
-  };
+  const extended = { ...definition, commands: { ...commands, ...own } };
   return defineMachine(extended as never) as unknown as typeof workflowMachine & {
     readonly commands: typeof own;
   };
-}
-
-/** A partition runs version 1 until all its replicas are there. This one tells what it begins. */
-function version1Of(scene: Scene) {
-  const { definition, commands } = firstVersion;
-  const start = command(commands.start.options, (...given: Parameters<typeof commands.start>) => {
-    scene.begunInVersion1.add(keyOf(given[1]));
-    return commands.start(...given);
-  });
-  const startChild = command(
-    commands.startChild.options,
-    (...given: Parameters<typeof commands.startChild>) => {
-      scene.begunInVersion1.add(keyOf(given[1]));
-      return commands.startChild(...given);
-    },
-  );
-  return defineMachine({ ...definition, commands: { ...commands, start, startChild } } as never);
 }
