@@ -21,9 +21,9 @@ import { type Frame, Lane } from '../ports/transport.ts';
 import { type TransportBench, transportBench } from '../testing/contracts/transport/bench.ts';
 import { appendFrame, numberedFrame } from '../testing/contracts/transport/sample-frames.ts';
 import { systemClock } from '../time/system-clock.ts';
-import { acceptedEvent } from './grpc/grpc-framing.ts';
 import { grpcTransport, type NetworkTransport, type NetworkTransportOptions } from './grpc.ts';
 import { socketTransport } from './socket.ts';
+import { acceptedEvent } from './stream/grpc-framing.ts';
 
 interface GrpcBench extends TransportBench {
   readonly transports: NetworkTransport[];

@@ -19,7 +19,6 @@ import { type Admit, callerGate } from './calls/caller-gate.ts';
 import { nodeRouteServer } from './calls/node-routes.ts';
 import { DirectHandler } from './direct/request-handler.ts';
 import { askRoute, introduceRoute } from './direct/request-wire.ts';
-import { streamPath } from './grpc/grpc-framing.ts';
 import { takeGrpcStream } from './grpc/grpc-stream.ts';
 import { type Listener, openListener } from './inbound/listener.ts';
 import { PeerGate } from './inbound/peer-gate.ts';
@@ -28,6 +27,7 @@ import { drawProofNonce } from './security/challenge.ts';
 import { hexOf } from './security/secret-proof.ts';
 import type { NetworkNode } from './shared/network-node.ts';
 import type { SocketRequest } from './socket/socket-stream.ts';
+import { streamPath } from './stream/grpc-framing.ts';
 
 /** Codes with which Node.js ends a session that violates HTTP/2, once or too often. */
 const brokenRuleCodes: ReadonlySet<string> = new Set([

@@ -19,7 +19,6 @@ import {
 import { notOpen } from './direct/pending-requests.ts';
 import { DirectClient } from './direct/request-client.ts';
 import { FrameEncoder } from './frames/frame-encoder.ts';
-import { prefixBytes } from './grpc/grpc-framing.ts';
 import { NetworkServer, type NetworkServerOptions } from './network-server.ts';
 import { PeerAddresses } from './outbound/peer-addresses.ts';
 import { type OpenConnection, PeerLane } from './outbound/peer-lane.ts';
@@ -43,6 +42,7 @@ import {
 import { RefusalLog } from './shared/refusal-log.ts';
 import { SessionMonitor } from './shared/session-monitor.ts';
 import type { NetworkSettings } from './shared/transport-options.ts';
+import { prefixBytes } from './stream/grpc-framing.ts';
 
 /**
  * A frame is closed once it has this size: a larger one would block the receiver's event loop, and

@@ -27,7 +27,6 @@ import {
 import { appendFrame, numberedFrame } from '../testing/contracts/transport/sample-frames.ts';
 import { type VirtualClock, virtualClock } from '../testing/virtual-clock.ts';
 import { systemClock } from '../time/system-clock.ts';
-import { refusedEvent } from './grpc/grpc-framing.ts';
 import { grpcTransport } from './grpc.ts';
 import type { NetworkTransport } from './network-transport.ts';
 import { handshakeWith } from './protocol/handshake.ts';
@@ -35,6 +34,7 @@ import { encodeHandshake, handshakeRoute } from './rest/handshake-json.ts';
 import { restTransport } from './rest.ts';
 import type { SecurityOptions } from './security/security-options.ts';
 import { socketTransport } from './socket.ts';
+import { refusedEvent } from './stream/grpc-framing.ts';
 
 const timeout = 20_000;
 const firstSecret = 'the first secret of this cluster, long';

@@ -24,18 +24,6 @@ import {
 } from '../../src/transport/direct/request-wire.ts';
 import { FrameDecoder } from '../../src/transport/frames/frame-decoder.ts';
 import { FrameEncoder } from '../../src/transport/frames/frame-encoder.ts';
-import {
-  acceptedEvent,
-  handshakeHeaders,
-  MessageSplitter,
-  prefixBytes,
-  proofMessage,
-  readEvent,
-  readHandshake,
-  readNonce,
-  readProof,
-  refusedEvent,
-} from '../../src/transport/grpc/grpc-framing.ts';
 import { malformed } from '../../src/transport/protocol/errors.ts';
 import { handshakeWith } from '../../src/transport/protocol/handshake.ts';
 import { decodeItems, encodeItems, routeOf } from '../../src/transport/rest/frame-json.ts';
@@ -50,6 +38,18 @@ import {
 import { nonceBytes } from '../../src/transport/security/challenge.ts';
 import { SocketLink } from '../../src/transport/socket/socket-link.ts';
 import { signalFlags } from '../../src/transport/socket/socket-wire.ts';
+import {
+  acceptedEvent,
+  handshakeHeaders,
+  MessageSplitter,
+  prefixBytes,
+  proofMessage,
+  readEvent,
+  readHandshake,
+  readNonce,
+  readProof,
+  refusedEvent,
+} from '../../src/transport/stream/grpc-framing.ts';
 import { BrokenRuleError, type Decoder, decoderOf, textSample } from './decoder.ts';
 
 const frameDecoder = new FrameDecoder();
@@ -291,7 +291,7 @@ export const wireDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'greeting',
-    covers: ['transport/grpc/grpc-framing.ts#readHandshake'],
+    covers: ['transport/stream/grpc-framing.ts#readHandshake'],
     form: 'text',
     samples: [
       headerLines(handshakeHeaders({ handshake: handshakeWith('node-b', Lane.control, identity) })),
@@ -308,7 +308,7 @@ export const wireDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'greeting-nonce',
-    covers: ['transport/grpc/grpc-framing.ts#readNonce'],
+    covers: ['transport/stream/grpc-framing.ts#readNonce'],
     form: 'text',
     samples: [headerLines({ 'kommander-nonce': 'a1'.repeat(nonceBytes) })],
     decode: (bytes) => readNonce(headersOf(bytes)),
@@ -342,7 +342,7 @@ export const wireDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'stream-proof',
-    covers: ['transport/grpc/grpc-framing.ts#readProof'],
+    covers: ['transport/stream/grpc-framing.ts#readProof'],
     form: 'protobuf',
     samples: [proofMessage(new Uint8Array(32).fill(7)).subarray(prefixBytes)],
     decode: readProof,
@@ -353,7 +353,7 @@ export const wireDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'stream-event',
-    covers: ['transport/grpc/grpc-framing.ts#readEvent'],
+    covers: ['transport/stream/grpc-framing.ts#readEvent'],
     form: 'protobuf',
     samples: [
       acceptedEvent(identity, 1).subarray(prefixBytes),

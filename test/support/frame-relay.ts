@@ -12,7 +12,7 @@ import {
 } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import type { Endpoint, NodeId } from '../../src/ports/transport.ts';
-import { MessageSplitter } from '../../src/transport/grpc/grpc-framing.ts';
+import { MessageSplitter } from '../../src/transport/stream/grpc-framing.ts';
 import { frameStep, greetingOf, type RecordedStep } from './session-record.ts';
 
 const messageBytesMax = 8_388_608;

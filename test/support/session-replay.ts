@@ -28,8 +28,8 @@ import type { Wal } from '../../src/ports/wal.ts';
 import { emptyConfState, emptyHardState } from '../../src/raft/types.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
 import { FrameDecoder } from '../../src/transport/frames/frame-decoder.ts';
-import { MessageSplitter, prefixBytes } from '../../src/transport/grpc/grpc-framing.ts';
 import { grpcTransport, type NetworkTransport } from '../../src/transport/grpc.ts';
+import { MessageSplitter, prefixBytes } from '../../src/transport/stream/grpc-framing.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { type Journal, journal } from './journal.ts';
 import {

@@ -6,7 +6,7 @@ import { Readable } from 'node:stream';
 import { test } from 'node:test';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import { MessageSplitter } from '../../transport/grpc/grpc-framing.ts';
+import { MessageSplitter } from '../../transport/stream/grpc-framing.ts';
 import { wholeBody } from './request-body.ts';
 
 setFlagsFromString('--expose-gc');

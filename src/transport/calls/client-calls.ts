@@ -35,7 +35,7 @@ import type { Observer } from '../../ports/observer.ts';
 import { Health } from '../generated/grpc/health/v1/health_pb.ts';
 import { Node } from '../generated/kommander/v1/client_pb.ts';
 import { Raft } from '../generated/kommander/v1/raft_pb.ts';
-import { grpcMessage } from '../grpc/grpc-framing.ts';
+import { grpcMessage } from '../stream/grpc-framing.ts';
 import { callError, reportBug } from './call-errors.ts';
 import { type Admit, permittedCalls } from './caller-gate.ts';
 import { healthService } from './health-service.ts';

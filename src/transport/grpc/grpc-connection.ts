@@ -1,13 +1,18 @@
 // The calling side of gRPC: an HTTP/2 session with one stream. Its request carries our frames, and
-// its response the peer's answers to the handshake (stream-sender.ts).
+// its response the peer's answers to the handshake (stream/stream-sender.ts).
 
 import type { IncomingHttpHeaders } from 'node:http2';
 import { ConnectionFault, withFaultCode } from '../../base/connection-faults.ts';
 import type { Connection, ConnectionEvents, LaneTarget } from '../outbound/peer-lane.ts';
 import { openPeerSession } from '../outbound/peer-session.ts';
 import type { NetworkNode } from '../shared/network-node.ts';
-import { grpcContentType, handshakeHeaders, offerHeader, streamPath } from './grpc-framing.ts';
-import { StreamSender } from './stream-sender.ts';
+import {
+  grpcContentType,
+  handshakeHeaders,
+  offerHeader,
+  streamPath,
+} from '../stream/grpc-framing.ts';
+import { StreamSender } from '../stream/stream-sender.ts';
 
 export interface GrpcEvents extends ConnectionEvents {
   /** The peer takes plain sockets too. Called before any other answer of the peer is read. */

@@ -22,7 +22,7 @@ import { numberedFrame, plainFrame } from '../../testing/contracts/transport/sam
 import { systemClock } from '../../time/system-clock.ts';
 import { FrameEncoder } from '../frames/frame-encoder.ts';
 import { grpcTransport, type NetworkTransport } from '../grpc.ts';
-import { prefixBytes, sealPrefix } from './grpc-framing.ts';
+import { prefixBytes, sealPrefix } from '../stream/grpc-framing.ts';
 
 interface Attack {
   readonly node: BenchNode;

@@ -1,5 +1,5 @@
-// The called side of gRPC: an HTTP/2 stream carries a stream of frames (stream-receiver.ts), and
-// ends with a status in its trailers.
+// The called side of gRPC: an HTTP/2 stream carries a stream of frames (stream/stream-receiver.ts),
+// and ends with a status in its trailers.
 
 import {
   type Http2Session,
@@ -13,8 +13,8 @@ import type { KommanderError } from '../../base/errors.ts';
 import { answerAndClose } from '../inbound/answer-and-close.ts';
 import type { PeerGate } from '../inbound/peer-gate.ts';
 import { malformed } from '../protocol/errors.ts';
-import { grpcContentType, grpcMessage, grpcStatus, offerHeader } from './grpc-framing.ts';
-import { receiveStream } from './stream-receiver.ts';
+import { grpcContentType, grpcMessage, grpcStatus, offerHeader } from '../stream/grpc-framing.ts';
+import { receiveStream } from '../stream/stream-receiver.ts';
 
 /**
  * Streams of frames on one connection, with or without a handshake. Nodes use one stream. Other

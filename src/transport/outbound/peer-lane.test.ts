@@ -22,7 +22,6 @@ import { virtualClock } from '../../testing/virtual-clock.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { FrameEncoder } from '../frames/frame-encoder.ts';
 import { connectGrpc } from '../grpc/grpc-connection.ts';
-import { acceptedEvent, prefixBytes } from '../grpc/grpc-framing.ts';
 import type { AcceptedHandshake } from '../protocol/handshake.ts';
 import { encodeAnswer, handshakeRoute } from '../rest/handshake-json.ts';
 import { connectRest } from '../rest/rest-connection.ts';
@@ -32,6 +31,7 @@ import { type NetworkNode, zeroCounters } from '../shared/network-node.ts';
 import { RefusalLog } from '../shared/refusal-log.ts';
 import { SessionMonitor } from '../shared/session-monitor.ts';
 import { checkedOptions } from '../shared/transport-options.ts';
+import { acceptedEvent, prefixBytes } from '../stream/grpc-framing.ts';
 import { PeerAddresses } from './peer-addresses.ts';
 import {
   type ConnectionEvents,

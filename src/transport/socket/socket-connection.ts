@@ -1,12 +1,10 @@
 // The calling side of a plain socket: connects, asks whoever answers to take the socket, and then
-// carries a stream of frames (grpc/stream-sender.ts).
+// carries a stream of frames (stream/stream-sender.ts).
 
 import { request as requestHttp } from 'node:http';
 import { ConnectionFault, withFaultCode } from '../../base/connection-faults.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import type { Timer } from '../../ports/clock.ts';
-import { handshakeHeaders } from '../grpc/grpc-framing.ts';
-import { StreamSender } from '../grpc/stream-sender.ts';
 import type { Connection, ConnectionEvents, LaneTarget } from '../outbound/peer-lane.ts';
 import {
   certificateProblem,
@@ -16,6 +14,8 @@ import {
 } from '../outbound/peer-socket.ts';
 import { setDeadline } from '../protocol/deadline.ts';
 import type { NetworkNode } from '../shared/network-node.ts';
+import { handshakeHeaders } from '../stream/grpc-framing.ts';
+import { StreamSender } from '../stream/stream-sender.ts';
 import { SocketLink } from './socket-link.ts';
 import { isForSocket, socketHeaders } from './socket-wire.ts';
 

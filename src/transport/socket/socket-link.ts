@@ -2,9 +2,9 @@
 // hands over what it reads. Which side sends frames is not decided here.
 
 import type { Socket } from 'node:net';
-import { prefixBytes } from '../grpc/grpc-framing.ts';
 import { malformed } from '../protocol/errors.ts';
 import type { Link } from '../shared/link.ts';
+import { prefixBytes } from '../stream/grpc-framing.ts';
 import { signalFlags } from './socket-wire.ts';
 
 /**

@@ -1,11 +1,11 @@
 // The called side of a plain socket: answers the request that opens it, and then carries a stream
-// of frames (grpc/stream-receiver.ts).
+// of frames (stream/stream-receiver.ts).
 
 import type { IncomingHttpHeaders } from 'node:http';
 import type { Socket } from 'node:net';
 import { notesOf } from '../../base/error-notes.ts';
-import { receiveStream } from '../grpc/stream-receiver.ts';
 import type { PeerGate } from '../inbound/peer-gate.ts';
+import { receiveStream } from '../stream/stream-receiver.ts';
 import { SocketLink } from './socket-link.ts';
 import { isForSocket, socketAnswer } from './socket-wire.ts';
 
