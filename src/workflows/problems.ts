@@ -88,8 +88,12 @@ export function errorOf(problem: Problem, cause: unknown = chainOf(problem.cause
 }
 
 /** Whether an error tells of a mistake in the program, and not of a decision or an outage. */
-export function isBug({ name, code }: Problem): boolean {
-  return bugClasses.has(name) || code === 'INVALID_ARGUMENT' || code === 'INVALID_OPTION';
+export function isBug(problem: Problem): boolean {
+  // `fetch` throws a TypeError for a failure of the network too. Its cause then is an error of the
+  // system or the socket, with a code. For a wrong URL, the cause is another TypeError.
+  const cause = problem.causes?.[0];
+  if (problem.name === 'TypeError' && cause?.code !== undefined) return namesMistake(cause);
+  return namesMistake(problem);
 }
 
 /** Whether an attempt has ended without its outcome being known, so that it may have had effect. */
@@ -103,6 +107,10 @@ export function problemSizeOf({ message, fields, causes }: Problem): number {
   const lengthOf = (part: unknown): number =>
     part === undefined ? 0 : JSON.stringify(part).length;
   return message.length + lengthOf(fields) + lengthOf(causes);
+}
+
+function namesMistake({ name, code }: Cause): boolean {
+  return bugClasses.has(name) || code === 'INVALID_ARGUMENT' || code === 'INVALID_OPTION';
 }
 
 function short(text: unknown): string | undefined {

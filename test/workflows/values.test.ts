@@ -1,11 +1,13 @@
 // Values and errors arrive as they left, and a bug is reported with its stack.
 
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { type AddressInfo, createServer } from 'node:net';
 import { test } from 'node:test';
 import { createClient } from '../../src/client/with-recipes.ts';
 import { systemClock } from '../../src/index.ts';
 import { defineWorkflow, openWorkflows, workflowMachine } from '../../src/workflows/index.ts';
-import { errorOf, problemLimits, problemOf } from '../../src/workflows/problems.ts';
+import { errorOf, isBug, problemLimits, problemOf } from '../../src/workflows/problems.ts';
 import { Reporter, warningLimits } from '../../src/workflows/worker/reporting.ts';
 import { eventually } from '../server/support.ts';
 import { portCluster, portTokens } from '../support/port-cluster.ts';
@@ -90,6 +92,35 @@ test('the error of a step keeps the codes of its first causes, also in a replay'
 test('the copy of an error that is thrown again does not repeat its causes', () => {
   const problem = problemOf(new TypeError('fetch failed', { cause: new Error('reset') }));
   assert.equal(problemOf(errorOf(problem)).message, 'fetch failed; caused by reset');
+});
+
+test('a fetch whose connection breaks is no bug, but one with a wrong URL is (slow)', async (t) => {
+  const answers = ['', 'HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nhalf'];
+  const server = createServer((socket) => {
+    socket.on('error', () => {}).once('data', () => socket.end(answers.shift() ?? ''));
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => server.close());
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const verdictOf = async (target: string): Promise<unknown> => {
+    const reading = fetch(target).then((response) => response.text());
+    const problem = await reading.then(() => assert.fail('it has succeeded'), problemOf);
+    return [problem.name, isBug(problem)];
+  };
+  assert.deepEqual(await verdictOf(url), ['TypeError', false], 'before the answer');
+  assert.deepEqual(await verdictOf(url), ['TypeError', false], 'within the body');
+  assert.deepEqual(await verdictOf('no URL'), ['TypeError', true]);
+});
+
+test('a TypeError is a bug unless its cause has a code and is no bug itself', () => {
+  const isBugWith = (cause: unknown, Class = TypeError): boolean =>
+    isBug(problemOf(new Class('failed', { cause })));
+  const refused = Object.assign(new AggregateError([]), { code: 'ECONNREFUSED' });
+  assert.equal(isBugWith(refused), false);
+  assert.equal(isBugWith(refused, RangeError), true);
+  assert.equal(isBugWith(undefined), true);
+  assert.equal(isBugWith(new Error('unknown scheme')), true);
+  assert.equal(isBugWith(Object.assign(new Error('no'), { code: 'INVALID_ARGUMENT' })), true);
 });
 
 test('an error keeps a bounded number of short properties, and always its code', () => {
