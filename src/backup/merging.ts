@@ -4,6 +4,7 @@
 // bundle has been read back. Nothing but the store's content is needed to carry on after a crash.
 
 import { assert } from '../base/assert.ts';
+import type { KommanderError } from '../base/errors.ts';
 import {
   type Bundle,
   bundleCodec,
@@ -17,7 +18,7 @@ import {
   singleRecordsIn,
 } from './bundles.ts';
 import { type BackupRecord, recordName } from './format.ts';
-import { deleteObjects, type Objects, putObject, unlessDamaged } from './objects.ts';
+import { deleteObjects, isDamage, type Objects, putObject, unlessDamaged } from './objects.ts';
 import { fetchedAhead, RecordReader } from './record-reader.ts';
 
 /** Tests lower these. */
@@ -46,6 +47,8 @@ const unmergedCount = 2;
 /** What a shipper remembers from one pass to the next, only in order to save requests. */
 export interface Merging {
   readonly objects: Objects;
+  /** Called once for a bundle that cannot be read back. The objects that it should replace stay. */
+  readonly onDamage: (error: KommanderError) => void;
   /** The last record that it has merged or decided to leave. */
   throughSequence: number;
   /** The same for wide blocks. Invariant: not above `throughSequence`. */
@@ -58,8 +61,8 @@ export interface Merging {
 }
 
 /** The state of a shipper that has merged nothing yet. */
-export function newMerging(objects: Objects): Merging {
-  return { objects, throughSequence: 0, wideThroughSequence: 0, bundles: new Map() };
+export function newMerging(objects: Objects, onDamage: Merging['onDamage']): Merging {
+  return { objects, onDamage, throughSequence: 0, wideThroughSequence: 0, bundles: new Map() };
 }
 
 /**
@@ -100,10 +103,11 @@ function blockEndUpTo(sequence: number, size: number): number {
 
 /** Deletes the records and bundles that a wider bundle has replaced at least `graceMs` ago. */
 async function clearSources(
-  { objects, bundles: states }: Merging,
+  merging: Merging,
   bundles: readonly Bundle[],
   head: BackupRecord,
 ): Promise<void> {
+  const { objects, bundles: states } = merging;
   const nowMs = objects.clock.monotonicMs();
   const names = new Set(bundles.map(({ name }) => name));
   for (const name of states.keys()) if (!names.has(name)) states.delete(name);
@@ -121,12 +125,23 @@ async function clearSources(
     const records = [...singles].filter((sequence) => hasRecord(bundle, sequence));
     const narrower = bundles.filter((other) => states.has(other.name) && replaces(bundle, other));
     const sources = [...records.map(recordName), ...narrower.map(({ name }) => name)];
-    if (sources.length > 0 && (await unlessDamaged(getBundle(objects, bundle))) !== undefined) {
+    if (sources.length > 0 && (await tryReadingBack(merging, bundle))) {
       await deleteObjects(objects, sources);
       for (const sequence of records) singles.delete(sequence);
       for (const { name } of narrower) states.delete(name);
     }
     states.set(bundle.name, 'cleared');
+  }
+}
+
+async function tryReadingBack({ objects, onDamage }: Merging, bundle: Bundle): Promise<boolean> {
+  try {
+    await getBundle(objects, bundle);
+    return true;
+  } catch (error) {
+    if (!isDamage(error)) throw error;
+    onDamage(error);
+    return false;
   }
 }
 

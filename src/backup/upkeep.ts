@@ -22,7 +22,7 @@ export async function keepUp(chain: Chain, onMissing: (name: string) => void): P
   const { origin, keepMs } = chain;
   const { clock, signal } = chain.objects;
   const objects = withFewAttempts(chain);
-  const merging = newMerging(objects);
+  const merging = newMerging(objects, (error) => warn(chain, 'backup-not-merged', error));
   const sweepMs = Math.min(sweepMsMax, keepMs / 8);
   const sweep = async (head: Head): Promise<void> => {
     // First a record stops listing the old cuts, and one sweep later their objects are deleted, so
@@ -76,8 +76,10 @@ function withFewAttempts({ objects }: Chain): Objects {
   return { ...objects, mayRepeat: (_, count) => count < attemptsMax };
 }
 
-function logged({ origin, objects }: Chain, name: string, work: Promise<void>): Promise<void> {
-  return work.catch((error: unknown) => {
-    if (!objects.signal.aborted) origin.observe({ level: 'warn', name, fields: { error } });
-  });
+function logged(chain: Chain, name: string, work: Promise<void>): Promise<void> {
+  return work.catch((error: unknown) => warn(chain, name, error));
+}
+
+function warn({ origin, objects }: Chain, name: string, error: unknown): void {
+  if (!objects.signal.aborted) origin.observe({ level: 'warn', name, fields: { error } });
 }

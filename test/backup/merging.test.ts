@@ -6,7 +6,7 @@ import { type TestContext, test } from 'node:test';
 import { bundleCodec, bundleOf, listBundles } from '../../src/backup/bundles.ts';
 import { type BackupRecord, recordCodec, recordName } from '../../src/backup/format.ts';
 import { type Merging, merge, mergeLimits, newMerging } from '../../src/backup/merging.ts';
-import { putObject } from '../../src/backup/objects.ts';
+import { type Objects, putObject } from '../../src/backup/objects.ts';
 import { RecordReader } from '../../src/backup/record-reader.ts';
 import { deleteBefore, missingObject } from '../../src/backup/retention.ts';
 import { fromCut } from '../../src/backup/spans.ts';
@@ -37,6 +37,10 @@ async function unmerged(count: number, script = newScript()) {
   using shipper = await scriptedShipper(script, store);
   for (let at = 0; at < count; at++) await shipper.write();
   return { script, store, head: must(shipper.chain.head, 'it has written') };
+}
+
+function mergingOf(objects: Objects): Merging {
+  return newMerging(objects, () => {});
 }
 
 /** Enough passes for all that is due, and for the deletions after it. */
@@ -71,7 +75,7 @@ const merged = '1-12 13-16 17 18 19 20 21';
 test('blocks are merged and merged again, and their sources stay for a minute', async (t) => {
   lowerLimits(t);
   const { script, store, head } = await unmerged(21);
-  const merging = newMerging(objectsOf(script, store));
+  const merging = mergingOf(objectsOf(script, store));
   await merge(merging, head);
   script.clock.stall(mergeLimits.graceMs - 1);
   await merge(merging, head);
@@ -95,11 +99,11 @@ test('a crash after any step loses nothing, and the next shipper finishes the wo
     if (moment === 'after' && (call === 'putIfAbsent' || call === 'delete'))
       crashes.push(memoryStore(undefined, new Map(store.objects)));
   }, store.objects);
-  await mergeAll(script, newMerging(objectsOf(script, watched)), head);
+  await mergeAll(script, mergingOf(objectsOf(script, watched)), head);
   assert.equal(crashes.length, 24);
   for (const left of crashes) {
     assert.equal(await restoredCount(left), 21);
-    await mergeAll(script, newMerging(objectsOf(script, left)), head);
+    await mergeAll(script, mergingOf(objectsOf(script, left)), head);
     assert.equal(shapeOf(left), merged);
   }
 });
@@ -112,7 +116,7 @@ test('a restore goes on if its records are merged and deleted at any of its requ
     let count = 0;
     let merging: Promise<void> | undefined;
     const overtaken = memoryStore(async () => {
-      if (++count === step) merging = mergeAll(script, newMerging(objectsOf(script, copy)), head);
+      if (++count === step) merging = mergeAll(script, mergingOf(objectsOf(script, copy)), head);
       await merging;
     }, copy.objects);
     assert.equal(await restoredCount(overtaken, script.timesMs[18]), 19);
@@ -130,7 +134,7 @@ test(`two shippers that merge at once lose nothing, seed ${testSeed}`, async (t)
         await Promise.resolve();
     }, new Map(store.objects));
     const mergeAs = (own: BackupRecord) =>
-      mergeAll(script, newMerging(objectsOf(script, shared)), own);
+      mergeAll(script, mergingOf(objectsOf(script, shared)), own);
     const deposed = { ...head, sequence: 6 + random.below(16) };
     const [count] = await Promise.all([restoredCount(shared), mergeAs(head), mergeAs(deposed)]);
     assert.deepEqual([count, await restoredCount(shared)], [21, 21]);
@@ -143,20 +147,23 @@ test('a late record under a merged number is never read, and is deleted', async 
   lowerLimits(t);
   const { script, store, head } = await unmerged(21);
   const objects = objectsOf(script, store);
-  await mergeAll(script, newMerging(objects), head);
+  await mergeAll(script, mergingOf(objects), head);
   await putObject(objects, recordName(7), recordCodec, { ...head, sequence: 7 });
   assert.equal(await restoredCount(store), 21);
-  await mergeAll(script, newMerging(objects), head);
+  await mergeAll(script, mergingOf(objects), head);
   assert.equal(shapeOf(store), merged);
 });
 
 test('a bundle that the store has damaged replaces nothing', async (t) => {
   lowerLimits(t);
   const { script, store, head } = await unmerged(21);
-  const merging = newMerging(objectsOf(script, store));
+  const told: unknown[] = [];
+  const merging = newMerging(objectsOf(script, store), ({ details }) => told.push(details.file));
   await merge(merging, head);
-  for (const row of [/1-0+12-/, /-0+16-/]) store.objects.set(bundleName(store, row), Buffer.of(1));
+  const damaged = [/1-0+12-/, /-0+16-/].map((row) => bundleName(store, row));
+  for (const name of damaged) store.objects.set(name, Buffer.of(1));
   await mergeAll(script, merging, head);
+  assert.deepEqual(told, damaged);
   assert.equal(shapeOf(store), '1-4 1-12 5-8 9-12 13-16 13 14 15 16 17 18 19 20 21');
   assert.equal(await restoredCount(store), 21);
 });
@@ -208,7 +215,7 @@ test('a lost record is left out and told, and costs only the times that need it'
 test('a damaged bundle is told when its turn comes to be merged again', async (t) => {
   lowerLimits(t);
   const { script, store, head } = await unmerged(21);
-  const merging = newMerging(objectsOf(script, store));
+  const merging = mergingOf(objectsOf(script, store));
   await mergeAll(script, merging, { ...head, sequence: 10 });
   store.objects.set(bundleName(store, /-0+8-/), Buffer.of());
   assert.equal(await merge(merging, head), 8);
@@ -222,7 +229,7 @@ test('a bundle and a pass have their bounds, and large records stay as they are'
     [2_000, '1-2 3-3 5-5 4 6 7 8 9 10 11 12 13 14'],
   ] as const) {
     const { script, store, head } = await unmerged(14, { ...newScript(), entryBytes });
-    const merging = newMerging(objectsOf(script, store));
+    const merging = mergingOf(objectsOf(script, store));
     await merge(merging, head);
     assert.equal(merging.throughSequence, 4);
     await mergeAll(script, merging, { ...head, sequence: 10 });
@@ -244,7 +251,7 @@ test('a bundle that reaches beyond another does not replace it', async (t) => {
     const records = await Promise.all(sequences.map((sequence) => reader.encoded(sequence)));
     await putObject(objects, bundleOf(row, 1).name, bundleCodec, records);
   }
-  await mergeAll(script, newMerging(objects), head);
+  await mergeAll(script, mergingOf(objects), head);
   assert.equal(shapeOf(store), '1-6 5-8 9 10');
 });
 
@@ -252,8 +259,8 @@ test('a deposed shipper deletes none of the records that it takes for the newest
   lowerLimits(t);
   const { script, store, head } = await unmerged(10);
   const objects = objectsOf(script, store);
-  await merge(newMerging(objects), head);
-  await mergeAll(script, newMerging(objects), { ...head, sequence: 9 });
+  await merge(mergingOf(objects), head);
+  await mergeAll(script, mergingOf(objects), { ...head, sequence: 9 });
   assert.equal(shapeOf(store), '1-4 5-8 5 6 7 8 9 10');
 });
 
@@ -266,7 +273,7 @@ test('merging begins with what the first kept cut needs', async (t) => {
   const { neededSequence } = await new RecordReader(objects).get(10);
   await deleteBefore(objects, 10);
   const spans = fromCut(head.spans, { sequence: 10, timeMs: 0 });
-  assert.equal(await merge(newMerging(objects), { ...head, spans }), undefined);
+  assert.equal(await merge(mergingOf(objects), { ...head, spans }), undefined);
   assert.ok(neededSequence > 1 && neededSequence < 10);
   assert.equal((await listBundles(objects))[0]?.fromSequence, neededSequence);
 });
@@ -281,12 +288,24 @@ test('a wide bundle stays within its block and its bound, and a settled pass is 
     mergeLimits.bytesMax = bytesMax;
     let callCount = 0;
     const counted = memoryStore(() => void callCount++, new Map(store.objects));
-    const merging = newMerging(objectsOf(script, counted));
+    const merging = mergingOf(objectsOf(script, counted));
     await mergeAll(script, merging, head);
     callCount = 0;
     await merge(merging, head);
     assert.deepEqual([shapeOf(counted), callCount], [shape, 0]);
   }
+});
+
+test('a shipper logs once that it has found a bundle damaged', async (t) => {
+  lowerLimits(t);
+  const { script, store } = await unmerged(21);
+  using shipper = await scriptedShipper(script, store);
+  shipper.keepUp();
+  await script.clock.run(mergeLimits.graceMs / 2);
+  store.objects.set(bundleName(store, /-0+16-/), Buffer.of(1));
+  await script.clock.run(4 * mergeLimits.graceMs);
+  assert.equal(shapeOf(store), '1-12 13-16 13 14 15 16 17 18 19 20 21');
+  assert.deepEqual(script.told, ['backup-not-merged']);
 });
 
 test('nothing is merged while an earlier release may ship', async (t) => {
