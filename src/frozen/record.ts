@@ -45,7 +45,7 @@ export interface FrozenVersion {
     readonly file: string;
     /** Of its code, without comments, layout and the schemas from folders. */
     readonly code: string;
-    /** Of its text, without the function `migrate` and the schemas from folders. */
+    /** Like `code`, but also without the function `migrate`. */
     readonly commands: string;
     /** Of the files that went into it, wherever they were. It does not depend on esbuild. */
     readonly inputs: string;

@@ -219,6 +219,28 @@ test('a frozen migration can neither change nor go, and a wrong one is not froze
   assert.deepEqual(bundlesOf(project), ['1.mjs']);
 });
 
+test('a replaced version keeps its id whatever the layout, unless its commands differ', async (t) => {
+  const project = new Project(t, counter);
+  await project.freeze();
+  const migrate = 'migrate(state) { state.limits = { most: 1 }; },';
+  project.edit('shop.ts', '...versions,', `...versions, ${migrate}`);
+  await project.freeze();
+  const replacedId = async (): Promise<unknown> => {
+    await project.freeze('--replace', '2');
+    return project.record().versions[1]?.id;
+  };
+  const id = project.record().versions[1]?.id;
+  assert.ok(id !== undefined);
+
+  project.edit('shop.ts', 'most: 1', 'most: 2');
+  project.edit('shop.ts', 'commands: { add', 'commands: {\n// Counts.\nadd');
+  renameSync(project.path('step.ts'), project.path('amount.ts'));
+  project.edit('shop.ts', 'step.ts', 'amount.ts');
+  assert.equal(await replacedId(), id);
+  project.edit('shop.ts', '+= step', '-= step');
+  assert.notEqual(await replacedId(), id);
+});
+
 test('migrations are in the order of the journal, or else of their numbers', (t) => {
   const names = ['10_c.sql', '9_b.sql', '9_b.down.sql', '11_d/migration.sql', 'meta/0.json'];
   const project = new Project(t, Object.fromEntries(names.map((name) => [name, ''])));

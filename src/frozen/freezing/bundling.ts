@@ -71,7 +71,7 @@ export async function bundleOf(esbuild: Esbuild, service: Service): Promise<Bund
 
 /**
  * The text to store, with the schemas in place of their placeholders. They are put in last, so that
- * a new migration does not change the `codeHash` of its service, or of a service that imports it.
+ * a new migration does not change the hash of its service's code, or of one that imports it.
  */
 export function withSchemas(bundle: Bundle, schemaIn: (folder: string) => string): string {
   let { text } = bundle;
@@ -80,10 +80,10 @@ export function withSchemas(bundle: Bundle, schemaIn: (folder: string) => string
   return text;
 }
 
-/** Equal for texts that differ only in comments and layout. */
-export async function codeHash(esbuild: Esbuild, text: string): Promise<string> {
+/** The same code, in a text that is equal for texts that differ only in comments and layout. */
+export async function withoutLayout(esbuild: Esbuild, text: string): Promise<string> {
   const options = { minifyWhitespace: true, legalComments: 'none', logLevel: 'silent' };
-  return exactHash((await esbuild.transform(text, options)).code);
+  return (await esbuild.transform(text, options)).code;
 }
 
 /** A relative path with `/` on every platform, because it is written into committed files. */

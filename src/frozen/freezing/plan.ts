@@ -5,7 +5,7 @@ import { resolve } from 'node:path';
 import type { Parts } from '../chain.ts';
 import { exactHash } from '../hashes.ts';
 import { type FrozenVersion, joinedSql, recordFormat, type VersionsRecord } from '../record.ts';
-import { type Bundle, bundleOf, codeHash, pathFrom, withSchemas } from './bundling.ts';
+import { type Bundle, bundleOf, pathFrom, withoutLayout, withSchemas } from './bundling.ts';
 import { checkEnvironment } from './environment.ts';
 import type { Esbuild } from './esbuild.ts';
 import { checkBundles, type FolderChange, hasIndex, recordIn } from './folder.ts';
@@ -110,7 +110,8 @@ async function planFor(
   const { order: service, stored, base } = start;
   const bundle = await bundleOf(esbuild, service);
   const record = { ...base, sources: bundle.sources };
-  const code = await codeHash(esbuild, bundle.text);
+  const compact = { ...bundle, text: await withoutLayout(esbuild, bundle.text) };
+  const code = exactHash(compact.text);
   const last = base.versions.at(-1);
   const changes = changesOf(start, bundle);
   const numbersAbove = (kept: number): number[] =>
@@ -128,9 +129,8 @@ async function planFor(
   const next = await loaded(service, text);
   await checkEnvironment(service, bundle, text);
   const { migrate, version: firstNumber = 1 } = next.definition;
-  const withoutMigrate =
-    typeof migrate === 'function' ? bundle.text.replace(String(migrate), '') : bundle.text;
-  const commands = exactHash(withoutMigrate);
+  const commands =
+    typeof migrate === 'function' ? await hashWithoutMigrate(service, compact, schemaIn) : code;
   const hashes = { file: exactHash(text), code, commands, inputs: bundle.inputsHash };
   const number = last === undefined ? firstNumber : last.number + 1;
   const version: FrozenVersion = {
@@ -150,6 +150,16 @@ async function planFor(
     changes: changes.length > 0 ? changes : ['a package that it imports'],
     removed: numbersAbove(number),
   };
+}
+
+/** A function's text is that of its module, so the text that is hashed must itself be loaded. */
+async function hashWithoutMigrate(
+  service: Service,
+  bundle: Bundle,
+  schemaIn: (folder: string) => string,
+): Promise<string> {
+  const { migrate } = (await loaded(service, withSchemas(bundle, schemaIn))).definition;
+  return exactHash(bundle.text.replace(String(migrate), ''));
 }
 
 /**
