@@ -119,7 +119,7 @@ export async function* sentEvents(
       const lines = decoder.decode(value, { stream: true }).split('\n');
       lines[0] = unfinished + lines[0];
       unfinished = lines.pop() ?? '';
-      if (unfinished.length > heldCharsMax) throw malformedWatch('a line without an end');
+      if (unfinished.length > heldCharsMax) throw malformedStream('a line without an end');
       for (const line of lines) {
         const field = /^(event|id|data): ?/.exec(line);
         if (field) event[field[1] as keyof SentEvent] = line.slice(field[0].length);
@@ -134,7 +134,8 @@ export async function* sentEvents(
   }
 }
 
-export function malformedWatch(what: string, cause?: unknown): KommanderError {
-  const message = `the watch has received ${what}: check any proxy in front of the node`;
+/** The error for what no node sends, in a watch or in the stream of a service. */
+export function malformedStream(what: string, cause?: unknown): KommanderError {
+  const message = `the stream has received ${what}: check any proxy in front of the node`;
   return new KommanderError(message, { code: 'MALFORMED_MESSAGE', cause });
 }

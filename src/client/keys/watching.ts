@@ -9,7 +9,7 @@ import type { Caller } from '../core/attempts.ts';
 import {
   awaitsToken,
   heldCharsMax,
-  malformedWatch,
+  malformedStream,
   type OpenStream,
   openStream,
   reopeningMsOf,
@@ -138,7 +138,7 @@ async function* eventsOf(
     const event = eventOf(watch, sent);
     if (event !== undefined) held.push(event);
     heldChars += data.length;
-    if (heldChars > heldCharsMax) throw malformedWatch('too many changes without a revision');
+    if (heldChars > heldCharsMax) throw malformedStream('too many changes without a revision');
     // A list does not wait: if it is cut off, the next one begins with `reset`.
     if (revision === undefined && watch.revision !== undefined) continue;
     if (revision !== watch.revision || ageMs() >= healthyMs) watch.futileCount = 0;
@@ -159,12 +159,12 @@ function eventOf(
   if (type === 'put' || type === 'delete') {
     const { key, index, ...rest } = fieldsIn(data);
     if (typeof key !== 'string' || typeof index !== 'number')
-      throw malformedWatch('a change without key or index');
+      throw malformedStream('a change without key or index');
     const change = { key, index, revision };
     if (type === 'delete')
       return { type, ...change, ...(rest.expired === true && { expired: true }) };
     const value = bytesIn(rest);
-    if (value === undefined) throw malformedWatch('a change without a value');
+    if (value === undefined) throw malformedStream('a change without a value');
     return { type, ...change, ...withText(value) };
   }
   if (revision === undefined) return undefined;

@@ -5,11 +5,12 @@
 import { must } from '../../base/assert.ts';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import { tokenThrew } from '../core/credentials.ts';
+import { malformedStream } from '../core/event-stream.ts';
 import { alarm } from '../core/runtime.ts';
 import type { Source } from '../protocol/streams.ts';
 import { unpackValue } from '../protocol/values.ts';
 import type { LiveState, LiveStore } from '../stream-api.ts';
-import { type ClientStream, malformedStream, type Reader } from './stream.ts';
+import type { ClientStream, Reader } from './stream.ts';
 
 /**
  * Milliseconds without a node for which an answer still counts as current, so that a page does not
@@ -125,7 +126,7 @@ class StoreReader implements Reader {
     try {
       if (isNew) answer = unpackValue(text);
     } catch (cause) {
-      return this.onEnd(malformedStream(cause));
+      return this.onEnd(malformedStream('a value that cannot be read', cause));
     }
     this.#endGap();
     this.#text = text ?? this.#text;

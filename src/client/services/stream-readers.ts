@@ -8,13 +8,14 @@ import type { OptionTable } from '../../base/option-table.ts';
 import { isObject } from '../../base/plain-object.ts';
 import { aText, callRules, checkOptions } from '../core/arguments.ts';
 import type { Caller } from '../core/attempts.ts';
+import { malformedStream } from '../core/event-stream.ts';
 import { alarm } from '../core/runtime.ts';
 import { aborted } from '../protocol/answers.ts';
 import { type Source, streamLimits } from '../protocol/streams.ts';
 import { unpackValue } from '../protocol/values.ts';
 import type { FollowOptions, LiveStore, RemoteSubscribeOptions } from '../stream-api.ts';
 import { LiveStores } from './live-stores.ts';
-import { ClientStream, malformedStream, type Reader } from './stream.ts';
+import { ClientStream, type Reader } from './stream.ts';
 
 /**
  * A subscription leaves the stream while its reader has this many characters still to take. Each
@@ -244,7 +245,7 @@ class Follower implements Reader {
       const taken = unpackValue(value);
       return this.#wanted.kind === 'live' ? taken : { ...(taken as object), cursor };
     } catch (cause) {
-      throw malformedStream(cause);
+      throw malformedStream('a value that cannot be read', cause);
     }
   }
 

@@ -9,6 +9,7 @@ import { credentialsOf } from '../core/calling.ts';
 import { tokenOf, withToken } from '../core/credentials.ts';
 import {
   awaitsToken,
+  malformedStream,
   openStream,
   reopeningMsOf,
   type SentEvent,
@@ -328,7 +329,7 @@ function takeNotice(
   if (reader === undefined) return;
   connection.unserved.delete(reader);
   if (fields === undefined) return reader.onNotice(text(value), text(cursor));
-  const error = endingOf(Object(fields))?.error ?? malformedStream();
+  const error = endingOf(Object(fields))?.error ?? malformedStream('an error that cannot be read');
   // A reader whose service or query this node lacks moves to a further stream. The first reader
   // never does, so there are never more streams than readers.
   if (error.code === 'ROUTE_NOT_FOUND' && id !== 0) return passOn(reader);
@@ -338,9 +339,4 @@ function takeNotice(
   noteFailure(server as Server, false);
   const delayMs = needsPatience ? jittered(slowMoveMs) : moveMs;
   connection.cancelMove ??= alarm(delayMs, undefined, () => ending.abort());
-}
-
-export function malformedStream(cause?: unknown): KommanderError {
-  const message = 'the stream has data that no node sends; check any proxy in front of the node';
-  return new KommanderError(message, { code: 'MALFORMED_MESSAGE', cause });
 }
