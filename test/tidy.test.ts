@@ -163,7 +163,15 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'base/wording',
   ],
   'recipe-routes': ['index', 'base', 'net/index', 'http', 'client/protocol/', 'recipes'],
-  dashboard: ['index', 'http', 'recipes', 'workflows/index', 'workflows/service/timeline'],
+  // Of `base`, only what `src/http/operators/dashboard.ts` serves to the browser.
+  dashboard: [
+    'index',
+    'base/shell-word',
+    'http',
+    'recipes',
+    'workflows/index',
+    'workflows/service/timeline',
+  ],
   // As the server, whose options it reads.
   cli: [...forPrograms, 'server', 'frozen/freezing/', 'sqlite/migrations/lost-triggers'],
   // `main.ts` stays where releases have had it.

@@ -1,6 +1,7 @@
 // Divides the time of a continuous backup, up to the present, into what can be restored and what
 // cannot.
 
+import { shellWord } from '../base/shell-word.ts';
 import type { BackupTimesJson } from '../http/operators/backup-times.ts';
 import type { BackupStatus } from '../index.ts';
 
@@ -45,6 +46,5 @@ export function stretchAt(stretches: readonly Stretch[], timeMs: number): Stretc
 
 /** The command that makes a read-only copy of a time. */
 export function restoreCommand(to: string, timeMs: number): string {
-  const from = /^[\w@%+=:,./-]+$/.test(to) ? to : `'${to.replaceAll("'", "'\\''")}'`;
-  return `kommander restore --from ${from} --at ${new Date(timeMs).toISOString()} --data ./then --read-only`;
+  return `kommander restore --from ${shellWord(to)} --at ${new Date(timeMs).toISOString()} --data ./then --read-only`;
 }

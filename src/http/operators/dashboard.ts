@@ -24,6 +24,9 @@ const libraryFiles = [
   'directives/repeat',
 ];
 
+/** The modules outside of its folder that the dashboard imports. They import nothing themselves. */
+const sharedModules = ['../base/shell-word'];
+
 const securityHeaders = {
   'content-security-policy': [
     ...['default-src', 'base-uri', 'form-action', 'frame-ancestors'].map(
@@ -81,7 +84,8 @@ async function loadFiles(): Promise<ReadonlyMap<string, string>> {
   for (const name of await readdir(new URL('assets', folder)))
     found.set(name, await textAt(`assets/${name}`));
   const ending = extname(import.meta.filename);
-  for (const name of await readdir(folder, { recursive: true })) {
+  const ownNames = await readdir(folder, { recursive: true });
+  for (const name of [...ownNames, ...sharedModules.map((path) => path + ending)]) {
     if (!name.endsWith(ending)) continue;
     const source = await textAt(name);
     // Not imported by its name: Bun lacks the function, and only the sources need it.

@@ -25,3 +25,16 @@ test('a starting server gives everybody the files of the page, and nothing else'
   }))
     assert.equal((await get(path)).status, status, path);
 });
+
+test('every module that the page imports is served (slow)', async (t) => {
+  const api = await openServerApi({ listen: '127.0.0.1:0' });
+  t.after(() => api.close());
+  const names = new Set(['main.js']);
+  for (const name of names) {
+    const response = await fetch(`http://${api.endpoint}/dashboard/${name}`);
+    assert.equal(response.status, 200, name);
+    const imports = (await response.text()).matchAll(/\} from "\.\/([\w-]+\.js)"/g);
+    for (const [, imported = ''] of imports) names.add(imported);
+  }
+  assert.ok(names.has('shell-word.js'), 'also those from outside of its folder');
+});
