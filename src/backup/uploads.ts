@@ -1,6 +1,7 @@
 // Copies partitions into the store as bases. A copy serves only the cuts from its own index on, so
 // it is taken as soon as it is wanted. It is then held on disk until its turn to be uploaded.
 
+import { type ConcurrencyLimit, concurrencyLimit } from '../base/concurrency-limit.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import { type Base, type Piece, pieceCodec, pieceName, stateName } from './format.ts';
 import { damagedObject, type Objects, putObject } from './objects.ts';
@@ -35,16 +36,19 @@ export interface Uploads {
   readonly objects: Objects;
   /** The uploads that the layout does not name yet; at most one per partition and range version. */
   readonly unused: Map<`${PartitionId} ${number}`, Upload>;
-  readonly holding: Gate;
-  readonly sending: Gate;
+  readonly holding: ConcurrencyLimit;
+  readonly sending: ConcurrencyLimit;
   /** Called when an upload has ended in any way. */
   readonly onEnd: () => void;
 }
 
-type Gate = <Result>(work: () => Promise<Result>) => Promise<Result>;
-
 export function newUploads(given: Pick<Uploads, 'origin' | 'objects' | 'onEnd'>): Uploads {
-  return { ...given, unused: new Map(), holding: newGate(), sending: newGate() };
+  return {
+    ...given,
+    unused: new Map(),
+    holding: concurrencyLimit(uploadsMax),
+    sending: concurrencyLimit(uploadsMax),
+  };
 }
 
 export function keyOf(wanted: Omit<WantedBase, 'index'>): `${PartitionId} ${number}` {
@@ -115,21 +119,4 @@ async function send(
   }
   await put(true);
   return { pieceCount, byteLength };
-}
-
-/** Runs at most `uploadsMax` tasks at a time, in the order of the calls. */
-function newGate(): Gate {
-  const waiting: (() => void)[] = [];
-  let runningCount = 0;
-  return async (work) => {
-    if (runningCount < uploadsMax) runningCount += 1;
-    else await new Promise<void>((resolve) => waiting.push(resolve));
-    try {
-      return await work();
-    } finally {
-      const next = waiting.shift();
-      if (next === undefined) runningCount -= 1;
-      else next();
-    }
-  };
 }

@@ -3,6 +3,7 @@
 // linearizable and follow one another, so no answer is older than the one before.
 
 import { isDeepStrictEqual } from 'node:util';
+import { type ConcurrencyLimit, concurrencyLimit } from '../../../base/concurrency-limit.ts';
 import { isBlockedSwitch, KommanderError } from '../../../base/errors.ts';
 import { settingsOf } from '../../../base/option-table.ts';
 import { partOf } from '../../../base/parts.ts';
@@ -85,13 +86,6 @@ interface Shared extends Question {
   watching: Watching | undefined;
 }
 
-/** The reads of one query, whatever their inputs. */
-interface Reads {
-  runningCount: number;
-  /** The reads that wait because `readsMax` others are running. */
-  readonly queue: Set<() => void>;
-}
-
 const newLiveQueries = (access: ServiceAccess): LiveQueries => new LiveQueries(access);
 
 /** As `LiveMethod.live`. */
@@ -149,7 +143,8 @@ async function questionOf(
 class LiveQueries {
   readonly #access: ServiceAccess;
   readonly #shared = new Map<string, Shared>();
-  readonly #reads = new Map<string, Reads>();
+  /** By the name of a query: the limit on its reads, whatever their inputs. */
+  readonly #readLimits = new Map<string, ConcurrencyLimit>();
   readonly #nextTurn: () => Promise<void>;
   #readerCount = 0;
 
@@ -293,11 +288,9 @@ class LiveQueries {
     };
     shared.watching ??= watchFor(this.#access, { key: shared.key, isExact: false, onChange });
     await shared.watching.begun(limits);
-    const reads = this.#reads.get(shared.name) ?? { runningCount: 0, queue: new Set() };
-    this.#reads.set(shared.name, reads);
-    if (reads.runningCount < liveLimits.readsMax) reads.runningCount += 1;
-    else await new Promise<void>((resolve) => reads.queue.add(resolve));
-    try {
+    const limited = this.#readLimits.get(shared.name) ?? concurrencyLimit(liveLimits.readsMax);
+    this.#readLimits.set(shared.name, limited);
+    await limited(async () => {
       // If the watch has fired meanwhile, nothing reports a change during this read. The answer
       // then counts as outdated, so that another read follows.
       const hasWatchFired = shared.watching === undefined;
@@ -310,12 +303,7 @@ class LiveQueries {
       };
       shared.answer = answerOf(await shared.read(options));
       shared.readCount = readCount;
-    } finally {
-      // The first read that waits takes over this read's share of `readsMax`.
-      const [next] = reads.queue;
-      if (next === undefined) reads.runningCount -= 1;
-      else if (reads.queue.delete(next)) next();
-    }
+    });
   }
 }
 
