@@ -29,3 +29,13 @@ export function errorCodeOf(thrown: unknown): string | undefined {
 export function isSystemError(thrown: unknown): thrown is Error & { readonly syscall: unknown } {
   return isError(thrown) && 'syscall' in thrown;
 }
+
+/**
+ * Why a connection has failed. For a name with several addresses, Node.js throws an
+ * `AggregateError` without a message, and only the errors of the single addresses have the reason.
+ */
+export function connectionReasonOf(thrown: unknown): string {
+  const errors: unknown[] = thrown instanceof AggregateError ? thrown.errors : [];
+  const messages = [thrown, ...errors].map((error) => messageOf(error).trim());
+  return messages.filter(Boolean).join(', ');
+}

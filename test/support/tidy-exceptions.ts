@@ -24,7 +24,6 @@ export const messageTextExceptions: Readonly<Record<string, string>> = {
   'src/dashboard/words.ts': 'shortens a summary for a heading, and decides nothing',
   'src/discovery/etcd.ts': 'reads messages of etcd',
   'src/discovery/redis/connection.ts': 'reads messages of Redis and of the system',
-  'src/discovery/registry/refusals.ts': 'explains an error of Node.js that has no message',
   'src/node/api/diagnosis/contact-rules.ts':
     'reads codes, messages of the system and of OpenSSL, and two phrases of releases up to 0.4.0',
   'src/node/api/diagnosis/replica-report.ts': 'shows a cause only once',

@@ -1,7 +1,7 @@
 // Advice for errors that registries return, found by the text of the error. Failed connections have
 // the same advice for all registries. The caller retries in any case.
 
-import { errorCodeOf, messageOf } from '../../base/thrown.ts';
+import { connectionReasonOf, errorCodeOf } from '../../base/thrown.ts';
 
 /** A pattern for the text of an error, and the advice for it. */
 export type Advice = readonly [pattern: RegExp, advice: string];
@@ -29,21 +29,11 @@ const connectionAdvice: readonly Advice[] = [
   ],
 ];
 
-/**
- * Why a connection failed. When a name has several addresses, only the errors of the single
- * addresses have the reason.
- */
+/** Why a connection failed, with advice if there is any. */
 export function connectionProblem(error: unknown): string {
-  const reason = reasonOf(error);
+  const reason = connectionReasonOf(error);
   const code = errorCodeOf(error) ?? '';
   return advised(reason, adviceFor(connectionAdvice, `${code} ${reason}`));
-}
-
-function reasonOf(error: unknown): string {
-  if (error instanceof AggregateError && error.message === '') {
-    return error.errors.map(reasonOf).join(', ');
-  }
-  return messageOf(error).trim();
 }
 
 /** The advice of the first matching pattern. */

@@ -3,6 +3,7 @@
 import { type ClientHttp2Session, connect as connectHttp2, constants } from 'node:http2';
 import { ConnectionFault, withFaultCode } from '../../base/connection-faults.ts';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
+import { connectionReasonOf } from '../../base/thrown.ts';
 import {
   bodyBytesMax,
   firstHttp2Settings,
@@ -14,7 +15,6 @@ import {
   certificateProblem,
   destroyWithSecret,
   openPeerSocket,
-  reasonOf,
   type SocketTarget,
 } from './peer-socket.ts';
 
@@ -55,7 +55,7 @@ export function openPeerSession(
   });
   session.on('error', (error: Error) => {
     if (isKommanderError(error)) events.refused(error);
-    else events.lost(reasonOf(error), error);
+    else events.lost(connectionReasonOf(error), error);
   });
   session.on('goaway', (code) => {
     if (code === constants.NGHTTP2_NO_ERROR) events.retiring();

@@ -76,12 +76,3 @@ export function destroyWithSecret(
   });
   connection.on('close', unfollow);
 }
-
-/**
- * Why a connection has failed. The `AggregateError` for several addresses has no message of its
- * own.
- */
-export function reasonOf(error: Error): string {
-  const errors = error instanceof AggregateError ? (error.errors as Error[]) : [error];
-  return errors.map(({ message }) => message).join(', ');
-}

@@ -4,14 +4,10 @@
 import { request as requestHttp } from 'node:http';
 import { ConnectionFault, withFaultCode } from '../../base/connection-faults.ts';
 import { isKommanderError } from '../../base/errors.ts';
+import { connectionReasonOf } from '../../base/thrown.ts';
 import type { Timer } from '../../ports/clock.ts';
 import type { Connection, ConnectionEvents, LaneTarget } from '../outbound/peer-lane.ts';
-import {
-  certificateProblem,
-  destroyWithSecret,
-  openPeerSocket,
-  reasonOf,
-} from '../outbound/peer-socket.ts';
+import { certificateProblem, destroyWithSecret, openPeerSocket } from '../outbound/peer-socket.ts';
 import { setDeadline } from '../protocol/deadline.ts';
 import type { NetworkNode } from '../shared/network-node.ts';
 import { handshakeHeaders } from '../stream/grpc-framing.ts';
@@ -95,7 +91,7 @@ export function connectSocket(
   function fail(error: Error): void {
     if (stage === 'over') return;
     if (isKommanderError(error)) events.refused(error);
-    else lose(reasonOf(error));
+    else lose(connectionReasonOf(error));
   }
 
   function lose(reason: string): void {
