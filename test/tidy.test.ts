@@ -320,6 +320,11 @@ test('messages are built on routing, and a service on its instance', () => {
   expectNone(upwardImports('src/typed', ['service', 'instance.ts', 'call.ts']));
 });
 
+test('the migrations of SQLite are built on the open database, and that on the schema', () => {
+  const order = ['store.ts', 'migrations', 'database-file.ts', 'open-database.ts', 'schema.ts'];
+  expectNone(upwardImports('src/sqlite', order));
+});
+
 test('state is a field of its owner, and not hidden in a weak table of a module', () => {
   const declared = /^(?:export )?(?:const|let) \w+(?:: Weak(?:Map|Set)\b| = new Weak(?:Map|Set)\b)/;
   const offenders = code.flatMap((file) => matches(file, declared));

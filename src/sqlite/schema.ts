@@ -13,7 +13,7 @@ import {
 } from '../typed/service/versions.ts';
 import type { SqliteOptions } from './api.ts';
 import { Connection } from './connection.ts';
-import { Changes, type KeySide, type Reference } from './migrations/changes.ts';
+import { Changes, type KeySide, type Reference } from './migration-changes.ts';
 import {
   type Check,
   type CheckedRow,
@@ -22,7 +22,7 @@ import {
   runStages,
   type Stage,
   temporaryCheck,
-} from './migrations/stages.ts';
+} from './migration-stages.ts';
 import { lastRowid, normalized, ownPrefix, quoted } from './sql.ts';
 
 /** A checked argument of `sqlite`. */

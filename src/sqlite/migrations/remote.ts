@@ -5,12 +5,12 @@ import type { Timer } from '../../ports/clock.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import type { CommandEntry } from '../../typed/definition.ts';
 import { sqliteCodeOf } from '../../wal/directory/node-sqlite.ts';
+import { type Check, type CheckedRow, type Stage, statementFailed } from '../migration-stages.ts';
 import { errorOf, type Thrown } from '../processes/prelude.ts';
 import { ProcessFailure, SqlProcess } from '../processes/sql-process.ts';
 import { corruptVirtualTableCode } from '../result-codes.ts';
 import { checkAllowed, lastRowid, shownSql, statementsOf } from '../sql.ts';
 import { temporaryDirectoryOf } from '../temporary-files.ts';
-import { type Check, type CheckedRow, type Stage, statementFailed } from './stages.ts';
 
 export const remoteLimits = {
   /** The most processes at a time. Further migrations wait, at most two for each replica. */

@@ -1,15 +1,15 @@
 // A migration as a list of stages: for each version its `migrate`, and then the checks of the
-// result. This file runs stages on the node's own thread, and `remote.ts` runs them in a child
-// process.
+// result. This file runs stages on the node's own thread, and `migrations/remote.ts` runs them
+// in a child process.
 
-import { notesOf } from '../../base/error-notes.ts';
-import { reasonOf } from '../../typed/commands/thrown.ts';
-import type { Sources } from '../../typed/service/store.ts';
-import type { Database } from '../api.ts';
-import type { Connection } from '../connection.ts';
-import { databaseOf } from '../database.ts';
-import { shownSql } from '../sql.ts';
-import { Changes } from './changes.ts';
+import { notesOf } from '../base/error-notes.ts';
+import { reasonOf } from '../typed/commands/thrown.ts';
+import type { Sources } from '../typed/service/store.ts';
+import type { Database } from './api.ts';
+import type { Connection } from './connection.ts';
+import { databaseOf } from './database.ts';
+import { Changes } from './migration-changes.ts';
+import { shownSql } from './sql.ts';
 
 export type CheckedRow = Readonly<Record<string, unknown>>;
 

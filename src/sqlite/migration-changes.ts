@@ -2,7 +2,7 @@
 // checked, because a check reads every row of a table. In doubt a table counts as changed: a
 // needless check only costs time.
 
-import { isSign, type SqlStatement, statementsOf, type Token, wordOf } from '../sql.ts';
+import { isSign, type SqlStatement, statementsOf, type Token, wordOf } from './sql.ts';
 
 /** The columns on one side of a foreign key. */
 export interface KeySide {

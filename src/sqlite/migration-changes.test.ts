@@ -2,10 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Connection } from '../connection.ts';
-import { checkedSchema } from '../schema.ts';
-import { statementsOf } from '../sql.ts';
-import { Changes } from './changes.ts';
+import { Connection } from './connection.ts';
+import { Changes } from './migration-changes.ts';
+import { checkedSchema } from './schema.ts';
+import { statementsOf } from './sql.ts';
 
 const schema = checkedSchema({
   schema: `
