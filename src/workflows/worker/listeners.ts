@@ -147,9 +147,8 @@ export class Listeners {
         asked,
         stance: this.#stanceOf(asked, listener, activity),
       }));
-      const chosen =
-        stances.find(({ asked, stance }) => stance !== 'deaf' && !hasLost(asked)) ??
-        stances.find(({ stance }) => stance !== 'deaf');
+      // A wait that has lost is deaf unless it is the newest, so one that has not lost comes first.
+      const chosen = stances.find(({ stance }) => stance !== 'deaf');
       if (chosen !== undefined) waits.push(chosen.asked.task.name);
       if (chosen?.stance === 'yields') yielding.push(chosen.asked.task.name);
     }
