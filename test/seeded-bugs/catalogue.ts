@@ -495,14 +495,14 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'later-leader-inherits',
     says: 'A later leader of the source leads the new partition in the term of the split.',
     profile: 'ranges',
-    seed: 29,
+    seed: 69,
     places: [{ function: 'leadAfterSplit', change: { only: 'right', of: '&&' } }],
   },
   {
     id: 'heir-ignores-election',
     says: 'The leader of a split leads the new partition although it has voted for another one there.',
     profile: 'ranges',
-    seed: 275,
+    seed: 129,
     places: [{ function: 'leadAfterSplit', change: { only: 'left', of: '&&' } }],
   },
   {
