@@ -147,12 +147,20 @@ export class DatabaseFile implements OwnStore {
     return attempt().catch((error: unknown) => this.retry(error, attempt));
   }
 
-  /** Continues `insist` after a first attempt. @throws at once, unless the disk is full */
-  retry<Result>(firstError: unknown, work: () => Result | Promise<Result>): Promise<Result> {
+  /**
+   * Continues `insist` after a first attempt, and calls `onWait` before each wait for room.
+   * @throws at once, unless the disk is full
+   */
+  retry<Result>(
+    firstError: unknown,
+    work: () => Result | Promise<Result>,
+    onWait?: () => void,
+  ): Promise<Result> {
     this.#recover(firstError);
     const { files } = this.#settled();
     const again = async (): Promise<Result> => {
       for (let attempt = 0; ; attempt++) {
+        onWait?.();
         await awaitRoom({ files, clock: this.#clock }, attempt, () => this.#checkOpen());
         try {
           return await work();

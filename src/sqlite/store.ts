@@ -148,7 +148,11 @@ export class SqliteStore implements ServiceStore {
     outcomeOf: OutcomeOf,
   ): unknown[] | Promise<unknown[]> {
     const retry = (error: unknown): Promise<unknown[]> =>
-      this.#file.retry(error, () => this.#applyInTurn(entries, outcomeOf));
+      this.#file.retry(
+        error,
+        () => this.#applyInTurn(entries, outcomeOf),
+        () => this.#instance.watch?.undone?.(),
+      );
     try {
       const outcomes = this.#applyInTurn(entries, outcomeOf);
       return Array.isArray(outcomes) ? outcomes : outcomes.catch(retry);

@@ -133,6 +133,8 @@ export interface CommandWatch {
   enterSwitch(entry: CommandEntry, version: number): void;
   /** The entry has its outcome. */
   leave(): void;
+  /** The store has undone the batch. It may wait for room, which is no fault of a command. */
+  undone?(): void;
 }
 
 /** A store with files, which its node closes. */

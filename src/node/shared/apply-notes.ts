@@ -22,7 +22,8 @@ import { type Stop, stopsCodec } from './formats/skips.ts';
 
 /** The note of one partition. */
 export interface ApplyNote {
-  write(stop: Stop): void;
+  /** Without a stop, the note names nothing. */
+  write(stop?: Stop): void;
   remove(): void;
 }
 
@@ -47,7 +48,7 @@ export function openNote(
   if (file === undefined) return undefined;
   return {
     write(stop) {
-      const bytes = encodeShared(stopsCodec, [stop]);
+      const bytes = encodeShared(stopsCodec, stop === undefined ? [] : [stop]);
       attempt(() => writeSync(file, bytes, 0, bytes.byteLength, 0));
     },
     remove() {

@@ -88,6 +88,10 @@ export class MachineWatch implements CommandWatch {
     this.#switchTo = undefined;
   }
 
+  undone(): void {
+    this.#note?.write();
+  }
+
   #noteSlow(heldMs: number): void {
     const what =
       this.#switchTo === undefined
