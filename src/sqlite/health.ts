@@ -11,7 +11,14 @@ import { type Files, isOutOfRoom, takesBytes } from './files.ts';
 import { corruptCode, fullCode } from './result-codes.ts';
 
 /** SQLite's primary result codes. */
-const codes = { io: 10, corrupt: corruptCode, full: fullCode, cannotOpen: 14, noDatabase: 26 };
+const codes = {
+  busy: 5,
+  io: 10,
+  corrupt: corruptCode,
+  full: fullCode,
+  cannotOpen: 14,
+  noDatabase: 26,
+};
 /** SQLITE_IOERR_FSYNC and SQLITE_IOERR_DIR_FSYNC, after which nobody knows what is on the disk. */
 const syncCodes: readonly number[] = [1_034, 1_290];
 const causesMax = 8;
@@ -49,6 +56,14 @@ export function isDamage(error: unknown): boolean {
   return [codes.io, codes.corrupt, codes.noDatabase].includes(code & 0xff);
 }
 
+/** What an operator must do about an error that has stopped the replica. */
+export function adviceFor(error: unknown): string {
+  const isLocked = ((sqliteCodeOf(rootOf(error)) ?? 0) & 0xff) === codes.busy;
+  return isLocked
+    ? 'another program holds its write lock, but may only read it: end that program, which `fuser FILE` names, then restart the node'
+    : 'check its disk, then restart the node';
+}
+
 const texts: Readonly<Record<StoreTrouble['kind'], string>> = {
   failed: 'has failed',
   unusable: 'is damaged',
@@ -75,7 +90,8 @@ export class Health {
   begin(kind: StoreTrouble['kind'], { path }: Files, reason: unknown): void {
     if (this.#messages.has(kind)) return;
     const text = typeof reason === 'string' ? reason : reasonOf(rootOf(reason));
-    this.#messages.set(kind, `the database ${path} ${texts[kind]}: ${text}`);
+    const advice = kind === 'failed' ? `; ${adviceFor(reason)}` : '';
+    this.#messages.set(kind, `the database ${path} ${texts[kind]}: ${text}${advice}`);
     this.#report();
   }
 

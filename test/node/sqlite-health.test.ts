@@ -18,6 +18,7 @@ import {
   saveBackup,
 } from '../../src/index.ts';
 import { healingLimits } from '../../src/node/api/comparison/healing.ts';
+import { readNotes } from '../../src/node/shared/apply-notes.ts';
 import { inlineDisk } from '../../src/sqlite/disk.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
 import { upkeepLimits } from '../../src/sqlite/upkeep.ts';
@@ -330,6 +331,48 @@ test('the only replica refuses writes while its database has no room, and so doe
   failing.mock.restore();
   await cluster.start('a');
   assert.equal(await cluster.count('a'), 80);
+});
+
+test('a command that has waited for room at a start is not suspected of hanging (slow)', async (t) => {
+  await using cluster = await opened(1);
+  const limit = await quotaOf(t, cluster, 'a');
+  await cluster.leader();
+  limit(1);
+  const waiting = assert.rejects(cluster.at('a').add(40), { mayHaveCommitted: true });
+  await cluster.run(electionMs);
+  await cluster.close('a');
+  await waiting;
+  const { prototype } = loadSqlite().DatabaseSync;
+  const { exec } = prototype;
+  const limiting = t.mock.method(prototype, 'exec', function (this: DatabaseSync, sql: string) {
+    exec.call(this, sql.includes('= WAL') ? `${sql}; PRAGMA max_page_count = 1` : sql);
+  });
+  const evidenceDirectory = fs.mkdtempSync(join(root, 'evidence-'));
+  await assert.rejects(cluster.start('a', { evidenceDirectory }), { code: 'DISK_FULL' });
+  // The server exits now, and the next start would advise skipping the entry of a note.
+  assert.deepEqual(readNotes(evidenceDirectory), []);
+  limiting.mock.restore();
+  await cluster.start('a', { evidenceDirectory });
+  assert.equal(await cluster.count('a'), 80);
+  assert.equal(cluster.logged('a', 'entry-unfinished'), 0);
+});
+
+test('a replica that another program has locked out says so, and loses nothing (slow)', async (t) => {
+  await using cluster = await opened(1);
+  const opening = t.mock.method(loadSqlite().DatabaseSync.prototype, 'exec');
+  await cluster.tamper('a', () => {});
+  const call = opening.mock.calls.findLast(({ arguments: [sql] }) => sql?.includes('= WAL'));
+  (call?.this as DatabaseSync | undefined)?.exec('PRAGMA busy_timeout = 0');
+  assert.equal(await cluster.count('a'), 40);
+  const other = new (loadSqlite().DatabaseSync)(cluster.pathOf('a'));
+  other.exec('BEGIN IMMEDIATE');
+  await assert.rejects(cluster.drive(cluster.at('a').add(1)), {
+    code: 'APPLY_FAILED',
+    message: /locked; another program holds its write lock.*then restart the node/,
+  });
+  other.close();
+  await cluster.tamper('a', () => {});
+  assert.equal(await cluster.count('a'), 41);
 });
 
 test('a restore and a merge wait for room too (slow)', async (t) => {

@@ -34,9 +34,8 @@ export function noteStoreTrouble(
   if (isUnusable(partition)) return;
   if (trouble?.kind === 'failed') {
     partition.trouble = trouble;
-    const message = `${trouble.message}; check its disk, then restart the node`;
     const details = { partitionId };
-    const error = new KommanderError(message, { code: 'APPLY_FAILED', details });
+    const error = new KommanderError(trouble.message, { code: 'APPLY_FAILED', details });
     return stopPartition(replicas, partition, error);
   }
   if (partition.trouble?.kind === 'full' && !isDamaged({ trouble }))
