@@ -10,6 +10,17 @@ export const ConnectionFault = {
 } as const;
 export type ConnectionFault = (typeof ConnectionFault)[keyof typeof ConnectionFault];
 
+/** The statuses with which a proxy says that it does not reach the server behind it. */
+const gatewayStatuses: readonly number[] = [502, 503, 504];
+
+/** The reason for an HTTP response that no node would give. */
+export function foreignAnswer(status: number, contentType?: string): string {
+  const answered = `answered with HTTP status ${status}${contentType ? `, ${contentType}` : ''}`;
+  return gatewayStatuses.includes(status)
+    ? withFaultCode(`${answered}: a proxy without its node`, ConnectionFault.closed)
+    : withFaultCode(`${answered}: not a node`, ConnectionFault.notANode);
+}
+
 /** The reason for people, followed by its code. */
 export function withFaultCode(reason: string, fault: ConnectionFault): string {
   return `${reason} [${fault}]`;

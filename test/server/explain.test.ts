@@ -2,6 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { globSync } from 'node:fs';
+import { createServer as createHttp2Server } from 'node:http2';
+import { createServer } from 'node:net';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { isNearlyFull } from '../../src/base/thresholds.ts';
@@ -94,6 +96,37 @@ test('a process that is gone, another secret and another cluster are told apart,
   await blamesC([a], 'node-down');
   await blamesC([a, await open('c', secret('x'), { partitions: 7 })], 'node-mismatched');
 });
+
+const badRequest = () =>
+  createServer((socket) => {
+    socket.on('error', () => {});
+    socket.once('data', () => socket.end('HTTP/1.1 400 Bad Request\r\nconnection: close\r\n\r\n'));
+  });
+const badGateway = () => createHttp2Server((_, response) => response.writeHead(502).end());
+for (const [what, createProxy, cause, advice] of [
+  [
+    'a proxy whose node is down',
+    badGateway,
+    'connection-dropped',
+    /502.*check that the node runs/s,
+  ],
+  ['a proxy of HTTP/1.1', badRequest, 'node-mismatched', /not HTTP\/2.*pass TCP or gRPC/s],
+] as const)
+  test(`${what} is named as a possible cause, over gRPC and REST (slow)`, async (t) => {
+    const open = await opener(t);
+    const nodes = [await open('a'), await open('c')];
+    const endpoint = nodes[0]?.report().connections.find(({ peer }) => peer === 'b')?.endpoint;
+    const proxy = createProxy().listen(Number(endpoint?.split(':')[1]), '127.0.0.1');
+    t.after(() => void proxy.close());
+    for (const node of nodes)
+      await eventually(`${node.nodeId} finds ${cause}`, () =>
+        node
+          .report()
+          .findings.some(
+            (each) => each.cause === cause && advice.test(`${each.evidence} ${each.nextStep}`),
+          ),
+      );
+  });
 
 test('an expired certificate, a foreign one and none are told apart, from both sides (slow)', async (t) => {
   const open = await opener(t);

@@ -91,7 +91,10 @@ export class DirectHandler {
   #authenticated(exchange: Exchange): Required<Exchange> {
     const { session, headers } = exchange;
     const introduced = this.#introduced.get(session);
-    if (introduced === undefined) throw malformed(`send a request to ${introduceRoute} first`);
+    if (introduced === undefined)
+      throw malformed(
+        `a request to ${introduceRoute} must come first on the same connection; a proxy such as nginx with grpc_pass separates the two, so join at the node's own address or through a TCP proxy`,
+      );
     this.#introduced.set(session, undefined);
     const transcript = { ...introduced, digest: String(headers[digestHeader]) };
     const secrets = this.#gate.node.security.secrets?.current();

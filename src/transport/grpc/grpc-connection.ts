@@ -2,9 +2,9 @@
 // its response the peer's answers to the handshake (stream/stream-sender.ts).
 
 import type { IncomingHttpHeaders } from 'node:http2';
-import { ConnectionFault, withFaultCode } from '../../base/connection-faults.ts';
+import { ConnectionFault, foreignAnswer, withFaultCode } from '../../base/connection-faults.ts';
 import type { Connection, ConnectionEvents, LaneTarget } from '../outbound/peer-lane.ts';
-import { openPeerSession } from '../outbound/peer-session.ts';
+import { openPeerSession, sessionReasonOf } from '../outbound/peer-session.ts';
 import type { NetworkNode } from '../shared/network-node.ts';
 import {
   grpcContentType,
@@ -60,7 +60,7 @@ export function connectGrpc(node: NetworkNode, target: LaneTarget, events: GrpcE
       checkResponse(headers);
       stream.on('data', take);
     });
-    stream.on('error', (error: Error) => lost(error.message));
+    stream.on('error', (error: Error) => lost(sessionReasonOf(error)));
     stream.on('end', () =>
       lost(withFaultCode('the peer ended the stream', ConnectionFault.closed)),
     );
@@ -75,12 +75,7 @@ export function connectGrpc(node: NetworkNode, target: LaneTarget, events: GrpcE
     const status = Number(headers[':status']);
     const contentType = String(headers['content-type'] ?? 'no content type').slice(0, 64);
     if (status !== 200 || !contentType.startsWith('application/grpc'))
-      return lost(
-        withFaultCode(
-          `answered with HTTP status ${status}, ${contentType}: not a node`,
-          ConnectionFault.notANode,
-        ),
-      );
+      return lost(foreignAnswer(status, contentType));
     const offer = headers[offerHeader];
     if (typeof offer === 'string') events.offered?.(offer);
   }

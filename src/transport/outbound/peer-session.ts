@@ -55,7 +55,7 @@ export function openPeerSession(
   });
   session.on('error', (error: Error) => {
     if (isKommanderError(error)) events.refused(error);
-    else events.lost(connectionReasonOf(error), error);
+    else events.lost(sessionReasonOf(error), error);
   });
   session.on('goaway', (code) => {
     if (code === constants.NGHTTP2_NO_ERROR) events.retiring();
@@ -66,4 +66,17 @@ export function openPeerSession(
     events.lost(withFaultCode('the connection was closed', ConnectionFault.closed)),
   );
   return session;
+}
+
+/** NGHTTP2_ERR_PROTO, of which Node.js says no more than "Protocol error". */
+const protocolErrno = -505;
+
+/** Why a session has failed. Its streams get the same error, and may get it first. */
+export function sessionReasonOf(error: NodeJS.ErrnoException): string {
+  if (error.code !== 'ERR_HTTP2_ERROR' || error.errno !== protocolErrno)
+    return connectionReasonOf(error);
+  return withFaultCode(
+    "the answer is not HTTP/2, as from a proxy of HTTP/1.1 or a node's HTTP API",
+    ConnectionFault.notANode,
+  );
 }

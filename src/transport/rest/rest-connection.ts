@@ -4,7 +4,7 @@
 
 import type { ClientHttp2Session, OutgoingHttpHeaders } from 'node:http2';
 import { must } from '../../base/assert.ts';
-import { ConnectionFault, withFaultCode } from '../../base/connection-faults.ts';
+import { ConnectionFault, foreignAnswer, withFaultCode } from '../../base/connection-faults.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { Timestamp } from '../../ports/clock.ts';
 import type { Frame, FrameItem } from '../../ports/transport.ts';
@@ -16,7 +16,7 @@ import {
   type LaneTarget,
   reportOversized,
 } from '../outbound/peer-lane.ts';
-import { openPeerSession } from '../outbound/peer-session.ts';
+import { openPeerSession, sessionReasonOf } from '../outbound/peer-session.ts';
 import { malformed } from '../protocol/errors.ts';
 import { acceptedAnswer, hexOf, refusedAnswer } from '../security/secret-proof.ts';
 import type { NetworkNode } from '../shared/network-node.ts';
@@ -80,12 +80,7 @@ export function connectRest(
   async function ask(body: string): Promise<HandshakeAnswer> {
     const { status, bytes } = await post(session, authority, { route: handshakeRoute, body });
     if (status === 200 || status === 403) return decodeAnswer(bytes);
-    throw malformed(
-      withFaultCode(
-        `answered with HTTP status ${status}: not a node that speaks REST`,
-        ConnectionFault.notANode,
-      ),
-    );
+    throw malformed(foreignAnswer(status));
   }
 
   function proofFor(nonce: string): string {
@@ -284,7 +279,7 @@ function post(
       else request.destroy();
     });
     request.on('end', () => resolve({ status, bytes: Buffer.concat(chunks) }));
-    request.on('error', (error: Error) => fail(error.message));
+    request.on('error', (error: Error) => fail(sessionReasonOf(error)));
     request.on('close', () =>
       fail(withFaultCode('the connection was closed', ConnectionFault.closed)),
     );

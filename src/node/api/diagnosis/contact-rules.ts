@@ -154,12 +154,12 @@ const mutual = {
   'node-mismatched': {
     text: 'does not have the same cluster, addresses or protocol as',
     nextStep:
-      'Compare the options members, partitions and security, and the release, with those of the other nodes. `kommander doctor` checks them, given as flags.',
+      'Compare the options members, partitions and security, and the release, with those of the other nodes. `kommander doctor` checks them, given as flags. A proxy between nodes must pass TCP or gRPC.',
   },
   'connection-dropped': {
     text: 'gets no further than the start of a connection with',
     nextStep:
-      'Something accepts the connections and closes them. Check that both sides use TLS or neither, and any proxy between them: `kommander doctor` with the options of the node.',
+      'Something accepts the connections and closes them. Behind a proxy, check that the node runs and that the proxy reaches it. Check that both sides use TLS or neither: `kommander doctor` with the options of the node.',
   },
   'node-unreachable': {
     text: 'is cut off from',
