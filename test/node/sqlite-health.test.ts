@@ -370,6 +370,11 @@ test('a replica that another program has locked out says so, and loses nothing (
     code: 'APPLY_FAILED',
     message: /locked; another program holds its write lock.*then restart the node/,
   });
+  const stopped = cluster
+    .node('a')
+    .report()
+    .findings.find(({ cause }) => cause === 'replica-stopped');
+  assert.match(stopped?.nextStep ?? '', /^Remove the cause that the error names/);
   other.close();
   await cluster.tamper('a', () => {});
   assert.equal(await cluster.count('a'), 41);

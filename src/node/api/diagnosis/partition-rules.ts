@@ -201,7 +201,7 @@ function stoppedSymptom(
 
 function stoppedStep(code: string, partitionId: PartitionId): string {
   if (code === 'APPLY_FAILED')
-    return `Correct the state machine and restart the node, which applies the entry again. Or skip the entry that the error names. \`kommander explain ${partitionId}\` shows the other replicas.`;
+    return `Remove the cause that the error names, in the state machine or its database, and restart the node, which applies the entry again. If the error names an entry to skip, you can skip it instead. \`kommander explain ${partitionId}\` shows the other replicas.`;
   if (code === 'MEMORY_FULL') return 'Restart the node with the memory that the error names.';
   return 'Stop the node and run `kommander wal verify DIR`. If the store is sound, start the node again and report the bug with its crash report.';
 }
