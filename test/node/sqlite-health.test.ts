@@ -343,7 +343,7 @@ test('a command that has waited for room at a start is not suspected of hanging 
   await cluster.close('a');
   await waiting;
   const { prototype } = loadSqlite().DatabaseSync;
-  const { exec } = prototype;
+  const exec = Reflect.get(prototype, 'exec');
   const limiting = t.mock.method(prototype, 'exec', function (this: DatabaseSync, sql: string) {
     exec.call(this, sql.includes('= WAL') ? `${sql}; PRAGMA max_page_count = 1` : sql);
   });
