@@ -85,8 +85,7 @@ export const model: Model<StateMachine, keyof typeof counters> = {
       },
       async finish(all) {
         const first = must(all[0], 'a node runs');
-        const verified = await retried(run, first, () => first.node.verify(partitionId, patience));
-        const members = verified.partitions.flatMap(({ groups }) => groups.flat());
+        const members = (await equalGroups(run, first)).flat();
         const processes = all.filter(({ node }) => members.includes(node.nodeId));
         // The only voter cannot be rebuilt.
         const leader = processes.find(({ node }) => node.isLeader(partitionId)) ?? processes[0];
@@ -198,13 +197,28 @@ async function repair(
     processes.find(({ node }) => node.nodeId === from),
     'it runs',
   );
-  const verified = await retried(run, trusted, () => trusted.node.verify(partitionId, patience));
-  const equals = verified.partitions[0]?.groups.find((group) => group.includes(from)) ?? [from];
+  const equals = (await equalGroups(run, trusted)).find((group) => group.includes(from)) ?? [from];
   for (const { node } of processes.filter((each) => !equals.includes(each.node.nodeId))) {
     const options = { nodeId: node.nodeId, from, ...patience };
     await retried(run, trusted, () => trusted.node.rebuild(partitionId, options));
   }
   await run.sleep(300);
+}
+
+/**
+ * The replicas in groups with equal states. A comparison has no groups if the connection to the
+ * leader has ended meanwhile, and then says to try again.
+ */
+async function equalGroups(
+  run: Run,
+  process: ModelProcess,
+): Promise<readonly (readonly NodeId[])[]> {
+  for (let attempt = 1; ; attempt++) {
+    const verified = await retried(run, process, () => process.node.verify(partitionId, patience));
+    const groups = verified.partitions[0]?.groups ?? [];
+    if (groups.length > 0 || attempt === attemptsMax) return groups;
+    await run.sleep(run.settings.electionMs);
+  }
 }
 
 /** In the healed cluster, a call may still meet a change of leader, or a rebuild. */
