@@ -367,3 +367,16 @@ test('holdGeneration holds a switch and a first version, and their use ends the 
   const adding = held.node('a').service(v1).add({ key }, { retry: false });
   await assert.rejects(held.drive(adding), { code: 'UPGRADE_NEEDED', message: /holdGeneration/ });
 });
+
+test('a call that fails while its node waits for a readmission does not fail the later ones (slow)', async () => {
+  await using cluster = await countedCluster();
+  await deploy(cluster, v2);
+  await cluster.crash('c');
+  await cluster.seat('c').disk.wipe();
+  const node = await cluster.open('c', { stateMachine: v2 });
+  const { add } = node.service(v2);
+  assert.equal((await cluster.driveFailure(add({ key }))).code, 'NODE_WIPED');
+  await cluster.drive(cluster.node('a').readmit('c'));
+  await cluster.until(() => node.status().state === 'running', 'it runs');
+  assert.equal(await cluster.drive(add({ key })), 200);
+});

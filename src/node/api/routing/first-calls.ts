@@ -49,9 +49,12 @@ export class FirstCalls {
 
   #waitFor(early: EarlyCall): Promise<void> {
     const { partitionId } = early;
-    const waiting =
-      this.#waits.get(partitionId) ?? this.#owner.awaitSwitch({ ...early, isOptional: true }, {});
+    const known = this.#waits.get(partitionId);
+    if (known !== undefined) return known;
+    const waiting = this.#owner.awaitSwitch({ ...early, isOptional: true }, {});
     this.#waits.set(partitionId, waiting);
+    // A failure need not last: a node that waits for its readmission serves again afterwards.
+    waiting.catch(() => this.#waits.delete(partitionId));
     return waiting;
   }
 
