@@ -108,3 +108,29 @@ test('a backup sends no message to a sleeping partition', async () => {
   await cluster.run(electionMs);
   assert.deepEqual([...addressed], [0]);
 });
+
+test('a backup fails if no node gives it the entries up to its cut (slow)', async () => {
+  let taken = (): Promise<unknown> => Promise.resolve();
+  await using cluster = await counterCluster({ partitions: 1 }, (machine) => ({
+    ...machine,
+    snapshot: () => taken().then(() => machine.snapshot?.() as Uint8Array),
+  }));
+  for (const id of [0, 1]) await cluster.makeLeader('a', id);
+  taken = () => {
+    cluster.network.dropWhen(({ from, to, frame }) =>
+      frame.items.some((item) =>
+        item.kind === 'call'
+          ? from === 'b' && item.topic === 'entries'
+          : to === 'b' && 'partitionId' in item && item.partitionId === 1,
+      ),
+    );
+    return cluster.node('a').replicate(1, 'put', text('after the copy'));
+  };
+  const pieces = cluster.node('b').backup();
+  const reading = (async (): Promise<void> => {
+    for await (const piece of pieces) assert.ok(piece.byteLength > 0);
+  })();
+  const error = await cluster.driveFailure(reading, 60_000);
+  assert.equal(error.code, 'PARTITION_BUSY');
+  assert.match(error.message, /partition 1: its entry \d+ was not applied in time/);
+});

@@ -4,7 +4,7 @@
 import type { EntryRange } from '../../../backup/origin.ts';
 import { isKommanderError } from '../../../base/errors.ts';
 import type { Entry } from '../../../raft/types.ts';
-import { nowMs } from '../../shared/index.ts';
+import { nowMs, retryingMs } from '../../shared/index.ts';
 import { type Cursor, nextPage } from '../feed/sources.ts';
 import { type BackupWork, isOutdated, notCopied, stepLimits } from './local-copies.ts';
 
@@ -14,7 +14,10 @@ export async function* entriesIn(
   { partitionId, afterIndex, throughIndex }: EntryRange,
 ): AsyncGenerator<readonly Entry[], undefined> {
   const { signal } = work;
-  const options = signal === undefined ? {} : { signal };
+  // Without a limit, a replica that has missed its removal would wait for ever for an entry that
+  // the members have compacted.
+  const timeoutMs = retryingMs(work.api);
+  const options = signal === undefined ? { timeoutMs } : { timeoutMs, signal };
   const cursor: Cursor = { partitionId, options, nextIndex: afterIndex + 1, peer: undefined };
   while (cursor.nextIndex <= throughIndex) {
     const page = await appliedPage(work, cursor).catch((error: unknown) => {
@@ -30,7 +33,10 @@ export async function* entriesIn(
 async function appliedPage(work: BackupWork, cursor: Cursor): Promise<readonly Entry[]> {
   const { deadlineMs } = stepLimits(work);
   do {
-    const page = await nextPage(work.api, cursor);
+    const page = await nextPage(work.api, cursor).catch((error: unknown) => {
+      if (isKommanderError(error, 'NO_LEADER')) return [];
+      throw error;
+    });
     if (page.length > 0) return page;
   } while (nowMs(work.api) < deadlineMs);
   throw notCopied(cursor.partitionId, `its entry ${cursor.nextIndex} was not applied in time`);
