@@ -8,7 +8,14 @@ import type { NetworkTransport } from '../../src/transport/network-transport.ts'
 import { restTransport } from '../../src/transport/rest.ts';
 import type { SecurityOptions } from '../../src/transport/security/security-options.ts';
 import type { NetworkTransportOptions } from '../../src/transport/shared/transport-options.ts';
-import { socketTransport } from '../../src/transport/socket.ts';
+
+/** With `--compare`, this file runs on earlier releases too. Their default transport is gRPC. */
+const { socketTransport } = await import('../../src/transport/socket.ts').catch(
+  (error: NodeJS.ErrnoException) => {
+    if (error.code !== 'ERR_MODULE_NOT_FOUND') throw error;
+    return { socketTransport: grpcTransport };
+  },
+);
 
 export const transportKinds = ['socket', 'grpc', 'rest'] as const;
 export type TransportKind = (typeof transportKinds)[number];
