@@ -11,8 +11,8 @@ import type { NetworkTransportOptions } from '../../src/transport/shared/transpo
 
 /** With `--compare`, this file runs on earlier releases too. Their default transport is gRPC. */
 const { socketTransport } = await import('../../src/transport/socket.ts').catch(
-  (error: NodeJS.ErrnoException) => {
-    if (error.code !== 'ERR_MODULE_NOT_FOUND') throw error;
+  (error: unknown) => {
+    if ((error as NodeJS.ErrnoException).code !== 'ERR_MODULE_NOT_FOUND') throw error;
     return { socketTransport: grpcTransport };
   },
 );
