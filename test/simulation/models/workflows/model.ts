@@ -19,14 +19,7 @@ export function workflowParts(
   reach: (service: Service) => Crew['accessOf'],
 ): ModelParts<StateMachine> {
   const features = drawFeatures(run.random);
-  const scene: Scene = {
-    run,
-    features,
-    orders: [],
-    troubled: [],
-    version: 0,
-    isReleased: false,
-  };
+  const scene: Scene = { run, features, orders: [], troubled: [], version: 0, isReleased: false };
   const service = serviceOf(scene);
   const crew: Crew = {
     scene,
