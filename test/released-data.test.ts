@@ -11,6 +11,7 @@ import { releases } from './upgrades/releases.ts';
 import { assertLeasesWhole } from './upgrades/stored-leases.ts';
 import { assertLibraryWhole } from './upgrades/stored-library.ts';
 import { assertPostingsWhole } from './upgrades/stored-postings.ts';
+import { assertSalesWhole } from './upgrades/stored-sales.ts';
 import { assertFixedServersWhole, assertServersWhole } from './upgrades/stored-servers.ts';
 import { assertServicesWhole } from './upgrades/stored-services.ts';
 
@@ -29,6 +30,8 @@ const checks: Readonly<Record<string, (t: TestContext, directory: string) => Pro
   'e6bd94c/server-segment': assertLeasesWhole,
   '7c0c24c/library-segment': assertPostingsWhole,
   '7c0c24c/library-sqlite': assertPostingsWhole,
+  '9068625/library-segment': assertSalesWhole,
+  '9068625/library-sqlite': (t, directory) => assertSalesWhole(t, directory, { endsRuns: true }),
 };
 
 /** The one archive of each release that every run of the tests opens. */
@@ -37,6 +40,7 @@ const quickNames = [
   'e37f017/library-segment',
   'e6bd94c/library-segment',
   '7c0c24c/library-segment',
+  '9068625/library-segment',
 ];
 
 test('every release has one archive in the quick tests, and every archive has a check', () => {

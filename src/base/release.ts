@@ -2,7 +2,7 @@
 // test compares the two.
 
 /** As in package.json. */
-export const releaseVersion = '0.5.0';
+export const releaseVersion = '0.6.0';
 
 /**
  * Counts the releases that have brought features. Raise it with a new row in

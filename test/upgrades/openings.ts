@@ -1,10 +1,15 @@
-// What the checks of stored data share: the file that says what an archive holds, and the times at
-// which the archives of release 0.3.0 are opened, whatever today's date is.
+// What the checks of stored data share: the file that says what an archive holds, the opening of
+// its nodes, and the times at which the archives of release 0.3.0 are opened, whatever today's date
+// is.
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import type { TestContext } from 'node:test';
+import { type KommanderNode, type NodeOptions, openNode, systemClock } from '../../src/index.ts';
 import type { Queue } from '../../src/recipes/index.ts';
+import { memoryNetwork } from '../../src/transport/memory.ts';
+import { durableWal } from '../../src/wal/durable.ts';
 
 export const patient = { timeoutMs: 60_000 } as const;
 
@@ -16,6 +21,27 @@ export function expectedIn(directory: string): unknown {
 export function wallFrom(startMs: number): () => number {
   const offsetMs = startMs - Math.round(performance.now());
   return () => Math.round(performance.now()) + offsetMs;
+}
+
+/** Opens the directory of each member, with the clocks at `wallMs`. */
+export function openStored(
+  t: TestContext,
+  directory: string,
+  wallMs: number,
+  options: Pick<NodeOptions, 'machines' | 'sessionMs'> & { members: Record<string, string> },
+): Promise<KommanderNode[]> {
+  const clock = { ...systemClock, wallMs: wallFrom(wallMs) };
+  const network = memoryNetwork();
+  const timing = { clock, tickMs: 20, electionTicks: 50, proposalTimeoutMs: patient.timeoutMs };
+  return Promise.all(
+    Object.keys(options.members).map(async (nodeId) => {
+      const data = join(directory, nodeId);
+      const parts = { wal: durableWal({ path: data }), transport: network.transport() };
+      const node = await openNode({ data, nodeId, ...options, ...parts, ...timing, logger() {} });
+      t.after(() => node.close());
+      return node;
+    }),
+  );
 }
 
 /** Names in the archives end with `soon` (half an hour) or `late` (days), if they have an end. */

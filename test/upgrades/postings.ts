@@ -37,7 +37,12 @@ interface Ledger<State> {
 }
 
 /** Stands for the other systems that steps call. An undo passes on the result of its step. */
-type Outside = (run: string, step: string, context: StepContext, undone?: unknown) => unknown;
+export type Outside = (
+  run: string,
+  step: string,
+  context: StepContext,
+  undone?: unknown,
+) => unknown;
 
 const events = { posted: unchecked<{ id: string }>() };
 type Context = CommandContext<typeof events>;

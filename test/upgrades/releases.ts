@@ -15,6 +15,7 @@ export const releases: ReadonlyMap<string, number> = new Map([
   ['e37f017', 5],
   ['e6bd94c', 6],
   ['7c0c24c', 7],
+  ['9068625', 8],
 ]);
 
 const root = join(import.meta.dirname, '../..');

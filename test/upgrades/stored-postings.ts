@@ -6,12 +6,11 @@ import assert from 'node:assert/strict';
 import { basename, join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { must } from '../../src/base/assert.ts';
-import { type KommanderNode, openNode, restoreBackup, systemClock } from '../../src/index.ts';
-import { memoryNetwork } from '../../src/transport/memory.ts';
+import { type KommanderNode, restoreBackup } from '../../src/index.ts';
 import { durableWal } from '../../src/wal/durable.ts';
 import { openWorkflows } from '../../src/workflows/index.ts';
 import { eventually } from '../server/support.ts';
-import { expectedIn, patient, wallFrom } from './openings.ts';
+import { expectedIn, openStored, patient } from './openings.ts';
 import { applicationOf, type Bank, type Posting, plain } from './postings.ts';
 
 /** A step that has run. */
@@ -61,7 +60,10 @@ export async function assertPostingsWhole(t: TestContext, directory: string): Pr
     calls.push({ run, step, key, undone: plain(undone) });
   });
 
-  const nodes = await open(t, directory, application, { a: 'a:1', b: 'b:1', c: 'c:1' });
+  const open = (members: Record<string, string>): Promise<KommanderNode[]> =>
+    openStored(t, directory, anHourLaterMs, { machines: application.machines, members });
+
+  const nodes = await open({ a: 'a:1', b: 'b:1', c: 'c:1' });
   const node = must(nodes.at(-1), 'three are open');
   await assertPostings(node, application, last);
   await assertRunsGoOn(node, application, { moment: last, calls });
@@ -74,28 +76,8 @@ export async function assertPostingsWhole(t: TestContext, directory: string): Pr
   const access = isEncrypted ? { key: '0123456789abcdef'.repeat(4) } : {};
   const from = join(directory, 'backups');
   await restoreBackup({ from, at: first.at, ...access, wal, nodeId: 'x', members });
-  const [restored] = await open(t, directory, application, members);
+  const [restored] = await open(members);
   await assertPostings(must(restored, 'one is open'), application, first);
-}
-
-function open(
-  t: TestContext,
-  directory: string,
-  { machines }: Application,
-  members: Readonly<Record<string, string>>,
-): Promise<KommanderNode[]> {
-  const clock = { ...systemClock, wallMs: wallFrom(anHourLaterMs) };
-  const network = memoryNetwork();
-  const timing = { clock, tickMs: 20, electionTicks: 50, proposalTimeoutMs: patient.timeoutMs };
-  return Promise.all(
-    Object.keys(members).map(async (nodeId) => {
-      const data = join(directory, nodeId);
-      const parts = { wal: durableWal({ path: data }), transport: network.transport(), machines };
-      const node = await openNode({ data, nodeId, members, ...parts, ...timing, logger() {} });
-      t.after(() => node.close());
-      return node;
-    }),
-  );
 }
 
 /** Every posting is unchanged, and the unsent messages and due timers have added one each. */
