@@ -173,6 +173,7 @@ export {
   hasPayload,
   isGroup,
   isLedgerEntry,
+  isPlaceholder,
   isWrite,
   type LedgerEntry,
   type LedgerRequest,

@@ -2,6 +2,7 @@
 
 import { nextTurn } from '../../base/sleep.ts';
 import { isThenable } from '../../base/thenables.ts';
+import { TimeBudget } from '../../base/time-budget.ts';
 import { keyRange } from '../../cluster/hash-ranges.ts';
 import { checkAccepted } from '../../node/calls.ts';
 import { applicationMachine, type MachineListener } from '../../node/machines.ts';
@@ -58,6 +59,7 @@ export class Machines {
   readonly #settings: NodeSettings;
   readonly #events: EventHub;
   readonly #replicas = new Map<PartitionId, Replica>();
+  readonly #budget = new TimeBudget(systemClock);
   readonly #definitionIds = new WeakMap<object, number>();
 
   /**
@@ -225,6 +227,10 @@ export class Machines {
     id: PartitionId,
     flat: FlatEntries,
   ): SentResults | Promise<SentResults> {
+    // The batches of many partitions may arrive together.
+    const { pause } = this.#budget;
+    if (pause !== undefined) return pause.then(() => this.#apply(machine, id, flat));
+    const beganMs = systemClock.monotonicMs();
     const events = this.#events;
     const entries = entriesOf(id, flat);
     const settle = (given: readonly unknown[] | void): SentResults => {
@@ -240,7 +246,9 @@ export class Machines {
     };
     // The machine gets a list of its own, because it may empty the list.
     const outcome = machine.apply([...entries]);
-    return isThenable(outcome) ? Promise.resolve(outcome).then(settle) : settle(outcome);
+    const sent = isThenable(outcome) ? Promise.resolve(outcome).then(settle) : settle(outcome);
+    this.#budget.spend(systemClock.monotonicMs() - beganMs);
+    return sent;
   }
 }
 

@@ -8,6 +8,7 @@ import { machineField } from '../../cluster/partition-map.ts';
 import type { Layers } from '../../node/layers.ts';
 import { prepareKey } from '../../node/machines.ts';
 import type { DistantInstance } from '../../node/replays.ts';
+import { standInKey } from '../../node/replica/state/apply.ts';
 import type { WriteOptions } from '../../node/shared/api/calls.ts';
 import type { KommanderNode } from '../../node/shared/api/node.ts';
 import type { NodeOptions } from '../../node/shared/api/options.ts';
@@ -36,7 +37,10 @@ import { itemBytes, receiveAll, type Sink, sendAll } from '../streams.ts';
 import { StandInGauge, withFreeing } from './memory.ts';
 import { resultsOf, standInCodec } from './results.ts';
 
-type StandIn = Required<StateMachine> & { readonly partitionId: PartitionId };
+type StandIn = Required<StateMachine> & {
+  readonly partitionId: PartitionId;
+  readonly [standInKey]: true;
+};
 
 /** The shape of a partition's machine, if that has this name. */
 interface Known {
@@ -190,6 +194,7 @@ export class StandIns {
     });
     return {
       partitionId: id,
+      [standInKey]: true,
       async apply(entries) {
         const hasher = instanceOf(this)?.hasher;
         const flat = flatEntries(entries);

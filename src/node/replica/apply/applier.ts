@@ -53,15 +53,19 @@ import { markIfWorking, stepPartition } from '../turns.ts';
 import { dropUnits, putBack, takeUnit, withBacklog } from '../units/queue.ts';
 import { enterStage, resumeAfter } from '../units/stages.ts';
 import { noteSwitch, reviewVersion } from '../versions/own-version.ts';
+import { batchCount } from './batch-size.ts';
 import { deliverPlain, deliverWithLedger } from './delivery.ts';
 import { skipUnit, usesStore } from './skipping.ts';
 import { trimCache } from './tail-cache.ts';
 
-/** Executes the queued units until the queue is empty or a unit is asynchronous. */
+/**
+ * Executes the queued units until the queue is empty, a unit is asynchronous, or the node's time
+ * budget is spent. In the last case, the caller must call again after the budget's pause.
+ */
 export function runApplier(replicas: Replicas, partition: Partition): void {
   const { applying } = partition;
   while (applying.stage === 'ready' && partition.stopped === undefined) {
-    if (replicas.node.isDrained) return;
+    if (replicas.node.isDrained || replicas.turns.budget.pause !== undefined) return;
     let work = applying.pauses === undefined ? undefined : runDuePause(partition);
     const stage = work === undefined ? 'applying' : 'paused';
     if (work === undefined) {
@@ -84,7 +88,7 @@ function executeOrSkip(
   if (partition.ranging.applied.isEmptied && needsState(taken)) return undefined;
   const unit: ApplyUnit =
     taken.kind === 'entries'
-      ? { kind: 'entries', entries: nextBatch(replicas, partition, taken.entries) }
+      ? { kind: 'entries', entries: nextBatch(replicas, partition, taken) }
       : taken;
   if (partition.machine?.recallsResults !== true || !usesStore(unit))
     return execute(replicas, partition, unit);
@@ -133,22 +137,29 @@ function execute(
 }
 
 /**
- * Chooses the entries for one call of the state machine. Entries beyond a pause, or beyond what
- * fits into memory during a start, go back to the front of the queue.
+ * Chooses the entries for one call of the state machine. Entries beyond its time, beyond a pause,
+ * or beyond what fits into memory during a start, go back to the front of the queue.
  */
 function nextBatch(
   replicas: Replicas,
   partition: Partition,
-  first: readonly Entry[],
+  unit: { readonly entries: readonly Entry[]; readonly from?: number },
 ): readonly Entry[] {
   const { applying } = partition;
-  const entries = applying.units.length > 1 ? withBacklog(partition, first) : first;
-  if (applying.pauses === undefined && !replicas.node.isReplaying) return entries;
-  const countMax = replicas.node.isReplaying ? replayCountMax(replicas, partition) : entries.length;
-  const count = Math.min(countMax, countBeforePause(applying, entries));
-  if (count === entries.length) return entries;
-  putBack(partition, entries.slice(count));
-  return entries.slice(0, count);
+  const isTimed = partition.machine !== undefined || replicas.events.hasEntryListeners;
+  const countMax = isTimed ? applying.countMax : Number.POSITIVE_INFINITY;
+  let { entries, from = 0 } = unit;
+  if (applying.units.length > 1 && entries.length - from < countMax) {
+    entries = withBacklog(partition, from === 0 ? entries : entries.slice(from));
+    from = 0;
+  }
+  const isWhole = from === 0 && entries.length <= countMax;
+  if (isWhole && applying.pauses === undefined && !replicas.node.isReplaying) return entries;
+  const batch = entries.slice(from, from + batchCount(entries, from, countMax));
+  const fitCount = replicas.node.isReplaying ? replayCountMax(replicas, partition) : batch.length;
+  batch.length = Math.min(fitCount, countBeforePause(applying, batch));
+  if (from + batch.length < entries.length) putBack(partition, entries, from + batch.length);
+  return batch;
 }
 
 function needsState({ kind }: ApplyUnit): boolean {

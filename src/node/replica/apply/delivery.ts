@@ -2,6 +2,7 @@
 // One call of `apply` takes plain entries and the commands of sessions and tickets alike.
 
 import { plainConstructor, type Unfinished } from '../../../base/plain-object.ts';
+import { nextTurn } from '../../../base/sleep.ts';
 import { isThenable } from '../../../base/thenables.ts';
 import type { Timestamp } from '../../../ports/clock.ts';
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
@@ -23,6 +24,8 @@ import { applyFailed, applyNaming } from '../skips/naming.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { noteMachineAt } from '../units/queue.ts';
+import { enterStage } from '../units/stages.ts';
+import { noteBatchTime, timeAsyncBatch } from './batch-size.ts';
 
 /**
  * Takes one result per entry, or undefined without results. It is not called once the node is
@@ -152,21 +155,68 @@ function deliver(
     done(undefined);
     return undefined;
   }
+  const { applying, machine } = partition;
+  const count = entries.length;
+  // Dividing an entry delays reads, so a call may rather take twice its time.
+  if (count > 2 * applying.countMax && (machine !== undefined || replicas.events.hasEntryListeners))
+    return deliverDivided(replicas, partition, entries, done);
   const settle = (returned: readonly unknown[] | void): Promise<void> | undefined => {
     if (replicas.node.state === 'closed') return;
     const results = returned ?? undefined;
-    if (results !== undefined && results.length !== entries.length)
+    if (results !== undefined && results.length !== count)
       throw wrongResultCount(partition, entries, results.length);
     // Emit the entries before `done`, which may emit `restoreFinished`.
     if (replicas.events.hasEntryListeners) emitEntries(replicas, entries);
-    noteMachineAt(partition, Math.max(partition.applying.machineIndex, lastIndex));
+    if (noteEnd !== undefined) noteEnd();
+    else {
+      const elapsedMs = clock.monotonicMs() - beganMs;
+      replicas.turns.budget.spend(elapsedMs);
+      noteBatchTime(applying, count, elapsedMs);
+    }
+    noteMachineAt(partition, Math.max(applying.machineIndex, lastIndex));
     const confirming = noteOutcomes(replicas, partition, entries);
     if (confirming !== undefined) return doneAfter(replicas, confirming, () => done(results));
     done(results);
     return undefined;
   };
+  const { clock } = replicas.settings;
+  const beganMs = clock.monotonicMs();
+  let noteEnd: (() => void) | undefined;
   const outcome = applyNaming(replicas, partition, entries);
-  return isThenable(outcome) ? Promise.resolve(outcome).then(settle) : settle(outcome);
+  if (!isThenable(outcome)) return settle(outcome);
+  noteEnd = timeAsyncBatch(replicas, partition, { count, beganMs });
+  return Promise.resolve(outcome).then(settle);
+}
+
+/** Delivers an entry with more commands than one call may have. No read sees a part of it. */
+async function deliverDivided(
+  replicas: Replicas,
+  partition: Partition,
+  commands: readonly CommittedEntry[],
+  done: Done,
+): Promise<void> {
+  const { applying } = partition;
+  const { budget } = replicas.turns;
+  const isOver = (): boolean => replicas.node.state === 'closed' || partition.stopped !== undefined;
+  const results: unknown[] = [];
+  // The reads that the entries before have allowed run first.
+  await nextTurn(replicas.settings.clock);
+  enterStage(applying, 'dividing');
+  try {
+    while (results.length < commands.length && !isOver()) {
+      if (budget.pause !== undefined) {
+        await budget.pause;
+        continue;
+      }
+      const part = commands.slice(results.length, results.length + applying.countMax);
+      await deliver(replicas, partition, part, (own) => {
+        for (let at = 0; at < part.length; at++) results.push(own?.[at]);
+      });
+    }
+  } finally {
+    enterStage(applying, 'applying');
+  }
+  if (!isOver()) done(results);
 }
 
 async function doneAfter(

@@ -1,5 +1,6 @@
 // Decides when committed entries are applied. Sockets send, and the store syncs, only after a turn,
-// so applying at once would keep the other nodes waiting for this node's state machine.
+// so applying at once would keep the other nodes waiting for this node's state machine. When
+// the time budget is spent, timers and I/O get a turn before any partition goes on.
 
 import { Role } from '../../../raft/types.ts';
 import { runApplier } from '../apply/applier.ts';
@@ -26,15 +27,25 @@ const postponedTurnsMax = 3;
  * @returns false if the turn should end first
  */
 export function applyBacklog(replicas: Replicas, hasSent: boolean): boolean {
-  const { toApply, backlog } = replicas.turns;
+  const { toApply, backlog, budget } = replicas.turns;
+  if (budget.pause !== undefined && toApply.size > 0) return false;
   if (backlog.held.size > 0 || backlog.entryCount >= heldEntriesMin) holdUnawaited(replicas);
   const isLarge = backlog.entryCount >= postponedEntriesMin && toApply.size > 0;
   if (isLarge && (hasSent || isWriterBusy(replicas)) && backlog.turnCount++ < postponedTurnsMax)
     return false;
   backlog.entryCount = backlog.turnCount = 0;
   backlog.isReleased = false;
-  if (toApply.size > 0)
-    for (const partition of toApply.take()) guard(replicas, partition, runApplier);
+  if (toApply.size === 0) return true;
+  const partitions = toApply.take();
+  for (let at = 0; at < partitions.length; at++) {
+    const partition = partitions[at] as Partition;
+    guard(replicas, partition, runApplier);
+    if (budget.pause === undefined) continue;
+    // The partition that has spent the time goes last, so that its backlog starves no other.
+    for (const waiting of partitions.slice(at + 1)) toApply.add(waiting);
+    toApply.add(partition);
+    return false;
+  }
   return true;
 }
 

@@ -50,11 +50,12 @@ export function submitLeaseRead(
 
 /**
  * Whether the state includes `index`. While a snapshot is being restored, the machine may have only
- * a part of it.
+ * a part of it, and likewise of an entry that is divided.
  */
 export function isReadable(partition: Partition, index: LogIndex | undefined): boolean {
   const { applying } = partition;
   if (isUnusable(partition) || isInDoubt(partition)) return false;
+  if (applying.stage === 'dividing') return false;
   return index !== undefined && index <= applying.lastApplied && !isRestoring(applying);
 }
 

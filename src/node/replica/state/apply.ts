@@ -4,7 +4,8 @@ import type { Entry, LogIndex, Snapshot, StorageApplied } from '../../../raft/ty
 
 /** One step of the applier. */
 export type ApplyUnit =
-  | { readonly kind: 'entries'; readonly entries: readonly Entry[] }
+  /** The entries before the position `from` were applied already. */
+  | { readonly kind: 'entries'; readonly entries: readonly Entry[]; readonly from?: number }
   | { readonly kind: 'empty'; readonly entry: Entry }
   | { readonly kind: 'confChange'; readonly entry: Entry }
   | { readonly kind: 'system'; readonly entry: Entry; readonly type: string }
@@ -40,6 +41,8 @@ export type ApplierStage =
   /** The work of a pause is running. */
   | 'paused'
   | HoldReason
+  /** The machine gets the commands of one entry in several calls. Reads wait for the last. */
+  | 'dividing'
   /** A unit or a pause is replacing the state by a snapshot. The state must not be read. */
   | 'restoring'
   /** Restoring has failed, and the replica stops. The state must never be read again. */
@@ -67,7 +70,22 @@ export interface Applying {
   /** Entries up to this index were committed before the start, and are delivered as restored. */
   readonly restoreThroughIndex: LogIndex;
   isRestored: boolean;
+  /** The commands for the next call of the machine (`batch-size.ts`). Invariant: countMax >= 1 */
+  countMax: number;
+  /** The time of the last call with a single command, or of a quicker call since. */
+  loneMs: number;
 }
+
+/** Commands in one call of a state machine. */
+export const batchLimits = {
+  /** Before any call was timed. */
+  firstCount: 32,
+  /** However quick the last commands were, for the next ones may be of another kind. */
+  countMax: 256,
+} as const;
+
+/** Marks a machine that passes its calls on to the application's thread. */
+export const standInKey: unique symbol = Symbol('stand-in');
 
 export function newApplying(baseIndex: LogIndex, commitIndex: LogIndex): Applying {
   return {
@@ -78,6 +96,8 @@ export function newApplying(baseIndex: LogIndex, commitIndex: LogIndex): Applyin
     machineIndex: 0,
     restoreThroughIndex: commitIndex,
     isRestored: commitIndex === baseIndex,
+    countMax: batchLimits.firstCount,
+    loneMs: 0,
   };
 }
 

@@ -127,7 +127,7 @@ export function newReplicas(
     ...shared,
     ...given,
     partitions: new Map(),
-    turns: newTurns(),
+    turns: newTurns(shared.settings.clock),
     quiet: { campaigners: [], exchanges: new Map() },
     pacing: newPacing(),
     batches: { holders: new Set(), timer: undefined },

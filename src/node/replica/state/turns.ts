@@ -1,5 +1,7 @@
 // What the loop has to do: which partitions the next turn and the next tick visit.
 
+import { TimeBudget } from '../../../base/time-budget.ts';
+import type { Clock } from '../../../ports/clock.ts';
 import type { Partition } from './partition.ts';
 
 export interface Turns {
@@ -8,6 +10,8 @@ export interface Turns {
   /** Partitions that have committed entries to apply. */
   readonly toApply: Worklist;
   readonly backlog: Backlog;
+  /** The time for the state machines and listeners of all partitions. */
+  readonly budget: TimeBudget;
   /**
    * Partitions that the timer visits. The others have no callers, and sleep, wait to campaign, have
    * stopped or have no replica.
@@ -40,7 +44,7 @@ interface Backlog {
   isReleased: boolean;
 }
 
-export function newTurns(): Turns {
+export function newTurns(clock: Clock): Turns {
   return {
     dirty: new Worklist('dirty'),
     toApply: new Worklist('toApply'),
@@ -51,6 +55,7 @@ export function newTurns(): Turns {
       heldAtSync: 0,
       isReleased: false,
     },
+    budget: new TimeBudget(clock),
     watched: new Set(),
     isScheduled: false,
     isOwnerDue: false,

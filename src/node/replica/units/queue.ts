@@ -60,9 +60,9 @@ export function takeUnit({ applying }: Partition): ApplyUnit | undefined {
   return applying.units.shift();
 }
 
-/** Returns the rest of a unit that was taken to the front of the queue. */
-export function putBack({ applying }: Partition, entries: readonly Entry[]): void {
-  applying.units.unshift({ kind: 'entries', entries });
+/** Returns the rest of a unit that was taken, from the position `from` on, to the front. */
+export function putBack({ applying }: Partition, entries: readonly Entry[], from: number): void {
+  applying.units.unshift({ kind: 'entries', entries, from });
 }
 
 export function dropUnits({ applying }: Partition): void {

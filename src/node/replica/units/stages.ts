@@ -11,7 +11,8 @@ import { markDirty } from '../turns.ts';
 
 const nextStages: Readonly<Record<ApplierStage, readonly ApplierStage[]>> = {
   ready: ['applying', 'paused', 'openingStore', 'awaitingSplit', 'awaitingListeners'],
-  applying: ['ready', 'restoring'],
+  applying: ['ready', 'restoring', 'dividing'],
+  dividing: ['applying'],
   paused: ['ready', 'restoring'],
   openingStore: ['ready'],
   awaitingSplit: ['ready'],

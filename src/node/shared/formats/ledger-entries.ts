@@ -226,14 +226,23 @@ export function ledgerEntryIn(entry: Entry): LedgerEntry | undefined {
     if (hasPayload(entry) && isSystemType(entry)) payloadType(entry);
     return undefined;
   }
-  const { bytes, end } = entry;
-  const start = entry.start + ledgerHeadBytes;
   // Most entries of a busy ledger are placeholders.
-  const isPlaceholder =
-    end - start === placeholderData.length &&
-    bytes[start] === placeholderData[0] &&
-    bytes[start + 1] === placeholderData[1];
-  return isPlaceholder ? placeholder : decode(ledgerEntryCodec, bytes.subarray(start, end));
+  if (hasPlaceholderData(entry)) return placeholder;
+  return decode(ledgerEntryCodec, entry.bytes.subarray(entry.start + ledgerHeadBytes, entry.end));
+}
+
+/** Whether the entry only gives its index to a command of a later entry. */
+export function isPlaceholder(entry: Entry): boolean {
+  return hasPlaceholderData(entry) && isLedgerEntry(entry);
+}
+
+function hasPlaceholderData({ bytes, start, end }: Entry): boolean {
+  const at = start + ledgerHeadBytes;
+  return (
+    end - at === placeholderData.length &&
+    bytes[at] === placeholderData[0] &&
+    bytes[at + 1] === placeholderData[1]
+  );
 }
 
 /** Tells it from the bytes of the type, without making a text of them. */

@@ -1,0 +1,35 @@
+// Bounds the time for which many pieces of work, together, keep the event loop from timers and I/O.
+
+/** The time that may be spent between two turns of the event loop. */
+export class TimeBudget {
+  /**
+   * Set when the time is used up, and resolved once the event loop has had a turn. Work should not
+   * begin meanwhile.
+   */
+  pause: Promise<void> | undefined;
+  readonly #clock: { defer(callback: () => void): void };
+  #leftMs: number = sliceMs;
+
+  constructor(clock: { defer(callback: () => void): void }) {
+    this.#clock = clock;
+  }
+
+  /**
+   * Only a pause fills the budget again. Light work thus pauses once in a while without need, which
+   * costs less than to watch every turn of the event loop.
+   */
+  spend(elapsedMs: number): void {
+    this.#leftMs -= elapsedMs;
+    if (this.#leftMs > 0 || this.pause !== undefined) return;
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.pause = promise;
+    this.#clock.defer(() => {
+      this.#leftMs = sliceMs;
+      this.pause = undefined;
+      resolve();
+    });
+  }
+}
+
+/** A budget: a fortieth of the default election timeout. */
+export const sliceMs = 25;

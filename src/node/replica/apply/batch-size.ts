@@ -1,0 +1,81 @@
+// Decides how many commands a state machine gets in one call. A call cannot be interrupted, so the
+// time of each call sets the size of the next, which should fit into the node's time budget.
+
+import { assert } from '../../../base/assert.ts';
+import { sliceMs } from '../../../base/time-budget.ts';
+import type { Entry } from '../../../raft/types.ts';
+import { instanceOf } from '../../../typed/machine.ts';
+import { isPlaceholder } from '../../shared/index.ts';
+import { type Applying, batchLimits, standInKey } from '../state/apply.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+
+/** While a call is pending, a timer shows that the event loop turns. */
+export const watchLimits = { everyMs: 10, countMax: 100 } as const;
+
+/** Takes the time for which a call with `count` commands has blocked the event loop. */
+export function noteBatchTime(
+  applying: Applying,
+  count: number,
+  elapsedMs: number,
+  countMax: number = batchLimits.countMax,
+): void {
+  if (count === 1 || elapsedMs < applying.loneMs) applying.loneMs = elapsedMs;
+  // A machine that syncs in every call takes as long for one command as for many. Smaller batches
+  // would only make it slow, so a call may always take twice as long as one with a single command.
+  const fitting = elapsedMs > 0 ? (count * (sliceMs + 2 * applying.loneMs)) / elapsedMs : Infinity;
+  // A few quick commands say little about many.
+  const tried = Math.max(applying.countMax, batchLimits.firstCount, 4 * count);
+  applying.countMax = fitting < 1 ? 1 : Math.min(Math.floor(fitting), tried, countMax);
+}
+
+/**
+ * Begins to time a call that has returned a promise. It counts as blocking until it returned, and
+ * again from the last turn of the event loop that was seen.
+ *
+ * @returns the function to call when the promise has resolved
+ */
+export function timeAsyncBatch(
+  replicas: Replicas,
+  { applying, machine }: Partition,
+  { count, beganMs }: { readonly count: number; readonly beganMs: number },
+): () => void {
+  const { clock } = replicas.settings;
+  const { budget } = replicas.turns;
+  // A stand-in blocks the application's thread, and not this one, for as long as it takes.
+  if (machine !== undefined && standInKey in machine)
+    return () => noteBatchTime(applying, count, clock.monotonicMs() - beganMs);
+  let seenMs = clock.monotonicMs();
+  let seenCount = 0;
+  const firstMs = seenMs - beganMs;
+  const see = (): void => {
+    seenMs = clock.monotonicMs();
+    if (++seenCount < watchLimits.countMax) timer = clock.setTimer(watchLimits.everyMs, see);
+  };
+  let timer = clock.setTimer(watchLimits.everyMs, see);
+  budget.spend(firstMs);
+  return () => {
+    timer.cancel();
+    const lastMs = seenCount < watchLimits.countMax ? clock.monotonicMs() - seenMs : 0;
+    budget.spend(lastMs);
+    // A machine that waits long for a store of its own needs large batches to catch up.
+    const isWaiting = seenCount > 0 && instanceOf(machine) === undefined;
+    const countMax = Math.max(batchLimits.countMax, isWaiting ? 2 * count : 0);
+    noteBatchTime(applying, count, firstMs + lastMs, countMax);
+  };
+}
+
+/**
+ * How many entries from `from` on make the next batch. It ends with the entry that has the commands
+ * of the placeholders before it, even if that is beyond `countMax`.
+ */
+export function batchCount(entries: readonly Entry[], from: number, countMax: number): number {
+  assert(countMax >= 1, 'every batch has an entry');
+  if (entries.length - from <= countMax) return entries.length - from;
+  let end = from + countMax;
+  while (end > from && isPlaceholder(entries[end - 1] as Entry)) end -= 1;
+  if (end > from) return end - from;
+  end = from + countMax;
+  while (end < entries.length && isPlaceholder(entries[end - 1] as Entry)) end += 1;
+  return end - from;
+}
