@@ -52,6 +52,8 @@ test('a bad list is refused with an error that says what is bad', () => {
     [{}, /at least one node/],
     [[], /at least one node/],
     [{ a: '127.0.0.1' }, /"127\.0\.0\.1" is not an endpoint/],
+    [[{ endpoint: '127.0.0.1:8001' }] as never, /is not a string/],
+    [{ nodes: ['127.0.0.1:8001', '127.0.0.1:8002'] } as never, /is not a string/],
     [['127.0.0.1:0'], /from 1 to 65535/],
     [{ 'a b': '127.0.0.1:8001' }, /"a b" is no node id/],
     [{ '': '127.0.0.1:8001' }, /"" is no node id/],

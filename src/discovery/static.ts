@@ -43,6 +43,8 @@ function checkNodes(nodes: readonly DiscoveredNode[]): void {
     if (nodeId !== undefined && !isNodeId(nodeId)) {
       throw invalidNodes(`"${nodeId.slice(0, 128)}" is no node id: use ${nodeIdRule}`);
     }
+    if (typeof endpoint !== 'string')
+      throw invalidNodes("an endpoint is not a string: pass { a: 'host:port', … }");
     const parts = parseEndpoint(endpoint, { option });
     const normalized = formatEndpoint({ ...parts, host: parts.host.toLowerCase() });
     if (seen.has(normalized)) throw invalidNodes(`${endpoint} is named twice`);

@@ -103,6 +103,7 @@ import {
   nameOfMachine,
   waited,
   warnOfCheckpointOptions,
+  warnOfSystemWrite,
   writeProbe,
 } from './shared/index.ts';
 import { statusOf } from './status.ts';
@@ -147,6 +148,7 @@ export function nodeOf(layers: Layers): KommanderNode {
         write.trace = probe.trace;
         write.trace?.routed(partitionId);
         const partition = namedPartition(layers, partitionId, write.key);
+        if (partitionId === 0) warnOfSystemWrite(layers);
         checkRoom(layers.replicas, partition, write);
         if (write.once === undefined) {
           sendGathered(layers.api, partitionId);

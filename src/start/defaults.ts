@@ -68,7 +68,7 @@ export function inCluster(nodeId: NodeId, options: Placing): Place {
   if (listen !== undefined) return { nodeId, listen };
   throw invalidOption(
     'listen',
-    `is missing, and members has no address for "${nodeId}". Give listen or that address. For a single node, leave out nodeId`,
+    `is missing, and members has no address for "${nodeId}". Give listen or that address: members, or a staticDiscovery in its place, names all nodes with their ids. For a single node, leave out nodeId`,
   );
 }
 

@@ -6,6 +6,7 @@
 import { assert } from '../base/assert.ts';
 import { isKommanderError, KommanderError } from '../base/errors.ts';
 import { protocolVersionMax } from '../base/release.ts';
+import { knownOptions } from '../ports/known-options.ts';
 import {
   type Endpoint,
   type Frame,
@@ -97,8 +98,12 @@ export function memoryNetwork(options: MemoryNetworkOptions = {}): MemoryNetwork
     droppedCount: 0,
     portNext: 1,
   };
+  knownOptions('memoryNetwork', options, Object.keys(network.limits));
   return {
-    transport: () => memoryTransport(network),
+    transport(given?: unknown) {
+      knownOptions('memoryNetwork().transport', given, []);
+      return memoryTransport(network);
+    },
     setLink(from, to, state) {
       network.links.set(linkKey(from, to), state);
       connectAll(network);

@@ -2,6 +2,7 @@
 // it. A new one gets the segment engine, which is the fastest and works on every machine.
 
 import { KommanderError } from '../base/errors.ts';
+import { knownOptions } from '../ports/known-options.ts';
 import { type Observer, silentObserver } from '../ports/observer.ts';
 import { portable } from '../ports/portable.ts';
 import type { Wal } from '../ports/wal.ts';
@@ -58,13 +59,14 @@ export interface DurableWalOptions {
  */
 export function durableWal(options: DurableWalOptions): Wal {
   const path = storePath(options);
+  const known = knownOptions('durableWal', options, ['path', 'logger']);
   const { logger = silentObserver } = options;
   const wal = lazyWal(path, async () => {
     const choice = await chooseEngine(path);
     logger(choiceEvent(path, choice));
     return durableEngines[choice.engine].wal(path);
   });
-  return portable(wal, { module: import.meta.url, factory: 'durableWal', options });
+  return portable(wal, { module: import.meta.url, factory: 'durableWal', options: known });
 }
 
 /** The log event for a choice. */

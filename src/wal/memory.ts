@@ -4,6 +4,7 @@
 
 import { assert } from '../base/assert.ts';
 import { KommanderError } from '../base/errors.ts';
+import { knownOptions } from '../ports/known-options.ts';
 import {
   noWalStats,
   type PartitionId,
@@ -39,7 +40,9 @@ interface MemoryPartition {
  * Creates a store; `open` opens it. It is not durable. A second `open` without `close` is
  * WAL_LOCKED.
  */
-export function memoryWal(): Wal {
+export function memoryWal(): Wal;
+export function memoryWal(options?: unknown): Wal {
+  knownOptions('memoryWal', options, []);
   const partitions = new Map<PartitionId, MemoryPartition>();
   const meta = new Map<string, Uint8Array>();
   let stats = noWalStats;

@@ -9,6 +9,7 @@
 import { assert } from '../base/assert.ts';
 import { isKommanderError } from '../base/errors.ts';
 import { type OptionTable, settingsOf } from '../base/option-table.ts';
+import { knownOptions } from '../ports/known-options.ts';
 import { portable } from '../ports/portable.ts';
 import type { ReadRange, Wal, WalEvents } from '../ports/wal.ts';
 import type { Entry } from '../raft/types.ts';
@@ -77,6 +78,13 @@ const optionTable: OptionTable<{ reserveBytes: number }> = {
  */
 export function rocksdbWal(options: RocksDbWalOptions): Wal {
   const path = storePath(options);
+  const known = knownOptions('rocksdbWal', options, [
+    'path',
+    'reserveBytes',
+    'library',
+    'directory',
+    'snapshotFiles',
+  ]);
   const { directory = fileDirectory(path), snapshotFiles = directoryFiles(path, 'snapshots') } =
     options;
   const { reserveBytes } = settingsOf(optionTable, { reserveBytes: options.reserveBytes });
@@ -160,7 +168,7 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
     unblockReads: ({ interruption }) => interruption?.end(),
     close: (store, isSound) => closeStore(store, isSound).finally(() => lock?.unlock()),
   });
-  return portable(wal, { module: import.meta.url, factory: 'rocksdbWal', options });
+  return portable(wal, { module: import.meta.url, factory: 'rocksdbWal', options: known });
 }
 
 async function readLog(store: OpenStore, range: ReadRange): Promise<readonly Entry[]> {

@@ -4,6 +4,7 @@
 // files, and `segment/open.ts` reads them.
 
 import { type OptionTable, settingsOf } from '../base/option-table.ts';
+import { knownOptions } from '../ports/known-options.ts';
 import { portable } from '../ports/portable.ts';
 import type { Wal, WalContents, WalEvents } from '../ports/wal.ts';
 import { directoryFiles, nodeFiles } from './directory/node-files.ts';
@@ -47,6 +48,12 @@ export const segmentFormat: StoreFormat = { engine: 'segment', version: 1 };
  */
 export function segmentWal(options: SegmentWalOptions): Wal {
   const path = storePath(options);
+  const known = knownOptions('segmentWal', options, [
+    'path',
+    'segmentBytes',
+    'files',
+    'snapshotFiles',
+  ]);
   const { segmentBytes } = settingsOf(optionTable, { segmentBytes: options.segmentBytes });
   const files = options.files ?? nodeFiles(path, segmentFormat);
   const wal = storeShell<OpenStore>({
@@ -78,7 +85,7 @@ export function segmentWal(options: SegmentWalOptions): Wal {
       }
     },
   });
-  return portable(wal, { module: import.meta.url, factory: 'segmentWal', options });
+  return portable(wal, { module: import.meta.url, factory: 'segmentWal', options: known });
 }
 
 async function openSegments(

@@ -8,6 +8,7 @@
 // so the engine itself moves the journal into the tables.
 
 import { isKommanderError } from '../base/errors.ts';
+import { knownOptions } from '../ports/known-options.ts';
 import { portable } from '../ports/portable.ts';
 import { decodeRun } from '../ports/run.ts';
 import { threadProgram } from '../ports/thread-program.ts';
@@ -99,6 +100,7 @@ interface OpenStore {
  */
 export function sqliteWal(options: SqliteWalOptions): Wal {
   const path = storePath(options);
+  const known = knownOptions('sqliteWal', options, ['path']);
   const wal = storeShell<OpenStore>({
     path,
     snapshots: fileSnapshots(directoryFiles(path, 'snapshots')),
@@ -122,7 +124,7 @@ export function sqliteWal(options: SqliteWalOptions): Wal {
       }
     },
   });
-  return portable(wal, { module: import.meta.url, factory: 'sqliteWal', options });
+  return portable(wal, { module: import.meta.url, factory: 'sqliteWal', options: known });
 }
 
 async function write(

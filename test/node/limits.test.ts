@@ -50,6 +50,22 @@ test('data above the limit is refused before anything is written', async () => {
   assert.equal(tooLarge.code, 'ENTRY_TOO_LARGE');
 });
 
+test('a string is stored as UTF-8, and its bytes count for the limit', async () => {
+  await using cluster = nodeCluster({ nodes: 1, settings: { entryBytesMax: 100 } });
+  await cluster.openAll();
+  await cluster.leader();
+  const node = cluster.node('a');
+  const heard: string[] = [];
+  node.on('entryReplicated', ({ entry }) => heard.push(Buffer.from(entry.data).toString('hex')));
+  await cluster.drive(node.replicate(1, 'put', 'ü'));
+  await cluster.drive(node.replicate(1, [{ type: 'put', data: '' }], { retry: true }));
+  await cluster.drive(node.route('key').replicate('put', '😀'));
+  const error = await cluster.driveFailure(node.replicate(1, 'put', 'ü'.repeat(51)));
+  assert.equal(error.code, 'ENTRY_TOO_LARGE');
+  await cluster.run(100);
+  assert.deepEqual(heard, ['c3bc', '', 'f09f9880']);
+});
+
 test('a bad argument is refused with its name', async () => {
   await using cluster = nodeCluster({ nodes: 1 });
   await cluster.openAll();
@@ -63,7 +79,8 @@ test('a bad argument is refused with its name', async () => {
     ['type', () => put(undefined, empty)],
     ['type', () => put('x'.repeat(256), empty)],
     ['type', () => put('ü'.repeat(128), empty)],
-    ['data', () => put('put', 'text')],
+    ['data', () => put('put', 'half a pair: \ud83d')],
+    ['data', () => put('put', { text: 'text' })],
     ['data', () => put('put', undefined)],
     ['entries', () => node.replicate(1, [])],
     ['type', () => node.replicate(1, [{ type: '', data: empty }])],

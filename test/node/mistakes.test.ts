@@ -109,6 +109,16 @@ test('other unknown options are written, with one warning each', async () => {
   assert.equal(cluster.logged('option-unknown').length, warnedNamesMax);
 });
 
+test('a write to partition 0 takes effect, with one warning', async () => {
+  await using cluster = await opened();
+  await cluster.drive(cluster.pay(1));
+  assert.deepEqual(cluster.logged('system-partition-written'), []);
+  for (const data of ['x', 'y']) await cluster.drive(cluster.node('a').replicate(0, 'mine', data));
+  const [event, repeated] = cluster.logged('system-partition-written');
+  assert.deepEqual([event?.level, repeated], ['warn', undefined]);
+  assert.match(String(event?.fields.advice), /your partitions begin at 1/);
+});
+
 test('a checkpoint warns of unknown options, and a write still refuses the misspelt one', async () => {
   await using cluster = await opened();
   const options = { timeout: 5, timeoutMs: 50_000, idempotencyKey: 'k' };

@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { staticDiscovery } from '../../src/discovery/static.ts';
 import {
   defineMachine,
   type KommanderNode,
@@ -178,6 +179,7 @@ test('what has no safe default is refused by its name, before anything is opened
     [{ data, join: [members.a] }, 'nodeId', /with join/],
     [{ data, nodeId: 'c', members }, 'members', /does not list this node/],
     [{ data, nodeId: 'c', join: [members.a] }, 'listen', /is missing/],
+    [{ data, nodeId: 'c', discovery: staticDiscovery(members) }, 'listen', /names all nodes/],
     [{ data, nodeId: 'a', members }, 'secret', /can reach 192.0.2.1:8101.*TLS/],
     [{ data, listen: '0.0.0.0:8101' }, 'secret', /is missing/],
     [{ data, secret: 'short' }, 'secret', /^(?!.*short).*32 characters/],

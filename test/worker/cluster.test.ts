@@ -128,7 +128,7 @@ test('errors keep their class and details, and an abort its reason', async () =>
   assert.throws(() => a.isLeader(99), { code: 'UNKNOWN_PARTITION' });
   assert.throws(() => a.status({ limit: -1 }), { code: 'INVALID_ARGUMENT' });
   await assert.rejects(a.read(1, { signal: 5 as never }), { details: { argument: 'signal' } });
-  await assert.rejects(a.replicate(1, 't', 'text' as never), { details: { argument: 'data' } });
+  await assert.rejects(a.replicate(1, 't', 5 as never), { details: { argument: 'data' } });
   const controller = new AbortController();
   const { signal } = controller;
   const waiting = a.entries(1, { from: 1e9, signal }).next();

@@ -13,6 +13,7 @@ import { AlwaysOnSampler, type ReadableSpan, TracerProvider } from '@opentelemet
 import { must } from '../../src/base/assert.ts';
 import { dynamicDiscovery } from '../../src/discovery/dynamic.ts';
 import {
+  type KommanderError,
   type NodeEvents,
   type NodeOptions,
   type Observer,
@@ -27,6 +28,7 @@ import { segmentWal } from '../../src/wal/segment.ts';
 import { counted, countersOf, follow, keys, tally } from '../support/counters.ts';
 import { addToAll, countsOf, namesIn, ones } from '../support/named-cluster.ts';
 import { PulledMetrics } from '../support/pulled-metrics.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
 import { gatedWal, gateStates } from './gated-wal.ts';
 import { blockUntil, Words } from './machines.ts';
@@ -331,4 +333,24 @@ test('a subscription follows a split, and a consumer is listed', async () => {
   assert.deepEqual(tally(items), counted(1, 2));
   await until(() => live.items.at(-1) === 2 && own.items.length === 2);
   assert.equal((await other.consumers(counters))[0]?.name, 'mails');
+});
+
+test('a machine that is asked whether a string frees memory gets its bytes', async (t) => {
+  await using full = await open({
+    wal: segmentWal({ path: temporaryDirectory(t) }),
+    logger: () => {},
+    quotaBytes: 1,
+    stateMachine: () => ({
+      apply: () => {},
+      memoryUse: () => ({ stateBytes: 2 }),
+      freesMemory: (_, data) => new TextDecoder().decode(data) === 'delete',
+    }),
+  });
+  const codeOf = (data: string): Promise<unknown> =>
+    full.replicate(1, 'change', data).then(
+      () => undefined,
+      (error: unknown) => (error as KommanderError).code,
+    );
+  await until(async () => (await codeOf('add')) === 'MEMORY_FULL');
+  assert.equal(await codeOf('delete'), undefined);
 });

@@ -34,7 +34,7 @@ export interface Shared {
   readonly events: EventHub;
   readonly meters: Meters;
   readonly telemetry: Telemetry;
-  /** The unknown options of calls that were logged (`unknown-options.ts`). */
+  /** The mistakes in calls that were logged (`unknown-options.ts`). */
   readonly warnedOptions: Set<string>;
   /** Stops the node: all callers are answered, and other nodes take over. */
   readonly failNode: (error: KommanderError) => void;

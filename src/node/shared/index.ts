@@ -316,6 +316,7 @@ export {
   checkOptionNames,
   copyUnknownOptions,
   warnOfCheckpointOptions,
+  warnOfSystemWrite,
 } from './unknown-options.ts';
 export { aborted, Wait, type WaitLimits, Waits, waited } from './wait.ts';
 export { expiredFinding, messageText, otherDirectoryFinding } from './wording.ts';

@@ -1,7 +1,7 @@
 // Options of a write or read that the node does not know. Each gives one warning, because programs
 // pass objects of their own, such as the context of a request. A misspelling is refused only if the
 // write would have another effect without the option: a repeated payment without its idempotency
-// key would count twice.
+// key would count twice. A write to partition 0, which releases have allowed, gets one warning too.
 
 import { invalidArgument } from '../../base/errors.ts';
 import { misspeltName } from '../../base/misspelling.ts';
@@ -102,6 +102,16 @@ export function warnOfCheckpointOptions(warnings: Warnings, options: object): vo
     if (value === undefined || Object.hasOwn(checkpointOptions, name)) continue;
     warnOnce(warnings, name, `${name} of a checkpoint`);
   }
+}
+
+/** Logs the first write of the application to partition 0. */
+export function warnOfSystemWrite({ observe, warnedOptions }: Warnings): void {
+  const name = 'system-partition-written';
+  if (warnedOptions.has(name)) return;
+  warnedOptions.add(name);
+  const advice =
+    "partition 0 has the library's own records, and a checkpoint may remove what you write there; your partitions begin at 1";
+  observe({ level: 'warn', name, fields: { advice } });
 }
 
 function warnOnce({ observe, warnedOptions }: Warnings, option: string, key: string): void {

@@ -108,7 +108,11 @@ function listedGenesis(
       'is missing: list all first members, the same on every node, or use join or bootstrapExpect; discovery finds endpoints but does not make nodes members',
     );
   }
-  if (!members.has(nodeId)) throw invalidOption('members', `does not list this node, "${nodeId}"`);
+  if (!members.has(nodeId))
+    throw invalidOption(
+      'members',
+      `does not list this node, "${nodeId}": members, or a staticDiscovery in its place, names all nodes and not only the others`,
+    );
   const record = genesisState(members, partitions, keyRouting);
   return former === undefined
     ? newGenesis(record, nodeId, drawNonce())

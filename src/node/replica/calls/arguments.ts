@@ -2,6 +2,7 @@
 // are checked too.
 
 import { assert } from '../../../base/assert.ts';
+import { utf8Bytes } from '../../../base/bytes.ts';
 import { KommanderError } from '../../../base/errors.ts';
 import { listOf, plainConstructor, type Unfinished } from '../../../base/plain-object.ts';
 import type { ProposalInput } from '../../../ports/state-machine.ts';
@@ -38,7 +39,7 @@ import { checkedOnce, retried } from './write-options.ts';
 /** A type and data, or a list of entries; then the options. */
 export type WriteArguments = [
   first: string | readonly ProposalInput[],
-  second?: Uint8Array | WriteOptions | undefined,
+  second?: Uint8Array | string | WriteOptions | undefined,
   third?: WriteOptions | undefined,
 ];
 
@@ -56,7 +57,7 @@ export function checkedWrite(
   const limits = limitsOf(replicas, options, once && retryingMs(replicas));
   const payloads = isBatch
     ? checkedBatch(replicas, first)
-    : listOf(checkedPayload(replicas, first, second as Uint8Array));
+    : listOf(checkedPayload(replicas, first, second));
   if (payloads.length > 1) checkBatchBytes(replicas, payloads);
   if (once !== undefined && payloads.length > commandsMax)
     throw badArgument('entries', `a write with a session has at most ${commandsMax}; split it`);
@@ -130,7 +131,7 @@ function checkedBatch(
   });
 }
 
-function checkedPayload(replicas: Replicas, type: string, data: Uint8Array): OutgoingPayload {
+function checkedPayload(replicas: Replicas, type: string, given: unknown): OutgoingPayload {
   if (typeof type !== 'string' || type === '') throw badArgument('type', type);
   if (type.startsWith(reservedPrefix)) {
     throw new KommanderError(
@@ -140,7 +141,7 @@ function checkedPayload(replicas: Replicas, type: string, data: Uint8Array): Out
   }
   const bytes = typeBytes(type);
   if (bytes.byteLength > typeBytesMax) throw badArgument('type', `${bytes.byteLength} bytes long`);
-  if (!(data instanceof Uint8Array)) throw badArgument('data', typeof data);
+  const data = given instanceof Uint8Array ? given : textBytes(given);
   const { entryBytesMax } = replicas.settings;
   const { byteLength } = data;
   if (byteLength > entryBytesMax) throw tooLarge(byteLength, entryBytesMax);
@@ -152,6 +153,14 @@ function checkedPayload(replicas: Replicas, type: string, data: Uint8Array): Out
   } catch (error) {
     throw notEncoded(error);
   }
+}
+
+function textBytes(data: unknown): Uint8Array {
+  if (typeof data !== 'string')
+    throw badArgument('data', `${typeof data}; after the type, pass a Uint8Array or a string`);
+  // The encoder would silently store U+FFFD in its place.
+  if (!data.isWellFormed()) throw badArgument('data', 'it has a lone surrogate, which UTF-8 lacks');
+  return utf8Bytes(data);
 }
 
 /** @throws INVALID_ARGUMENT, NODE_CLOSED */

@@ -2,6 +2,7 @@
 // caller's node decides, before the write is in any queue: every node hears the notices, and the
 // library's own entries never come this way.
 
+import { utf8Bytes } from '../../../base/bytes.ts';
 import { KommanderError } from '../../../base/errors.ts';
 import { memoryShares } from '../../../base/thresholds.ts';
 import { sizeText } from '../../../base/wording.ts';
@@ -113,10 +114,14 @@ function isFreeing(machine: StateMachine | undefined, { payloads }: Write): bool
 /** Whether the machine says of all these entries that they add no data. */
 export function areFreeing(
   machine: StateMachine | undefined,
-  entries: readonly { readonly type: string; readonly data: Uint8Array }[],
+  entries: readonly { readonly type: string; readonly data: Uint8Array | string }[],
 ): boolean {
   try {
-    return entries.every(({ type, data }) => machine?.freesMemory?.(type, data) === true);
+    // A worker thread asks with the arguments of `replicate`, before their strings are encoded.
+    return entries.every(
+      ({ type, data }) =>
+        machine?.freesMemory?.(type, typeof data === 'string' ? utf8Bytes(data) : data) === true,
+    );
   } catch {
     // The port says that an error counts as false.
     return false;

@@ -5,11 +5,7 @@ import type { WantedMembers, WantedRole } from '../../../cluster/wanted-members.
 import type { MembershipChange, MembershipResult } from '../../../ports/calls.ts';
 import type { CertificateState } from '../../../ports/certificates.ts';
 import type { Clock } from '../../../ports/clock.ts';
-import type {
-  CommittedEntry,
-  MachineFactory,
-  ProposalInput,
-} from '../../../ports/state-machine.ts';
+import type { CommittedEntry, MachineFactory } from '../../../ports/state-machine.ts';
 import type { Endpoint, NodeId } from '../../../ports/transport.ts';
 import type { PartitionId, Wal, WalStats } from '../../../ports/wal.ts';
 import type { ConfState, LogIndex, ReplicaId, Role, Term } from '../../../raft/types.ts';
@@ -304,12 +300,12 @@ export interface KommanderNode
   replicate(
     partitionId: PartitionId,
     type: string,
-    data: Uint8Array,
+    data: Uint8Array | string,
     options: TicketOptions,
   ): Promise<TicketResult>;
   replicate(
     partitionId: PartitionId,
-    entries: readonly ProposalInput[],
+    entries: readonly { readonly type: string; readonly data: Uint8Array | string }[],
     options: TicketOptions,
   ): Promise<TicketResult>;
   /**
@@ -317,7 +313,9 @@ export interface KommanderNode
    * node. If this node's replica lags, a write with `retry` or `idempotencyKey` waits only for the
    * leader to apply it. If no leader is known, the write waits for one until the timeout.
    *
-   * @param partitionId 0 … partition count; 0 is the system partition
+   * @param partitionId 1 … partition count. Partition 0 has the library's own records, and a
+   *   checkpoint may remove what you write there
+   * @param data up to `entryBytesMax` bytes. A string is stored as UTF-8, and arrives as bytes
    * @throws NOT_LEADER, NO_LEADER, QUEUE_FULL, DISK_FULL, MEMORY_FULL, PROPOSAL_DROPPED,
    *   PROPOSAL_LOST, PARTITION_MOVED nothing was written; retry
    * @throws PROPOSAL_TIMEOUT, OUTCOME_UNKNOWN, ABORTED the write may still commit: use `retry` or
@@ -333,13 +331,13 @@ export interface KommanderNode
   replicate(
     partitionId: PartitionId,
     type: string,
-    data: Uint8Array,
+    data: Uint8Array | string,
     options?: WriteOptions,
   ): Promise<CommitResult>;
   /** Replicates several entries as one proposal, with consecutive indexes and a common result. */
   replicate(
     partitionId: PartitionId,
-    entries: readonly ProposalInput[],
+    entries: readonly { readonly type: string; readonly data: Uint8Array | string }[],
     options?: WriteOptions,
   ): Promise<CommitResult>;
 
@@ -368,7 +366,11 @@ export interface KommanderNode
    */
   retain(partitionId: PartitionId, fromIndex: LogIndex, owner: string): LogHold;
 
-  /** Whether this node believes that it leads. Cheap, but no proof: use `read` for that. */
+  /**
+   * Whether this node believes that it leads. It is false on every node until the first election,
+   * which `openNode` does not wait for: call `waitForLeader` first. Cheap, but no proof: use `read`
+   * for that.
+   */
   isLeader(partitionId: PartitionId): boolean;
   /** The partition's leader as far as this node knows. */
   leaderOf(partitionId: PartitionId): NodeId | undefined;

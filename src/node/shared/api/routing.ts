@@ -1,6 +1,5 @@
 // The public types for writes and reads by key.
 
-import type { ProposalInput } from '../../../ports/state-machine.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type {
@@ -41,11 +40,11 @@ export interface Route {
   /** Opens a ticket, which follows the key through splits and merges. */
   replicate(
     type: string,
-    data: Uint8Array,
+    data: Uint8Array | string,
     options: Omit<TicketOptions, 'key'>,
   ): Promise<RoutedCommit & TicketResult>;
   replicate(
-    entries: readonly ProposalInput[],
+    entries: readonly { readonly type: string; readonly data: Uint8Array | string }[],
     options: Omit<TicketOptions, 'key'>,
   ): Promise<RoutedCommit & TicketResult>;
   /**
@@ -54,11 +53,11 @@ export interface Route {
    */
   replicate(
     type: string,
-    data: Uint8Array,
+    data: Uint8Array | string,
     options?: Omit<WriteOptions, 'key'>,
   ): Promise<RoutedCommit>;
   replicate(
-    entries: readonly ProposalInput[],
+    entries: readonly { readonly type: string; readonly data: Uint8Array | string }[],
     options?: Omit<WriteOptions, 'key'>,
   ): Promise<RoutedCommit>;
   /**

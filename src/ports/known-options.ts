@@ -1,0 +1,26 @@
+// Unknown options of the adapters whose releases have ignored them. A refusal would stop released
+// programs, so they get a warning. It goes to the process: an adapter is made before its node, and
+// that node may have no logger.
+
+import { misspeltName } from '../base/misspelling.ts';
+
+/**
+ * Gives one warning for each option that has a value and is not among `names`.
+ *
+ * @param factory the function that was called
+ * @returns the other options, for a `Blueprint`, so that a worker thread repeats no warning
+ */
+export function knownOptions(factory: string, given: unknown, names: readonly string[]): object {
+  // A factory without options may be a callback, which gets a node's id or an index.
+  if (typeof given !== 'object' || given === null) return {};
+  const entries = Object.entries(given);
+  for (const [name, value] of entries) {
+    if (value === undefined || names.includes(name)) continue;
+    const known =
+      names.length === 0 ? 'it takes no options' : `its options are ${names.join(', ')}`;
+    const meant = misspeltName(name, names);
+    const hint = meant === undefined ? '' : `. Did you mean ${meant}?`;
+    process.emitWarning(`${factory} has no option ${name}, and ignores it; ${known}${hint}`);
+  }
+  return Object.fromEntries(entries.filter(([name]) => names.includes(name)));
+}
