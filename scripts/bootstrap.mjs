@@ -9,6 +9,7 @@ import {
   mkdirSync,
   readdirSync,
   readFileSync,
+  renameSync,
   rmSync,
   writeFileSync,
 } from 'node:fs';
@@ -23,21 +24,53 @@ export const root = path.dirname(path.dirname(fileURLToPath(import.meta.url)));
 const orphanPollMs = 500;
 
 const isWindows = process.platform === 'win32';
+const nodeName = isWindows ? 'node.exe' : 'node';
+const packagedNode = path.join(root, 'node_modules/node/bin', nodeName);
 
 /** Installs the locked packages, with those of the workspace `tools`, unless they are all there. */
 export function install() {
-  if (isInstalled()) return;
-  note('installing packages (npm ci)');
-  // The tools are development dependencies: they are wanted whatever NODE_ENV says, and by
-  // `npm pack --dry-run` too.
-  const wanted = ['--workspaces', '--include-workspace-root', '--include=dev', '--no-dry-run'];
-  quietly('npm', ['ci', ...wanted, '--no-audit', '--no-fund', '--loglevel=error'], {
-    shell: isWindows,
+  if (isInstalled(() => true)) return;
+  step('installing all packages, with the tools for tests', () => {
+    npmCi(['--workspaces', '--include-workspace-root']);
+    // Only these have scripts that are needed, to fetch the programs. They fail on a system for
+    // which there is none, and `nodePath` then finds another.
+    npm(['rebuild', 'node', 'node-22', '--workspaces', '--include-workspace-root']);
+    // npm runs every script of the project with the `node` that it finds here.
+    if (!canRun(packagedNode)) {
+      for (const name of ['node', 'node.cmd', 'node.ps1'])
+        rmSync(path.join(root, 'node_modules/.bin', name), { force: true });
+    }
   });
+  step('compiling', compile);
 }
 
-/** Whether an installation has run to its end, and has left every package in its locked version. */
-function isInstalled() {
+/** Like `build`, but installs only the library's own packages and the compiler. */
+export function buildWithoutTools() {
+  const { dependencies, devDependencies } = manifestIn('.') ?? {};
+  const needed = Object.keys({ ...dependencies, ...devDependencies });
+  if (!isInstalled((folder) => needed.some((name) => folder === `node_modules/${name}`)))
+    step("installing the library's packages and the compiler", () => npmCi([]));
+  if (existsSync(path.join(root, 'dist/server/main.js'))) compile();
+  else step('compiling', compile);
+}
+
+/**
+ * Runs no scripts: one that called a packaged Node which cannot run would fail the installation.
+ *
+ * @param {readonly string[]} args
+ */
+function npmCi(args) {
+  // The development packages are wanted whatever NODE_ENV says.
+  if (!npm(['ci', ...args, '--include=dev', '--ignore-scripts'])) fail('"npm ci" has failed');
+}
+
+/**
+ * Whether an installation has run to its end, has left the needed packages, and every package in
+ * its locked version.
+ *
+ * @param {(folder: string) => boolean} isNeeded
+ */
+function isInstalled(isNeeded) {
   if (!existsSync(path.join(root, 'node_modules/.package-lock.json'))) return false;
   const { packages } =
     /** @type {{ packages: Record<string, { version?: string, optional?: boolean }> }} */ (
@@ -46,7 +79,7 @@ function isInstalled() {
   return Object.entries(packages).every(([folder, { version, optional }]) => {
     if (!folder.includes('node_modules/') || version === undefined) return true;
     const found = manifestIn(folder);
-    return found === undefined ? optional === true : found.version === version;
+    return found === undefined ? optional === true || !isNeeded(folder) : found.version === version;
   });
 }
 
@@ -72,7 +105,8 @@ export const packageProjects = ['src/cli', 'src/dashboard', 'src/sqlite', 'src/t
 /** Compiles `src/` to `dist/` with the packages that are there. Any Node can do it. */
 export function compile() {
   removeOrphans();
-  quietly(process.execPath, [tool('typescript', 'tsc'), '-b', ...packageProjects]);
+  const args = [tool('typescript', 'tsc'), '-b', ...packageProjects];
+  if (!quietly(process.execPath, args, { cwd: root })) process.exit(1);
   const assets = 'dashboard/assets';
   cpSync(path.join(root, 'src', assets), path.join(root, 'dist', assets), { recursive: true });
   includeDevalue();
@@ -121,14 +155,56 @@ function removeOrphans() {
   }
 }
 
-/** The Node that runs TypeScript files: the one among the packages, or this one if it can. */
+/** @type {string | undefined} */
+let chosenNode;
+
+/** The Node that runs the project: the one among the tools, else this one, else a fetched one. */
 export function nodePath() {
-  const packaged = path.join(root, 'node_modules/node/bin', isWindows ? 'node.exe' : 'node');
-  if (existsSync(packaged)) return packaged;
-  const [major = 0, minor = 0] = process.versions.node.split('.').map(Number);
-  if (major > 22 || (major === 22 && minor >= 18)) return process.execPath;
-  return fail(
-    `Node ${process.versions.node} is too old, and the packaged one lacks its program, which a script of that package installs: run "npm rebuild --ignore-scripts=false"`,
+  chosenNode ??= canRun(packagedNode) ? packagedNode : ownOrFetchedNode();
+  return chosenNode;
+}
+
+function ownOrFetchedNode() {
+  const { node: version } = process.versions;
+  const [major = 0, minor = 0] = version.split('.').map(Number);
+  // As `engines` of package.json.
+  if ((major === 22 && minor >= 18) || major === 24 || major >= 26) return process.execPath;
+  const wanted = manifestIn('tools')?.devDependencies?.node;
+  // `npm ci` empties this folder, so the tools leave no second copy.
+  const fetched = path.join(root, `node_modules/.cache/node-${wanted}`, nodeName);
+  const problem = `the library does not run on Node.js ${version}`;
+  if (!existsSync(fetched))
+    step(`${problem}: downloading ${wanted} into this folder`, () => fetchNode(wanted, fetched));
+  if (canRun(fetched)) return fetched;
+  return fail(`${problem}, and no packaged Node.js could be run here: install Node.js 24`);
+}
+
+/**
+ * Takes only the program from the package that the script of the package `node` would install.
+ *
+ * @param {string | undefined} version
+ * @param {string} program does not exist afterwards if npm has failed
+ */
+function fetchNode(version, program) {
+  const { platform, arch } = process;
+  const system = isWindows ? `win-${arch === 'ia32' ? 'x86' : arch}` : `${platform}-${arch}`;
+  const name = `${system === 'darwin-arm64' ? 'node-bin' : 'node'}-${system}`;
+  const place = path.join(path.dirname(program), 'download');
+  mkdirSync(place, { recursive: true });
+  writeFileSync(path.join(place, 'package.json'), '{}');
+  if (npm(['install', `${name}@${version}`, '--ignore-scripts'], place))
+    renameSync(path.join(place, 'node_modules', name, 'bin', nodeName), program);
+  rmSync(place, { recursive: true });
+}
+
+/**
+ * A packaged Node may be missing, or built for another C library than the system's.
+ *
+ * @param {string} node
+ */
+function canRun(node) {
+  return (
+    node === process.execPath || spawnSync(node, ['-e', '0'], { stdio: 'ignore' }).status === 0
   );
 }
 
@@ -207,24 +283,44 @@ export function fail(text) {
 }
 
 /**
+ * Says what takes long before it begins, and how long it took.
+ *
+ * @param {string} text
+ * @param {() => void} work
+ */
+function step(text, work) {
+  note(`${text} …`);
+  const startMs = performance.now();
+  work();
+  note(`… ${Math.round((performance.now() - startMs) / 1_000)} s`);
+}
+
+/**
+ * @param {readonly string[]} args
+ * @returns {boolean} whether it succeeded
+ */
+function npm(args, cwd = root) {
+  // `npm pack --dry-run` passes its option on.
+  const always = ['--no-dry-run', '--no-audit', '--no-fund', '--loglevel=error'];
+  return quietly('npm', [...args, ...always], { cwd, shell: isWindows });
+}
+
+/**
  * @param {string} command
  * @param {readonly string[]} args
- * @param {{ shell?: boolean }} [options]
+ * @param {{ cwd: string, shell?: boolean }} options
+ * @returns {boolean} whether it succeeded
  */
-function quietly(command, args, options = {}) {
-  const { error, status } = spawnSync(command, args, {
-    ...options,
-    cwd: root,
-    stdio: ['ignore', 2, 2],
-  });
+function quietly(command, args, options) {
+  const { error, status } = spawnSync(command, args, { ...options, stdio: ['ignore', 2, 2] });
   if (error !== undefined) throw error;
-  if (status !== 0) process.exit(status ?? 1);
+  return status === 0;
 }
 
 /**
  * @param {string} folder from the project's root
- * @returns {{ version?: string, bin?: string | Record<string, string>, devDependencies?:
- *   Record<string, string> } | undefined}
+ * @returns {{ version?: string, bin?: string | Record<string, string>, dependencies?:
+ *   Record<string, string>, devDependencies?: Record<string, string> } | undefined}
  */
 function manifestIn(folder) {
   const file = path.join(root, folder, 'package.json');

@@ -3,8 +3,8 @@
 // not call itself.
 
 import process from 'node:process';
-import { build, compile, hasCompiler, note } from './bootstrap.mjs';
+import { buildWithoutTools, compile, hasCompiler, note } from './bootstrap.mjs';
 
 if (hasCompiler()) compile();
-else if (process.env.npm_lifecycle_event === 'prepack') build();
+else if (process.env.npm_lifecycle_event === 'prepack') buildWithoutTools();
 else note('not built, because the development packages were left out: "npm run build" does both');

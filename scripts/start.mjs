@@ -1,8 +1,8 @@
-// `npm start`: installs and builds if needed, then runs the demo cluster. Arguments are those of
-// `kommander demo`.
+// `npm start`: installs what the demo needs, builds, and runs the demo cluster. Arguments are those
+// of `kommander demo`.
 
 import process from 'node:process';
-import { become, build } from './bootstrap.mjs';
+import { become, buildWithoutTools } from './bootstrap.mjs';
 
-build();
+buildWithoutTools();
 become(['dist/server/main.js', 'demo', ...process.argv.slice(2)]);
