@@ -62,7 +62,16 @@ const parts: readonly Part[] = [
   {
     name: 'package',
     isBeside: true,
-    command: () => own('scripts/package-matrix.ts', oldestNode, newestNode, 'guides'),
+    command: () =>
+      own(
+        'scripts/package-matrix.ts',
+        oldestNode,
+        newestNode,
+        'guides',
+        'pnpm',
+        'start',
+        'example',
+      ),
   },
 ];
 

@@ -5,6 +5,7 @@ import assert from 'node:assert/strict';
 import { globSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { test } from 'node:test';
+import { readmeCommand, readmeExamples } from './support/packed-package.ts';
 import { read, root } from './support/pages.ts';
 
 interface LockedPackage {
@@ -65,4 +66,18 @@ test('an installation from Git fetches no development package that the compiler 
     'typescript',
   ]);
   assert.match(read('.npmrc'), /^workspaces=false$/m);
+});
+
+test('the commands of the README install every package that its examples import', async () => {
+  const imported = Object.values(await readmeExamples())
+    .flatMap(({ program }) => [...program.matchAll(/ from '([^/']+)/g)])
+    .map(([, name = '']) => name);
+  assert.ok(imported.includes('kommander'), 'the imports are found');
+  for (const start of ['npm install', 'pnpm add']) {
+    const words = ['kommander', ...readmeCommand(start, '').split(' ')];
+    assert.deepEqual(
+      imported.filter((name) => !words.includes(name)),
+      [],
+    );
+  }
 });

@@ -11,13 +11,7 @@ import { symlink, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { after, test } from 'node:test';
 import { promisify } from 'node:util';
-import {
-  packageJson,
-  packedFiles,
-  readmeOutput,
-  readmeProgram,
-  userProject,
-} from './support/packed-package.ts';
+import { packageJson, packedFiles, readmeExamples, userProject } from './support/packed-package.ts';
 import { complaintsOfCompiler, linksOf, read, root } from './support/pages.ts';
 
 const execute = promisify(execFile);
@@ -27,6 +21,7 @@ const onOldestNode = {
   skip: !existsSync(oldestNode) && 'the package node-22 has no program: npm ran no scripts',
 };
 
+const { log, service } = await readmeExamples();
 const files = await packedFiles();
 /** Without the optional packages. */
 const bare = await userProject(files, { withOptional: false });
@@ -68,12 +63,17 @@ test('the package has all that its exports and pages lead to, and neither tests 
   );
 });
 
-test('the example of the README runs, and prints what it says', onOldestNode, async () => {
-  await using project = await userProject(files, { withOptional: true });
-  assert.match(await run(project.directory, 'cluster.mjs', readmeProgram()), readmeOutput);
-  const again = await run(project.directory, 'cluster.mjs', readmeProgram());
-  assert.equal(again, "{ refusal: 'TAKEN', details: { by: 'Ada' } }\n");
-});
+test(
+  'the examples of the README run in one directory, and print what it says',
+  onOldestNode,
+  async () => {
+    await using project = await userProject(files, { withOptional: true });
+    assert.match(await run(project.directory, 'log.mjs', log.program), log.output);
+    assert.match(await run(project.directory, 'cluster.mjs', service.program), service.output);
+    const again = await run(project.directory, 'cluster.mjs', service.program);
+    assert.equal(again, "{ refusal: 'TAKEN', details: { by: 'Ada' } }\n");
+  },
+);
 
 test('it serves the dashboard, and every file that this leads to', onOldestNode, async () => {
   const program = String.raw`
@@ -93,7 +93,7 @@ test('it serves the dashboard, and every file that this leads to', onOldestNode,
 });
 
 test('without its optional packages it runs on segment files', onOldestNode, async () => {
-  assert.match(await run(bare.directory, 'cluster.mjs', readmeProgram()), readmeOutput);
+  assert.match(await run(bare.directory, 'cluster.mjs', service.program), service.output);
 });
 
 test(

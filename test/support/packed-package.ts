@@ -8,7 +8,7 @@ import { mkdir, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promis
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
-import { fencesOf, read, root } from './pages.ts';
+import { fencesOf, read, root, withFreePorts } from './pages.ts';
 
 interface PackageJson {
   readonly exports: Readonly<Record<string, string>>;
@@ -58,12 +58,30 @@ export async function userProject(
   };
 }
 
-/** The first example of the README. */
-export function readmeProgram(): string {
-  const [fence] = fencesOf(read('README.md')).filter(({ language }) => language === 'js');
-  if (fence === undefined) throw new Error('the README has no example');
-  return fence.text;
+export interface ReadmeExample {
+  readonly program: string;
+  /** What its first run prints. */
+  readonly output: RegExp;
 }
 
-/** What it prints. */
-export const readmeOutput = /^\{ refusal: undefined, result: 'Ada' \}\n$/;
+/** The examples of the README, on free ports. */
+export async function readmeExamples(): Promise<Record<'log' | 'service', ReadmeExample>> {
+  const [log, service] = fencesOf(read('README.md')).filter(({ language }) => language === 'js');
+  if (log === undefined || service === undefined) throw new Error('the README lacks an example');
+  return {
+    log: {
+      program: await withFreePorts(log.text),
+      // Each node once, in any order, and all with one timestamp.
+      output: /^([abc]) (\S+Z\.\d{4}) hello\n(?!\1)([abc]) \2 hello\n(?!\1|\3)[abc] \2 hello\n$/,
+    },
+    service: { program: service.text, output: /^\{ refusal: undefined, result: 'Ada' \}\n$/ },
+  };
+}
+
+/** The README's command that begins so, with the path of a clone in it. */
+export function readmeCommand(start: string, clone: string): string {
+  const lines = read('README.md').split('\n');
+  const line = lines.find((each) => each.startsWith(`${start} `));
+  if (line === undefined) throw new Error(`the README has no command ${start}`);
+  return line.replace('/path/to/the/clone', clone);
+}

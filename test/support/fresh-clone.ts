@@ -1,0 +1,74 @@
+// `npm start` and `npm test` in a fresh clone, in both orders, with a Node.js that is too old for
+// the library, and with a packaged one that cannot run. It needs the registry.
+
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { existsSync, rmSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { messageOf } from '../../src/base/thrown.ts';
+
+/**
+ * Each step goes on from the one before.
+ *
+ * @param nodes the programs of a Node.js that the library supports, and of an older one
+ * @returns what each step checks, and what went wrong
+ */
+export function* freshCloneProblems(
+  clone: string,
+  nodes: { readonly supported: string; readonly old: string },
+): Generator<[string, string | undefined]> {
+  const has = (folder: string): boolean => existsSync(path.join(clone, 'node_modules', folder));
+  const start = (node: string): string => npm(clone, node, 'start -- --seconds 1 --clients 1');
+  const test = (node: string): string => npm(clone, node, 'test -- src/time/hybrid-clock.test.ts');
+  const steps = {
+    'npm start installs neither tools nor a Node.js, and says what it does'() {
+      assert.match(start(nodes.supported), /installing .* compiling /s);
+      assert.deepEqual(['node', 'node-22', '@biomejs', '.cache'].filter(has), []);
+    },
+    'npm start downloads a Node.js if that of the system is too old, and only once'() {
+      assert.match(start(nodes.old), /downloading/);
+      assert.doesNotMatch(start(nodes.old), /installing|downloading/);
+    },
+    'npm test works after npm start, and the reverse'() {
+      test(nodes.old);
+      assert.deepEqual(['node/bin/node', 'node-22/bin/node', '.cache'].map(has), [
+        true,
+        true,
+        false,
+      ]);
+      assert.doesNotMatch(start(nodes.old), /installing|downloading/);
+    },
+    "both use the system's Node.js if the packaged one cannot run"() {
+      // The next installation then leaves a program that fails, as on a system with an old glibc.
+      const shell = path.join(clone, 'breaking-shell');
+      const breaking = `[ "$npm_package_name" = node ] || exec sh "$@"
+        mkdir -p bin && printf '#!/bin/sh\\nexit 1\\n' > bin/node && chmod +x bin/node`;
+      writeFileSync(shell, `#!/bin/sh\n${breaking}\n`, { mode: 0o755 });
+      rmSync(path.join(clone, 'node_modules'), { recursive: true });
+      npm(clone, nodes.supported, 'run build', { npm_config_script_shell: shell });
+      assert.equal(spawnSync(path.join(clone, 'node_modules/node/bin/node')).status, 1);
+      assert.doesNotMatch(test(nodes.supported) + start(nodes.supported), /installing|downloading/);
+    },
+  };
+  for (const [what, check] of Object.entries(steps)) {
+    try {
+      check();
+      yield [what, undefined];
+    } catch (error) {
+      yield [what, messageOf(error)];
+    }
+  }
+}
+
+/** Runs npm as if `node` were the system's. @returns its standard error */
+function npm(clone: string, node: string, command: string, variables: object = {}): string {
+  const PATH = `${path.dirname(node)}${path.delimiter}${process.env.PATH}`;
+  const { status, stdout, stderr } = spawnSync('npm', command.split(' '), {
+    cwd: clone,
+    env: { ...process.env, ...variables, PATH },
+    encoding: 'utf8',
+    timeout: 600_000,
+  });
+  assert.equal(status, 0, `npm ${command}: ${stdout}${stderr}`);
+  return stderr;
+}
