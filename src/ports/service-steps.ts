@@ -13,6 +13,8 @@ export interface Agenda {
   readonly canSplit: boolean;
   /** Why this state must not be split although its version can be. It may still be merged. */
   readonly splitObstacle?: string | undefined;
+  /** Only the library's machines tell this: the size of their store at the last `appliedIndex`. */
+  readonly _storeBytes?: number;
   /** The versions that this node has the code of, both inclusive. */
   readonly oldestVersion: number;
   readonly newestVersion: number;

@@ -57,6 +57,7 @@ export class SqliteStore implements ServiceStore {
   readonly isAtomic = true;
   readonly state: Database = databaseOf(() => this.#active);
   readonly methods: StoreMethods;
+  durableBytes: number | undefined;
   readonly #versions: Versions;
   readonly #instance: Instance<object>;
   readonly #outcomes: Codec<unknown>;
@@ -355,6 +356,7 @@ export class SqliteStore implements ServiceStore {
       try {
         // On a full disk, the node's log must keep the entries that the file lacks.
         index = transaction.tryCommit() ? own.summary.index : own.storedIndex();
+        this.durableBytes = database.log.usedBytes();
         await database.log.sync();
       } catch (error) {
         if (database !== this.#file.found()) continue;

@@ -240,7 +240,7 @@ function stateMachineOf(
 
 function agendaOf(replica: Replica): Agenda {
   const { versions, store } = replica;
-  const { header, timers, splitObstacle } = store;
+  const { header, timers, splitObstacle, durableBytes } = store;
   const version = versions.all[header.version - versions.oldest.number] ?? versions.oldest;
   const { definition } = version;
   const first = timers.first();
@@ -252,6 +252,7 @@ function agendaOf(replica: Replica): Agenda {
     isPlain: header.version === 1 && versions.oldest.isPlain,
     canSplit: canSplit(definition),
     ...(splitObstacle !== undefined && { splitObstacle }),
+    ...(durableBytes !== undefined && { _storeBytes: durableBytes }),
     oldestVersion: versions.oldest.number,
     newestVersion: versions.newest.number,
     ...(versions.newest.definition._code?.id && { codeIds: latestCodeIds(versions) }),

@@ -94,7 +94,10 @@ test('a member sends four pieces of what it is asked for at one time, and nothin
   assert.equal(piecesFrom.get('b'), undefined);
   for (let count = 0; count < 20; count++) c.say('b', request);
   await cluster.run(electionMs / 2);
-  assert.equal(piecesFrom.get('b'), 4);
+  assert.equal(piecesFrom.get('b'), 1, 'a piece that is waiting already is sent once');
+  for (let count = 0; count < 20; count++) c.say('b', { ...request, offset: count });
+  await cluster.run(electionMs / 2);
+  assert.equal(piecesFrom.get('b'), 1 + 4);
 });
 
 for (const [sender, settings] of [

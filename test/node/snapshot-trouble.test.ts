@@ -129,27 +129,23 @@ for (const isDamaged of [false, true]) {
   });
 }
 
-test('a snapshot that came whole when its leader was deposed waits for the next leader with the same bytes (slow)', async () => {
+test('a snapshot that came whole when its leader was deposed is installed without another announcement (slow)', async () => {
   const pieces = 20;
   const all = watched(pieces);
   await using cluster = all.cluster;
   await cluster.openAll();
   await leaveBehind(cluster);
   const letFinish = await heldBeforeWhole(cluster);
-  let isAnnouncing = false;
   let sentAgain = 0;
   cluster.network.dropWhen(({ frame }) =>
     frame.items.some((item) => {
       if (item.kind === 'snapshotPiece') sentAgain += 1;
-      return !isAnnouncing && item.kind === 'raft' && item.message.type === 'installSnapshot';
+      return item.kind === 'raft' && item.message.type === 'installSnapshot';
     }),
   );
   await cluster.drive(cluster.node('a').transferLeadership(1, 'b'));
   await cluster.run(5);
   letFinish();
-  await cluster.run(50);
-  assert.equal(all.machines.get('c')?.restoreCount, 0, 'nobody who leads has announced it');
-  isAnnouncing = true;
   await cluster.converge();
   assert.equal(all.machines.get('c')?.restoreCount, 1);
   assert.equal(sentAgain, 0);

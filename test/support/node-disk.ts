@@ -5,7 +5,7 @@
 import { KommanderError } from '../../src/base/errors.ts';
 import { seededRandom } from '../../src/base/random.ts';
 import type { Clock } from '../../src/ports/clock.ts';
-import type { Wal, WalBatch } from '../../src/ports/wal.ts';
+import type { DiskSpace, Wal, WalBatch } from '../../src/ports/wal.ts';
 import { diskFiles } from '../../src/testing/simulation/platform/disk-files.ts';
 import type { Files } from '../../src/wal/files/files.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
@@ -30,8 +30,13 @@ export interface NodeDisk {
   hold(): void;
   /** Writes that wait are carried out. */
   release(): void;
-  /** Writes are refused from now on, and nothing of them is written. */
-  fill(): void;
+  /**
+   * Writes are refused from now on, and nothing of them is written. With `untilCompaction`, a
+   * write that only compacts is taken, and makes room.
+   */
+  fill(options?: { readonly untilCompaction: boolean }): void;
+  /** What the store tells of its disk. */
+  space?: DiskSpace;
   /** They are taken again. */
   makeRoom(): void;
   /** Writes that were refused for want of room. */
@@ -68,6 +73,7 @@ export function nodeDisk(): NodeDisk {
   let areReadsHeld = false;
   let isFailed = false;
   let isFull = false;
+  let doesCompactionFree = false;
   let doReadsFail = false;
   let waiting: (() => void)[] = [];
   /** Written but not synced. */
@@ -113,6 +119,8 @@ export function nodeDisk(): NodeDisk {
             await new Promise<void>((resolve) => clock.setTimer(disk.latencyMs, resolve));
           }
           if (isGone()) return never;
+          const isCompaction = batch.writes.every((each) => each.compactThroughIndex !== undefined);
+          if (doesCompactionFree && batch.writes.length > 0 && isCompaction) isFull = false;
           if (isFull) {
             isWriting = false;
             counts.refused += 1;
@@ -135,6 +143,7 @@ export function nodeDisk(): NodeDisk {
           return isGone() ? never : entries;
         },
         stats: () => store.stats(),
+        space: () => disk.space,
         async close() {
           if (isGone()) return;
           for (const batch of unsynced.splice(0)) await store.write(batch);
@@ -187,8 +196,9 @@ export function nodeDisk(): NodeDisk {
       areReadsHeld = false;
       wake();
     },
-    fill() {
+    fill(options) {
       isFull = true;
+      doesCompactionFree = options?.untilCompaction === true;
     },
     makeRoom() {
       isFull = false;

@@ -81,6 +81,8 @@ export interface NodeSettings
   readonly requiresPartitions: boolean;
   /** `memoryGuard` is true, and not merely by default. */
   readonly hasExplicitGuard: boolean;
+  /** `trailingEntries` or `trailingBytes` was given, so no more log is kept than they say. */
+  readonly hasExplicitTrailing: boolean;
   /** The election timeout, `tickMs × electionTicks`: the unit of most waits of a node. */
   readonly electionMs: number;
   readonly storeHome: StoreHome;
@@ -256,6 +258,7 @@ export function checkOptions(options: NodeOptions): NodeSettings {
     electionMs: checked.tickMs * checked.electionTicks,
     requiresPartitions: options.partitions !== undefined && bootstrapExpect === 0,
     hasExplicitGuard: options.memoryGuard === true,
+    hasExplicitTrailing: (options.trailingEntries ?? options.trailingBytes) !== undefined,
   };
 }
 

@@ -110,6 +110,8 @@ export interface ServiceStore {
   readonly changeSum?: number;
   /** The bytes in use, if the state is in a file. */
   readonly fileBytes?: number | undefined;
+  /** `fileBytes` at the last `appliedIndex`, which costs nothing to read. */
+  readonly durableBytes?: number | undefined;
   /** Grows with every statement that cannot be prepared. */
   readonly misfitCount?: number;
   /** What a migration in another process is doing, in a few words. */

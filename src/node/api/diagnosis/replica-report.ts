@@ -112,8 +112,10 @@ function logReport(api: Api, partition: Partition): ReplicaReport['log'] {
 }
 
 function isLogLong({ settings }: Api, partition: Partition): boolean {
-  const { raft, checkpoints, storage } = partition;
-  const heldEntries = checkpoints.index - raft.log.compactedIndex - settings.trailingEntries;
+  const { raft, checkpoints, storage, retention } = partition;
+  const cheaperEntries = retention.trailingIndex - retention.allowedIndex;
+  const heldEntries =
+    checkpoints.index - raft.log.compactedIndex - settings.trailingEntries - cheaperEntries;
   const entries = checkpoints.entries + Math.max(0, heldEntries);
   const bytes = checkpoints.bytes + (heldEntries > 0 ? heldEntries * meanEntryBytes(partition) : 0);
   // No checkpoint is due before the log is as large as the snapshot.

@@ -12,6 +12,7 @@ import { passesGate } from '../skip-gate.ts';
 import {
   beginSnapshotReceive,
   endSnapshotReceive,
+  handleFetchRefusal,
   handleSnapshotPiece,
 } from '../snapshots/receiving.ts';
 import { handleSnapshotProgress } from '../snapshots/sending.ts';
@@ -62,6 +63,7 @@ export function receiveForPartition(
       break;
     case 'snapshotProgress':
       handleSnapshotProgress(replicas, partition, from, item);
+      handleFetchRefusal(partition, from, item);
       break;
   }
 }

@@ -11,6 +11,7 @@ import { noteShown } from '../lag/lagging.ts';
 import { lackedVersion, machineFailed } from '../machine-failed.ts';
 import { isAtVersion, routedVersion } from '../range-versions.ts';
 import { isCrowded, spaceHere } from '../replicas.ts';
+import { adoptCheaperLog } from '../snapshots/cheaper-log.ts';
 import { restoreBase } from '../snapshots/restoring.ts';
 import { openSnapshots } from '../snapshots/stored.ts';
 import type { Replicas } from '../state/context.ts';
@@ -112,6 +113,7 @@ async function beginRestore(replicas: Replicas, [partition, descriptor]: FirstBa
   // A replayed split has just given this partition a state, and restores that state itself.
   const isSeeded = descriptor === undefined && partition.storage.durableBase !== undefined;
   if (!isSeeded) await restoreBase(replicas, partition, partition.storage.durableBase);
+  adoptCheaperLog(replicas, partition);
 }
 
 async function endRestore(replicas: Replicas, partition: Partition): Promise<void> {

@@ -68,7 +68,7 @@ export function emptyReplica(replicas: Replicas, partition: Partition): void {
   leaveGroup(raft);
   partition.ranging.applied = emptiedRange;
   forgetLatest(partition);
-  dropHolds(partition);
+  dropHolds(replicas, partition);
   // The state machine is emptied when this base is durable.
   const base = { index, term, confState: emptyConfState, data: emptiedData };
   enqueueBase(replicas, partition, { base, compactThroughIndex: index });

@@ -129,6 +129,7 @@ export async function durableIndexOf(
   if (machine.appliedIndex === undefined) return undefined;
   try {
     const index = await machine.appliedIndex(partition.storage.durableBase?.machineIndex ?? 0);
+    if (machine.recallsResults === true) await noteStoreBytes(partition, machine);
     if (Number.isSafeInteger(index) && index >= 0) return index;
     throw new TypeError(
       `appliedIndex() returned ${index}; it must be a log index, or 0 if nothing is stored`,
@@ -140,5 +141,13 @@ export async function durableIndexOf(
       `the state machine of partition ${partition.id} failed in appliedIndex(); ${adviceFor(cause)}`,
       { code: 'APPLY_FAILED', details: { partitionId: partition.id }, cause },
     );
+  }
+}
+
+async function noteStoreBytes({ retention }: Partition, machine: StateMachine): Promise<void> {
+  try {
+    retention.storeBytes = (await machine.agenda?.())?._storeBytes;
+  } catch {
+    // The figure only sizes the log. Whoever needs the agenda itself reports its failure.
   }
 }

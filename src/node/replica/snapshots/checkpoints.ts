@@ -16,7 +16,7 @@ import { submitProposal } from '../proposals/proposals.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { checkpointProposal } from '../state/proposals.ts';
-import { weighApplied } from './retention.ts';
+import { weighApplied } from './marks.ts';
 import { checkpointBytesOf } from './stored.ts';
 
 /** Checkpoints that a node runs at a time; each may hold a whole state in memory. */

@@ -1,14 +1,19 @@
 // Receives a snapshot. Its pieces are written to a file as they arrive. Once the file is complete
 // and synced, the core gets the complete message and installs it in order with appends. An
 // unfinished file survives lost connections, leader changes and restarts: a later transfer of the
-// same bytes resumes it.
+// same bytes resumes it. If a new leader has other bytes, see `fetching.ts`.
 
 import { crc32 } from 'node:zlib';
 import { assert } from '../../../base/assert.ts';
 import { isKommanderError } from '../../../base/errors.ts';
 import { changeAt } from '../../../cluster/partition-map.ts';
 import type { SnapshotFacts, SnapshotWriter } from '../../../ports/snapshot-store.ts';
-import { Lane, type NodeId, type SnapshotPieceItem } from '../../../ports/transport.ts';
+import {
+  Lane,
+  type NodeId,
+  type SnapshotPieceItem,
+  type SnapshotProgressItem,
+} from '../../../ports/transport.ts';
 import { refuseSnapshot } from '../../../raft/raft.ts';
 import type { InstallSnapshot } from '../../../raft/types.ts';
 import type { SnapshotDescriptor } from '../../shared/index.ts';
@@ -29,6 +34,15 @@ import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { SnapshotReceive } from '../state/snapshots.ts';
 import { guard, markDirty, stepPartition } from '../turns.ts';
+import {
+  askForPieces,
+  beginFetching,
+  currentAnnouncement,
+  isWorthFinishing,
+  patienceLimits,
+  remindMembers,
+  tickFetching,
+} from './fetching.ts';
 import { peerWindowBytes } from './piece-buffers.ts';
 import { endOutgoingTransfers, isSame, transmit } from './pieces.ts';
 import { discarded, isNeeded, isStoreFailure, sweepSnapshots } from './stored.ts';
@@ -40,8 +54,6 @@ const snapshotBytesMax = 1_099_511_627_776;
  * later.
  */
 const receivesMax = 64;
-/** Election timeouts without a piece or an announcement after which the file is closed. */
-const silentElectionsMax = 10;
 
 /**
  * Handles a leader's announcement of a snapshot. The leader sends the pieces once it knows how much
@@ -77,7 +89,13 @@ export function beginSnapshotReceive(
     present.from = from;
     present.message = message;
     present.silentTicks = 0;
+    present.fetch = undefined;
     answer(replicas, partition, present, true);
+    present.wake();
+    return;
+  }
+  if (present !== undefined && isWorthFinishing(replicas, present)) {
+    beginFetching(replicas, present);
     return;
   }
   endSnapshotReceive(partition);
@@ -98,6 +116,8 @@ export function beginSnapshotReceive(
     receivedBytes: 0,
     isGapReported: false,
     silentTicks: 0,
+    tickCount: 0,
+    fetch: undefined,
     isOver: false,
     wake: () => {},
   };
@@ -171,6 +191,8 @@ function answer(
   // The number of bytes is unknown until the file is open; `openFile` answers then.
   if (writer === undefined) return;
   if (isBroken) receive.isGapReported = true;
+  if (isBroken && receive.fetch !== undefined) receive.fetch.askedBytes = receive.receivedBytes;
+  askForPieces(replicas, partition, receive);
   transmit(replicas, from, Lane.control, {
     kind: 'snapshotProgress',
     partitionId: partition.id,
@@ -209,6 +231,19 @@ export function handleSnapshotPiece(
   receive.wake();
 }
 
+/** Gives a transfer up if its former leader answers that it no longer has the snapshot. */
+export function handleFetchRefusal(
+  partition: Partition,
+  from: NodeId,
+  { snapshot, receivedBytes, isBroken }: SnapshotProgressItem,
+): void {
+  const { receive } = partition.snapshots;
+  if (receive?.fetch === undefined || receive.from !== from || !isBroken || receivedBytes > 0)
+    return;
+  const isWhole = receive.receivedBytes === receive.identity.byteLength;
+  if (isSame(receive.identity, snapshot) && !isWhole) endSnapshotReceive(partition);
+}
+
 /** Whether the piece is intact, inside the snapshot, and fits into the receive queue. */
 function fits(receive: SnapshotReceive, { bytes, offset, checksum }: SnapshotPieceItem): boolean {
   const { byteLength } = bytes;
@@ -231,9 +266,11 @@ async function receiveAll(
       return;
     }
     const writer = await openFile(replicas, partition, receive);
-    if (await tryWrite(replicas, partition, receive, writer))
-      install(replicas, partition, receive, await writer.finish());
-    else await writer.suspend();
+    if (!(await tryWrite(replicas, partition, receive, writer))) return await writer.suspend();
+    const facts = await writer.finish();
+    while (!receive.isOver && currentAnnouncement(partition, receive) === undefined)
+      await woken(receive);
+    install(replicas, partition, receive, facts);
   } catch (error) {
     if (!isStoreFailure(error)) return stopPartition(replicas, partition, error);
     // The leader announces the snapshot again when it has had no answer for a while.
@@ -298,6 +335,7 @@ async function openFile(
     const fields = { partitionId: partition.id, snapshot: name, bytes: writer.byteLength };
     replicas.observe({ level: 'info', name: 'snapshot-resumed', fields });
   }
+  remindMembers(replicas, partition, receive);
   answer(replicas, partition, receive, true);
   return writer;
 }
@@ -313,9 +351,7 @@ async function tryWrite(
     if (writer.byteLength === receive.identity.byteLength) return true;
     const bytes = receive.queue.shift();
     if (bytes === undefined) {
-      await new Promise<void>((resolve) => {
-        receive.wake = resolve;
-      });
+      await woken(receive);
       continue;
     }
     await writer.append(bytes);
@@ -323,6 +359,12 @@ async function tryWrite(
     answer(replicas, partition, receive, false);
   }
   return false;
+}
+
+function woken(receive: SnapshotReceive): Promise<void> {
+  return new Promise((resolve) => {
+    receive.wake = resolve;
+  });
 }
 
 /** Passes the complete snapshot to the core, which decides whether to install it. */
@@ -333,8 +375,8 @@ function install(
   { byteLength, checksum }: SnapshotFacts,
 ): void {
   const { identity, descriptor, name } = receive;
-  // Another leader may have announced the same bytes in the meantime.
-  const { message, from } = receive;
+  const { from } = receive;
+  const message = currentAnnouncement(partition, receive) ?? receive.message;
   // The file stays on disk for the next start.
   if (isNodeStopped(replicas) || partition.stopped !== undefined) return;
   partition.snapshots.draft = undefined;
@@ -350,7 +392,7 @@ function install(
     stepPartition(replicas, partition, { ...message, snapshot: { ...message.snapshot, data } });
   markDirty(replicas, partition);
   if (isNeeded(partition, name)) return;
-  // The core has not taken the snapshot: its leader was deposed, or the target of a split needs the
+  // The core has not taken the snapshot: it knows no leader, or the target of a split needs the
   // log. The file stays, because the same bytes may be announced again.
   partition.snapshots.names.delete(name);
   partition.snapshots.draft = name;
@@ -382,20 +424,29 @@ export function dropPassedDraft(replicas: Replicas, partition: Partition): void 
     .catch((error: unknown) => stopPartition(replicas, partition, error));
 }
 
-/** Closes the files of transfers that have gone silent. Called at every tick. */
+/** Drives the transfers, and closes the files of those that are silent. Called at every tick. */
 export function tickSnapshotReceives(replicas: Replicas): void {
-  const ticksMax = silentElectionsMax * replicas.settings.electionTicks;
+  const ticksMax = patienceLimits.electionsMax * replicas.settings.electionTicks;
   for (const [receive, partition] of replicas.snapshots.receives) {
     receive.silentTicks += 1;
-    if (receive.silentTicks < ticksMax || receive.writer === undefined) continue;
-    if (partition.snapshots.receive === receive) endSnapshotReceive(partition);
+    if (receive.writer === undefined || partition.snapshots.receive !== receive) continue;
+    receive.tickCount += 1;
+    // A new leader may have had the entries in its log.
+    const isPassed = receive.identity.index <= partition.raft.log.commitIndex;
+    if (receive.silentTicks >= ticksMax || isPassed) endSnapshotReceive(partition);
+    else tickFetching(replicas, partition, receive);
+    // A complete snapshot waits for a leader.
+    if (receive.receivedBytes === receive.identity.byteLength) receive.wake();
   }
 }
 
-/** Ends the transfers of snapshots to and from `peer`, or all of them. */
+/**
+ * Ends the transfers of snapshots to and from `peer`, or all of them. One that has come some way
+ * waits for its sender to return.
+ */
 export function endTransfers(replicas: Replicas, peer?: NodeId): void {
   endOutgoingTransfers(replicas, peer);
-  for (const [{ from }, partition] of replicas.snapshots.receives) {
-    if (peer === undefined || from === peer) endSnapshotReceive(partition);
+  for (const [{ from, receivedBytes }, partition] of replicas.snapshots.receives) {
+    if (peer === undefined || (from === peer && receivedBytes === 0)) endSnapshotReceive(partition);
   }
 }

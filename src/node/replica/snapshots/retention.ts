@@ -6,7 +6,6 @@
 //
 // Holds are not stored, because a hold whose owner never returns would fill the disk.
 
-import { must } from '../../../base/assert.ts';
 import { ByteReader } from '../../../base/bytes.ts';
 import { invalidArgument, KommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -17,41 +16,19 @@ import { decodePayload, originalIndex } from '../../shared/index.ts';
 import { isFarAhead, otherHistory, storedFrom } from '../feed/positions.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import type { Hold, Mark } from '../state/snapshots.ts';
+import type { Hold } from '../state/snapshots.ts';
 import { enqueueBase, isQueueFull } from '../storage/queue.ts';
 import { guard } from '../turns.ts';
 import { lowestCatchUp, markCheckpoint, reviewCatchUps } from './catch-up.ts';
+import { keepCheaperLog, shedCheaperLogs } from './cheaper-log.ts';
+import { trailingBytesIndex } from './marks.ts';
+import { forgetReceiver, reviewReceivers } from './receivers.ts';
 import { forgetLatest } from './stored.ts';
 
 /** Holds that one partition can have at a time. */
 const holdsMax = 64;
 /** Maximum length of a hold's owner name. */
 const ownerLengthMax = 128;
-
-/** Marks per `trailingBytes`: the resolution at which that limit is applied. */
-const marksMax = 16;
-
-/** Records that entries up to `index`, `bytes` in total, were applied. */
-export function weighApplied(
-  { settings: { trailingBytes } }: Replicas,
-  { retention }: Partition,
-  { index, bytes }: Mark,
-): void {
-  const { marks } = retention;
-  retention.appliedBytes += bytes;
-  const markedBytes = marks.at(-1)?.bytes ?? 0;
-  if (retention.appliedBytes - markedBytes < trailingBytes / marksMax) return;
-  marks.push({ index, bytes: retention.appliedBytes });
-  if (marks.length > marksMax + 1) marks.shift();
-}
-
-/** The lowest marked index such that the applied entries after it take at most `trailingBytes`. */
-function trailingBytesIndex(replicas: Replicas, { retention }: Partition): LogIndex {
-  const { marks, appliedBytes } = retention;
-  const isLight = ({ bytes }: Mark): boolean =>
-    appliedBytes - bytes <= replicas.settings.trailingBytes;
-  return (marks.find(isLight) ?? must(marks.at(-1), 'there is always one mark')).index;
-}
 
 /**
  * The index up to which a checkpoint may compact a log without a state machine. With
@@ -84,7 +61,8 @@ export function allowCompaction(
     checkpoint.index,
     Math.max(checkpoint.index - trailingEntries, trailingBytesIndex(replicas, partition)),
   );
-  retention.allowedIndex = Math.max(retention.allowedIndex, Math.min(trailingIndex, storedIndex));
+  retention.trailingIndex = Math.max(retention.trailingIndex, Math.min(trailingIndex, storedIndex));
+  keepCheaperLog(replicas, partition, checkpoint.index);
   if (storedIndex < Math.min(trailingIndex, checkpoint.index - 1)) {
     retention.limitedBy = 'slowestReplica';
   } else {
@@ -92,12 +70,27 @@ export function allowCompaction(
   }
   markCheckpoint(partition, checkpoint.index);
   reviewCatchUps(replicas, partition);
+  if (retention.receivers !== undefined) reviewReceivers(replicas, partition);
   compactAsAllowed(replicas, partition);
 }
 
-/** Removes what the followers that catch up no longer need. Called once per election timeout. */
+/**
+ * Removes what other replicas no longer need, or what the disk has no room to keep for them. Called
+ * once per election timeout.
+ */
 export function compactBehindFollowers(replicas: Replicas): void {
-  const { catchingUp } = replicas.checkpoints;
+  const { catchingUp, receiving } = replicas.checkpoints;
+  for (const partition of shedCheaperLogs(replicas)) {
+    reviewCatchUps(replicas, partition);
+    // This is also due while the queue of a full disk is full, and then happens only once.
+    guard(replicas, partition, compactAsAllowed);
+  }
+  for (const partition of receiving) {
+    reviewReceivers(replicas, partition);
+    if (partition.retention.receivers === undefined) receiving.delete(partition);
+    if (replicas.partitions.get(partition.id) === partition)
+      compactBetweenTurns(replicas, partition);
+  }
   for (const partition of catchingUp) {
     if (partition.stopped !== undefined || replicas.partitions.get(partition.id) !== partition) {
       catchingUp.delete(partition);
@@ -138,11 +131,13 @@ function compactAsAllowed(replicas: Replicas, partition: Partition): void {
 }
 
 /**
- * The lowest index of a snapshot being sent. The entries after it are kept: without them, the
+ * The lowest index of a snapshot being sent, by any node. The entries after it are kept: without them, the
  * receiver would need another snapshot as soon as it installed this one.
  */
-function transferIndex({ raft }: Partition): LogIndex {
+function transferIndex({ raft, retention }: Partition): LogIndex {
   let index = Number.POSITIVE_INFINITY;
+  for (const receiver of retention.receivers?.values() ?? [])
+    index = Math.min(index, receiver.index);
   for (const { snapshotIndex } of raft.progress.values()) {
     if (snapshotIndex !== undefined) index = Math.min(index, snapshotIndex);
   }
@@ -275,7 +270,10 @@ function slowestReplica(replicas: Replicas, { raft }: Partition): NodeId | undef
 }
 
 /** Ends the holds of a log that is given up. */
-export function dropHolds({ retention }: Partition): void {
+export function dropHolds(replicas: Replicas, partition: Partition): void {
+  const { retention } = partition;
+  for (const peer of retention.receivers?.keys() ?? []) forgetReceiver(replicas, partition, peer);
+  replicas.checkpoints.keeping.delete(partition);
   for (const hold of retention.holds) retention.holds.delete(hold);
 }
 

@@ -31,6 +31,7 @@ import {
   transmit,
   trySendPiece,
 } from './pieces.ts';
+import { noteReceiver, releaseSnapshot, reminderOf } from './receivers.ts';
 
 const rules: TransferRules<SnapshotSend> = { isWanted, hasNext, sendNext, fail: failSend };
 
@@ -160,6 +161,11 @@ export function handleSnapshotProgress(
   from: NodeId,
   item: SnapshotProgressItem,
 ): void {
+  if (isSame(item.snapshot, reminderOf(item.snapshot.index))) {
+    noteReceiver(replicas, partition, from, item.snapshot.index);
+    return;
+  }
+  if (item.receivedBytes === item.snapshot.byteLength) releaseSnapshot(replicas, partition, from);
   const send = replicas.snapshots.sends.get(keyOf(partition, from));
   if (send === undefined || !isSame(send.identity, item.snapshot)) {
     if (item.receivedBytes === 0) sendInsteadOf(replicas, partition, from, item.snapshot);

@@ -2,6 +2,7 @@
 // that load. The transfer remains the leader's: the leader announces its own snapshot, tracks what
 // the receiver has, and requests one piece after the other. A member that stores the same bytes
 // sends the requested pieces, and the receiver checks them against the leader's announcement.
+// After a change of leader, the receiver makes such requests itself (`fetching.ts`).
 
 import { must } from '../../../base/assert.ts';
 import { Lane, type NodeId, type SnapshotPieceRequestItem } from '../../../ports/transport.ts';
@@ -9,6 +10,7 @@ import { descriptorOf, pieceBytesMax } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import { isInDoubt, type Partition } from '../state/partition.ts';
 import type { SnapshotServe } from '../state/transfers.ts';
+import { patienceLimits } from './fetching.ts';
 import { peerWindowBytes } from './piece-buffers.ts';
 import {
   beginTransfer,
@@ -53,7 +55,7 @@ export function handleSnapshotPieceRequest(
   serve.leader = from;
   if (item.offset >= serve.identity.byteLength) return;
   serve.silentTicks = 0;
-  if (serve.offsets.length >= waitingMax) return;
+  if (serve.offsets.length >= waitingMax || serve.offsets.includes(item.offset)) return;
   serve.offsets.push(item.offset);
   pump(replicas, serve, rules);
 }
@@ -82,7 +84,8 @@ function serveFor(
   if (isInDoubt(partition)) return undefined;
   const present = replicas.snapshots.serves.get(keyOf(partition, to));
   if (present !== undefined && isSame(present.identity, identity)) return present;
-  const { latest } = partition.snapshots;
+  const held = partition.retention.receivers?.get(to)?.snapshot;
+  const latest = held?.index === identity.index ? held : partition.snapshots.latest;
   const stored = descriptorOf(latest?.data)?.stored;
   if (to === nodeId || latest === undefined || stored === undefined) return undefined;
   if (!isSame(identity, { index: latest.index, ...stored })) return undefined;
@@ -103,7 +106,9 @@ function serveFor(
 export function tickSnapshotServes(replicas: Replicas): void {
   for (const serve of replicas.snapshots.serves.values()) {
     serve.silentTicks += 1;
-    const isOver = serve.silentTicks > replicas.settings.electionTicks;
+    // The rate limit may hold requested pieces up for longer than an election timeout.
+    const elections = serve.offsets.length > 0 ? patienceLimits.electionsMax : 1;
+    const isOver = serve.silentTicks > elections * replicas.settings.electionTicks;
     if (isOver || serve.partition.stopped !== undefined)
       endTransfer(replicas, replicas.snapshots.serves, serve);
     else pump(replicas, serve, rules);
@@ -115,5 +120,6 @@ async function sendNext(replicas: Replicas, serve: SnapshotServe): Promise<boole
   const piece = await readPieceOf(replicas, serve, offset);
   if (serve.isEnded || !trySendPiece(replicas, serve, piece, offset)) return false;
   serve.offsets.shift();
+  serve.silentTicks = 0;
   return true;
 }

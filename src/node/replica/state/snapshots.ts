@@ -87,10 +87,23 @@ export interface SnapshotReceive {
   /** The sender was told about a gap and has not filled it yet. */
   isGapReported: boolean;
   silentTicks: number;
+  /** Ticks since the file was opened. */
+  tickCount: number;
+  /** Set while this replica asks `from` for the pieces (`fetching.ts`). */
+  fetch: Fetch | undefined;
   /** No more pieces are accepted. The file is closed after the current write. */
   isOver: boolean;
   /** Wakes the writer when a piece arrives or the transfer ends. */
   wake: () => void;
+}
+
+export interface Fetch {
+  /** The pieces before this offset were requested. */
+  askedBytes: number;
+  /** The `tickCount` of the last request. */
+  askedAtTick: number;
+  /** After so many ticks without a piece, the requests are repeated. */
+  waitTicks: number;
 }
 
 /** What was applied since the partition's last checkpoint. */
@@ -143,22 +156,38 @@ export interface CatchUp {
   readonly backlogBytes: number;
 }
 
+/** A peer that receives the snapshot at `index`. */
+export interface Receiver {
+  readonly index: LogIndex;
+  readonly heardAtTick: number;
+  /** Held, if this node has sent a part of it, until the peer has all of it. */
+  snapshot: Snapshot | undefined;
+}
+
 /** How much of the log is kept, and why. */
 export interface Retention {
   readonly holds: LazySet<Hold>;
   /** Size of the entries applied since the start, as `entryBytes` computes it. */
   appliedBytes: number;
-  /**
-   * Ascending. The marks cover at least the last `trailingBytes` of applied entries, or everything
-   * since the start.
-   */
+  /** Ascending (`marks.ts`). The bytes of entries from before the start count as negative. */
   readonly marks: Mark[];
   /** Ascending: the checkpoints since the start, from the last one that is compacted. */
   readonly checkpointMarks: Mark[];
   /** The followers for which this leader keeps its log (`catch-up.ts`). */
   catchUps: ReadonlyMap<ReplicaId, CatchUp> | undefined;
-  /** Checkpoints allow compaction up to this index, inclusive. Holds may keep more. */
+  /** The peers that receive a snapshot, from any node (`receivers.ts`). */
+  receivers: Map<NodeId, Receiver> | undefined;
+  /** Checkpoints and the options allow compaction up to this index, inclusive. */
+  trailingIndex: LogIndex;
+  /**
+   * The log after this index is kept, at least because it is cheaper than a snapshot
+   * (`cheaper-log.ts`). Holds may keep more. Invariant: allowedIndex <= trailingIndex
+   */
   allowedIndex: LogIndex;
+  /** About the size of the entries between these two indexes. */
+  cheaperBytes: number;
+  /** The size of a service's own store at the last checkpoint or the start. */
+  storeBytes: number | undefined;
   /** The reason why the last checkpoint did not allow more. */
   limitedBy: 'trailingEntries' | 'slowestReplica' | undefined;
 }
@@ -170,7 +199,11 @@ export function newRetention(compactedIndex: LogIndex): Retention {
     marks: [{ index: compactedIndex, bytes: 0 }],
     checkpointMarks: [],
     catchUps: undefined,
+    receivers: undefined,
+    trailingIndex: compactedIndex,
     allowedIndex: compactedIndex,
+    cheaperBytes: 0,
+    storeBytes: undefined,
     limitedBy: undefined,
   };
 }

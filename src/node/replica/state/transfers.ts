@@ -42,11 +42,11 @@ export interface SnapshotSend extends Transfer {
 
 /** A snapshot whose pieces this node sends on behalf of another leader. */
 export interface SnapshotServe extends Transfer {
-  /** The leader that sent the latest request. */
+  /** The sender of the latest request: the leader, or the peer itself. */
   leader: NodeId;
   /** Offsets of the requested pieces, in order. */
   readonly offsets: number[];
-  /** Ticks since the last request. */
+  /** Ticks since the last request or piece. */
   silentTicks: number;
 }
 
@@ -68,6 +68,10 @@ export interface CheckpointSchedule {
   readonly underWay: Set<Partition>;
   /** Partitions whose last checkpoint has left entries for a follower. */
   readonly catchingUp: Set<Partition>;
+  /** Partitions of which a peer receives a snapshot. */
+  readonly receiving: Set<Partition>;
+  /** Partitions that keep entries because they are cheaper than a snapshot. */
+  readonly keeping: Set<Partition>;
 }
 
 export interface NodeSnapshots {
@@ -98,5 +102,11 @@ export function newNodeSnapshots(nowMs: number): NodeSnapshots {
 }
 
 export function newCheckpointSchedule(): CheckpointSchedule {
-  return { due: new Set(), underWay: new Set(), catchingUp: new Set() };
+  return {
+    due: new Set(),
+    underWay: new Set(),
+    catchingUp: new Set(),
+    receiving: new Set(),
+    keeping: new Set(),
+  };
 }

@@ -6,7 +6,7 @@
 
 import { assert, must } from '../../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
-import type { PartitionWrite } from '../../../ports/wal.ts';
+import type { PartitionId, PartitionWrite } from '../../../ports/wal.ts';
 import { noteDuration, noteMarkStored, nowMs, writeMark } from '../../shared/index.ts';
 import { handOverAll } from '../leadership/giving-up.ts';
 import type { Replicas } from '../state/context.ts';
@@ -133,6 +133,23 @@ function takeBatch(writer: StorageWriter): void {
   writer.queue = [];
 }
 
+/**
+ * On a full disk, compactions go ahead of the refused requests, for which they may make room. A
+ * compaction overtakes no base of its partition, because it may rely on that base.
+ */
+function tryTakeCompactions(writer: StorageWriter): boolean {
+  const rebased = new Set<PartitionId>();
+  const groups = Object.groupBy(writer.queue, ({ write }) => {
+    if (write.base !== undefined) rebased.add(write.partitionId);
+    const isCompaction = write.compactThroughIndex !== undefined && write.entries.length === 0;
+    return isCompaction && !rebased.has(write.partitionId) ? 'first' : 'later';
+  });
+  if (groups.first === undefined || groups.later === undefined) return false;
+  writer.batch = groups.first;
+  writer.queue = groups.later;
+  return true;
+}
+
 async function store(
   replicas: Replicas,
   stage: 'syncing' | 'retrying',
@@ -140,7 +157,8 @@ async function store(
 ): Promise<void> {
   const { writer } = replicas;
   enterStage(replicas, stage);
-  takeBatch(writer);
+  const isFreeing = stage === 'retrying' && tryTakeCompactions(writer);
+  if (!isFreeing) takeBatch(writer);
   const writes: PartitionWrite[] = [];
   let entryCount = 0;
   for (const request of writer.batch) {
@@ -149,7 +167,7 @@ async function store(
   }
   if (entryCount > 0) writer.loneWriteCount = entryCount === 1 ? writer.loneWriteCount + 1 : 0;
   try {
-    await write(replicas, writes, { sync: true, isUrgent });
+    await write(replicas, writes, { sync: true, isUrgent, isFreeing });
   } catch (error) {
     // None of the batch is durable, so its requests keep their place.
     writer.queue = [...writer.batch, ...writer.queue];
@@ -171,12 +189,14 @@ async function store(
 async function write(
   replicas: Replicas,
   writes: readonly PartitionWrite[],
-  { sync, isUrgent }: { readonly sync: boolean; readonly isUrgent: boolean },
+  how: { readonly sync: boolean; readonly isUrgent: boolean; readonly isFreeing?: boolean },
 ): Promise<void> {
   const { writer } = replicas;
   const meta = new Map<string, Uint8Array | undefined>();
-  const required = writer.meta.size > 0 ? [...writer.meta] : [];
-  if (required.length > 0 || writer.lazyMeta.size > 0) {
+  const { sync, isUrgent, isFreeing = false } = how;
+  // Metadata must not overtake the requests that a compaction has left in the queue.
+  const required = writer.meta.size > 0 && !isFreeing ? [...writer.meta] : [];
+  if (required.length > 0 || (writer.lazyMeta.size > 0 && !isFreeing)) {
     for (const [key, value] of [...writer.lazyMeta, ...required]) meta.set(key, value);
     writer.lazyMeta.clear();
     writer.meta.clear();

@@ -204,7 +204,9 @@ export interface NodeOptions {
    */
   readonly holdVersions?: Readonly<Record<string, number>>;
   /**
-   * Entries kept below a checkpoint, for followers that are slightly behind. Range: 0 to
+   * Entries kept below a checkpoint, for followers that are slightly behind. Unless this option or
+   * `trailingBytes` is set, more are kept while they are [cheaper than a
+   * snapshot](docs/low-level/machines-of-bytes.md#how-long-the-log-gets). Range: 0 to
    * 1,000,000,000. Default: 4,096.
    */
   readonly trailingEntries?: number;

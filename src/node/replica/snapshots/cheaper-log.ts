@@ -1,0 +1,110 @@
+// Keeps the log below a checkpoint while it is smaller than the state, so that a replica which was
+// away gets the entries that it lacks, and not a snapshot. Every replica does so, because any of
+// them may lead when that one returns. What this adds to the log of the options `trailingEntries`
+// and `trailingBytes` is bounded for the whole node, and is given up when the disk gets full.
+
+import { assert } from '../../../base/assert.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import { usualCheckpoint } from '../../shared/index.ts';
+import { usedBy } from '../memory/state-sizes.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+import { isDiskFull } from '../storage/queue.ts';
+import { bytesAt, indexAt } from './marks.ts';
+import { forgetLatest, lastSnapshotBytes } from './stored.ts';
+
+/** What all partitions of a node may keep in this way. */
+export const cheaperLogLimits: Readonly<Record<'diskShare' | 'freeShare' | 'blindBytes', number>> =
+  {
+    diskShare: 0.1,
+    freeShare: 0.25,
+    /** If the store has no disk, or cannot tell its size. */
+    blindBytes: usualCheckpoint.bytes,
+  };
+
+/** Sets `allowedIndex` after a checkpoint at `index` has moved `trailingIndex`. */
+export function keepCheaperLog(replicas: Replicas, partition: Partition, index: LogIndex): void {
+  const { retention, snapshots } = partition;
+  const stateBytes = snapshotCostOf(replicas, partition);
+  const cheaperIndex =
+    stateBytes === 0 ? index : indexAt(partition, bytesAt(partition, index) - stateBytes);
+  allowUpTo(replicas, partition, cheaperIndex);
+  // The copy that a peer once got of a machine's own store must not stay for as long as this log.
+  const isOld = (snapshots.latest?.index ?? 0) < retention.trailingIndex;
+  if (retention.cheaperBytes > 0 && isOld) forgetLatest(partition);
+}
+
+/**
+ * Takes over the log below the base at a start, before any entry is applied. Reading that log would
+ * delay the start, so it counts as being as large as it may be.
+ */
+export function adoptCheaperLog(replicas: Replicas, partition: Partition): void {
+  const { retention, storage, raft } = partition;
+  const { baseIndex } = storage;
+  const { compactedIndex } = raft.log;
+  if (baseIndex <= compactedIndex || retention.appliedBytes > 0) return;
+  const stateBytes = snapshotCostOf(replicas, partition);
+  if (stateBytes === 0) return;
+  const { trailingEntries, trailingBytes } = replicas.settings;
+  const first = { index: compactedIndex, bytes: -stateBytes };
+  retention.marks.splice(0, retention.marks.length, first, { index: baseIndex, bytes: 0 });
+  const trailingIndex = Math.max(baseIndex - trailingEntries, indexAt(partition, -trailingBytes));
+  retention.trailingIndex = Math.max(retention.trailingIndex, trailingIndex);
+  allowUpTo(replicas, partition, compactedIndex);
+}
+
+/**
+ * If the partitions keep more than the disk allows, each gives up the same share.
+ * @returns the partitions that may compact more now
+ */
+export function shedCheaperLogs(replicas: Replicas): readonly Partition[] {
+  const { keeping } = replicas.checkpoints;
+  let keptBytes = 0;
+  for (const partition of keeping) {
+    const isGone = replicas.partitions.get(partition.id) !== partition;
+    if (isGone || partition.stopped !== undefined) keeping.delete(partition);
+    else keptBytes += partition.retention.cheaperBytes;
+  }
+  const share = keptBytes === 0 ? 1 : roomBytesOf(replicas) / keptBytes;
+  if (share >= 1) return [];
+  const partitions = [...keeping];
+  for (const partition of partitions) {
+    const { trailingIndex, cheaperBytes } = partition.retention;
+    const bytes = bytesAt(partition, trailingIndex) - share * cheaperBytes;
+    allowUpTo(replicas, partition, share === 0 ? trailingIndex : indexAt(partition, bytes));
+  }
+  return partitions;
+}
+
+function allowUpTo({ checkpoints }: Replicas, partition: Partition, index: LogIndex): void {
+  const { retention } = partition;
+  const { trailingIndex } = retention;
+  retention.allowedIndex = Math.max(retention.allowedIndex, Math.min(index, trailingIndex));
+  assert(retention.allowedIndex <= trailingIndex, 'Invariant: allowedIndex <= trailingIndex');
+  retention.cheaperBytes =
+    retention.allowedIndex === trailingIndex
+      ? 0
+      : bytesAt(partition, trailingIndex) - bytesAt(partition, retention.allowedIndex);
+  if (retention.cheaperBytes > 0) checkpoints.keeping.add(partition);
+  else checkpoints.keeping.delete(partition);
+}
+
+/** About the bytes of a snapshot for a peer; 0 if no log is kept for that reason. */
+function snapshotCostOf({ settings }: Replicas, partition: Partition): number {
+  const { machine, retention } = partition;
+  if (settings.hasExplicitTrailing || machine === undefined) return 0;
+  if (machine.appliedIndex === undefined) return lastSnapshotBytes(partition);
+  return retention.storeBytes ?? usedBy(machine).stateBytes ?? settings.trailingBytes;
+}
+
+function roomBytesOf(replicas: Replicas): number {
+  const { diskShare, freeShare, blindBytes } = cheaperLogLimits;
+  // A quota does not show in the free space.
+  const hasFullStore = [...replicas.stores.troubled].some(
+    ({ trouble }) => trouble?.kind === 'full',
+  );
+  if (isDiskFull(replicas) || hasFullStore) return 0;
+  const space = replicas.wal.space?.();
+  if (space === undefined) return blindBytes;
+  return Math.min(diskShare * space.totalBytes, freeShare * space.freeBytes);
+}

@@ -1,0 +1,74 @@
+// Relates the indexes of a log to its bytes. A replica marks how many bytes it has applied at some
+// indexes; between two marks, all entries are taken to be of one size.
+
+import { must } from '../../../base/assert.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+import type { Mark } from '../state/snapshots.ts';
+
+export const markLimits = {
+  /** Marks per `trailingBytes`: the resolution at which that limit is applied. */
+  fineCount: 16,
+  /** The marks before these are thinned out, so that all of them are at most so many. */
+  countMax: 64,
+} as const;
+
+/** Records that entries up to `index`, `bytes` in total, were applied. */
+export function weighApplied(
+  { settings: { trailingBytes } }: Replicas,
+  { retention, raft }: Partition,
+  { index, bytes }: Mark,
+): void {
+  const { marks } = retention;
+  retention.appliedBytes += bytes;
+  const markedBytes = marks.at(-1)?.bytes ?? 0;
+  if (retention.appliedBytes - markedBytes < trailingBytes / markLimits.fineCount) return;
+  marks.push({ index, bytes: retention.appliedBytes });
+  if (marks.length <= markLimits.countMax) return;
+  const isCompacted = (marks[1] as Mark).index <= raft.log.compactedIndex;
+  marks.splice(isCompacted ? 0 : closestMark(marks), 1);
+}
+
+/** The position of the old mark whose removal leaves the smallest gap. */
+function closestMark(marks: readonly Mark[]): number {
+  const gapAt = (at: number): number =>
+    (marks[at + 1] as Mark).bytes - (marks[at - 1] as Mark).bytes;
+  let closest = 1;
+  for (let at = 2; at < marks.length - markLimits.fineCount - 1; at++)
+    if (gapAt(at) < gapAt(closest)) closest = at;
+  return closest;
+}
+
+/** The lowest marked index such that the applied entries after it take at most `trailingBytes`. */
+export function trailingBytesIndex(replicas: Replicas, { retention }: Partition): LogIndex {
+  const { marks, appliedBytes } = retention;
+  const isLight = ({ bytes }: Mark): boolean =>
+    appliedBytes - bytes <= replicas.settings.trailingBytes;
+  return (marks.find(isLight) ?? must(marks.at(-1), 'there is always one mark')).index;
+}
+
+/** About the bytes that had been applied at `index`. */
+export function bytesAt(partition: Partition, index: LogIndex): number {
+  return interpolated(partition, 'index', index);
+}
+
+/** About the index at which `bytes` had been applied. */
+export function indexAt(partition: Partition, bytes: number): LogIndex {
+  return Math.ceil(interpolated(partition, 'bytes', bytes));
+}
+
+function interpolated({ retention, applying }: Partition, by: keyof Mark, value: number): number {
+  const other = by === 'index' ? 'bytes' : 'index';
+  const end = { index: applying.lastApplied, bytes: retention.appliedBytes };
+  let before: Mark | undefined;
+  for (const mark of [...retention.marks, end]) {
+    if (mark[by] < value) before = mark;
+    else if (before === undefined) return mark[other];
+    else {
+      const share = (value - before[by]) / (mark[by] - before[by]);
+      return before[other] + share * (mark[other] - before[other]);
+    }
+  }
+  return end[other];
+}

@@ -1,0 +1,92 @@
+// Keeps what a peer needs to finish a snapshot although the leader changes: on every member the log
+// after that snapshot, and on its sender the snapshot itself (`fetching.ts`). The peer reminds all
+// members once per election timeout.
+
+import type { NodeId, SnapshotIdentity } from '../../../ports/transport.ts';
+import { type LogIndex, Role, type Snapshot } from '../../../raft/types.ts';
+import { storedName } from '../../shared/index.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+import { isDiskFull } from '../storage/queue.ts';
+import { bytesAt } from './marks.ts';
+import { keyOf } from './pieces.ts';
+import { endSnapshotHold, holdSnapshot } from './stored.ts';
+
+/** Election timeouts after the last reminder for which the snapshot, and the log, are kept. */
+export const reminderLimits = { snapshotElections: 3, logElections: 10 } as const;
+
+/** What a reminder names. No snapshot with pieces is empty, so earlier releases ignore it. */
+export function reminderOf(index: LogIndex): SnapshotIdentity {
+  return { index, byteLength: 0, checksum: 0 };
+}
+
+/** Takes the reminder of a peer that receives a snapshot at `index`. */
+export function noteReceiver(
+  replicas: Replicas,
+  partition: Partition,
+  peer: NodeId,
+  index: LogIndex,
+): void {
+  const { retention, raft } = partition;
+  if (retention.receivers?.get(peer)?.index !== index) forgetReceiver(replicas, partition, peer);
+  if (index < raft.log.compactedIndex) return;
+  let snapshot = retention.receivers?.get(peer)?.snapshot;
+  if (snapshot === undefined) {
+    snapshot = sentSnapshot(replicas, partition, { peer, index });
+    holdSnapshot(partition, storedName(snapshot?.data));
+  }
+  retention.receivers ??= new Map();
+  retention.receivers.set(peer, { index, heardAtTick: replicas.node.tickCount, snapshot });
+  replicas.checkpoints.receiving.add(partition);
+}
+
+function sentSnapshot(
+  { snapshots: { sends, serves } }: Replicas,
+  partition: Partition,
+  { peer, index }: { readonly peer: NodeId; readonly index: LogIndex },
+): Snapshot | undefined {
+  const key = keyOf(partition, peer);
+  const sent = [sends.get(key)?.message.snapshot, serves.has(key) && partition.snapshots.latest];
+  return sent.find((each) => each && each.index === index) || undefined;
+}
+
+/** For a peer that has all bytes of its snapshot, or is silent. It may still need the log. */
+export function releaseSnapshot(replicas: Replicas, partition: Partition, peer: NodeId): void {
+  const receiver = partition.retention.receivers?.get(peer);
+  if (receiver?.snapshot === undefined) return;
+  const name = storedName(receiver.snapshot.data);
+  receiver.snapshot = undefined;
+  endSnapshotHold(replicas, partition, name);
+}
+
+/** Forgets the peers that are silent, and those whose log takes more than the disk has free. */
+export function reviewReceivers(replicas: Replicas, partition: Partition): void {
+  const { retention } = partition;
+  const freeBytes = isDiskFull(replicas) ? 0 : (replicas.wal.space?.()?.freeBytes ?? Infinity);
+  for (const [peer, { index, heardAtTick }] of retention.receivers ?? []) {
+    const elections = (replicas.node.tickCount - heardAtTick) / replicas.settings.electionTicks;
+    if (elections >= reminderLimits.snapshotElections) releaseSnapshot(replicas, partition, peer);
+    const isSilent = elections >= reminderLimits.logElections;
+    const keptBytes = bytesAt(partition, retention.allowedIndex) - bytesAt(partition, index);
+    if (isSilent || keptBytes > freeBytes || hasInstalled(replicas, partition, { peer, index }))
+      forgetReceiver(replicas, partition, peer);
+  }
+}
+
+/** Only a leader knows. From then on, `catch-up.ts` keeps its log. */
+function hasInstalled(
+  { peers }: Replicas,
+  { raft }: Partition,
+  { peer, index }: { readonly peer: NodeId; readonly index: LogIndex },
+): boolean {
+  const replicaId = peers.replicaIds.get(peer);
+  if (raft.role !== Role.leader || replicaId === undefined) return false;
+  return (raft.progress.get(replicaId)?.matchIndex ?? 0) >= index;
+}
+
+export function forgetReceiver(replicas: Replicas, partition: Partition, peer: NodeId): void {
+  const { retention } = partition;
+  releaseSnapshot(replicas, partition, peer);
+  retention.receivers?.delete(peer);
+  if (retention.receivers?.size === 0) retention.receivers = undefined;
+}
