@@ -9,7 +9,7 @@ import { systemClock } from '../time/system-clock.ts';
 import { reasonOf } from '../typed/commands/thrown.ts';
 import { loadSqlite, sqliteCodeOf } from '../wal/directory/node-sqlite.ts';
 import { replaceFunctions, type SqlSources } from './functions.ts';
-import { adviceFor } from './health.ts';
+import { failureAdvice } from './health.ts';
 import {
   areVirtualTablesSound,
   corruptCode,
@@ -264,7 +264,7 @@ export class Connection {
   /** Ends all use of the connection. @returns the first failure */
   fail(cause: unknown): Error {
     this.failure ??= new FreeKommanderError(
-      `the database ${this.path} has failed: ${reasonOf(cause)}; ${adviceFor(cause)}`,
+      `the database ${this.path} has failed: ${reasonOf(cause)}; ${failureAdvice}`,
       { code: 'APPLY_FAILED', cause },
     );
     return this.failure;

@@ -1,7 +1,7 @@
-// The life of one replica's file: it is found or created, outlasts a full disk and the deletion of
-// its write-ahead log, and is set aside when it is damaged. The file is created only by the first
-// entry or snapshot, because a node also makes machines just to check them, and for partitions of
-// which it has no replica.
+// The life of one replica's file: it is found or created, outlasts a full disk, a lock and the
+// deletion of its write-ahead log, and is set aside when it is damaged. The file is created only by
+// the first entry or snapshot, because a node also makes machines just to check them, and for
+// partitions of which it has no replica.
 
 import { existsSync } from 'node:fs';
 import { dirname } from 'node:path';
@@ -16,11 +16,12 @@ import type { Versions } from '../typed/service/versions.ts';
 import { abandon, type Connection, closedError } from './connection.ts';
 import * as disk from './files.ts';
 import { awaitRoom, rolledBack } from './full-disk.ts';
-import { Health, isDamage, isFull } from './health.ts';
+import { Health, isDamage, isFull, isLocked, isPassing } from './health.ts';
 import * as open from './open-database.ts';
 import { Transaction } from './transaction.ts';
 import { Upkeep } from './upkeep.ts';
 import { type Tables, watchedTables } from './watched-tables.ts';
+import { awaitUnlock, lockLimits } from './write-lock.ts';
 
 export interface Opened extends open.OpenDatabase {
   /** The timers and the journal of `own`, wrapped for the code of services. */
@@ -138,7 +139,7 @@ export class DatabaseFile implements OwnStore {
     }
   }
 
-  /** Runs `work`, and repeats it for as long as it fails on a full disk. */
+  /** Runs `work`, and repeats it for as long as it fails on a full disk or a lock. */
   insist<Result>(work: () => Result | Promise<Result>): Promise<Result> {
     const attempt = async (): Promise<Result> => {
       this.#checkOpen();
@@ -148,28 +149,37 @@ export class DatabaseFile implements OwnStore {
   }
 
   /**
-   * Continues `insist` after a first attempt, and calls `onWait` before each wait for room.
-   * @throws at once, unless the disk is full
+   * Continues `insist` after a first attempt, and calls `onWait` before each wait.
+   * @throws at once, unless the disk is full or the database locked
    */
   retry<Result>(
     firstError: unknown,
     work: () => Result | Promise<Result>,
     onWait?: () => void,
   ): Promise<Result> {
-    this.#recover(firstError);
+    let isLock = this.#recover(firstError);
     const { files } = this.#settled();
+    const clock = this.#clock;
+    const reportMs = clock.monotonicMs() + lockLimits.quietMs;
+    const onPoll = (): void => {
+      this.#checkOpen();
+      if (clock.monotonicMs() >= reportMs)
+        this.#health.begin('locked', files, 'another program holds its write lock');
+    };
     const again = async (): Promise<Result> => {
       for (let attempt = 0; ; attempt++) {
         onWait?.();
-        await awaitRoom({ files, clock: this.#clock }, attempt, () => this.#checkOpen());
+        this.#health.end(isLock ? 'full' : 'locked');
+        if (isLock) await awaitUnlock(clock, this.#database?.connection, onPoll);
+        else await awaitRoom({ files, clock }, attempt, () => this.#checkOpen());
         try {
           return await work();
         } catch (error) {
-          this.#recover(error);
+          isLock = this.#recover(error);
         }
       }
     };
-    return again().finally(() => this.#health.end('full'));
+    return again().finally(() => this.#health.end('full', 'locked'));
   }
 
   /**
@@ -183,8 +193,9 @@ export class DatabaseFile implements OwnStore {
     transaction.mend();
     const { failure } = connection;
     if (failure === undefined) return;
-    // A query has found no room for a temporary file, which has not harmed the database.
-    if (isFull(failure, files) && !connection.raw.isTransaction) connection.failure = undefined;
+    // A query has found no room for a temporary file, or a trial has met a lock. Neither has harmed
+    // the database.
+    if (isPassing(failure, files) && !connection.raw.isTransaction) connection.failure = undefined;
     else this.#health.begin(isDamage(failure) ? 'unusable' : 'failed', files, failure);
   }
 
@@ -265,22 +276,26 @@ export class DatabaseFile implements OwnStore {
     return this.#database;
   }
 
-  /** Prepares another attempt after a full disk. @throws any other error, after reporting damage */
-  #recover(error: unknown): void {
+  /**
+   * Prepares another attempt after a full disk or a lock. @returns whether it was a lock
+   * @throws any other error, after reporting damage
+   */
+  #recover(error: unknown): boolean {
     const { files } = this.#settled();
     const database = this.#database;
     const cause = database?.connection.failure ?? error;
     if (this.#isClosed) throw error;
-    if (!isFull(cause, files)) {
+    const isLock = isLocked(cause);
+    if (!isLock && !isFull(cause, files)) {
       // Damage in a snapshot, or in the other side of a merge, says nothing about this database.
       if (database?.connection.failure !== undefined && isDamage(cause))
         this.#health.begin('unusable', files, cause);
       throw error;
     }
-    this.#health.begin('full', files, cause);
+    if (!isLock) this.#health.begin('full', files, cause);
     if (this.#failure !== undefined) this.#hasLooked = false;
     this.#failure = undefined;
-    if (database?.connection.failure === undefined) return;
+    if (database?.connection.failure === undefined) return isLock;
     try {
       database.transaction.resume(this.#use(rolledBack(database), database));
     } catch (failure) {
@@ -288,7 +303,8 @@ export class DatabaseFile implements OwnStore {
     }
     this.#instance.outcomes = noOutcomes();
     // Later commits can then use the room that the write-ahead log already has.
-    void database.log.checkpoint();
+    if (!isLock) void database.log.checkpoint();
+    return isLock;
   }
 
   #beginMending(): void {
@@ -307,7 +323,7 @@ export class DatabaseFile implements OwnStore {
     this.#mending = log
       .detach(reopen)
       .catch((error: unknown) => {
-        if (isFull(error, files)) return;
+        if (isPassing(error, files)) return;
         connection.fail(error);
         this.noteFailure(connection);
       })

@@ -56,19 +56,25 @@ export function isDamage(error: unknown): boolean {
   return [codes.io, codes.corrupt, codes.noDatabase].includes(code & 0xff);
 }
 
-/** What an operator must do about an error that has stopped the replica. */
-export function adviceFor(error: unknown): string {
-  const isLocked = ((sqliteCodeOf(rootOf(error)) ?? 0) & 0xff) === codes.busy;
-  return isLocked
-    ? 'another program holds its write lock, but may only read it: end that program, which `fuser FILE` names, then restart the node'
-    : 'check its disk, then restart the node';
+/** Whether another connection has held a lock that the work needed. */
+export function isLocked(error: unknown): boolean {
+  return ((sqliteCodeOf(rootOf(error)) ?? 0) & 0xff) === codes.busy;
 }
+
+/** Whether the same work may succeed later, with room on the disk or without the lock. */
+export function isPassing(error: unknown, files: Files): boolean {
+  return isLocked(error) || isFull(error, files);
+}
+
+/** What an operator must do about an error that has stopped the replica. */
+export const failureAdvice = 'check its disk, then restart the node';
 
 const texts: Readonly<Record<StoreTrouble['kind'], string>> = {
   failed: 'has failed',
   unusable: 'is damaged',
   damaged: 'is damaged',
   full: 'has no room on its disk',
+  locked: 'is locked',
   held: 'cannot shorten its write-ahead log',
   reopened: 'was mended and opened again',
 };
@@ -90,7 +96,7 @@ export class Health {
   begin(kind: StoreTrouble['kind'], { path }: Files, reason: unknown): void {
     if (this.#messages.has(kind)) return;
     const text = typeof reason === 'string' ? reason : reasonOf(rootOf(reason));
-    const advice = kind === 'failed' ? `; ${adviceFor(reason)}` : '';
+    const advice = kind === 'failed' ? `; ${failureAdvice}` : '';
     this.#messages.set(kind, `the database ${path} ${texts[kind]}: ${text}${advice}`);
     this.#report();
   }

@@ -128,8 +128,8 @@ export function tryVersion(database: OpenDatabase, to: number): void {
   const { version: from, timeMs } = own.summary.header;
   connection.check();
   connection.raw.exec('PRAGMA foreign_keys = OFF');
-  begin(database);
   try {
+    begin(database);
     unwatch(connection, own.summary);
     const sources = sourcesFor(database, { version: to, timeMs });
     migrate(connection, versions, { from, to, sources, isTrial: true });

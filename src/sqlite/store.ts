@@ -32,7 +32,7 @@ import { DatabaseFile } from './database-file.ts';
 import { tableHashes } from './digest.ts';
 import { inlineDisk } from './disk.ts';
 import * as disk from './files.ts';
-import { isFull } from './health.ts';
+import { isFull, isLocked } from './health.ts';
 import { Migrator } from './migrations/migrator.ts';
 import * as open from './open-database.ts';
 import { changeRows } from './operators/changing.ts';
@@ -375,8 +375,10 @@ export class SqliteStore implements ServiceStore {
       yield* log.snapshot();
     } catch (cause) {
       const isRefused = isFull(cause, files);
-      if (isRefused || !log.isAttached()) {
-        const reason = isRefused ? 'its disk is full; make room' : 'its files have changed';
+      if (isRefused || isLocked(cause) || !log.isAttached()) {
+        const reason = isRefused
+          ? 'its disk is full; make room'
+          : 'another program has disturbed it';
         const message = `the database ${files.path} gave no snapshot: ${reason}, and try again`;
         throw new FreeKommanderError(message, {
           code: isRefused ? 'DISK_FULL' : 'PARTITION_BUSY',

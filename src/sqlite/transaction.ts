@@ -14,7 +14,7 @@ import { sqliteCodeOf } from '../wal/directory/node-sqlite.ts';
 import { CommitPace } from './commit-pace.ts';
 import { abandon, SpoiledTransaction } from './connection.ts';
 import { awaitRoom } from './full-disk.ts';
-import { fullError, type Health, isFull } from './health.ts';
+import { fullError, type Health, isLocked, isPassing } from './health.ts';
 import * as open from './open-database.ts';
 
 /**
@@ -148,7 +148,7 @@ export class Transaction {
     const { connection, files } = this.#database;
     const { failure, isSpoiled, raw } = connection;
     if (failure === undefined && raw.isTransaction && !isSpoiled) return;
-    this.#hasFailed ||= failure !== undefined && !isFull(failure, files);
+    this.#hasFailed ||= failure !== undefined && !isPassing(failure, files);
     if (!this.#hasFailed) this.#redo();
   }
 
@@ -280,7 +280,7 @@ export class Transaction {
     });
   }
 
-  /** @returns false if there was no room, or if the connection has failed for good */
+  /** @returns false if there was no room or a lock, or if the connection has failed for good */
   #try(work: () => void): boolean {
     const { connection, files } = this.#database;
     if (connection.failure !== undefined) return false;
@@ -289,8 +289,10 @@ export class Transaction {
       return true;
     } catch (error) {
       abandon(connection, error);
-      if (isFull(connection.failure, files)) {
-        this.#host.health.begin('full', files, connection.failure);
+      if (isPassing(connection.failure, files)) {
+        // Another program may take the lock between a rollback and the repetition.
+        const kind = isLocked(connection.failure) ? 'locked' : 'full';
+        this.#host.health.begin(kind, files, connection.failure);
         connection.failure = undefined;
       } else this.#host.onFailure();
       return false;
@@ -335,7 +337,7 @@ export class Transaction {
     }
     this.stall = undefined;
     this.#endBehind();
-    health.end('full');
+    health.end('full', 'locked');
   }
 
   #noRoom(): Error {

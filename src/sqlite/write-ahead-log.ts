@@ -17,7 +17,8 @@ import {
   removeScratch,
   syncNames,
 } from './files.ts';
-import { damageError, isDamage, isFull } from './health.ts';
+import { damageError, isDamage, isFull, isLocked, isPassing } from './health.ts';
+import { isWriteLocked, lockLimits } from './write-lock.ts';
 
 export const walLimits = {
   /** A checkpoint begins when the log has grown by this much. */
@@ -59,7 +60,7 @@ export function walSettings(
 ): string[] {
   const isNew = (statSync(path, { throwIfNoEntry: false })?.size ?? 0) === 0;
   return [
-    'PRAGMA busy_timeout = 1000',
+    `PRAGMA busy_timeout = ${lockLimits.busyMs}`,
     // In this mode SQLite syncs only in checkpoints, and when the log begins anew.
     `PRAGMA synchronous = ${isKept ? 'NORMAL' : 'OFF'}`,
     // On macOS, a plain sync leaves the data in the cache of the disk.
@@ -171,12 +172,12 @@ export class WriteAheadLog {
     if (this.#dueBytes > this.#keptBytes) void this.checkpoint();
   }
 
-  /** Never rejects. What a full disk or a deleted log has prevented, a later checkpoint does. */
+  /** Never rejects. A later checkpoint does what a full disk, a lock or a deleted log prevents. */
   checkpoint(): Promise<unknown> {
     this.#checkpointing ??= this.exclusively(() => this.#checkpoint())
       .catch((error: unknown) => {
         if (this.#connection.failure !== undefined || !this.isAttached()) return;
-        if (!isFull(error, this.#files)) this.#fail(error);
+        if (!isPassing(error, this.#files)) this.#fail(error);
         else this.#dueBytes = fstatSync(this.#log).size + walLimits.usualBytes;
       })
       .finally(() => {
@@ -290,7 +291,8 @@ export class WriteAheadLog {
     const files = this.#files;
     const { DatabaseSync, backup } = loadSqlite();
     const work = async (): Promise<void> => {
-      if (!this.hasRoomForCopies() || !this.isAttached()) throw new Error('it must be put off');
+      const isPossible = this.hasRoomForCopies() && this.isAttached();
+      if (!isPossible || isWriteLocked(this.#connection)) throw new Error('it must be put off');
       await copyRowsTo(files, {
         source: files.path,
         target: files.rewritePath,
@@ -433,6 +435,10 @@ export class WriteAheadLog {
       const { busy, log, checkpointed } = await this.#copy(write, () => {
         this.commitEntries();
         this.holdUntil(hold);
+      }).catch((error: unknown) => {
+        // Only that write needs the lock.
+        if (!isLocked(error)) throw error;
+        return this.#copy([]);
       });
       const { size } = fstatSync(this.#log);
       const isWhole = busy === 0 && log === checkpointed;

@@ -176,6 +176,8 @@ export const troubleKinds = [
   'damaged',
   // The store waits for room on its disk.
   'full',
+  // The store waits for a lock that another program holds.
+  'locked',
   // Another program keeps the store's files from shrinking.
   'held',
   // A file was deleted a short time ago, and the store has mended that.

@@ -34,7 +34,7 @@ async function begun(count = 6): Promise<Scene> {
     settings: { trailingEntries: 0, snapshotBytesPerSecond },
     machine: (nodeId) => ({
       apply: () => undefined,
-      snapshot: () => new Array(pieceCount).fill(Buffer.alloc(pieceBytes, nodeId)),
+      snapshot: () => new Array<Uint8Array>(pieceCount).fill(Buffer.alloc(pieceBytes, nodeId)),
       async restore(data) {
         const [byte = 0] = await data.bytes();
         if (nodeId === 'c') restored.push(String.fromCharCode(byte));

@@ -357,29 +357,6 @@ test('a command that has waited for room at a start is not suspected of hanging 
   assert.equal(cluster.logged('a', 'entry-unfinished'), 0);
 });
 
-test('a replica that another program has locked out says so, and loses nothing (slow)', async (t) => {
-  await using cluster = await opened(1);
-  const opening = t.mock.method(loadSqlite().DatabaseSync.prototype, 'exec');
-  await cluster.tamper('a', () => {});
-  const call = opening.mock.calls.findLast(({ arguments: [sql] }) => sql?.includes('= WAL'));
-  (call?.this as DatabaseSync | undefined)?.exec('PRAGMA busy_timeout = 0');
-  assert.equal(await cluster.count('a'), 40);
-  const other = new (loadSqlite().DatabaseSync)(cluster.pathOf('a'));
-  other.exec('BEGIN IMMEDIATE');
-  await assert.rejects(cluster.drive(cluster.at('a').add(1)), {
-    code: 'APPLY_FAILED',
-    message: /locked; another program holds its write lock.*then restart the node/,
-  });
-  const stopped = cluster
-    .node('a')
-    .report()
-    .findings.find(({ cause }) => cause === 'replica-stopped');
-  assert.match(stopped?.nextStep ?? '', /^Remove the cause that the error names/);
-  other.close();
-  await cluster.tamper('a', () => {});
-  assert.equal(await cluster.count('a'), 41);
-});
-
 test('a restore and a merge wait for room too (slow)', async (t) => {
   await using cluster = await opened(3);
   const { drive, node } = cluster;

@@ -171,6 +171,38 @@ test('the last trial needs no copy, and changes nothing', async (t) => {
   assert.deepEqual(await replica.read(cents), [100, 100]);
 });
 
+test('a process that meets a lock fails no trial for good, and its switch waits', async (t) => {
+  await using replica = await filled();
+  await replica.machine.appliedIndex();
+  const other = new DatabaseSync(join(replica.directory, 'partition-1.sqlite'));
+  other.exec('BEGIN IMMEDIATE');
+  const trial = async (): Promise<void> => await replica.machine.tryVersion(2, true);
+  await assert.rejects(trial, { code: 'PARTITION_BUSY' });
+  other.exec('ROLLBACK');
+  // The lock is taken after the node's own rehearsal, and is free once the process has failed.
+  intercept(t, (request, ask) => {
+    if (request.kind === 'open' && other.isOpen) other.exec('BEGIN IMMEDIATE');
+    return ask().finally(() => {
+      if (request.sql?.includes('BEGIN IMMEDIATE') && other.isOpen) other.close();
+    });
+  });
+  await replica.switchTo(2);
+  assert.equal(other.isOpen, false);
+  assert.deepEqual(await replica.read(cents), [50, 70]);
+});
+
+test('a trial on the event loop that meets a lock leaves foreign keys on', async () => {
+  const migrate = (db: Database): void => db.exec(rebuild);
+  await using replica = await filled(secondWith(migrate as never));
+  await replica.machine.appliedIndex();
+  const other = new DatabaseSync(join(replica.directory, 'partition-1.sqlite'));
+  other.exec('BEGIN IMMEDIATE');
+  await assert.rejects(async () => await replica.machine.tryVersion(2), { code: 'PARTITION_BUSY' });
+  other.close();
+  const orphan = replica.write((db) => db.run('INSERT INTO posts VALUES (3, 9, 1)'));
+  await assert.rejects(orphan, /FOREIGN KEY/);
+});
+
 test('queries see the old version during a switch, and never the new tables with the old code', async (t) => {
   await using replica = await filled();
   const seen: Promise<unknown>[] = [];

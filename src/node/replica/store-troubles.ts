@@ -12,12 +12,20 @@ import { transferTo } from './leadership/handing-over.ts';
 import { observeMassEvent } from './mass-events.ts';
 import { isLeading } from './replicas.ts';
 import type { Replicas } from './state/context.ts';
-import { hasOtherVoter, isDamaged, isUnusable, type Partition } from './state/partition.ts';
+import {
+  hasOtherVoter,
+  isDamaged,
+  isLocked,
+  isUnusable,
+  type Partition,
+} from './state/partition.ts';
+import { markDirty } from './turns.ts';
 
 const events = {
   unusable: { level: 'error', name: 'database-damaged' },
   damaged: { level: 'error', name: 'database-damaged' },
   full: { level: 'error', name: 'database-full' },
+  locked: { level: 'error', name: 'database-locked' },
   held: { level: 'warn', name: 'database-held' },
   reopened: { level: 'warn', name: 'database-reopened' },
 } as const;
@@ -44,6 +52,12 @@ export function noteStoreTrouble(
       name: 'database-has-room',
       fields: { partitionId },
     });
+  if (isLocked(partition) && trouble?.kind !== 'locked') {
+    const fields = { partitionId };
+    observeMassEvent(replicas, { level: 'info', name: 'database-unlocked', fields });
+    // Proposals have waited.
+    markDirty(replicas, partition);
+  }
   if (trouble === undefined) return endStoreTrouble(replicas, partition);
   partition.trouble = trouble;
   replicas.stores.troubled.add(partition);
@@ -64,13 +78,14 @@ export function endStoreTrouble({ stores }: Replicas, partition: Partition): voi
 }
 
 /**
- * Offers the leadership of an unusable replica to one voter after another, and stops the replica if
- * there is no other voter. Such a replica must be able to win an election, because no other can if
- * only its log is complete. Called at every tick.
+ * Offers the leadership of an unusable or locked replica to one voter after another, and stops an
+ * unusable one if there is no other voter. Such a replica must be able to win an election, because
+ * no other can if only its log is complete. Called at every tick.
  */
 export function attendUnusable(replicas: Replicas, partition: Partition): void {
-  if (!isUnusable(partition)) return;
-  if (!hasOtherVoter(partition)) return stopPartition(replicas, partition, damageOf(partition));
+  if (!isUnusable(partition) && !isLocked(partition)) return;
+  if (isUnusable(partition) && !hasOtherVoter(partition))
+    return stopPartition(replicas, partition, damageOf(partition));
   if (!isLeading(replicas, partition) || partition.raft.transferee !== undefined) return;
   const candidates = successors(partition.raft);
   const successor = candidates[replicas.random.below(Math.max(1, candidates.length))];

@@ -18,6 +18,7 @@ import type { Instance } from '../../typed/instance.ts';
 import { holding } from '../../typed/service/holding.ts';
 import { type Version, type Versions, versionsBetween } from '../../typed/service/versions.ts';
 import type { DatabaseFile, Opened } from '../database-file.ts';
+import { isLocked } from '../health.ts';
 import { tryVersion } from '../open-database.ts';
 import { ProcessFailure, processObstacle } from '../processes/sql-process.ts';
 import type { Span } from '../schema.ts';
@@ -88,7 +89,7 @@ export class Migrator {
   /**
    * Tries the migration to version `to`. Entries may be applied meanwhile, except in the last trial
    * before the switch (`isLast`).
-   * @throws what the switch would throw; PARTITION_BUSY if the database has changed under the trial
+   * @throws what the switch would throw; PARTITION_BUSY if the database is locked, or has changed
    */
   async tryVersion(to: number, isLast = false): Promise<void> {
     const database = await this.#file.attached();
@@ -108,6 +109,10 @@ export class Migrator {
       if (!isDone) await this.#tryInline(database, to);
     } catch (error) {
       if (isOvertaken()) throw overtaken();
+      if (isLocked(error))
+        throw new FreeKommanderError('another program holds the write lock of the database', {
+          code: 'PARTITION_BUSY',
+        });
       this.#file.noteIfDamage(error);
       throw error;
     }

@@ -158,6 +158,15 @@ function findingOf(nodeId: NodeId, reports: readonly StoreReport[]): Finding | [
         nextStep:
           'Enlarge the disk of the option stateDirectory or make room on it, but delete nothing in that directory. No restart is needed.',
       };
+    case 'locked':
+      return {
+        ...shared,
+        cause: 'database-disturbed',
+        severity: 'critical',
+        summary: `another program has locked ${subject}, whose entries wait`,
+        nextStep:
+          'End its transaction; `fuser FILE` names the program. No restart is needed. If it may have changed rows, run `kommander verify` then.',
+      };
     case 'held':
       return {
         ...shared,

@@ -68,6 +68,7 @@ export function isServing(api: Api): boolean {
   if (isAwaited || owedPartitionIds(api).length > 0) return false;
   return [...replicas.partitions.values()].every((partition) => {
     if (partition.stopped !== undefined) return lacksMachine(replicas, partition.id);
+    if (partition.trouble?.kind === 'locked') return false;
     const cause = readiness.catchUps.get(partition.id)?.cause;
     const isBehind =
       cause === 'restarted' || (cause === 'absent' && partition.raft.leader !== undefined);
@@ -80,6 +81,7 @@ function problemOf(api: Api, partition: Partition): string | undefined {
   if (partition.stopped !== undefined) return 'has stopped';
   if (!hasReplica(partition)) return undefined;
   if (hasLostState(partition)) return 'has a damaged or doubted state on this node';
+  if (partition.trouble?.kind === 'locked') return 'has a database that another program has locked';
   const isBehind = api.readiness.catchUps.has(partition.id);
   if (partition.raft.leader === undefined)
     return isBehind || isCutOff(api, partition) ? 'has no known leader' : undefined;

@@ -65,7 +65,8 @@ export function drainProposals(replicas: Replicas, partition: Partition): void {
   }
   // The ledger of this replica lacks the entries that it has skipped.
   if (partition.trouble?.kind === 'unusable') return;
-  if (isInDoubt(partition)) return;
+  // Writes that wait here can still go to another leader, or time out without effect.
+  if (partition.trouble?.kind === 'locked' || isInDoubt(partition)) return;
   if (isDiskFull(replicas) || partition.trouble?.kind === 'full') {
     for (const proposal of dequeue(partition))
       refuse(replicas, partition, proposal, diskFull(replicas, partition));

@@ -112,6 +112,7 @@ function canTake(replicas: Replicas, partition: Partition, message: PeerMessage)
   if (isQueueFull(replicas, partition)) return false;
   // A replica that cannot apply entries would have to hand the leadership back.
   if (message.type === 'timeoutNow' && partition.trouble?.kind === 'full') return false;
+  if (message.type === 'timeoutNow' && partition.trouble?.kind === 'locked') return false;
   if (message.type === 'timeoutNow' && (isUnusable(partition) || isInDoubt(partition)))
     return false;
   return !isDiskFull(replicas) || !needsStorage(message);

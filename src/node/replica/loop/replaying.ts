@@ -15,7 +15,7 @@ import { adoptCheaperLog } from '../snapshots/cheaper-log.ts';
 import { restoreBase } from '../snapshots/restoring.ts';
 import { openSnapshots } from '../snapshots/stored.ts';
 import type { Replicas } from '../state/context.ts';
-import type { Partition } from '../state/partition.ts';
+import { isLocked, type Partition } from '../state/partition.ts';
 import { isSwitching } from '../state/service-steps.ts';
 import { markDirty } from '../turns.ts';
 import { pauseApplying } from '../units/stages.ts';
@@ -145,7 +145,7 @@ function restored(replicas: Replicas, partition: Partition): Promise<void> {
     let timer: Timer | undefined;
     const watchSwitch = (): void => {
       timer = clock.setTimer(electionMs, () => {
-        if (!mayMigrateBehind(replicas, partition)) return watchSwitch();
+        if (!mayReplayBehind(replicas, partition)) return watchSwitch();
         noteShown(replicas, partition, partition.applying.restoreThroughIndex);
         settle(resolve);
       });
@@ -164,14 +164,15 @@ function restored(replicas: Replicas, partition: Partition): Promise<void> {
 }
 
 /**
- * Whether the start may go on while a replica applies a long switch: the other partitions need this
- * node, and a supervisor that finds it unready would end the migration again and again. The replica
- * then catches up like one that lags. But splits and merges must be replayed in their order.
+ * Whether the start may go on while a replica applies a long switch, or waits for a lock: the other
+ * partitions need this node, and a supervisor that finds it unready would end the migration again
+ * and again. The replica then catches up like one that lags. But splits and merges must be replayed
+ * in their order.
  */
-function mayMigrateBehind(replicas: Replicas, partition: Partition): boolean {
+function mayReplayBehind(replicas: Replicas, partition: Partition): boolean {
   const { cluster, ranges, partitions } = replicas;
   return (
-    isSwitching(replicas, partition) &&
+    (isSwitching(replicas, partition) || isLocked(partition)) &&
     isAtVersion(partition, routedVersion(replicas, partition.id)) &&
     cluster.map.changes.length + ranges.retired.size === 0 &&
     ![...partitions.values()].some(({ storage }) => isBorrowed(storage.durableBase))

@@ -131,8 +131,8 @@ function compactAsAllowed(replicas: Replicas, partition: Partition): void {
 }
 
 /**
- * The lowest index of a snapshot being sent, by any node. The entries after it are kept: without them, the
- * receiver would need another snapshot as soon as it installed this one.
+ * The lowest index of a snapshot being sent, by any node. The entries after it are kept: without
+ * them, the receiver would need another snapshot as soon as it installed this one.
  */
 function transferIndex({ raft, retention }: Partition): LogIndex {
   let index = Number.POSITIVE_INFINITY;

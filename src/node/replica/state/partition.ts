@@ -236,6 +236,11 @@ export function isUnusable({ trouble }: Pick<Partition, 'trouble'>): boolean {
   return trouble?.kind === 'unusable';
 }
 
+/** Whether the replica applies nothing until another program gives up a lock on its store. */
+export function isLocked({ trouble }: Pick<Partition, 'trouble'>): boolean {
+  return trouble?.kind === 'locked';
+}
+
 /** Whether the store of the machine must be replaced, although it may still be usable. */
 export function isDamaged({ trouble }: Pick<Partition, 'trouble'>): boolean {
   return trouble?.kind === 'unusable' || trouble?.kind === 'damaged';
