@@ -70,7 +70,12 @@ function troublesOf(cluster: NodeCluster, nodeId: string): string[] {
 test('a locked replica says so after a second, and goes on when the lock is free', async () => {
   await using cluster = await opened(1);
   const other = cluster.lock('a');
-  const booking = cluster.book('a');
+  // A write of a session would by itself keep the later ones from the log.
+  const write = (seats: number, timeoutMs: number): Promise<unknown> => {
+    const { type, data } = shows.encode({ name: 'book', input: { show: 'x', seats } });
+    return cluster.node('a').replicate(1, type, data, { timeoutMs });
+  };
+  const booking = write(1, 20_000);
   await cluster.run(lockLimits.quietMs / 2);
   assert.equal(reported(cluster, 'a', 'database-locked'), false);
   await cluster.run(lockLimits.quietMs);
@@ -78,9 +83,7 @@ test('a locked replica says so after a second, and goes on when the lock is free
   assert.match(troublesOf(cluster, 'a').join(), /another program has locked the database/);
   const reasons = await (cluster.node('a') as OwnNode)._unreadyReasons?.();
   assert.match(String(reasons), /another program has locked/);
-  const { type, data } = shows.encode({ name: 'book', input: { show: 'x', seats: 7 } });
-  const late = cluster.node('a').replicate(1, type, data, { timeoutMs: 300 });
-  await cluster.driveFailure(late);
+  await cluster.driveFailure(write(7, 300));
   const waiting = cluster.book('a');
   await cluster.run(electionMs);
   other.close();
