@@ -2,6 +2,7 @@
 // them. It reads only applied state, so it needs no lease: even a deposed leader sends only
 // committed messages. A relay exists only while there are messages (docs/internals/messages.md).
 
+import { assert } from '../../../base/assert.ts';
 import { isKommanderError } from '../../../base/errors.ts';
 import {
   hashEnd,
@@ -40,6 +41,8 @@ export function relayMessages(api: Api, partition: Partition): void {
   // Only a machine in this thread can tell at once that it has no unsent messages.
   if (!api.relays.has(partition.id) && instanceOf(partition.machine)?.hasUnsent?.() === false)
     return;
+  // Any other machine would take the request for its outbox as a query of the application.
+  assert(partition.versioning?.facts.hasName === true, 'only a service with a name has messages');
   const relay = relayOf(api, partition);
   if (relay !== undefined) void read(api, relay);
 }

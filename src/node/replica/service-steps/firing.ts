@@ -54,7 +54,7 @@ async function attend(replicas: Replicas, partition: Partition): Promise<void> {
       if (agenda === undefined) return;
       noteVersion(replicas, partition, agenda);
       // The entries may have been applied before the node ran.
-      replicas.owner.onServiceApplied(partition);
+      if (agenda.hasName === true) replicas.owner.onServiceApplied(partition);
       reviewSwitch(replicas, partition);
       if (replicas.cluster.genesis.isReadOnly) return;
       if (agenda.journal === 'wanted' && isAvailable(replicas.peers, 'journals'))
