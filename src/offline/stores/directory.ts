@@ -1,12 +1,12 @@
 // What a node would find at its data directory. The log store is never opened, and nothing is
 // written.
 
-import { lstatSync } from 'node:fs';
+import { existsSync, lstatSync } from 'node:fs';
 import { access, constants } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { isKommanderError } from '../../base/errors.ts';
 import type { DiskSpace } from '../../ports/wal.ts';
-import { dataNamesIn } from '../../wal/directory/ignored-names.ts';
+import { dataNamesIn, ownFolderNames } from '../../wal/directory/ignored-names.ts';
 import { holdsStore } from '../../wal/directory/store-directory.ts';
 import { lockStoreForReading } from '../../wal/directory/store-lock.ts';
 import { chooseEngine, type DurableEngineName, durableEngines } from '../../wal/durable.ts';
@@ -64,7 +64,8 @@ async function stateOf(path: string, engine: DurableEngineName): Promise<Directo
     if (isKommanderError(error, 'WAL_LOCKED')) return 'open';
     throw error;
   }
-  for (const name of await dataNamesIn(path))
+  const folders = ownFolderNames.filter((name) => existsSync(join(path, name)));
+  for (const name of new Set([...(await dataNamesIn(path)), ...folders]))
     await access(join(path, name), constants.R_OK | constants.W_OK);
   return 'closed';
 }

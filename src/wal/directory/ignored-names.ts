@@ -3,6 +3,7 @@
 // ignores these names and leaves the files alone.
 
 import { readdir } from 'node:fs/promises';
+import { join } from 'node:path';
 
 /** In lower case: some of the file systems that create them ignore case. */
 const ignoredNames: ReadonlySet<string> = new Set([
@@ -41,11 +42,28 @@ const ignoredNames: ReadonlySet<string> = new Set([
  */
 const ignoredPattern = /^(?:\.trash-\d+|\.nfs[\da-f]+|\.fuse_hidden[\da-f]+|\._.+)$/i;
 
+/** The folders of a data directory. Each may be a volume that is mounted before the first start. */
+export const ownFolderNames: readonly string[] = ['state', 'snapshots', 'evidence'];
+
 /**
- * The names in a directory that are not ignored. If there are none, the directory counts as empty.
+ * The names in a directory that are not ignored, without the node's own folders that have no such
+ * name in them. If there are none, the directory counts as empty.
  */
 export async function dataNamesIn(path: string): Promise<string[]> {
-  return (await readdir(path)).filter((name) => !isIgnored(name));
+  const names: string[] = [];
+  for (const name of await readdir(path)) {
+    const isUnused = ownFolderNames.includes(name) && (await isEmptyFolder(join(path, name)));
+    if (!isUnused && !isIgnored(name)) names.push(name);
+  }
+  return names;
+}
+
+/** What cannot be listed may be anything, such as a link to a volume that is not mounted. */
+function isEmptyFolder(path: string): Promise<boolean> {
+  return readdir(path).then(
+    (names) => names.every(isIgnored),
+    () => false,
+  );
 }
 
 function isIgnored(name: string): boolean {

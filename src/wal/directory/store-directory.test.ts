@@ -45,6 +45,27 @@ test('what file systems, systems and people leave in an empty directory is no da
   assert.deepEqual((await readdir(path)).sort(), ['KOMMANDER', ...left].sort());
 });
 
+for (const name of ['state', 'snapshots', 'evidence'])
+  test(`a new volume at ${name} leaves a directory new, and one with data does not`, async (t) => {
+    const path = await folder(t);
+    await mkdir(join(path, name));
+    assert.deepEqual(await dataNamesIn(path), []);
+    await mkdir(join(path, name, 'lost+found'));
+    await writeFile(join(path, name, 'partition-1.sqlite'), '');
+    await assert.rejects(claimStoreDirectory(path, format), { code: 'WAL_VERSION' });
+    await rm(join(path, name, 'partition-1.sqlite'));
+    await claimStoreDirectory(path, format);
+    assert.deepEqual(await readStoreFormat(path), format);
+  });
+
+test('another empty folder, or a file or a dead link named state, is not a volume of the node', async (t) => {
+  const path = await folder(t);
+  await mkdir(join(path, 'photos'));
+  await writeFile(join(path, 'state'), '');
+  await symlink(join(path, 'unmounted'), join(path, 'snapshots'));
+  assert.deepEqual((await dataNamesIn(path)).sort(), ['photos', 'snapshots', 'state']);
+});
+
 test('a directory with other files is refused with their names, and not changed', async (t) => {
   const path = await folder(t);
   const names = ['.bashrc', '.nfs-mount', 'lost', 'lost+found', 'photo.jpg'];
