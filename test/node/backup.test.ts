@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { readdir, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { isKommanderError } from '../../src/base/errors.ts';
 import { FrameKind, frameOf } from '../../src/node/shared/formats/backup.ts';
 import { saveBackup } from '../../src/offline/backup/directory.ts';
@@ -20,8 +20,15 @@ import {
   textsOf,
   write,
 } from '../support/backups.ts';
-import { codeOf, type NodeCluster, text } from '../support/node-cluster.ts';
+import { codeOf, electionMs, type NodeCluster, text } from '../support/node-cluster.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
+
+async function textsIn(t: TestContext, pieces: readonly Uint8Array[]): Promise<unknown> {
+  const directory = join(temporaryDirectory(t), 'backup');
+  await saveBackup(streamOf(pieces), directory);
+  await using fresh = await restored(directory, { nodes: 1 });
+  return textsOf(fresh, 'a');
+}
 
 test('a node that cannot hear from a leader gives no backup: it may lack what was acknowledged (slow)', async () => {
   await using cluster = await opened();
@@ -45,6 +52,36 @@ test('what was acknowledged elsewhere is in the backup of a follower that was be
   const { directory } = await backedUp(t, cluster, 'c');
   await using fresh = await restored(directory, { nodes: 1 });
   assert.deepEqual(textsOf(fresh, 'a'), ['x']);
+});
+
+for (const when of ['before', 'during'])
+  test(`a node whose disk fills ${when} the backup takes the leader's copies`, async (t) => {
+    await using cluster = await opened();
+    for (const partitionId of [0, 1]) await cluster.makeLeader('a', partitionId);
+    await cluster.converge();
+    const { disk } = cluster.seat('c');
+    disk.hold();
+    await write(cluster, 'x');
+    await write(cluster, 'y');
+    const saving = when === 'during' ? collected(cluster.node('c').backup()) : undefined;
+    await cluster.run(electionMs / 2);
+    disk.snapshotState = 'full';
+    disk.fill();
+    disk.release();
+    await cluster.until(() => cluster.node('c').status().diskFull, 'the disk is full');
+    const pieces = await (saving ? cluster.drive(saving) : piecesOf(cluster, 'c'));
+    assert.deepEqual(await textsIn(t, pieces), ['x', 'y']);
+    disk.makeRoom();
+  });
+
+test('a leader without room for a snapshot takes the copy of a follower that has room', async (t) => {
+  await using cluster = await opened();
+  await cluster.makeLeader('a');
+  await write(cluster, 'x');
+  for (const nodeId of cluster.nodeIds) cluster.seat(nodeId).disk.snapshotState = 'full';
+  assert.equal(await failureOf(cluster, 'a'), 'DISK_FULL');
+  cluster.seat('c').disk.snapshotState = 'good';
+  assert.deepEqual(await textsIn(t, await piecesOf(cluster, 'a')), ['x']);
 });
 
 test('one backup at a time; whoever stops taking pieces ends it', async () => {

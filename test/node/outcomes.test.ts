@@ -347,6 +347,14 @@ test('no split, merge or backup starts from a replica in doubt, even right after
   assert.ok(!(await cluster.drive(bytesOf('c'))).includes('"NO"'), 'it lacks the refusal of c');
 });
 
+test('a node without room for a snapshot takes none from a replica in doubt (slow)', async () => {
+  await using cluster = await opened(kept);
+  await cluster.addWith('a', { c: 'refusal' });
+  for (const nodeId of ['a', 'b']) cluster.seat(nodeId).disk.snapshotState = 'full';
+  const { code } = await cluster.driveFailure(bytesOfSnapshot(cluster.node('a').backup()));
+  assert.equal(code, 'DISK_FULL');
+});
+
 test('a node rebuilds only so many replicas at a time, and then the next (slow)', async () => {
   const partitions = healingLimits.underWayMax + 1;
   const [sound, faulty] = [counter('a', () => undefined), counter('c', () => 'amount')];

@@ -59,7 +59,13 @@ export {
   untilApplied,
   withLog,
 } from './feed/serving.ts';
-export { defersToLeader, isFollowing, noteShown } from './lag/lagging.ts';
+export {
+  cannotStore,
+  defersToLeader,
+  isFollowing,
+  mayAskLeader,
+  noteShown,
+} from './lag/lagging.ts';
 export { noLeader } from './leadership/errors.ts';
 export { handLeadershipOver, until } from './leadership/handing-over.ts';
 export { callLeader, expectLeader, ledPartition, searchLeader } from './leadership/leader-calls.ts';

@@ -1,6 +1,6 @@
-// Copies the partitions of which the node that makes a backup has no replica. The leader holds a
-// copy for that node, and sends the copy piece by piece. Every call may be repeated. A hold that is
-// not renewed ends by itself.
+// Copies the partitions of which the node that makes a backup has no usable replica. A peer, as a
+// rule the leader, holds a copy for that node, and sends the copy piece by piece. Every call may be
+// repeated. A hold that is not renewed ends by itself.
 
 import { must } from '../../../base/assert.ts';
 import {

@@ -9,15 +9,29 @@ import type { PartitionMap } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { refreshMap } from '../../control/index.ts';
-import { backOff, earlierMember, poll, retry, retryOn } from '../../peers/index.ts';
-import type { Partition } from '../../replica/index.ts';
 import {
+  backOff,
+  connectedIds,
+  earlierMember,
+  peerHas,
+  poll,
+  retry,
+  retryOn,
+} from '../../peers/index.ts';
+import type { Partition, Replicas } from '../../replica/index.ts';
+import {
+  cannotStore,
+  checkTrusted,
   damageOf,
+  defersToLeader,
   hasOtherVoter,
   hasReplica,
   isDamaged,
   isInDoubt,
+  mayAskLeader,
+  partitionMoved,
   partitionOf,
+  replicaNodes,
   trustedSources,
 } from '../../replica/index.ts';
 import { checkOpen, limitsIn } from '../../shared/index.ts';
@@ -176,11 +190,25 @@ export async function catchUp(work: BackupWork, range: VersionedRange): Promise<
       return catchUpThere(work, range);
     const mayCopyRemotely =
       api.cluster.map.version > 0 || earlierMember(api.peers, 'map') === undefined;
-    if (mayCopyRemotely && !hasReplica(partitionOf(api.replicas, range.partitionId)))
+    const isLeftToLeader = (): boolean =>
+      mayCopyRemotely && !canCatchUp(api.replicas, partitionOf(api.replicas, range.partitionId));
+    if (isLeftToLeader()) return catchUpThere(work, range);
+    try {
+      return { ...(await catchUpHere(work, range)), nodeId: api.settings.nodeId };
+    } catch (error) {
+      // The very entries that the read has waited for may have filled the disk.
+      if (!isKommanderError(error, 'READ_TIMEOUT') || !isLeftToLeader()) throw error;
       return catchUpThere(work, range);
-    return { ...(await catchUpHere(work, range)), nodeId: api.settings.nodeId };
+    }
   };
   return await retry(api.peers, stepLimits(work), whenLeaderless, attempt);
+}
+
+/** False without a replica, and for a follower whose disk is full or stuck, or that lags. */
+function canCatchUp(replicas: Replicas, partition: Partition): boolean {
+  if (!hasReplica(partition)) return false;
+  const isStalled = cannotStore(replicas) || partition.trouble?.kind === 'full';
+  return isStalled ? !mayAskLeader(replicas, partition) : !defersToLeader(replicas, partition);
 }
 
 /**
@@ -214,9 +242,46 @@ async function staysInDoubt(work: BackupWork, partition: Partition): Promise<boo
 
 async function hold(copying: Copying, source: Source): Promise<HeldCopy> {
   const wanted = { ...source, holdsLog: copying.isForCut === true };
-  source.copy = await holdOn(copying, source.nodeId, wanted);
+  source.copy = await holdOn(copying, source.nodeId, wanted).catch(async (error: unknown) => {
+    const isFullHere =
+      isKommanderError(error, 'DISK_FULL') && source.nodeId === copying.api.settings.nodeId;
+    const copy = isFullHere ? await holdOnAnyPeer(copying, wanted) : undefined;
+    if (copy === undefined) throw error;
+    return copy;
+  });
   return source.copy;
 }
+
+/**
+ * Asks each other replica once. A follower that has not yet applied the wanted index refuses with
+ * PARTITION_MOVED, which begins another round.
+ *
+ * @returns undefined if each is down, full as well, or in doubt
+ */
+async function holdOnAnyPeer(work: BackupWork, wanted: WantedCopy): Promise<HeldCopy | undefined> {
+  const { replicas, peers } = work.api;
+  const partition = partitionOf(replicas, wanted.partitionId);
+  const holders = replicaNodes(replicas, partition);
+  let isBehind = false;
+  for (const peer of connectedIds(peers)) {
+    if (!holders.includes(peer) || !peerHas(peers, peer, 'map')) continue;
+    try {
+      await checkTrusted(replicas, partition, [peer]);
+      return await holdThere(work, peer, wanted);
+    } catch (error) {
+      if (isOutdated(error)) isBehind = true;
+      else if (!isKommanderError(error) || !peerTroubles.has(error.code)) throw error;
+    }
+  }
+  if (isBehind) throw partitionMoved(partition.id);
+  return undefined;
+}
+
+const peerTroubles: ReadonlySet<string> = new Set([
+  'DISK_FULL',
+  'PARTITION_BUSY',
+  'PEER_UNAVAILABLE',
+]);
 
 export function holdOn(work: BackupWork, nodeId: NodeId, wanted: WantedCopy): Promise<HeldCopy> {
   const isHere = nodeId === work.api.settings.nodeId;
