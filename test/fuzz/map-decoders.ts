@@ -27,6 +27,7 @@ import { shortageTopic } from '../../src/node/replica/memory/measuring.ts';
 import { demandTopic } from '../../src/node/replica/service-steps/demands.ts';
 import { newMemoryWatch } from '../../src/node/replica/state/memory.ts';
 import { noticesCodec } from '../../src/node/replica/ticks/pulses.ts';
+import { holdsCodec } from '../../src/node/shared/formats/holds.ts';
 import { skipsCodec, stopsCodec } from '../../src/node/shared/formats/skips.ts';
 import { spacesCodec } from '../../src/node/shared/formats/spaces.ts';
 import {
@@ -103,6 +104,7 @@ const doubt = {
 export const mapDecoders: readonly Decoder[] = [
   described('partition-map', mapCodec, [system.map, map, namedMap]),
   described('hash-spaces', spacesCodec, [[{ partitionId: 7, space: 2 }]]),
+  described('member-holds', holdsCodec, [[{ nodeId: 'c', generation: 7 }]]),
   described('skips', skipsCodec, [
     [{ partitionId: 1, index: 9, term: 2, split: { targetId: 3, version: 4 }, what: 'the split' }],
     [{ partitionId: 1, index: 9, term: 2, merge: { sourceId: 3, version: 4 }, what: 'the merge' }],

@@ -171,6 +171,52 @@ test('a status that is aborted does not call the nodes down', async () => {
   await assert.rejects(cluster.drive(status), { code: 'ABORTED' });
 });
 
+test('the hold of a node that is down outlasts the restarts of the others, until it is lifted (slow)', async () => {
+  await using cluster = await opened();
+  const restartWithoutC = async (holdGeneration: number): Promise<UpgradeStatus> => {
+    await cluster.restart('c', { holdGeneration });
+    await cluster.run(electionMs);
+    await cluster.crash('c');
+    for (const nodeId of ['a', 'b']) await cluster.restart(nodeId);
+    await cluster.makeLeader('a');
+    return await statusAt(cluster);
+  };
+  const held = await restartWithoutC(3);
+  await assert.rejects(put(cluster), { code: 'UPGRADE_NEEDED', message: /"c"/ });
+  assert.equal(held.nodes[2]?.holdGeneration, 3);
+  assert.ok(heldIn(held).includes('backups c:unheard'));
+
+  // A hold keeps off only what is later.
+  assert.ok(!heldIn(await restartWithoutC(7)).includes('journals c:unheard'));
+  const lifted = await restartWithoutC(ownGeneration);
+  assert.equal(lifted.nodes[2]?.holdGeneration, undefined);
+  assert.ok(!heldIn(lifted).includes('backups c:unheard'));
+  await put(cluster);
+});
+
+test('a remembered hold keeps off nothing that the cluster has used', async () => {
+  await using cluster = await opened({ partitions: 2 });
+  await put(cluster);
+  await cluster.restart('c', { holdGeneration: 3 });
+  await cluster.run(electionMs);
+  await cluster.crash('c');
+  for (const nodeId of ['a', 'b']) await cluster.restart(nodeId);
+  await cluster.makeLeader('a', 2);
+  // Each partition asks before its own first session.
+  await cluster.drive(cluster.node('a').replicate(2, 'put', text('x'), { retry: true }));
+});
+
+test('a member that has gone for good with its hold can be removed', async () => {
+  await using cluster = await opened();
+  await cluster.restart('c', { holdGeneration: 1 });
+  await cluster.run(electionMs);
+  await cluster.crash('c');
+  for (const nodeId of ['a', 'b']) await cluster.restart(nodeId);
+  await cluster.leader(0);
+  await cluster.drive(cluster.node('a').setMembers({ c: 'removed' }));
+  await put(cluster);
+});
+
 test('the hold of one node refuses every feature that would end the way back, until it is lifted', async () => {
   await using cluster = await opened({ nodes: 4, firstMembers: 3 });
   await cluster.restart('c', { holdGeneration: 1 });

@@ -2,9 +2,12 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { command, defineMachine } from '../../src/index.ts';
+import { command, defineMachine, type NodeOptions } from '../../src/index.ts';
 import { testCluster } from '../../src/testing/index.ts';
 import { defineWorkflow, openWorkflows, workflowMachine } from '../../src/workflows/index.ts';
+import { withoutTurns } from '../support/earlier-version.ts';
+import { namedCluster } from '../support/named-cluster.ts';
+import { electionMs, type NodeCluster } from '../support/node-cluster.ts';
 import { bank, type Payment, reached, until } from './support.ts';
 
 const machines = { bank, workflows: workflowMachine };
@@ -149,3 +152,26 @@ test('workflows that are deployed while a node is down begin with version 2 (slo
   await reached({ cluster, flows }, [twice, 'a'], 'completed');
   await flows.close();
 });
+
+const silentMembers: Readonly<Record<string, (cluster: NodeCluster) => Partial<NodeOptions>>> = {
+  'runs 0.4.0': ({ network }) => ({ transport: withoutTurns(network.transport()) }),
+  'holds generation 7': () => ({ holdGeneration: 7 }),
+};
+for (const [what, settingsOf] of Object.entries(silentMembers))
+  test(`workflows that are deployed while a node that ${what} is down keep version 1 (slow)`, async () => {
+    await using cluster = await namedCluster({ machines: { bank } });
+    await cluster.restart('c', settingsOf(cluster));
+    await cluster.drive(cluster.node('a').service(bank).deposit({ account: 'ada', cents: 1 }));
+    await cluster.crash('c');
+    for (const nodeId of ['a', 'b']) await cluster.restart(nodeId, { machines });
+    const versionsAt = (): unknown[] =>
+      cluster
+        .node('a')
+        .status()
+        .partitions.flatMap(({ machine, machineVersion }) =>
+          machine === 'workflows' && machineVersion ? [machineVersion] : [],
+        );
+    await cluster.until(() => versionsAt().length > 0, 'the workflows have begun');
+    await cluster.run(20 * electionMs);
+    assert.deepEqual(versionsAt(), [1]);
+  });

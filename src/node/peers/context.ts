@@ -20,6 +20,11 @@ export interface Releases {
    * down later.
    */
   clusterLevel: number;
+  /**
+   * The `holdGeneration` of the other members that had one when they were last heard. It is stored,
+   * so that it lasts while such a member is down.
+   */
+  readonly holds: Map<NodeId, number>;
   /** Whether some partition has applied an entry of the ledger, here or on a peer. */
   hasLedger: boolean;
   /** Whether some partition has a version that a step has chosen, here or on a peer. */

@@ -198,14 +198,14 @@ function reasonAgainst(
   const release = releaseOf(peers, nodeId);
   if (release !== undefined && release.generation < generation) return 'earlierRelease';
   if (stored === undefined) return undefined;
-  if (release === undefined) {
-    const isKnown =
-      stored.isRemembered?.(peers, nodeId) ?? peers.releases.clusterLevel >= levelOf(generation);
-    return isKnown ? undefined : 'unheard';
-  }
+  const holdGeneration = release?.holdGeneration ?? peers.releases.holds.get(nodeId) ?? Infinity;
   // A hold protects nothing once the way back is gone.
-  const isHeld = release.holdGeneration < generation && neededGeneration(peers) < generation;
-  return isHeld ? 'hold' : undefined;
+  const isHeld = holdGeneration < generation && neededGeneration(peers) < generation;
+  if (release !== undefined) return isHeld ? 'hold' : undefined;
+  const isKnown =
+    stored.isRemembered?.(peers, nodeId) ?? peers.releases.clusterLevel >= levelOf(generation);
+  // The member may come back without its hold, so callers wait for it as for any unheard one.
+  return isKnown && !isHeld ? undefined : 'unheard';
 }
 
 /** Why a node must get no replicas: its release would stop at what the cluster has written. */

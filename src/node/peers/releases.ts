@@ -5,9 +5,15 @@
 import { utf8Bytes, utf8Text } from '../../base/bytes.ts';
 import { ownGeneration } from '../../base/release.ts';
 import { memberNamed } from '../../cluster/roster.ts';
-import type { Endpoint, GenesisItem } from '../../ports/transport.ts';
+import type { Endpoint, GenesisItem, NodeId } from '../../ports/transport.ts';
 import type { Cluster, NodeSettings } from '../shared/index.ts';
-import { decodeMetadata, decodeNumber, metaKeys } from '../shared/index.ts';
+import {
+  decodeMetadata,
+  decodeNumber,
+  encodeHolds,
+  metaKeys,
+  storedHolds,
+} from '../shared/index.ts';
 import type { Peers, Releases } from './context.ts';
 import { features, levelOf, reviewLevel } from './features.ts';
 import type { PeerRecord } from './table.ts';
@@ -20,6 +26,7 @@ export function storedReleases(opening: Opening, meta: Metadata): Releases {
   return {
     own: { generation: ownGeneration, holdGeneration: opening.settings.holdGeneration },
     clusterLevel: decodeNumber(meta.get(metaKeys.clusterLevel)),
+    holds: storedHolds(meta),
     hasLedger: false,
     hasServices: false,
     hasUpgradedJournal: false,
@@ -88,9 +95,20 @@ export function hearRelease(
   const generation = generationOf(item);
   const { holdGeneration = generation, mapVersion = 0, clusterLevel = 0 } = item;
   peer.told = { generation, holdGeneration, rosterVersion, mapVersion };
+  rememberHold(peers, peer.nodeId, holdGeneration < generation ? holdGeneration : undefined);
   if (item.hasLedger === true) noteLedgerUsed(peers);
   if (item.hasServices === true) noteServicesUsed(peers);
   reviewLevel(peers, Math.max(peers.releases.clusterLevel, clusterLevel));
+}
+
+/** Stores a change, and forgets the holds of removed members with it. */
+function rememberHold(peers: Peers, nodeId: NodeId, generation: number | undefined): void {
+  const { holds } = peers.releases;
+  if (holds.get(nodeId) === generation) return;
+  if (generation === undefined) holds.delete(nodeId);
+  else holds.set(nodeId, generation);
+  for (const holder of holds.keys()) if (!peers.table.has(holder)) holds.delete(holder);
+  peers.storeMeta(metaKeys.holds, encodeHolds(holds));
 }
 
 function generationOf({ roster, mapVersion, level = 0 }: GenesisItem): number {

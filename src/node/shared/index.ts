@@ -159,6 +159,7 @@ export {
   storedMap,
   storedRoster,
 } from './formats/genesis-record.ts';
+export { encodeHolds, storedHolds } from './formats/holds.ts';
 export {
   applicationEntries,
   bytesOfCommands,

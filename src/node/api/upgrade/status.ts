@@ -123,7 +123,8 @@ async function askUnreported(api: Api, groups: Group[], limits: WaitLimits): Pro
 }
 
 function shownRelease(api: Api, { nodeId, contact, report }: Asked): Omit<NodeRelease, 'restart'> {
-  const { generation, holdGeneration } = releaseOf(api.peers, nodeId) ?? {};
+  const { generation, holdGeneration = api.peers.releases.holds.get(nodeId) } =
+    releaseOf(api.peers, nodeId) ?? {};
   return {
     nodeId,
     isUp: contact !== 'none' || busyText(api.replicas, nodeId) !== undefined,

@@ -52,6 +52,8 @@ export const metaKeys = {
   backupMaps: 'backup-maps',
   /** The level of release that all members are known to have (`peers/features.ts`). */
   clusterLevel: 'cluster-level',
+  /** The other members that have `holdGeneration` (`holds.ts`). */
+  holds: 'member-holds',
   /** Where the node had moved before its upgrade, as UTF-8; absent if it had not. */
   inheritedEndpoint: 'inherited-endpoint',
   /** The mark of the last write, not below any timestamp of this node (`time/marks.ts`). */
