@@ -74,11 +74,14 @@ export function hasSlowTests(file) {
  */
 export function testProcesses(files, runName) {
   const groups = sharingFolders.flatMap((folder) =>
-    groupsOf(files.filter((file) => file.startsWith(`${folder}/`) && !runsAlone(file))),
+    groupsOf(files.filter((file) => file.startsWith(`${folder}/`) && !runsAlone(file))).map(
+      (group) => ({ folder, group }),
+    ),
   );
-  const sharing = new Set(groups.flat());
-  const importers = groups.map((group, at) =>
-    writeImporter(`${runName}-${String(at + 1).padStart(2, '0')}`, group),
+  const sharing = new Set(groups.flatMap(({ group }) => group));
+  // The runner sorts by path. `test/support/warning-check.ts` looks at the folder.
+  const importers = groups.map(({ folder, group }, at) =>
+    writeImporter(`${runName}-${String(at + 1).padStart(2, '0')}/${folder}`, group),
   );
   return [...importers, ...files.filter((file) => !sharing.has(file))];
 }
@@ -110,12 +113,12 @@ function groupsOf(files) {
  * @param {readonly string[]} group
  */
 function writeImporter(name, group) {
-  const folder = '.kommander/test-processes';
+  const folder = `.kommander/test-processes/${name}`;
   mkdirSync(path.join(root, folder), { recursive: true });
   const imports = group.map(
     (file) => `import ${JSON.stringify(pathToFileURL(path.join(root, file)).href)};\n`,
   );
-  const file = `${folder}/${name}.mjs`;
+  const file = `${folder}/tests.mjs`;
   writeFileSync(path.join(root, file), imports.join(''));
   return file;
 }

@@ -30,6 +30,7 @@ export function prepareRunner(timeoutMs = 120_000) {
     '--import=./test/support/property-seed.ts',
     '--import=./test/support/cluster-seed.ts',
     '--import=./test/support/untracked-promises.ts',
+    '--import=./test/support/warning-check.ts',
     '--test-reporter=spec',
     `--test-timeout=${timeoutMs}`,
     `--test-concurrency=${processesAtOnce}`,

@@ -26,6 +26,7 @@ import {
 } from './support/pages.ts';
 import { quickStart } from './support/quick-start.ts';
 import { skipWithout } from './support/registry-servers.ts';
+import { expectWarnings } from './support/warnings.ts';
 
 /** Milliseconds for one session: most of them go to three nodes that start, twice. */
 const sessionMsMax = 120_000;
@@ -33,13 +34,14 @@ const sessionMsMax = 120_000;
 /** What the pages' readers have. */
 const withPrograms = { skip: skipWithout('bash', 'curl', 'openssl') };
 
-for (const [file, subject] of [
+for (const [file, subject, ...warnings] of [
   ['server/run-the-server', 'a first cluster'],
-  ['operate/security', 'a secure cluster'],
-  ['operate/members', 'growing, replacing and moving'],
+  ['operate/security', 'a secure cluster', 'http-callers-refused'],
+  ['operate/members', 'growing, replacing and moving', 'node-removed'],
   ['operate/partitions', 'splitting and merging'],
 ] as const) {
-  test(`the commands of the guide to ${subject} do what the page says`, withPrograms, async () => {
+  test(`the commands of the guide to ${subject} do what the page says`, withPrograms, async (t) => {
+    expectWarnings(t, ...warnings);
     await inDirectory(async (directory) => {
       const page = await withFreePorts(read(`docs/${file}.md`));
       for (const [name, text] of filesOf('docs/operate/services.md'))

@@ -21,6 +21,7 @@ import {
   withFreePorts,
   writeInto,
 } from './support/pages.ts';
+import { anyWarning, expectWarnings } from './support/warnings.ts';
 
 /** The number of fragments in a guide that are compiled only. */
 const fragmentCounts: Readonly<Record<string, number>> = {
@@ -53,9 +54,17 @@ test('every example of the guides is run', () => {
   assert.deepEqual(idle, filesWithTest.toSorted());
 });
 
+/** What the programs of a page provoke on purpose. */
+const warningsOf: Readonly<Record<string, readonly string[]>> = {
+  'docs/build/client.md': ['http-callers-refused'],
+  'docs/build/versions.md': ['replica-in-doubt', 'replicas-differ'],
+  'docs/low-level/simulation.md': [anyWarning],
+};
+
 for (const guide of guides) {
   for (const [at, program] of programsOf(fencesOf(read(guide))).entries()) {
     test(`program ${at + 1} of ${guide} runs, and prints what the page says (slow)`, async (t) => {
+      expectWarnings(t, ...(warningsOf[guide] ?? []));
       await inDirectory(async (directory) => {
         let { text } = program;
         // One server stands for the cluster that the page's reader has started.

@@ -16,6 +16,7 @@ import { loopbackMulticast } from '../../src/cli/demo/multicast-check.ts';
 import { jsonLines } from '../cli/support.ts';
 import { quickStart } from '../support/quick-start.ts';
 import { onlyInSoak, sized } from '../support/test-size.ts';
+import { expectWarnings } from '../support/warnings.ts';
 import { eventually } from './support.ts';
 
 const entryFile = fileURLToPath(new URL('../../src/server/main.ts', import.meta.url));
@@ -173,6 +174,7 @@ test(
   'a demo grows from one node to five and shrinks to three others without a loss',
   onlyInSoak,
   async (t) => {
+    expectWarnings(t, 'node-removed');
     const load = sized(['--partitions', '1', '--clients', '1', '--think-ms', '100'], []);
     const demo = startDemo(t, '--grow', '--output', 'json', ...load);
     assert.equal(await exitCode(demo), 0, demo.stderr);

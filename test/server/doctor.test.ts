@@ -20,6 +20,7 @@ import { kommander, replaceFile, scratchPath } from '../accidents/means.ts';
 import { testCertificates } from '../support/certificates.ts';
 import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
+import { expectWarnings } from '../support/warnings.ts';
 import { ServersInProcess } from './in-process.ts';
 import { eventually, isReady, serveOptions } from './support.ts';
 
@@ -99,6 +100,7 @@ test('a directory or a port that the start would refuse fails', async (t) => {
 });
 
 test('a running node is asked with its own token, and a wrong secret fails without disturbing the cluster (slow)', async (t) => {
+  expectWarnings(t, 'http-callers-refused');
   const [secretFile, other] = [scratchPath(t, 'secret'), scratchPath(t, 'other')];
   replaceFile(secretFile, '0123456789abcdef'.repeat(4));
   replaceFile(other, 'fedcba9876543210'.repeat(4));
@@ -169,6 +171,7 @@ test('a stopped node is compared with its cluster, and its files stay as they ar
 });
 
 test('a removed node fails, and is not missed by those that still list it (slow)', async (t) => {
+  expectWarnings(t, 'node-removed');
   const [a, b] = await pair(t);
   await using _ = await start(a);
   {

@@ -9,6 +9,7 @@ import { openNode } from '../../src/index.ts';
 import { openRecipes, recipeMachine } from '../../src/recipes/index.ts';
 import { runCommand } from '../support/command-line.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { expectWarnings } from '../support/warnings.ts';
 import { eventually } from './support.ts';
 
 const tokens = {
@@ -86,6 +87,7 @@ for (const worker of [false, true]) {
 }
 
 test('a token for a prefix lists only that, and a read-only one sees counts but no text of the application', async (t) => {
+  expectWarnings(t, 'http-callers-refused');
   await using stage = await opened(t, false);
   const { recipes, monitor, shop, call } = stage;
   const failing = recipes.schedule(

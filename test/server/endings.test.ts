@@ -11,6 +11,7 @@ import { lifeOf } from '../../src/node/shared/own-node.ts';
 import { freePorts } from '../support/ports.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
+import { expectWarnings } from '../support/warnings.ts';
 
 interface Pair {
   /** Has no port. */
@@ -51,6 +52,7 @@ async function openPair(t: TestContext, worker: boolean): Promise<Pair> {
 
 for (const worker of [false, true]) {
   test(`a node that leaves closes its port (worker: ${worker})`, async (t) => {
+    expectWarnings(t, 'node-removed');
     const { node, steps, health } = await openPair(t, worker);
     assert.equal(await health(), 200);
     await node.leave();
@@ -59,6 +61,7 @@ for (const worker of [false, true]) {
   });
 
   test(`a removed node stops its attachments, and its port answers until it is disposed of (worker: ${worker})`, async (t) => {
+    expectWarnings(t, 'node-removed');
     const { other, node, steps, health } = await openPair(t, worker);
     await other.setMembers({ b: 'removed' });
     await until(() => steps.length > 0);
@@ -71,6 +74,7 @@ for (const worker of [false, true]) {
 }
 
 test('a thread that ends by itself stops the attachments, and the port tells of the failure', async (t) => {
+  expectWarnings(t, 'node-failed');
   let thread: Worker | undefined;
   process.once('worker', (started) => {
     thread = started;

@@ -33,6 +33,7 @@ import { runCommand } from '../support/command-line.ts';
 import { read, root } from '../support/pages.ts';
 import { freePorts } from '../support/ports.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { expectWarnings } from '../support/warnings.ts';
 import { singleServer } from './in-process.ts';
 import { eventually } from './support.ts';
 
@@ -129,6 +130,7 @@ for (const [what, createProxy, cause, advice] of [
   });
 
 test('an expired certificate, a foreign one and none are told apart, from both sides (slow)', async (t) => {
+  expectWarnings(t, 'certificate-ends-soon', 'peer-refused');
   const open = await opener(t);
   const filesOf = await testCertificates(t, ['a', 'b']);
   const a = await open('a', { mode: 'mtls', ...filesOf('a') });
@@ -151,6 +153,7 @@ test('an expired certificate, a foreign one and none are told apart, from both s
 });
 
 test('a disk is nearly full by its share or by its bytes, and a store that cannot tell does no harm', async (t) => {
+  expectWarnings(t, 'adapter-failed');
   for (const [totalMib, leastMib] of [
     [64, 32],
     [1_024, 256],

@@ -8,6 +8,7 @@ import { type Outcome, runCommand } from '../support/command-line.ts';
 import { inDirectory } from '../support/pages.ts';
 import { freePorts } from '../support/ports.ts';
 import { onlyInSoak } from '../support/test-size.ts';
+import { expectWarnings } from '../support/warnings.ts';
 import { type ServerPlace, ServersInProcess } from './in-process.ts';
 import { allReady, assertKeys, NodeProcess, writeKeys } from './node-process.ts';
 import { eventually, isReady, statusOf } from './support.ts';
@@ -46,7 +47,8 @@ function shows(place: ServerPlace, pattern: RegExp): Promise<void> {
   return eventually(`${pattern}`, async () => pattern.test(await members(place)));
 }
 
-test('a server says why it waits, ends on SIGTERM, joins, exits when it is removed, and does not start again', async () => {
+test('a server says why it waits, ends on SIGTERM, joins, exits when it is removed, and does not start again', async (t) => {
+  expectWarnings(t, 'node-removed');
   await inDirectory(async (data) => {
     await using servers = new ServersInProcess();
     const join = await freeEndpoint();
@@ -93,7 +95,8 @@ test('a late node with --bootstrap-expect takes the partitions of the cluster; o
 test(
   'a node is replaced by one that has only just joined, whatever role that has asked for',
   onlyInSoak,
-  async () => {
+  async (t) => {
+    expectWarnings(t, 'node-removed');
     await using servers = new ServersInProcess();
     let old = await open(servers, 'a', founding);
     await ready(old);
@@ -110,7 +113,8 @@ test(
   },
 );
 
-test('an interrupted replacement is taken back or continued, and roles that differ by partition are handed over', async () => {
+test('an interrupted replacement is taken back or continued, and roles that differ by partition are handed over', async (t) => {
+  expectWarnings(t, 'node-removed');
   await using servers = new ServersInProcess();
   await using failing = new ServersInProcess();
   const a = await open(servers, 'a', founding);

@@ -17,6 +17,7 @@ import { runCommand } from '../support/command-line.ts';
 import { shows } from '../support/sqlite-shows.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
+import { expectWarnings } from '../support/warnings.ts';
 import { isReady } from './support.ts';
 
 const token = 'a-token-of-the-operator';
@@ -36,6 +37,7 @@ async function open(t: TestContext, options: Partial<StartOptions>): Promise<Kom
 for (const worker of [false, true]) {
   const name = `the commands of operators reach a node with services (worker: ${worker})`;
   test(worker ? `${name} (slow)` : name, async (t) => {
+    expectWarnings(t, 'http-callers-refused');
     const machines = { shows, recipes: recipeMachine };
     const node = await open(t, { machines, worker, http: { listen, tokens: [token] } });
     const url = node.http?.url ?? '';
@@ -130,6 +132,7 @@ async function urlOf(t: TestContext, server: Server): Promise<string> {
 
 for (const [name, mount] of Object.entries(frameworks)) {
   test(`the handler serves the port below a path of ${name} (slow)`, async (t) => {
+    expectWarnings(t, 'http-callers-refused');
     const machines = { recipes: recipeMachine };
     const node = await open(t, { machines, http: { path: '/kommander', tokens: [token] } });
     assert.equal(node.http?.url, undefined);

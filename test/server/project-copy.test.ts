@@ -13,6 +13,7 @@ import { root } from '../support/pages.ts';
 import { freePorts } from '../support/ports.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
+import { expectWarnings } from '../support/warnings.ts';
 import { allReady, NodeProcess } from './node-process.ts';
 
 const installed = join(root, 'dist/server/main.js');
@@ -140,6 +141,7 @@ test("the installed command serves a project's workflow, with a thread too (slow
 });
 
 test('without the command of that copy, the installed one runs the workflow (slow)', async (t) => {
+  expectWarnings(t, 'two-copies');
   const project = await shopProject(t);
   rmSync(project.entryFile);
   const node = await serve(t, project);

@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
 import { runCommand } from '../support/command-line.ts';
 import { sized } from '../support/test-size.ts';
+import { expectWarnings } from '../support/warnings.ts';
 import {
   allReady,
   assertKeys,
@@ -16,6 +17,7 @@ import {
 import { eventually, statusOf } from './support.ts';
 
 test('a node whose disk was emptied is readmitted under load, and nothing that was acknowledged is lost', async (t) => {
+  expectWarnings(t, 'peer-wiped', 'node-refused');
   const nodes = await openProcesses(t);
   const [a, b, c] = nodes;
   assert.ok(a !== undefined && b !== undefined && c !== undefined);

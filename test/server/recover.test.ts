@@ -19,6 +19,7 @@ import {
   fingerprint,
 } from '../support/stored-directory.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { expectWarnings } from '../support/warnings.ts';
 import { eventually, isReady, serveOptions } from './support.ts';
 
 async function recover(
@@ -33,6 +34,7 @@ async function recover(
 }
 
 test('a cluster is planned, confirmed, built and verified, and nothing is overwritten', async (t) => {
+  expectWarnings(t, 'node-failed');
   const running: Server[] = [];
   const stop = (): Promise<unknown> =>
     Promise.all(running.splice(0).map((server) => server.close()));

@@ -13,6 +13,7 @@ import {
   startServer,
 } from '../support/registry-servers.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { expectWarnings } from '../support/warnings.ts';
 import { ServersInProcess } from './in-process.ts';
 import { allReady, assertKeys, NodeProcess, writeKeys } from './node-process.ts';
 import { eventually, isReady } from './support.ts';
@@ -30,6 +31,7 @@ for (const [command, discoveryAt] of [
     `servers form a cluster through ${command.command}, and go on without it`,
     limits,
     async (t) => {
+      expectWarnings(t, 'registry-failing', 'registry-entry-lost');
       const directory = temporaryDirectory(t);
       await using registry = await startServer(command);
       await using servers = new ServersInProcess();

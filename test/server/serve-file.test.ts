@@ -14,6 +14,7 @@ import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
+import { expectWarnings } from '../support/warnings.ts';
 import { allReady, NodeProcess } from './node-process.ts';
 
 /** Built, because the sources take long to load at each restart. */
@@ -74,6 +75,7 @@ test('the directory of a key-value server is not served with a file (slow)', asy
 });
 
 test('under --watch an edit keeps the state, unless it changes its shape (slow)', async (t) => {
+  expectWarnings(t, 'state-put-aside');
   const commands = `{ add: command({ public: true }, (state) => (state.total += 1)) }`;
   const file = await fileWith(
     t,

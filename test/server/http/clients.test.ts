@@ -8,6 +8,7 @@ import { test } from 'node:test';
 import { hashOfKey } from '../../../src/cluster/hash-ranges.ts';
 import { readServeOptions } from '../../../src/server/options/serve.ts';
 import { runCommand } from '../../support/command-line.ts';
+import { expectWarnings } from '../../support/warnings.ts';
 import { fakeService, openFakeApi } from '../fake-node.ts';
 import { singleServer } from '../in-process.ts';
 import { assertError, openFixture, type RawClient, rawClient, until } from './support.ts';
@@ -106,6 +107,7 @@ test('answers for a key name the node, the leader and the present range of its p
 });
 
 test('only the named origins get answers, only for keys, and only a preflight needs no token (slow)', async (t) => {
+  expectWarnings(t, 'http-callers-refused');
   const named = 'https://app.example';
   const url = await singleServer(t, { httpOrigins: [named], httpToken: 'the-token-of-the-test' });
   for (const [method, path, origin, body, ...expected] of [

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { after, before, test } from 'node:test';
+import { after, before, type TestContext, test } from 'node:test';
 import { createClient } from '../../../src/client/with-recipes.ts';
 import { type Keys, limitedCaller } from '../../../src/http/caller.ts';
 import { operatorRoutes } from '../../../src/http/operators/routes.ts';
@@ -13,6 +13,7 @@ import { recipeRoutes } from '../../../src/recipe-routes/routes.ts';
 import { serverGroups } from '../../../src/server/api.ts';
 import { openServer, type Server } from '../../../src/server/serve/serve.ts';
 import { freePorts } from '../../support/ports.ts';
+import { expectWarnings } from '../../support/warnings.ts';
 import { eventually, isReady, serveOptions } from '../support.ts';
 
 /** These have names and counts, which read-only tokens may see too. */
@@ -114,7 +115,8 @@ const lines = [
 let directory: string;
 let server: Server;
 
-before(async () => {
+before(async (t) => {
+  expectWarnings(t as TestContext, 'http-callers-refused');
   directory = mkdtempSync(join(tmpdir(), 'kommander-prefixes-'));
   const file = join(directory, 'tokens');
   writeFileSync(file, lines);
