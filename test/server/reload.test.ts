@@ -19,6 +19,7 @@ import { newStart, openServer } from '../../src/server/serve/serve.ts';
 import { testCertificates } from '../support/certificates.ts';
 import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
+import { expectWarnings } from '../support/warnings.ts';
 import { eventually, isReady } from './support.ts';
 
 const [one, two] = ['1'.repeat(32), '2'.repeat(32)];
@@ -73,6 +74,7 @@ function keyOf(file: string): string {
 }
 
 test('a reload changes level and tokens, and names what needs a restart until it is undone (slow)', async (t) => {
+  expectWarnings(t, 'http-callers-refused');
   const { open, file } = await openFixture(t);
   const { url, reload, levels } = await open('a', { httpTokenFile: file('one', one) });
   const changes = { logLevel: 'debug', httpTokenFile: file('two', two) };

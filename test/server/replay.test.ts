@@ -18,6 +18,7 @@ import { entryFile, runCommand, startCommand } from '../support/command-line.ts'
 import { evidenceSample } from '../support/evidence-sample.ts';
 import { freePorts } from '../support/ports.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { expectWarnings } from '../support/warnings.ts';
 import { eventually, serveOptions } from './support.ts';
 
 const sampleFile = fileURLToPath(new URL('../fixtures/evidence.ndjson', import.meta.url));
@@ -139,6 +140,7 @@ test('a file that is none, or a number that is none, is refused in words', async
 });
 
 test('a server whose replica stops leaves evidence in its data directory, which replay reads (slow)', async (t) => {
+  expectWarnings(t, 'replica-stopped');
   const data = join(temporaryDirectory(t), 'a');
   const [port] = await freePorts(1);
   const members = { a: `127.0.0.1:${port}` };

@@ -6,6 +6,7 @@ import type { ServeOptions } from '../../src/server/options/serve.ts';
 import { openServer } from '../../src/server/serve/serve.ts';
 import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
+import { expectWarnings } from '../support/warnings.ts';
 import { eventsIn, type SeenEvent } from '../support/watch-cluster.ts';
 import { assertError } from './http/support.ts';
 import { eventually, serveOptions } from './support.ts';
@@ -102,6 +103,7 @@ test('a reader that hangs up makes room for another', async (t) => {
 });
 
 test('the command prints lines of JSON and continues from a revision; a watch needs the token (slow)', async (t) => {
+  expectWarnings(t, 'http-callers-refused');
   const token = 'a-token-for-this-test-of-watches-only';
   const { url, watch } = await open(t, { httpToken: token });
   await assertError(await watch(), 401, 'NOT_AUTHENTICATED');
