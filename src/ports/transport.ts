@@ -295,6 +295,11 @@ export interface TransportContext {
   /** Handles a received frame. Never throws. The buffers of its entries belong to the receiver. */
   receive(from: NodeId, lane: Lane, frame: Frame): void;
   /**
+   * A part of a frame has arrived, and the rest has not. A transport that calls this lets a leader
+   * tell a slow link from one that carries no entries.
+   */
+  receiving?(from: NodeId, lane: Lane): void;
+  /**
    * The connections to the peer were established or lost. The connection for snapshots does not
    * count.
    */

@@ -18,7 +18,7 @@ import type { Endpoint } from '../../ports/transport.ts';
 import { setDeadline } from '../protocol/deadline.ts';
 import type { Link } from '../shared/link.ts';
 import { firstHttp2Settings, type NetworkNode, sessionMemory } from '../shared/network-node.ts';
-import { idleTurnsMax } from '../shared/session-monitor.ts';
+import { idleTurnsMax, outstandingPingsMax } from '../shared/session-monitor.ts';
 import { AcceptLimiter, type WaitingConnection } from './accept-limiter.ts';
 
 /** HTTP/2 connections begin with these bytes, HTTP/1.1 requests never do. */
@@ -51,6 +51,7 @@ export function openListener(node: NetworkNode): Listener {
   const { settings } = node;
   const http2 = createHttp2Server({
     settings: firstHttp2Settings,
+    maxOutstandingPings: outstandingPingsMax,
     ...sessionMemory(firstHttp2Settings.maxConcurrentStreams * settings.frameBytesMax),
   });
   const http1 = createHttpServer({

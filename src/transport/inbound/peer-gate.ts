@@ -115,6 +115,12 @@ export class PeerGate {
     context.receive(peer, lane, frame);
   }
 
+  /** A part of a frame has arrived, so the link is slow at worst. */
+  noteReceiving(link: Link, { nodeId: peer, lane }: Handshake): void {
+    this.node.sessions.noteReceiving(link);
+    this.node.context.receiving?.(peer, lane);
+  }
+
   /** Counts and reports a refused caller. */
   countRefused(link: Link | undefined, peer: NodeId | undefined, error: KommanderError): void {
     if (isPostponed(error.code)) return;

@@ -83,6 +83,8 @@ export class RestLane implements InboundLane {
     const mayHold = (pieceBytes: number, bytes: number): boolean => {
       if (this.#isStopped) return false;
       this.#heldBytes += pieceBytes;
+      // Only a further piece shows that the body takes time to arrive.
+      if (bytes > pieceBytes) this.#gate.noteReceiving(this.link, this.handshake);
       if (bytes <= bytesMax && this.#heldBytes <= bytesMax + bytesUnderWayMax) return true;
       this.#fail(stream, malformed('the unanswered requests exceed their size limit'));
       return false;

@@ -20,6 +20,13 @@ const unansweredMessage = `${unansweredMax} PINGs are unanswered`;
  * idle ones for a minute.
  */
 export const idleTurnsMax = 60;
+/**
+ * A PING and its answer cannot overtake a frame, which on a slow network takes seconds. So the
+ * receiver of a frame sends PINGs with this payload, which tell the sender that its bytes arrive.
+ */
+const receivingPayload: Buffer = Buffer.from('receives');
+/** The PINGs that may wait for their answers meanwhile: one for each turn. */
+export const outstandingPingsMax = 1_000;
 /** Milliseconds that sessions have to close when the transport closes. */
 const farewellMsMax = 1_000;
 
@@ -50,9 +57,20 @@ export class SessionMonitor {
    * @param connection its TCP connection
    */
   add(session: Http2Session, connection: Socket | undefined): void {
+    let unsentBytes = 0;
     const watched: Watched = this.#watch(session, session, {
       connection,
+      listen() {
+        // Node.js reads no PINGs while a write waits, but the write advances only if the peer
+        // reads.
+        const lastBytes = unsentBytes;
+        unsentBytes = unsentBytesOf(connection);
+        if (watched.isReceiving || unsentBytes < lastBytes) watched.unansweredCount = 0;
+      },
       probe: () => probeSession(session, watched),
+    });
+    session.on('ping', (payload: Buffer) => {
+      if (receivingPayload.equals(payload)) watched.unansweredCount = 0;
     });
     session.on('stream', (stream: Http2Stream) => {
       watched.streamCount += 1;
@@ -77,6 +95,12 @@ export class SessionMonitor {
     });
   }
 
+  /** A part of a frame has arrived on this link. */
+  noteReceiving(link: Link): void {
+    const watched = this.#sessions.get(link);
+    if (watched !== undefined) watched.isReceiving = true;
+  }
+
   /** Marks the inbound session of a peer, which may be idle for any time. */
   keep(session: Http2Session): void {
     const watched = this.#sessions.get(session);
@@ -96,7 +120,14 @@ export class SessionMonitor {
 
   /** @param closing emits `close` when the link has closed */
   #watch(link: Link, closing: EventEmitter, kind: WatchedKind): Watched {
-    const watched = { ...kind, isLeaving: false, unansweredCount: 0, streamCount: 0, idleTurns: 0 };
+    const watched = {
+      ...kind,
+      isLeaving: false,
+      isReceiving: false,
+      unansweredCount: 0,
+      streamCount: 0,
+      idleTurns: 0,
+    };
     if (this.#isClosed) {
       link.destroy();
       return watched;
@@ -150,9 +181,20 @@ function probeSession(session: Http2Session, watched: Watched): void {
   }
   if (session.connecting) return;
   watched.unansweredCount += 1;
-  session.ping((error) => {
+  const answered = (error: Error | null): void => {
     if (error === null) watched.unansweredCount = 0;
-  });
+  };
+  if (watched.isReceiving) session.ping(receivingPayload, answered);
+  else session.ping(answered);
+  watched.isReceiving = false;
+}
+
+/**
+ * `writableLength` does not tell: it leaves out what HTTP/2 writes, and falls only after a write.
+ */
+function unsentBytesOf(connection: Socket | undefined): number {
+  const handle = (connection as { _handle?: { writeQueueSize?: number } } | undefined)?._handle;
+  return handle?.writeQueueSize ?? 0;
 }
 
 /** What differs between a session and a plain socket. */
@@ -168,6 +210,8 @@ interface WatchedKind {
 interface Watched extends WatchedKind {
   /** The session was destroyed a turn ago, and has not closed yet. */
   isLeaving: boolean;
+  /** A part of a frame has arrived since the last PING. */
+  isReceiving: boolean;
   /** PINGs sent since the last answer. */
   unansweredCount: number;
   /** Open inbound streams. */

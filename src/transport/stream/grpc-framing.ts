@@ -102,6 +102,11 @@ export class MessageSplitter {
     this.#onMessage = onMessage;
   }
 
+  /** Whether a message has begun to arrive, and is not complete. */
+  get isWithinMessage(): boolean {
+    return this.#partial !== undefined;
+  }
+
   /** No message is passed on any more, not even from the chunk that is being split. */
   stop(): void {
     this.#isStopped = true;

@@ -142,26 +142,31 @@ function accept(call: PeerStream, handshake: Handshake): void {
   });
   const protocolVersion = commonVersion(handshake, settings.protocolVersionMax);
   stream.write(acceptedEvent(context.identity, protocolVersion, proven));
-  carrier.begin(chunkTaker(call, splitter, handshake.nodeId));
+  carrier.begin(chunkTaker(call, splitter, handshake));
   gate.addLane(lane);
 }
 
-/** Passes chunks to the splitter. A caller that sends malformed data is disconnected. */
+/**
+ * Passes chunks to the splitter. A caller that sends malformed data is disconnected.
+ * @param accepted undefined while the caller has yet to prove itself
+ */
 function chunkTaker(
   call: PeerStream,
   splitter: MessageSplitter,
-  peer: NodeId | undefined,
+  accepted: Handshake | undefined,
 ): (chunk: Uint8Array) => void {
   return (chunk) => {
     try {
       splitter.push(chunk);
+      if (splitter.isWithinMessage && accepted !== undefined)
+        call.gate.noteReceiving(call.carrier.link, accepted);
     } catch (error) {
       const isExpected =
         isKommanderError(error, 'MALFORMED_MESSAGE') ||
         isKommanderError(error, 'NOT_AUTHENTICATED');
       if (!isExpected) throw error;
       splitter.stop();
-      call.gate.countMalformed(peer, error.message);
+      call.gate.countMalformed(accepted?.nodeId, error.message);
       call.carrier.refuse(refusedEvent(error, call.proven), error, false);
     }
   };
