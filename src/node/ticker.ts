@@ -90,8 +90,8 @@ function tickAll(layers: Layers, latenessMs: number): void {
   expireCalls(layers.peers);
   retryWrite(layers.replicas);
   if (layers.node.state === 'running' || layers.node.state === 'closing') {
-    tickCores(layers.replicas);
-    tickUpkeep(layers.replicas, latenessMs);
+    tickCores(layers.replicas, latenessMs);
+    tickUpkeep(layers.replicas);
   }
   tickHealing(layers.api);
   tickBackup(layers.api);

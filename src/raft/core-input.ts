@@ -19,6 +19,7 @@ export type CoreInput =
   | { readonly kind: 'applyConfChange'; readonly confChange: string; readonly index: LogIndex }
   | { readonly kind: 'transferLeadership'; readonly transferee: ReplicaId }
   | { readonly kind: 'readIndex'; readonly context: number }
+  | { readonly kind: 'scaleElectionTimeout'; readonly scale: number }
   | {
       readonly kind:
         | 'reportUnreachable'

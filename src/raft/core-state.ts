@@ -33,6 +33,7 @@ export interface CoreCopy
       | 'config'
       | 'id'
       | 'log'
+      | 'electionScale'
       | 'progress'
       | 'votes'
       | 'reads'
@@ -42,6 +43,8 @@ export interface CoreCopy
     >
   > {
   readonly log: LogCopy;
+  /** Undefined for 1, as in the copies of earlier releases. */
+  readonly electionScale?: number | undefined;
   readonly progress: readonly (readonly [ReplicaId, ProgressCopy])[];
   readonly votes: readonly (readonly [ReplicaId, boolean])[];
   readonly reads: ReadsCopy;
@@ -101,6 +104,7 @@ export function copyCore(state: RaftState): CoreCopy {
     electionElapsed: state.electionElapsed,
     heartbeatElapsed: state.heartbeatElapsed,
     randomizedElectionTicks: state.randomizedElectionTicks,
+    electionScale: state.electionScale === 1 ? undefined : state.electionScale,
     voteEmbargoTicks: state.voteEmbargoTicks,
     transferee: state.transferee,
     transferElapsed: state.transferElapsed,
@@ -213,6 +217,7 @@ export function restoreCore(config: RaftConfig, copy: CoreState): RaftState {
     electionElapsed: copy.electionElapsed,
     heartbeatElapsed: copy.heartbeatElapsed,
     randomizedElectionTicks: copy.randomizedElectionTicks,
+    electionScale: copy.electionScale ?? 1,
     voteEmbargoTicks: copy.voteEmbargoTicks,
     transferee: copy.transferee,
     transferElapsed: copy.transferElapsed,

@@ -52,6 +52,8 @@ export function describeInput(input: CoreInput, nameOf: NameOf): string {
       return `reportSnapshot to ${nameOf(input.peer)}: ${input.succeeded ? 'sent' : 'not sent'}`;
     case 'refuseSnapshot':
       return `refuseSnapshot ${describeMessage(input.message, nameOf, 'from')}`;
+    case 'scaleElectionTimeout':
+      return `scaleElectionTimeout by ${input.scale}`;
     case 'compactLog':
     case 'trimLog':
       return `${input.kind} up to ${input.index}`;

@@ -49,8 +49,16 @@ export function tickElection(state: RaftState): void {
 
 /** Whether the next tick ends the election timeout of a replica that may campaign. */
 export function isCampaignDue(state: RaftState): boolean {
-  if (state.electionElapsed + 1 < state.randomizedElectionTicks) return false;
+  if (state.electionElapsed + 1 < campaignTicks(state)) return false;
   return state.role !== Role.leader && state.config.priority > 0 && isPromotable(state);
+}
+
+/**
+ * The ticks without a leader after which this replica campaigns. A pre-vote disturbs nobody, so an
+ * unanswered one is repeated at the configured pace: a quorum that returns is soon found.
+ */
+export function campaignTicks({ role, randomizedElectionTicks, electionScale }: RaftState): number {
+  return randomizedElectionTicks * (role === Role.preCandidate ? 1 : electionScale);
 }
 
 /** One tick of a leader. */
@@ -60,7 +68,7 @@ export function tickLeader(state: RaftState): void {
   state.electionElapsed += 1;
   state.reads.leaderTicks += 1;
   expireSnapshots(state);
-  if (state.electionElapsed >= config.electionTicks) {
+  if (state.electionElapsed >= config.electionTicks * state.electionScale) {
     state.electionElapsed = 0;
     if (config.checkQuorum) checkQuorum(state);
   }
@@ -268,10 +276,7 @@ export function suspectLeader(state: RaftState): void {
   if (!config.preVote || config.reads === 'lease') return;
   setLeader(state, undefined);
   const delayTicks = 1 + config.random.below(Math.ceil(config.electionTicks / 4));
-  state.electionElapsed = Math.max(
-    state.electionElapsed,
-    state.randomizedElectionTicks - delayTicks,
-  );
+  state.electionElapsed = Math.max(state.electionElapsed, campaignTicks(state) - delayTicks);
 }
 
 export function becomeFollower(state: RaftState, term: Term, leader: ReplicaId | undefined): void {

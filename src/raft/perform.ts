@@ -29,6 +29,7 @@ import {
   reportSnapshot,
   reportUnreachable,
   restartElectionTimer,
+  scaleElectionTimeout,
   seedLog,
   skipElectionTimeout,
   step,
@@ -75,6 +76,8 @@ export function perform(raft: Raft, input: CoreInput): void {
     case 'readIndex':
       readIndex(raft, input.context);
       return;
+    case 'scaleElectionTimeout':
+      return scaleElectionTimeout(raft, input.scale);
     case 'reportUnreachable':
       return reportUnreachable(raft, input.peer);
     case 'reportSilent':

@@ -13,6 +13,7 @@ import {
 } from './dispatch.ts';
 import {
   becomeFollower,
+  campaignTicks,
   isCampaignDue,
   leadSeededTerm,
   setLeader,
@@ -239,7 +240,14 @@ export function restartElectionTimer(raft: Raft): void {
 export function skipElectionTimeout(raft: Raft): void {
   recordInput(raft, { kind: 'skipElectionTimeout' });
   if (raft.leader === undefined && raft.config.priority === priorityMax)
-    raft.electionElapsed = raft.randomizedElectionTicks;
+    raft.electionElapsed = campaignTicks(raft);
+}
+
+/** Multiplies the election timeout by `scale` from now on. 1 restores the configured timeout. */
+export function scaleElectionTimeout(raft: Raft, scale: number): void {
+  recordInput(raft, { kind: 'scaleElectionTimeout', scale });
+  assert(Number.isSafeInteger(scale) && scale >= 1, 'the scale is a positive integer');
+  raft.electionScale = scale;
 }
 
 /**

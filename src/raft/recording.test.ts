@@ -175,6 +175,7 @@ const examples: Readonly<Record<CoreInput['kind'], readonly CoreInput[]>> = {
   stepDown: [{ kind: 'stepDown' }],
   restartElectionTimer: [{ kind: 'restartElectionTimer' }],
   readIndex: [{ kind: 'readIndex', context: 2 ** 51 }],
+  scaleElectionTimeout: [{ kind: 'scaleElectionTimeout', scale: 4 }],
   expireLease: [{ kind: 'expireLease' }],
   reportUnreachable: [{ kind: 'reportUnreachable', peer: 2 }],
   noteSnapshotProgress: [{ kind: 'noteSnapshotProgress', peer: 2 }],

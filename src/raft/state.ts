@@ -123,6 +123,12 @@ export interface RaftState {
   heartbeatElapsed: number;
   randomizedElectionTicks: number;
   /**
+   * The factor by which the node has lengthened the election timeout: the waits before a campaign
+   * and before a quorum check. Votes and leases go by the configured timeout. Invariant: a positive
+   * integer.
+   */
+  electionScale: number;
+  /**
    * Lease mode: ticks for which this replica neither votes nor campaigns, except in a leadership
    * transfer. The lease of a leader relies on it: each of its messages renews the embargo, a
    * restart assumes one, and a later term does not end it.
@@ -181,6 +187,7 @@ export function newRaftState(config: RaftConfig): RaftState {
     electionElapsed: 0,
     heartbeatElapsed: 0,
     randomizedElectionTicks: config.electionTicks,
+    electionScale: 1,
     // A replica that was never in a term has promised nothing.
     voteEmbargoTicks:
       config.reads === 'lease' && initial.hardState.term > 0 ? config.electionTicks : 0,

@@ -310,18 +310,23 @@ test('a leader that stood still gives leadership away and answers every waiting 
   }
 });
 
-test('a leader that stood still for an election timeout gives up at once, before it hears of another', async () => {
+test('a leader that stood still and is cut off answers no read, and steps down', async () => {
   await using cluster = nodeCluster();
   await cluster.openAll();
   await cluster.makeLeader('a');
-  const { clock, observed } = cluster.seat('a');
+  const [node, { clock }] = [cluster.node('a'), cluster.seat('a')];
+  for (let count = 0; count < 3; count++) {
+    await cluster.drive(node.read(1, { consistency: 'lease' }));
+    await cluster.run(electionMs / 5);
+  }
   clock?.pause();
   cluster.isolate(['a']);
   await cluster.run(2 * electionMs);
   clock?.resume();
-  await cluster.time.settle();
-  assert.ok(observed.some(({ name }) => name === 'leadership-given-away'));
-  assert.equal(cluster.node('a').isLeader(1), false);
+  const read = node.read(1, { consistency: 'lease', timeoutMs: electionMs });
+  assert.equal((await cluster.driveFailure(read)).code, 'READ_TIMEOUT');
+  // The stall has made its election timeout four times as long.
+  await cluster.until(() => !node.isLeader(1), 'it steps down', 2 * 4 * electionMs);
 });
 
 test('a write that no quorum answers times out once and may still commit', async () => {

@@ -3,6 +3,7 @@
 // a copy of the sources, one at a time.
 
 import type { SeededBug } from './bug.ts';
+import { degradedBugs } from './degraded-bugs.ts';
 import { bugsOfModels } from './models.ts';
 
 export const seededBugs: readonly SeededBug[] = [
@@ -589,6 +590,6 @@ export const seededBugs: readonly SeededBug[] = [
     seed: 1,
     places: [{ function: 'tellerOf', change: { returns: '() => false' } }],
   },
-
+  ...degradedBugs,
   ...bugsOfModels,
 ];

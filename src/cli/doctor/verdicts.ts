@@ -23,7 +23,7 @@ export function judgeSync(
   const step =
     'See what else uses the disk (`iostat -x 1`), or give the data a local disk of its own.';
   if (syncMs >= electionMs)
-    return failed('sync', `${found}; a leader gives up after ${durationText(electionMs)}`, step);
+    return failed('sync', `${found}; the election timeout is ${durationText(electionMs)}`, step);
   return syncMs < thresholds.slowSyncMs ? ok('sync', found) : warning('sync', found, step);
 }
 

@@ -26,8 +26,8 @@ export async function handleCall(peers: Peers, from: NodeId, item: CallItem): Pr
   let bytes: Uint8Array = noBytes;
   let failure: KommanderError | undefined;
   const key = `${from} ${item.requestId}`;
+  const topic = peers.answers.get(item.topic);
   try {
-    const topic = peers.answers.get(item.topic);
     if (topic === undefined) throw unavailable(nodeId, unknownCallReason, false);
     const request = decode(topic.request, item.bytes);
     const stop = topic.isLong && new AbortController();
@@ -41,7 +41,7 @@ export async function handleCall(peers: Peers, from: NodeId, item: CallItem): Pr
   }
   peers.longAnswers.delete(key);
   if (!peers.replicaIds.has(from)) return;
-  peers.outbox.queue(from, Lane.bulk, {
+  peers.outbox.queue(from, topic?.isUrgent ? Lane.control : Lane.bulk, {
     kind: 'callResponse',
     requestId: item.requestId,
     bytes,

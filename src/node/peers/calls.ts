@@ -32,6 +32,8 @@ export interface Topic<Request, Response, Context = never> {
    * of the answer fires when the caller has given up.
    */
   readonly isLong?: true;
+  /** The call and its response are small, and take the control lane: they pass waiting entries. */
+  readonly isUrgent?: true;
   /** A `KommanderError` that this function throws goes to the caller. */
   answer(
     context: Context,
@@ -98,7 +100,8 @@ export async function callPeer<Request, Response>(
     wait.trace?.forwarded(peer);
     peers.calls.set(requestId, { peer, wait, room, isLong: topic.isLong === true });
     peers.callCounts[room] += 1;
-    peers.outbox.queue(peer, Lane.bulk, { kind: 'call', requestId, topic: topic.name, bytes });
+    const lane = topic.isUrgent ? Lane.control : Lane.bulk;
+    peers.outbox.queue(peer, lane, { kind: 'call', requestId, topic: topic.name, bytes });
     peers.scheduleFlush();
   });
   try {

@@ -12,6 +12,15 @@ export function noteHeard(peers: Peers, nodeId: NodeId): void {
 }
 
 /**
+ * Entries of the peer get through, although they cannot be acknowledged yet: a part of a frame has
+ * arrived, or a replica has put an append aside.
+ */
+export function noteReceiving(peers: Peers, nodeId: NodeId): void {
+  const peer = peers.table.get(nodeId);
+  if (peer !== undefined) peer.receivingAtTick = peers.node.tickCount;
+}
+
+/**
  * The transport has connected to a node.
  * @returns false if the node is no peer, or was connected already
  */

@@ -47,6 +47,7 @@ interface AnsweredTopic {
   readonly request: Codec<unknown>;
   readonly response: Codec<unknown>;
   readonly isLong?: true;
+  readonly isUrgent?: true;
   readonly answer: (request: unknown, from: NodeId, signal?: AbortSignal) => unknown;
 }
 

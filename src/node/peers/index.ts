@@ -24,6 +24,7 @@ export {
   isUnheard,
   noteDisconnected,
   noteHeard,
+  noteReceiving,
   tryNoteConnected,
 } from './contact.ts';
 export { newPeers, type Peers } from './context.ts';

@@ -24,6 +24,8 @@ export interface PeerRecord {
    * nobody.
    */
   heardAtTick: number;
+  /** When entries of the peer last showed that they are on their way (`noteReceiving`). */
+  receivingAtTick: number | undefined;
   /** Ticks since this node last had contact with the peer (`contact.ts`). */
   silentTicks: number;
   /**
@@ -107,6 +109,7 @@ export function newPeer(nodeId: NodeId, heardAtTick = 0): PeerRecord {
     nodeId,
     isConnected: false,
     heardAtTick,
+    receivingAtTick: undefined,
     silentTicks: 0,
     told: undefined,
     endpoint: undefined,

@@ -71,6 +71,7 @@ export { handLeadershipOver, until } from './leadership/handing-over.ts';
 export { callLeader, expectLeader, ledPartition, searchLeader } from './leadership/leader-calls.ts';
 export { submitLeaderWait, submitTransfer } from './leadership/leadership.ts';
 export { lacksQuorum } from './leadership/quorum.ts';
+export { conditionTopic, recentlyUnreached } from './leadership/stalls.ts';
 export { graceMs, tickLedgers } from './ledger/expiry.ts';
 export { fingerprintOf, hasFingerprint } from './ledger/fingerprint.ts';
 export {
@@ -168,6 +169,7 @@ export { baseDescriptor, endSnapshotHold, openStored } from './snapshots/stored.
 export { isApplierBusy, isRestoring } from './state/apply.ts';
 export { type CoreTrace, newReplicas, type Replicas } from './state/context.ts';
 export { isLagging } from './state/lag.ts';
+export type { Unreached } from './state/leadership.ts';
 export {
   deliveredIndex,
   type EntryPlace,

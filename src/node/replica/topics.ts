@@ -16,6 +16,7 @@ import { doubtsTopic, trustTopic } from './comparison/trusting.ts';
 import { verdictTopic } from './comparison/verdicts.ts';
 import { pageTopic } from './feed/serving.ts';
 import { progressTopic } from './lag/surveys.ts';
+import { conditionTopic } from './leadership/stalls.ts';
 import { shortageTopic } from './memory/measuring.ts';
 import { snapshotTopic } from './ranges/screening.ts';
 import { promiseTopic } from './reads/promises.ts';
@@ -47,6 +48,7 @@ export const replicaTopics: readonly Topic<unknown, unknown, Replicas>[] = [
   trustTopic,
   shortageTopic,
   progressTopic,
+  conditionTopic,
   versionsTopic,
   codeIdsTopic,
   demandTopic,

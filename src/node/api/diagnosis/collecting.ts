@@ -12,7 +12,7 @@ import {
   readPeerClocks,
   tryInquire,
 } from '../../peers/index.ts';
-import { busyText } from '../../replica/index.ts';
+import { busyText, conditionTopic, recentlyUnreached } from '../../replica/index.ts';
 import type { NodeReport, ReplicaReport, StateReport } from '../../shared/index.ts';
 import { backupFacts } from '../backup/continuous.ts';
 import type { Api } from '../state/context.ts';
@@ -61,11 +61,17 @@ export async function collectFacts(api: Api, partitionId?: PartitionId): Promise
     for (const each of ofServices) serviceFacts.push(each);
     if (report !== undefined) reports.set(peer, { ...report, ...(states && noteSizes(states)) });
   };
+  const unreached = new Map([[api.settings.nodeId, recentlyUnreached(api.replicas)]]);
+  const askCondition = async (peer: NodeId): Promise<void> => {
+    const call = { topic: conditionTopic, request: undefined };
+    unreached.set(peer, (await tryInquire(api.peers, peer, call))?.unreached);
+  };
   const [versions] = await Promise.all([
     machineVersions(api, partitionId),
     readPeerClocks(api.peers),
     watchServices(api),
     ...peers.map(askReport),
+    ...peers.map(askCondition),
   ]);
   const ids = partitionId === undefined ? partitionIdsOf(api.cluster.map) : [partitionId];
   const partitions = new Map(ids.map((id): [PartitionId, ReplicaReport[]] => [id, []]));
@@ -103,6 +109,7 @@ export async function collectFacts(api: Api, partitionId?: PartitionId): Promise
     partitions,
     stores: stores.set(own.nodeId, storeReports(api)),
     certificates: certificates.set(own.nodeId, certificateReport(api)),
+    unreached,
     stateSizes,
     versions,
     services: serviceFacts,
@@ -132,6 +139,7 @@ export function ownFacts(api: Api): Facts {
     absences: new Map(),
     partitions,
     stores,
+    unreached: new Map([[own.nodeId, recentlyUnreached(api.replicas)]]),
     certificates: new Map([[own.nodeId, certificateReport(api)]]),
     services: serviceReports(api),
     busy: busyPeers(api),

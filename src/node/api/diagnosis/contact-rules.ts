@@ -74,6 +74,24 @@ export function contactFindings(facts: Facts): Finding[] {
   return cuts.length === 0 ? findings : [...findings, cutFinding(cuts)];
 }
 
+/** The leader is named, and not its followers: they have answered it, and their disks are quick. */
+export function unreachedFindings({ unreached = new Map() }: Facts): Finding[] {
+  return [...unreached].flatMap(([nodeId, failure]): Finding | [] => {
+    if (failure === undefined) return [];
+    const peers = listed(failure.peers);
+    return {
+      cause: 'link-cut',
+      severity: 'warning',
+      nodeId,
+      summary: `the entries of node ${nodeId} did not reach ${peers}, although its heartbeats did`,
+      evidence: [
+        `${durationText(failure.agoMs)} ago, ${nodeId} waited for them in vain as the leader`,
+      ],
+      nextStep: `Check whether large packets get from ${nodeId} to ${peers} (\`ping -M do -s 1472 HOST\`). A wrong MTU in a VPN or an overlay network is the usual cause.`,
+    };
+  });
+}
+
 function hasContactWith({ connections }: NodeReport, nodeId: NodeId): boolean {
   return connections.some(({ peer, silentMs }) => peer === nodeId && silentMs === 0);
 }

@@ -9,6 +9,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import type { Incident, SlowStatement } from '../../../typed/incidents.ts';
 import type { Troubles } from '../../../typed/service/answering.ts';
+import type { Unreached } from '../../replica/index.ts';
 import type {
   MachineVersions,
   NodeOverview,
@@ -77,6 +78,8 @@ export interface Facts {
    */
   readonly partitions: ReadonlyMap<PartitionId, readonly ReplicaReport[]>;
   readonly stores?: ReadonlyMap<NodeId, readonly StoreReport[]>;
+  /** The nodes whose entries have recently failed to reach peers that answered them. */
+  readonly unreached?: ReadonlyMap<NodeId, Unreached | undefined>;
   readonly certificates?: ReadonlyMap<NodeId, CertificateReport>;
   /** The bytes of each partition's state, if the peers were asked. */
   readonly stateSizes?: ReadonlyMap<PartitionId, number>;

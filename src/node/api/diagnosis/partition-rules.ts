@@ -138,7 +138,7 @@ function leaderlessSymptoms(known: FactsAndFaults, replicas: readonly ReplicaRep
       partitionId,
       summary: 'no leader is known in',
       evidence: () => `none for ${durationText(forMs)}; ${listed(running.map(stateOf))}`,
-      nextStep: `Compare \`kommander explain ${partitionId}\` at each voter. If disks or network are too slow for the election timeout, raise the option electionTicks (--election-ticks) on all nodes.`,
+      nextStep: `Compare \`kommander explain ${partitionId}\` at each voter. The election timeout grows while elections fail. If disks or network stay this slow, raise the option electionTicks (--election-ticks) on all nodes.`,
     },
   ];
 }

@@ -10,7 +10,7 @@ import { findingCauses } from '../../shared/index.ts';
 import { backupFindings } from './backup-rules.ts';
 import { certificateFindings } from './certificate-rules.ts';
 import { clockFindings } from './clock-rules.ts';
-import { contactFindings } from './contact-rules.ts';
+import { contactFindings, unreachedFindings } from './contact-rules.ts';
 import { type Absence, bestReplica, type Facts, votersOf } from './facts.ts';
 import { hostFindings } from './host-rules.ts';
 import { incidentFindings } from './incident-rules.ts';
@@ -44,6 +44,7 @@ export function wholeFindingsOf(facts: Facts): Finding[] {
   const contacts = contactFindings(facts);
   const roots = ordered([
     ...contacts,
+    ...unreachedFindings(facts),
     ...reports.flatMap(nodeFindings),
     ...certificateFindings(facts),
     ...clockFindings(facts),

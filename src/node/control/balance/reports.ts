@@ -17,7 +17,7 @@ import { priorityMax } from '../../../raft/state.ts';
 import type { Topic } from '../../peers/index.ts';
 import { callPeer } from '../../peers/index.ts';
 import type { LeaderAnswer, Partition } from '../../replica/index.ts';
-import { isDiskFull, isLeading } from '../../replica/index.ts';
+import { isDiskFull, isLeading, recentlyUnreached } from '../../replica/index.ts';
 import type { WaitLimits } from '../../shared/index.ts';
 import { nowMs } from '../../shared/index.ts';
 import type { LeaderReport, Meters } from '../state/balance.ts';
@@ -83,8 +83,10 @@ export const reportTopic: Topic<ReportRequest, NodeReport, Control> = {
     const partitions = [...control.replicas.partitions.values()].filter(({ id }) =>
       control.cluster.map.entries.has(id),
     );
-    // A replica that lags would give every leadership back.
-    const isSlow = control.replicas.lag.isOutdone && !control.replicas.lag.isApplicationSilent;
+    // A node that lags, or whose entries do not arrive, would give every leadership back.
+    const { isOutdone, isApplicationSilent } = control.replicas.lag;
+    const isSlow =
+      (isOutdone && !isApplicationSilent) || recentlyUnreached(control.replicas) !== undefined;
     return {
       zone,
       labels: withHost(labels, host),

@@ -212,8 +212,10 @@ function offerLeadership(
 ): void {
   const { raft, lag, applying } = partition;
   lag.ledCount = raft.role === Role.leader ? lag.ledCount + 1 : 0;
-  const offerCount = (lag.ledCount - 1) / lagLimits.offerVerdicts;
-  if (!Number.isInteger(offerCount) || raft.transferee !== undefined) return;
+  // Where all nodes stall, they overtake each other by chance. Only a lag that outlasts this node's
+  // election timeout shows that another node is doing better.
+  const offerCount = (lag.ledCount - replicas.ownStalls.scale) / lagLimits.offerVerdicts;
+  if (offerCount < 0 || !Number.isInteger(offerCount) || raft.transferee !== undefined) return;
   const candidates = peers
     .filter(({ replicaId, canStore }) => canStore && raft.confState.voters.includes(replicaId))
     .filter(({ appliedIndex = 0 }) => appliedIndex > applying.lastApplied)

@@ -1,16 +1,14 @@
-// Gives up the leadership when this node makes no progress although its heartbeats still arrive
-// (hazards 14 and 26): its event loop was blocked, or its disk does not respond, is full or has
-// failed.
+// Gives up the leadership when this node's disk has failed or is full, although its heartbeats
+// still arrive (hazard 26). `stalls.ts` deals with a leader that is slow or does not get through.
 
 import { must } from '../../../base/assert.ts';
 import { Lane } from '../../../ports/transport.ts';
-import { stepDown, successors, transferLeadership } from '../../../raft/raft.ts';
+import { successors } from '../../../raft/raft.ts';
 import { nowMs } from '../../shared/index.ts';
 import { observeMassEvent } from '../mass-events.ts';
 import { isLeading } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import { guard, markDirty } from '../turns.ts';
 import { transferTo } from './handing-over.ts';
 
 /**
@@ -46,39 +44,6 @@ export function handOverAll(replicas: Replicas): void {
 }
 
 /**
- * Called at every tick. After one election timeout of a stalled disk, a successor is asked; after
- * two, the leader steps down.
- */
-export function yieldIfStalled(replicas: Replicas, latenessMs: number): void {
-  const {
-    stall,
-    settings: { electionMs },
-    writer: { busySinceMs },
-  } = replicas;
-  const stalledMs = busySinceMs === undefined ? 0 : nowMs(replicas) - busySinceMs;
-  if (latenessMs < electionMs && stalledMs < electionMs) return;
-  if (stall.sinceMs !== busySinceMs) {
-    stall.sinceMs = busySinceMs;
-    stall.reported.clear();
-  }
-  const isLost = latenessMs >= electionMs || stalledMs >= 2 * electionMs;
-  for (const partition of replicas.partitions.values()) {
-    const { raft } = partition;
-    if (!isLeading(replicas, partition) || isAlone(partition)) continue;
-    // A stall of the disk is seen at every tick but logged once. Every late timer is a new stall.
-    if (latenessMs >= electionMs || !stall.reported.has(partition))
-      logGivenAway(replicas, partition, { latenessMs, stalledMs });
-    stall.reported.add(partition);
-    guard(replicas, partition, () => {
-      const [successor] = successors(raft);
-      if (isLost || successor === undefined) stepDown(raft);
-      else if (raft.transferee === undefined) transferLeadership(raft, successor);
-    });
-    markDirty(replicas, partition);
-  }
-}
-
-/**
  * Called at every tick. A leader with a full disk still serves reads, so it stays until another
  * node takes over. It does not know which voters have room, so it tries one after the other; a node
  * whose disk is full too does not respond.
@@ -105,10 +70,4 @@ export function transferWhileFull(replicas: Replicas): void {
 export function logGivenAway(replicas: Replicas, { id }: Partition, why: object): void {
   const fields = { partitionId: id, ...why };
   observeMassEvent(replicas, { level: 'warn', name: 'leadership-given-away', fields });
-}
-
-/** Without other voters, stepping down would only add an election to the interruption. */
-function isAlone({ raft }: Partition): boolean {
-  const { voters, votersOutgoing } = raft.confState;
-  return voters.length === 1 && votersOutgoing.length === 0;
 }

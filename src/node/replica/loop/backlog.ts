@@ -16,6 +16,7 @@ import { guard, scheduleTurn } from '../turns.ts';
 const heldEntriesMin = 16;
 /**
  * From this many entries on, all replicas wait for a later turn, at most `postponedTurnsMax` times.
+ * So they do after `tryAnnounceCommit`: HTTP/2 needs these turns to send.
  */
 const postponedEntriesMin = 128;
 const postponedTurnsMax = 3;
@@ -31,10 +32,10 @@ export function applyBacklog(replicas: Replicas, hasSent: boolean): boolean {
   if (budget.pause !== undefined && toApply.size > 0) return false;
   if (backlog.held.size > 0 || backlog.entryCount >= heldEntriesMin) holdUnawaited(replicas);
   const isLarge = backlog.entryCount >= postponedEntriesMin && toApply.size > 0;
-  if (isLarge && (hasSent || isWriterBusy(replicas)) && backlog.turnCount++ < postponedTurnsMax)
-    return false;
+  const mustWait = backlog.isAnnounced || (isLarge && (hasSent || isWriterBusy(replicas)));
+  if (mustWait && backlog.turnCount++ < postponedTurnsMax) return false;
   backlog.entryCount = backlog.turnCount = 0;
-  backlog.isReleased = false;
+  backlog.isReleased = backlog.isAnnounced = false;
   if (toApply.size === 0) return true;
   const partitions = toApply.take();
   for (let at = 0; at < partitions.length; at++) {

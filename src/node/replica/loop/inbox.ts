@@ -2,7 +2,7 @@
 
 import type { FrameItem, NodeId } from '../../../ports/transport.ts';
 import type { PeerMessage } from '../../../raft/types.ts';
-import { isUnheard } from '../../peers/index.ts';
+import { isUnheard, noteReceiving } from '../../peers/index.ts';
 import { noteLeaderPosition } from '../lag/lagging.ts';
 import { showsLostLog } from '../membership/denials.ts';
 import { handlePropose, handleProposeResponse, refuseStray } from '../proposals/forwarded.ts';
@@ -103,13 +103,16 @@ function receiveMessage(
     replicas.owner.onLostLog(from);
   const taken =
     message.type === 'appendEntries' ? screenAppend(replicas, partition, from, message) : message;
+  if (taken !== message) noteReceiving(replicas.peers, from);
   if (taken !== undefined) stepPartition(replicas, partition, taken);
   markIfWorking(replicas, partition);
 }
 
 /** Whether the store has room for what the message would write. Raft repeats dropped messages. */
 function canTake(replicas: Replicas, partition: Partition, message: PeerMessage): boolean {
-  if (isQueueFull(replicas, partition)) return false;
+  // A follower that is busy storing must not seem lost to its leader, nor the leader to it.
+  if (isQueueFull(replicas, partition))
+    return message.type === 'heartbeat' && message.term === partition.raft.currentTerm;
   // A replica that cannot apply entries would have to hand the leadership back.
   if (message.type === 'timeoutNow' && partition.trouble?.kind === 'full') return false;
   if (message.type === 'timeoutNow' && partition.trouble?.kind === 'locked') return false;

@@ -19,6 +19,7 @@ import { hasReplica, type Partition } from '../state/partition.ts';
 import { isQueueFull } from '../storage/queue.ts';
 import { nextCampaigns, queueCampaign } from '../ticks/campaigns.ts';
 import { reviewSleep } from '../ticks/sleeping.ts';
+import { adaptTimeout } from '../ticks/timeouts.ts';
 import { guard, markDirty, unwatch, watch } from '../turns.ts';
 
 /** Gives a tick to the cores that are awake. */
@@ -27,6 +28,7 @@ export function tickPartitions(replicas: Replicas): void {
   for (const partition of replicas.turns.watched) {
     if (reviewSleep(replicas, partition)) noteCommitIndex(partition);
     if (!takesTick(replicas, partition)) continue;
+    adaptTimeout(replicas, partition);
     if (!isCampaignDue(partition.raft)) tickCore(replicas, partition);
     else if (!canVote(replicas, partition)) forgetSilentLeader(replicas, partition);
     else if (partition.id === 0) tickCore(replicas, partition);

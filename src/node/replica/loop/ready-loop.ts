@@ -7,6 +7,7 @@ import { hasReady, takeReady } from '../../../raft/raft.ts';
 import { Role } from '../../../raft/types.ts';
 import { drainProposals } from '../appending/appending.ts';
 import { noteSoftState } from '../leadership/leadership.ts';
+import { failForwardsToFormer } from '../proposals/forwarded.ts';
 import { rerouteQueue } from '../proposals/proposals.ts';
 import { noteReadState, requestReadIndex } from '../reads/reads.ts';
 import { startSnapshotSend } from '../snapshots/sending.ts';
@@ -22,7 +23,7 @@ import { startWrite } from '../storage/writer.ts';
 import { withoutRepetition } from '../ticks/acknowledging.ts';
 import { noteRoundConfirmed } from '../ticks/batching.ts';
 import { noteCommitted } from '../ticks/distance.ts';
-import { sendNoticesIfIdle, sendPaced } from '../ticks/pacing.ts';
+import { sendNoticesIfIdle, sendPaced, tryAnnounceCommit } from '../ticks/pacing.ts';
 import { beginTurn, endTurn, guard, scheduleTurn } from '../turns.ts';
 import { enqueueApply } from '../units/queue.ts';
 import { applyBacklog, releaseAfterWrite, reviewHeld } from './backlog.ts';
@@ -88,11 +89,15 @@ export function handOut(replicas: Replicas, partition: Partition): void {
   if (ready.storageAppend !== undefined)
     enqueueAppend(replicas, partition, withoutRepetition(partition, ready.storageAppend));
   if (ready.storageApply !== undefined) {
-    replicas.turns.backlog.entryCount += ready.storageApply.entries.length;
+    const { backlog } = replicas.turns;
+    const { entries } = ready.storageApply;
+    backlog.entryCount += entries.length;
+    if (tryAnnounceCommit(replicas, partition, entries[0]?.term)) backlog.isAnnounced = true;
     enqueueApply(replicas, partition, ready.storageApply);
   }
   for (const readState of ready.readStates) noteReadState(replicas, partition, readState);
   if (ready.softState === undefined) return;
   noteSoftState(replicas, partition, ready.softState);
+  failForwardsToFormer(replicas, partition);
   rerouteQueue(replicas, partition);
 }

@@ -4,7 +4,8 @@
 import { tickOutcomes } from '../comparison/exchanging.ts';
 import { tickComparisons } from '../comparison/schedule.ts';
 import { tickSurveys } from '../lag/surveys.ts';
-import { transferWhileFull, yieldIfStalled } from '../leadership/giving-up.ts';
+import { transferWhileFull } from '../leadership/giving-up.ts';
+import { reviewStalls } from '../leadership/stalls.ts';
 import { sumUpMassEvents } from '../mass-events.ts';
 import { tickServiceSteps } from '../service-steps/firing.ts';
 import { proposeDueCheckpoints } from '../snapshots/checkpoints.ts';
@@ -16,6 +17,7 @@ import type { Replicas } from '../state/context.ts';
 import { flushLazyHardStates } from '../storage/writer.ts';
 import { sendOverdueNotices } from '../ticks/pacing.ts';
 import { reviewExchanges, sendPulses } from '../ticks/pulses.ts';
+import { measureStalls } from '../ticks/timeouts.ts';
 import { releaseHeld } from './backlog.ts';
 import { tickPartitions } from './partition-ticks.ts';
 
@@ -24,8 +26,10 @@ const lazyFlushTicks = 20;
 /**
  * Lets time pass for Raft: heartbeats, elections, and the pulses that stand in for the heartbeats
  * of sleeping partitions.
+ * @param latenessMs by which the timer has missed this tick
  */
-export function tickCores(replicas: Replicas): void {
+export function tickCores(replicas: Replicas, latenessMs: number): void {
+  measureStalls(replicas, latenessMs);
   reviewExchanges(replicas);
   sendOverdueNotices(replicas);
   tickSurveys(replicas);
@@ -33,11 +37,8 @@ export function tickCores(replicas: Replicas): void {
   sendPulses(replicas);
 }
 
-/**
- * Continues the work in the background.
- * @param latenessMs by which the timer has missed this tick
- */
-export function tickUpkeep(replicas: Replicas, latenessMs: number): void {
+/** Continues the work in the background. */
+export function tickUpkeep(replicas: Replicas): void {
   const { tickCount } = replicas.node;
   if (tickCount % replicas.settings.electionTicks === 0) {
     sumUpMassEvents(replicas);
@@ -51,7 +52,7 @@ export function tickUpkeep(replicas: Replicas, latenessMs: number): void {
   tickServiceSteps(replicas);
   tickComparisons(replicas);
   tickOutcomes(replicas);
-  yieldIfStalled(replicas, latenessMs);
+  reviewStalls(replicas);
   transferWhileFull(replicas);
   if (tickCount % lazyFlushTicks === 0) void flushLazyHardStates(replicas);
 }

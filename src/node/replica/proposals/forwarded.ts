@@ -22,6 +22,7 @@ import {
 import { notLeader } from '../leadership/errors.ts';
 import { answerAsLeader, decodeMembersRequest } from '../membership/members-answer.ts';
 import { partitionMoved } from '../range-versions.ts';
+import { leaderNode } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { type PeerOrigin, Proposal } from '../state/proposals.ts';
@@ -257,6 +258,22 @@ export function failForwardsTo(replicas: Replicas, partition: Partition, peer: N
   const why = `the connection to the leader "${peer}" was lost`;
   for (const [requestId, { leader }] of partition.proposals.forwarded) {
     if (leader !== peer) continue;
+    for (const proposal of takeForwarded(partition, requestId))
+      refuse(replicas, partition, proposal, outcomeUnknown(partition, why));
+  }
+}
+
+/**
+ * Ends the attempts of sessions that a former leader has not answered, so that they are repeated at
+ * the new leader. The former one may be silent for long. Other writes cannot be repeated, and go on
+ * waiting for its answer.
+ */
+export function failForwardsToFormer(replicas: Replicas, partition: Partition): void {
+  const present = leaderNode(replicas, partition);
+  if (present === undefined) return;
+  for (const [requestId, { leader, proposals }] of partition.proposals.forwarded) {
+    if (leader === present || proposals.some(({ request }) => request === undefined)) continue;
+    const why = `"${leader}" has lost the leadership, and has not answered`;
     for (const proposal of takeForwarded(partition, requestId))
       refuse(replicas, partition, proposal, outcomeUnknown(partition, why));
   }

@@ -25,6 +25,7 @@ import { newSkips, type Skips } from './skips.ts';
 import type { Batches } from './ticks/batching.ts';
 import { newPacing, type Pacing } from './ticks/pacing.ts';
 import type { NodeQuiet } from './ticks/quiet.ts';
+import { newOwnStalls, type OwnStalls } from './ticks/timeouts.ts';
 import {
   type CheckpointSchedule,
   type NodeSnapshots,
@@ -113,6 +114,7 @@ export interface Replicas extends Shared {
   /** How often each event was logged in this election timeout. @owner replica/mass-events */
   readonly massEvents: Map<string, number>;
   readonly stall: Stall<Partition>;
+  readonly ownStalls: OwnStalls;
   readonly crashReports: CrashReports;
   readonly stores: Stores;
   readonly skips: Skips;
@@ -145,7 +147,8 @@ export function newReplicas(
     lag: newNodeLag(),
     voterCheck: { dueTick: 0, hasWarned: false },
     massEvents: new Map(),
-    stall: { sinceMs: undefined, reported: new Set(), offers: new Map() },
+    stall: { conditions: new Map(), unreached: undefined, offers: new Map() },
+    ownStalls: newOwnStalls(),
     crashReports: { count: 0 },
     skips: newSkips(shared.settings.clock.wallMs()),
     stores: { troubled: new Set(), failStart: undefined },

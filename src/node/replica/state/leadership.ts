@@ -1,6 +1,7 @@
 // The state that a partition keeps for its leader.
 
 import type { NodeId } from '../../../ports/transport.ts';
+import type { Term } from '../../../raft/types.ts';
 import { Waits } from '../../shared/index.ts';
 
 export interface Leadership {
@@ -10,20 +11,52 @@ export interface Leadership {
   reported: NodeId | undefined;
   /** The peer that last answered as the leader. A node without a replica knows no more. */
   found: NodeId | undefined;
+  /** Undefined unless this replica leads, and has entries that are not committed. */
+  commitWait: CommitWait | undefined;
 }
 
 export function newLeadership(): Leadership {
-  return { waits: new Waits(), reported: undefined, found: undefined };
+  return { waits: new Waits(), reported: undefined, found: undefined, commitWait: undefined };
 }
 
-/**
- * What the node has done about a disk that does not respond or is full (`leadership/giving-up.ts`).
- */
+/** A leader's wait for the commit of its next entry. */
+export interface CommitWait {
+  readonly term: Term;
+  /** Grows whenever a voter comes closer to that entry (`leadership/stalls.ts`). */
+  readonly position: number;
+  readonly sinceTick: number;
+}
+
+/** What a node tells a leader that does not get on. */
+export interface Condition {
+  /** The node's present election timeout, which reflects its own stalls. */
+  readonly timeoutMs: number;
+  readonly isDiskFull: boolean;
+  /** Entries of the caller are on their way to this node. */
+  readonly isReceiving: boolean;
+  /** The last time that the node's own entries did not reach its peers, if that was recent. */
+  readonly unreached: Unreached | undefined;
+}
+
+/** The peers that answered a leader, but did not get its entries. */
+export interface Unreached {
+  readonly peers: readonly NodeId[];
+  readonly agoMs: number;
+}
+
+/** The last answer of a peer. */
+export interface KnownCondition extends Condition {
+  readonly askedAtTick: number;
+  /** Since when the peer has answered without a break that it has room, and gets no entries. */
+  readonly idleSinceTick: number | undefined;
+}
+
+/** What the node knows about the stalls of the partitions that it leads. */
 export interface Stall<Partition> {
-  /** When the write that hangs began, on the monotonic clock. */
-  sinceMs: number | undefined;
-  /** The partitions for which that stall was logged. */
-  readonly reported: Set<Partition>;
+  /** Empty while nothing stalls. */
+  readonly conditions: Map<NodeId, KnownCondition>;
+  /** The peers that this node's entries have last failed to reach. */
+  unreached: { readonly peers: readonly NodeId[]; readonly atMs: number } | undefined;
   /** How often each partition's leadership was offered since the disk became full. */
   readonly offers: Map<Partition, number>;
 }

@@ -43,6 +43,7 @@ import type { PartitionStorage } from './storage.ts';
 import type { Batching } from './ticks/batching.ts';
 import type { Pace } from './ticks/pacing.ts';
 import { newQuiet, type Quiet } from './ticks/quiet.ts';
+import { type Backoff, newBackoff } from './ticks/timeouts.ts';
 
 export interface Partition {
   readonly id: PartitionId;
@@ -75,6 +76,9 @@ export interface Partition {
   batching: Batching | undefined;
   /** The core's last acknowledgement of entries. @owner replica/ticks */
   acknowledged: LogPosition | undefined;
+  /** The entry after which this leader has last probed each peer. @owner replica/ticks */
+  probes: Map<ReplicaId, LogPosition> | undefined;
+  readonly backoff: Backoff;
   /** Undefined until a feed has read the partition. @owner replica/feed */
   feeding: Feeding | undefined;
   /** Undefined until a session or ticket needs it. @owner replica/ledger */
@@ -167,6 +171,8 @@ export function openPartition(options: {
     pace: undefined,
     batching: undefined,
     acknowledged: undefined,
+    probes: undefined,
+    backoff: newBackoff(raft.currentTerm),
     pages: options.log.pages,
     gaps: options.gaps,
     machine: options.machine,

@@ -36,6 +36,8 @@ interface Backlog {
   /** The entries in `toApply`, and the turns for which they have waited. */
   entryCount: number;
   turnCount: number;
+  /** A leader has just told its followers that some of these entries are committed. */
+  isAnnounced: boolean;
   /** Partitions that apply their entries after the running write. */
   readonly held: Worklist;
   /** The writer's `syncCount` during that write. */
@@ -51,6 +53,7 @@ export function newTurns(clock: Clock): Turns {
     backlog: {
       entryCount: 0,
       turnCount: 0,
+      isAnnounced: false,
       held: new Worklist('held'),
       heldAtSync: 0,
       isReleased: false,

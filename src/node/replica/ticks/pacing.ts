@@ -4,7 +4,14 @@
 // so safety does not depend on anything here.
 
 import type { NodeId } from '../../../ports/transport.ts';
-import type { AppendEntries, Heartbeat, PeerMessage, ReplicaId } from '../../../raft/types.ts';
+import {
+  type AppendEntries,
+  type Heartbeat,
+  type PeerMessage,
+  type ReplicaId,
+  Role,
+  type Term,
+} from '../../../raft/types.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { newPace, type Pace } from '../state/ticks/pacing.ts';
@@ -31,6 +38,8 @@ const streakGapTicks = 4;
  */
 const streakEntriesMax = 256;
 const heldTicksMax = 2;
+/** From this `recentAppendCount` on, a node is busy: 40 appends a second with the default ticks. */
+const busyAppendsMin = 4;
 /** With more partitions awake, each sends at most `sparseHeartbeats` per election timeout. */
 const denseAwakeMax = 64;
 const sparseHeartbeats = 5;
@@ -52,6 +61,7 @@ export function noteAppended(
   pace.streak =
     isClose && entryCount <= streakEntriesMax ? Math.min(pace.streak + 1, streakMin) : 1;
   pace.appendedAtTick = replicas.node.tickCount;
+  replicas.pacing.recentAppendCount += 1;
   if (isAwaited) {
     pace.awaitedIndex = partition.raft.log.lastIndex;
     noteAwaitedByAll(replicas, partition);
@@ -78,6 +88,7 @@ export function sendPaced(replicas: Replicas, partition: Partition, message: Pee
     if (pace?.held.length === 0) pace.heldAtTick = replicas.node.tickCount;
     else if (pace !== undefined) dropSuperseded(pace, message);
     if (tryBatch(replicas, partition, message) || tryHold(replicas, partition, message)) return;
+    if (!isFollowing(partition, message)) return sendProbe(replicas, partition, message);
   } else if (message.type === 'heartbeat') {
     const isLeftOut = message.readRound === undefined ? isSpared : tryHoldRound;
     if (isLeftOut(replicas, partition, message)) return;
@@ -90,6 +101,20 @@ export function sendPaced(replicas: Replicas, partition: Partition, message: Pee
     sendNotices(replicas, partition);
   }
   sendMessage(replicas, partition, message);
+}
+
+/**
+ * The core repeats an unanswered probe after every heartbeat. On a slow link or before a slow disk,
+ * the copies of its entries would pile up faster than they leave. So only the first probe has
+ * entries. If that one was lost, the answer to an empty one lets the core send them again.
+ */
+function sendProbe(replicas: Replicas, partition: Partition, message: AppendEntries): void {
+  const { to, term, prevLogIndex: index } = message;
+  partition.probes ??= new Map();
+  const last = partition.probes.get(to);
+  const isRepeated = last?.term === term && last.index === index;
+  partition.probes.set(to, { term, index });
+  sendMessage(replicas, partition, isRepeated ? { ...message, entries: [] } : message);
 }
 
 function tryHold(replicas: Replicas, partition: Partition, message: AppendEntries): boolean {
@@ -157,6 +182,29 @@ export function noteReader(replicas: Replicas, partition: Partition, id: Replica
   sendNotices(replicas, partition);
 }
 
+/**
+ * Sends the commit index before a leader applies entries. If one of them takes seconds, all
+ * replicas then spend that time together, and none misses the others. Otherwise they would spend it
+ * one after the other, with an election each time. Only a busy node takes that risk, and only once:
+ * it does not after a stall, nor with entries that it has inherited.
+ *
+ * @param firstTerm of the entries to apply
+ * @returns whether it has sent the index
+ */
+export function tryAnnounceCommit(
+  replicas: Replicas,
+  partition: Partition,
+  firstTerm: Term | undefined,
+): boolean {
+  const { raft } = partition;
+  if (raft.role !== Role.leader || raft.progress.size === 1) return false;
+  const isBusy = replicas.pacing.recentAppendCount >= busyAppendsMin;
+  if (isBusy && firstTerm === raft.currentTerm && replicas.ownStalls.scale === 1) return false;
+  endBatching(replicas, partition);
+  sendNotices(replicas, partition);
+  return true;
+}
+
 function sendNotices(replicas: Replicas, partition: Partition): void {
   const held = partition.pace?.held;
   if (held === undefined || held.length === 0) return;
@@ -181,6 +229,7 @@ function isWriting({ writer, pacing: { lastWriter } }: Replicas): boolean {
 
 /** Called at every tick. */
 export function sendOverdueNotices(replicas: Replicas): void {
+  replicas.pacing.recentAppendCount >>= 1;
   if (replicas.pacing.holders.length === 0) return;
   sendOlderNotices(replicas, heldTicksMax);
   scheduleTurn(replicas);

@@ -418,8 +418,11 @@ function watchAnswer(
 /** Waits before a client's next operation, and longer in a lull. */
 export async function think(world: World, ms: number): Promise<void> {
   await pause(world, ms);
-  const lullMs = world.lullUntilMs - world.time.monotonicMs();
-  if (lullMs > 0) await pause(world, lullMs);
+  // A trial prolongs its lull for as long as it lasts.
+  for (let endMs = 0; endMs < world.lullUntilMs; ) {
+    endMs = world.lullUntilMs;
+    if (endMs > world.time.monotonicMs()) await pause(world, endMs - world.time.monotonicMs());
+  }
 }
 
 export function pause(world: World, ms: number): Promise<void> {

@@ -28,6 +28,18 @@ export const rangeStates = {
   queryWithoutReplica: 'a node without a replica had a query answered',
 } as const;
 
+/** States of runs with a fault that never heals. Each is counted when writes have gone on. */
+export const degradedStates = {
+  allDisksSlow: 'all disks stayed slow',
+  pausedInTurn: 'all processes were paused in turn',
+  pausedTogether: 'all processes stood still together, again and again',
+  starved: 'all processes ran only in short slices',
+  laneDead: 'one lane from a leader stayed dead',
+  largePacketsLost: 'the entries of a leader blocked its connections',
+  linksNarrow: 'entries took several election timeouts to arrive',
+  linksLong: 'a round trip took longer than an election timeout',
+} as const;
+
 /** States of runs with trials. */
 export const trialStates = {
   diskStayedFull: 'a disk was full for long, beside a healthy quorum',
@@ -143,7 +155,8 @@ export type CoverageState =
   | keyof typeof clusterStates
   | keyof typeof fleetStates
   | keyof typeof rangeStates
-  | keyof typeof trialStates;
+  | keyof typeof trialStates
+  | keyof typeof degradedStates;
 
 /** Interesting states, and what each one is. */
 export const coverageStates: Readonly<Record<CoverageState, string>> = {
@@ -151,6 +164,7 @@ export const coverageStates: Readonly<Record<CoverageState, string>> = {
   ...fleetStates,
   ...rangeStates,
   ...trialStates,
+  ...degradedStates,
 };
 
 export type Coverage = Record<CoverageState, number>;

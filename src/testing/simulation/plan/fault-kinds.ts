@@ -25,12 +25,13 @@ export const rangeFaultKinds = {
   ambush: 'a fault strikes at a chosen moment of a split, a merge or the dropping of a replica',
 } as const;
 
-/** Long faults of one node, while the others are spared, so that progress can be judged. */
+/** Long faults, during which all others are held back, so that progress can be judged. */
 export const trialKinds = {
   sickNode: 'the disk of a node is full, hangs or is slow, or its state machines stall',
   catchUp: 'a follower with a slow disk comes back among steady writes, and needs a snapshot',
   wrongClock: 'the wall clock of a node is hours ahead or behind for a while, also across restarts',
   slowReadmission: 'partitions change while a member with an emptied disk is readmitted slowly',
+  degrade: 'all disks, processes or links become slow, or one lane dies, for the rest of the run',
 } as const;
 
 export type TrialKind = keyof typeof trialKinds;

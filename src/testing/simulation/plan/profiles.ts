@@ -2,7 +2,13 @@
 // switches some faults of its profile off, so that one fault cannot always hide the effect of
 // another (swarm testing), and draws the strength of the rest.
 
-import { type CoverageState, fleetStates, rangeStates, trialStates } from './coverage.ts';
+import {
+  type CoverageState,
+  degradedStates,
+  fleetStates,
+  rangeStates,
+  trialStates,
+} from './coverage.ts';
 import { type FaultKind, fixedPartitionFaults } from './fault-kinds.ts';
 
 /** Which faults a simulated run has, and how often. */
@@ -166,6 +172,7 @@ export type ProfileName =
   | 'elastic'
   | 'named'
   | 'everything'
+  | 'degraded'
   | 'idle'
   | 'leases'
   | 'long'
@@ -429,6 +436,12 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
       'mergeDone',
       'replicaBalanced',
     ],
+  }),
+  /** After a few passing faults comes one that never heals. Writes must go on all the same. */
+  degraded: profile({
+    weights: { crash: 2, isolate: 2, pause: 1, transfer: 2, checkpoint: 2, lull: 1, degrade: 4 },
+    offPercent: 0,
+    promises: Object.keys(degradedStates) as CoverageState[],
   }),
   /** Clients often pause, so that faults meet partitions that sleep, fall asleep or wake up. */
   idle: profile({

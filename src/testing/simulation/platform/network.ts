@@ -14,12 +14,14 @@ import type { Clock } from '../../../ports/clock.ts';
 import {
   type Endpoint,
   type Frame,
+  type FrameItem,
   Lane,
   type NodeAnswer,
   type NodeId,
   type Transport,
   type TransportContext,
 } from '../../../ports/transport.ts';
+import { payloadBytesOf } from '../../../raft/types.ts';
 import { FrameDecoder } from '../../../transport/frames/frame-decoder.ts';
 import { type EncodedFrame, FrameEncoder } from '../../../transport/frames/frame-encoder.ts';
 import {
@@ -48,6 +50,18 @@ export interface LinkQuality {
   readonly bytesPerMs: number;
 }
 
+/** A fault of one lane of a link. The other lanes do not notice it. */
+export type LaneFault =
+  /** Frames vanish, and the connection stays. */
+  | { readonly kind: 'lost'; readonly lane: Lane }
+  /**
+   * A frame with entries blocks the bulk lane until the keep-alive closes the connection, as large
+   * packets do where the MTU is wrong.
+   */
+  | { readonly kind: 'blocked' }
+  /** A frame with entries takes this long on the bulk lane, and arrives in parts meanwhile. */
+  | { readonly kind: 'narrow'; readonly frameMs: number; readonly partMs: number };
+
 export const healthyLink: LinkQuality = {
   loss: 0,
   copies: 0,
@@ -64,6 +78,7 @@ export interface SimulatedNetwork {
   transport(nodeId: NodeId, clock: ProcessClock): Transport;
   setLink(from: NodeId, to: NodeId, state: LinkState): void;
   setQuality(from: NodeId, to: NodeId, quality: LinkQuality): void;
+  setLaneFault(from: NodeId, to: NodeId, fault: LaneFault): void;
   /** A process has ended. Its peers notice at once (`kill`) or after a timeout (`power`). */
   died(nodeId: NodeId, kind: 'kill' | 'power'): void;
   /** Everything works from now on, and all links are of this quality. */
@@ -90,6 +105,7 @@ interface Network extends NetworkOptions {
 interface NetworkLink {
   state: LinkState;
   quality: LinkQuality;
+  laneFault?: LaneFault;
   /** When the last byte that was sent has left. */
   freeAtMs: number;
 }
@@ -118,6 +134,8 @@ interface Connection {
   /** When the last frame of each lane is due. */
   readonly dueMs: Record<Lane, number>;
   bytesOnTheWay: number;
+  /** The bulk lane carries nothing more. */
+  isBlocked?: boolean;
   isBroken: boolean;
 }
 
@@ -145,6 +163,9 @@ export function simulatedNetwork(options: NetworkOptions): SimulatedNetwork {
     },
     setQuality(from, to, quality) {
       linkOf(network, from, to).quality = quality;
+    },
+    setLaneFault(from, to, fault) {
+      linkOf(network, from, to).laneFault = fault;
     },
     died(nodeId, kind) {
       const port = network.ports.get(nodeId);
@@ -212,6 +233,7 @@ function transportOf(network: Network, nodeId: NodeId, clock: ProcessClock): Tra
       network.sending(nodeId, peerId, frame);
       const connection = port.peers.get(peerId)?.connection;
       if (connection === undefined || connection.bytesOnTheWay > outboxBytesMax) return false;
+      if (!passesLaneFault(network, connection, lane, frame)) return true;
       const { frames, oversizedCount } = port.encoder.encode(frame, protocolVersionMax);
       for (const encoded of frames) dispatch(network, connection, lane, encoded);
       return oversizedCount === 0;
@@ -371,6 +393,41 @@ function breakConnection(network: Network, connection: Connection): void {
 
 function happens(random: Random, chance: number): boolean {
   return chance > 0 && random.below(perTenThousand) < chance;
+}
+
+/** Applies the link's `LaneFault` to a frame. @returns false if the frame is lost */
+function passesLaneFault(
+  network: Network,
+  connection: Connection,
+  lane: Lane,
+  { items }: Frame,
+): boolean {
+  const { from, to, dueMs } = connection;
+  if (connection.isBlocked && lane === Lane.bulk) return false;
+  const fault = linkOf(network, from.nodeId, to.nodeId).laneFault;
+  if (fault === undefined) return true;
+  if (fault.kind === 'lost') return fault.lane !== lane;
+  if (!items.some(hasPayload)) return true;
+  if (fault.kind === 'blocked') {
+    connection.isBlocked = true;
+    breakLater(network, connection, keepAliveMs);
+    return false;
+  }
+  const nowMs = network.time.monotonicMs();
+  const startMs = Math.max(nowMs, dueMs.bulk);
+  dueMs.bulk = startMs + fault.frameMs;
+  for (let atMs = startMs; atMs < dueMs.bulk; atMs += fault.partMs)
+    network.time.setTimer(atMs - nowMs, () => {
+      if (connection.isBroken || !to.isOpen) return;
+      to.clock.input(() => to.context.receiving?.(from.nodeId, lane));
+    });
+  return true;
+}
+
+/** The empty entry of a new leader does not count. */
+function hasPayload(item: FrameItem): boolean {
+  if (item.kind !== 'raft' || item.message.type !== 'appendEntries') return false;
+  return payloadBytesOf(item.message.entries) > 0;
 }
 
 function dispatch(

@@ -17,6 +17,8 @@ export interface Trial {
   readonly cured: Promise<void>;
   /** Functions that undo the fault at the cure. */
   readonly remedies: (() => void)[];
+  /** The run goes on beyond its duration, until the trial has come to a verdict. */
+  isUnjudged: boolean;
   /** Ends the trial and its fault. Idempotent. */
   cure(): void;
 }

@@ -226,6 +226,7 @@ async function trouble(
     runClient(world, clients, parts.workload, client).catch(failRun(world));
   }
   await run(world, settings.durationMs);
+  while (world.trial?.isUnjudged) await run(world, settings.electionMs);
 }
 
 /** A cluster may have nodes of several engines. */

@@ -63,8 +63,16 @@ export interface Pacing<Holder> {
   /** The last turns in which a streak grew, and in which a notice was held. */
   appendedInTurn: number;
   heldInTurn: number;
+  /** The appends of all partitions. Every tick halves the count. */
+  recentAppendCount: number;
 }
 
 export function newPacing<Holder>(): Pacing<Holder> {
-  return { holders: [], lastWriter: undefined, appendedInTurn: 0, heldInTurn: 0 };
+  return {
+    holders: [],
+    lastWriter: undefined,
+    appendedInTurn: 0,
+    heldInTurn: 0,
+    recentAppendCount: 0,
+  };
 }

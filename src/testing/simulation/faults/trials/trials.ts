@@ -8,6 +8,7 @@ import { beginLife } from '../../processes/lives.ts';
 import type { Trial } from '../../records/trial.ts';
 import { failRun, type World } from '../../world.ts';
 import { catchUp } from './catch-up.ts';
+import { degrade } from './degraded.ts';
 import { hasQuorumsWithout, type Scene, steadyLives, waitUntil } from './health.ts';
 import { sickNode } from './sick-node.ts';
 import { slowReadmission } from './slow-readmission.ts';
@@ -31,6 +32,7 @@ export const trials: Readonly<Record<TrialKind, (world: World, random: Random) =
   catchUp: trialOf(catchUp, [[]]),
   wrongClock: trialOf(wrongClock, [[...ofPartitions, 'join']]),
   slowReadmission: trialOf(slowReadmission, [ofPartitions, ofNodes]),
+  degrade: trialOf(degrade, [[]]),
 };
 
 /** @param choices the lists of faults that may go on; each trial draws one */
@@ -49,6 +51,7 @@ function begin(world: World, companions: readonly FaultKind[]): Trial {
     delays: new Map(),
     cured,
     remedies: [],
+    isUnjudged: false,
     cure() {
       if (world.trial !== trial) return;
       world.trial = undefined;

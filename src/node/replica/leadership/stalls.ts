@@ -1,0 +1,235 @@
+// Replaces a leader whose heartbeats pass while its partition stands still (hazard 26): its disk
+// does not respond, or its entries do not arrive. Such a leader asks its voters how they are, and
+// gives way only if enough of them for a quorum are doing better. Where all are slow, an election
+// would only add to the delay.
+
+import { assert } from '../../../base/assert.ts';
+import { flag, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
+import { isKommanderError } from '../../../base/errors.ts';
+import { memberCountMax } from '../../../base/node-limits.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import { votersOf } from '../../../raft/membership.ts';
+import type { Progress } from '../../../raft/progress.ts';
+import { voteResult } from '../../../raft/quorum.ts';
+import { stepDown } from '../../../raft/raft.ts';
+import { type ReplicaId, Role } from '../../../raft/types.ts';
+import type { Topic } from '../../peers/index.ts';
+import { callPeer, isUnknownCall, takesCalls } from '../../peers/index.ts';
+import { limitsIn, nowMs } from '../../shared/index.ts';
+import { isLeading } from '../replicas.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Condition, KnownCondition, Unreached } from '../state/leadership.ts';
+import type { Partition } from '../state/partition.ts';
+import { backoffScale, holdBack, ownTimeoutMs, timeoutLimits } from '../ticks/timeouts.ts';
+import { guard, markDirty, sendMessage } from '../turns.ts';
+import { logGivenAway } from './giving-up.ts';
+
+export const stallLimits = {
+  /** How often in an election timeout a leader looks for stalls, and asks its voters. */
+  reviewsPerElection: 4,
+  /** Election timeouts for which a node remembers that its entries did not arrive. */
+  memoryElections: 600,
+} as const;
+
+export const conditionTopic: Topic<void, Condition, Replicas> = {
+  name: 'condition',
+  room: 'upkeep',
+  isReadOnly: true,
+  isUrgent: true,
+  request: nothing,
+  response: record<Condition>({
+    timeoutMs: whole,
+    isDiskFull: flag,
+    isReceiving: flag,
+    unreached: optional(record({ peers: list(text, memberCountMax), agoMs: whole })),
+  }),
+  answer(replicas, _, from) {
+    const { peers, node, settings } = replicas;
+    const quietTicks = node.tickCount - (peers.table.get(from)?.receivingAtTick ?? -Infinity);
+    return {
+      timeoutMs: ownTimeoutMs(replicas),
+      isDiskFull: replicas.writer.fullSinceMs !== undefined,
+      isReceiving: quietTicks < settings.electionTicks,
+      unreached: recentlyUnreached(replicas),
+    };
+  },
+};
+
+/**
+ * The peers that this node's entries have recently failed to reach; undefined if there are none.
+ */
+export function recentlyUnreached(replicas: Replicas): Unreached | undefined {
+  const { unreached } = replicas.stall;
+  if (unreached === undefined) return undefined;
+  const agoMs = Math.round(nowMs(replicas) - unreached.atMs);
+  if (agoMs >= stallLimits.memoryElections * replicas.settings.electionMs) return undefined;
+  return { peers: unreached.peers, agoMs };
+}
+
+/** Another voter of a partition, with its last answer. */
+interface Voter extends KnownCondition {
+  readonly id: ReplicaId;
+  readonly peer: NodeId;
+  readonly progress: Progress;
+}
+
+/**
+ * Called at every tick. Time is counted in ticks, so that a node that stood still blames nobody.
+ */
+export function reviewStalls(replicas: Replicas): void {
+  const { settings, node, stall } = replicas;
+  if (node.tickCount % Math.ceil(settings.electionTicks / stallLimits.reviewsPerElection) !== 0)
+    return;
+  const stalled = stalledPartitions(replicas);
+  if (stalled.length === 0) return stall.conditions.clear();
+  const voters = new Set(stalled.flatMap(({ raft }) => votersOf(raft.confState)));
+  for (const id of voters) void ask(replicas, id);
+}
+
+/**
+ * The led partitions that have waited an election timeout for this node's disk, or for a commit.
+ */
+function stalledPartitions(replicas: Replicas): Partition[] {
+  const { electionTicks } = replicas.settings;
+  const isDiskStalled = replicas.ownStalls.writeTicks >= electionTicks;
+  const stalled: Partition[] = [];
+  for (const partition of isDiskStalled ? replicas.partitions.values() : replicas.turns.watched) {
+    const isStalled = commitWaitTicks(replicas, partition) >= electionTicks || isDiskStalled;
+    if (isStalled && isLeading(replicas, partition)) stalled.push(partition);
+  }
+  return stalled;
+}
+
+/** For how long a leader's next entry has come no closer to any voter. */
+function commitWaitTicks({ node }: Replicas, { raft, leadership }: Partition): number {
+  const { commitIndex, lastIndex } = raft.log;
+  if (raft.role !== Role.leader || commitIndex === lastIndex) {
+    leadership.commitWait = undefined;
+    return 0;
+  }
+  let position = commitIndex;
+  for (const { isLearner, matchIndex } of raft.progress.values())
+    if (!isLearner) position += Math.min(matchIndex, commitIndex + 1);
+  const { currentTerm: term } = raft;
+  if (leadership.commitWait?.term !== term || leadership.commitWait.position !== position)
+    leadership.commitWait = { term, position, sinceTick: node.tickCount };
+  return node.tickCount - leadership.commitWait.sinceTick;
+}
+
+/** Asks one voter, and judges the partitions anew with its answer. Rejects only on a bug. */
+async function ask(replicas: Replicas, id: ReplicaId): Promise<void> {
+  const { peers, node, stall, settings } = replicas;
+  const peer = peers.nodeIds.get(id);
+  if (peer === undefined || peer === settings.nodeId) return;
+  const askedAtTick = node.tickCount;
+  const condition = await conditionOf(replicas, peer);
+  if (condition === undefined || node.state !== 'running') return;
+  const last = stall.conditions.get(peer);
+  const isUnbroken = last !== undefined && askedAtTick - last.askedAtTick < settings.electionTicks;
+  const sinceTick = (isUnbroken ? last.idleSinceTick : undefined) ?? askedAtTick;
+  const idleSinceTick = condition.isDiskFull || condition.isReceiving ? undefined : sinceTick;
+  stall.conditions.set(peer, { ...condition, askedAtTick, idleSinceTick });
+  for (const partition of stalledPartitions(replicas))
+    if (!tryYieldForDisk(replicas, partition)) yieldIfUnreached(replicas, partition);
+}
+
+/**
+ * A peer that cannot be asked is taken to be well, as long as it is heard: it runs an earlier
+ * release, or only its control lane is connected.
+ */
+async function conditionOf(replicas: Replicas, peer: NodeId): Promise<Condition | undefined> {
+  const { electionMs } = replicas.settings;
+  if (takesCalls(replicas.peers, peer)) {
+    const limits = limitsIn(replicas, timeoutLimits.scaleMax * electionMs);
+    try {
+      const call = { topic: conditionTopic, request: undefined, limits };
+      return await callPeer(replicas.peers, peer, call);
+    } catch (error) {
+      if (!isKommanderError(error)) throw error;
+      if (!isUnknownCall(error)) return undefined;
+    }
+  }
+  return { timeoutMs: electionMs, isDiskFull: false, isReceiving: false, unreached: undefined };
+}
+
+/**
+ * A voter is doing better if this node's write has taken as long as that voter's election timeout,
+ * which is at least twice its own recent stalls.
+ */
+function tryYieldForDisk(replicas: Replicas, partition: Partition): boolean {
+  const { node, settings, ownStalls } = replicas;
+  const sinceTick = node.tickCount - ownStalls.writeTicks;
+  const better = heardVoters(replicas, partition).filter(
+    ({ askedAtTick, timeoutMs }) => (askedAtTick - sinceTick) * settings.tickMs >= timeoutMs,
+  );
+  if (!isQuorum(partition, better)) return false;
+  logGivenAway(replicas, partition, { stalledMs: ownStalls.writeTicks * settings.tickMs });
+  giveWay(replicas, partition, better);
+  return true;
+}
+
+/**
+ * A voter was not reached if it has been idle for a further election timeout of the wait. It
+ * answers on the lane of its acknowledgements. So however long the round trip is, a voter that has
+ * got the entries, and whose timeout shows a quick disk, has acknowledged them before that answer
+ * arrives.
+ */
+function yieldIfUnreached(replicas: Replicas, partition: Partition): void {
+  const { settings, node, stall } = replicas;
+  const waitedTicks = commitWaitTicks(replicas, partition);
+  const stalledAtTick = node.tickCount - waitedTicks + settings.electionTicks;
+  const ownMs = backoffScale(partition) * settings.electionMs;
+  const { commitIndex } = partition.raft.log;
+  const hasEntry = ({ progress }: Voter): boolean => progress.matchIndex > commitIndex;
+  const isIdle = ({ askedAtTick, idleSinceTick, timeoutMs, progress }: Voter): boolean => {
+    if (idleSinceTick === undefined || progress.state === 'snapshot') return false;
+    const idleTicks = askedAtTick - Math.max(idleSinceTick, stalledAtTick);
+    return idleTicks * settings.tickMs >= Math.max(ownMs, timeoutMs);
+  };
+  const better = heardVoters(replicas, partition).filter((each) => hasEntry(each) || isIdle(each));
+  const unreached = better.filter((each) => !hasEntry(each)).map(({ peer }) => peer);
+  if (unreached.length === 0) return;
+  stall.unreached = { peers: unreached, atMs: nowMs(replicas) };
+  if (!isQuorum(partition, better)) return;
+  logGivenAway(replicas, partition, { unreached, waitedMs: waitedTicks * settings.tickMs });
+  holdBack(replicas, partition);
+  giveWay(replicas, partition, better);
+}
+
+/** The other voters that have answered, are still heard, and have room on their disks. */
+function heardVoters({ peers, stall, node, settings }: Replicas, { raft }: Partition): Voter[] {
+  return votersOf(raft.confState).flatMap((id) => {
+    const peer = peers.table.get(peers.nodeIds.get(id) ?? '');
+    const condition = peer && stall.conditions.get(peer.nodeId);
+    const progress = raft.progress.get(id);
+    if (peer === undefined || condition === undefined || progress === undefined) return [];
+    const isHeard =
+      progress.isRecentlyActive && node.tickCount - peer.heardAtTick < settings.electionTicks;
+    return isHeard && !condition.isDiskFull
+      ? { ...condition, id, peer: peer.nodeId, progress }
+      : [];
+  });
+}
+
+function isQuorum({ raft }: Partition, voters: readonly Voter[]): boolean {
+  return voteResult(raft.confState, new Map(voters.map(({ id }) => [id, true]))) === 'won';
+}
+
+/**
+ * Steps down, and tells a successor to campaign at once. A transfer would wait for this node's disk
+ * or entries. The leader's lease ends with its role, so the voters' promises no longer matter.
+ */
+function giveWay(replicas: Replicas, partition: Partition, voters: readonly Voter[]): void {
+  const { raft } = partition;
+  const isSuspect = ({ unreached }: Voter): number => Number(unreached !== undefined);
+  const [successor] = voters
+    .filter(({ id }) => raft.confState.voters.includes(id))
+    .sort((a, b) => b.progress.matchIndex - a.progress.matchIndex || isSuspect(a) - isSuspect(b));
+  guard(replicas, partition, () => {
+    assert(successor !== undefined, 'a quorum has a voter');
+    stepDown(raft);
+    const { id: from, currentTerm: term } = raft;
+    sendMessage(replicas, partition, { type: 'timeoutNow', from, to: successor.id, term });
+  });
+  markDirty(replicas, partition);
+}

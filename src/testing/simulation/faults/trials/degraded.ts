@@ -1,0 +1,231 @@
+// Faults that never heal, but leave a quorum that can store and exchange entries. Under each of
+// them, every partition must take write after write within a bound. Where no node is doing better
+// than another, the leaders must also stay.
+
+import { isKommanderError } from '../../../../base/errors.ts';
+import { Lane } from '../../../../ports/transport.ts';
+import type { PartitionId } from '../../../../ports/wal.ts';
+import { pause } from '../../clients/clients.ts';
+import type { degradedStates } from '../../plan/coverage.ts';
+import { oneOf } from '../../plan/options.ts';
+import { healthyLink, type LaneFault } from '../../platform/network.ts';
+import { ViolationError } from '../../records/violation.ts';
+import { type Life, leaderOf, openLives, partitionIds, raftOf, type World } from '../../world.ts';
+import { type Scene, steadyLives, waitUntil } from './health.ts';
+
+/** What a fault leaves of the cluster. */
+interface Degradation {
+  /** The time that the fault may add to a write, and to the recovery from its onset. */
+  readonly delayMs: number;
+  /** The node through which writes need not succeed. */
+  readonly victim?: Life;
+  /** A write that has gone to a leader may stay unanswered, so it is repeated early. */
+  readonly swallowsWrites?: boolean;
+  /** No node is doing better than another, so the terms must stay as they are. */
+  readonly isEven?: boolean;
+}
+
+/** @param slowMs how slow things become: between 1.5 and 8 election timeouts */
+type Onset = (world: World, scene: Scene, slowMs: number) => Degradation;
+
+/** Election timeouts that a write may take beyond the delay of the fault. */
+const writeElections = 12;
+/** Entries that a replica may lack before the clients pause. */
+const backlogMax = 8;
+/** Rounds of writes before the verdict. */
+const roundsMin = 4;
+
+export async function degrade(world: World, scene: Scene): Promise<void> {
+  const { trial, random } = scene;
+  const { electionMs } = world.settings;
+  world.network.heal(healthyLink);
+  trial.isUnjudged = true;
+  void waitUntil(world, { trial, elections: Number.POSITIVE_INFINITY }, () => {
+    if (hasBacklog(world)) world.lullUntilMs = world.time.monotonicMs() + electionMs;
+    return false;
+  });
+  if (!(await waitUntil(world, { trial, elections: 60 }, () => isSettled(world)))) return;
+  const state = oneOf(random, Object.keys(onsets) as (keyof typeof onsets)[]);
+  const slowMs = (1.5 + random.unit() * oneOf(random, [1, 6.5])) * electionMs;
+  const termsBefore = termsOf(world);
+  world.log.note('degraded', {}, { state, slowMs });
+  const degradation = onsets[state](world, scene, slowMs);
+  for (let round = 1; world.trial === trial; round++) {
+    const ids = [0, ...partitionIds(world)];
+    await Promise.all(ids.map((id) => expectWrite(world, scene, { id, state, ...degradation })));
+    if (degradation.isEven && world.trial === trial && termsOf(world) !== termsBefore)
+      throw new ViolationError(
+        'Liveness: a leader gives way only to a node that is doing better',
+        `under ${state}, the terms went from ${termsBefore} to ${termsOf(world)}`,
+      );
+    if (round === roundsMin && world.trial === trial) {
+      world.coverage[state] += 1;
+      trial.isUnjudged = false;
+    }
+    await pause(world, random.below(4 * electionMs));
+  }
+}
+
+/** Clients that give up and call again would offer a slow cluster more than it can ever do. */
+function hasBacklog(world: World): boolean {
+  return partitionIds(world).some((id) => {
+    const lastIndex = raftOf(leaderOf(world, id), id)?.log.lastIndex ?? 0;
+    const applied = openLives(world).map((life) => raftOf(life, id)?.log.appliedIndex ?? 0);
+    return lastIndex - Math.min(...applied) > backlogMax;
+  });
+}
+
+/** Whether all nodes run, and agree on a leader and a log that is committed for each partition. */
+function isSettled(world: World): boolean {
+  const lives = steadyLives(world);
+  if (lives.length < world.seats.size || hasBacklog(world)) return false;
+  return [0, ...partitionIds(world)].every((id) => {
+    const leader = raftOf(leaderOf(world, id), id);
+    if (leader === undefined || leader.transferee !== undefined) return false;
+    return lives.every((life) => {
+      const raft = raftOf(life, id);
+      return raft?.leader === leader.id && raft.electionScale === 1;
+    });
+  });
+}
+
+function termsOf(world: World): string {
+  return [0, ...partitionIds(world)]
+    .map((id) => Math.max(...openLives(world).map((life) => raftOf(life, id)?.currentTerm ?? 0)))
+    .join();
+}
+
+/** The write is a checkpoint, which works with every state machine. A failed one is repeated. */
+async function expectWrite(
+  world: World,
+  { trial, random }: Scene,
+  { id, state, delayMs, victim, swallowsWrites }: Degradation & { id: PartitionId; state: string },
+): Promise<void> {
+  const { time, settings } = world;
+  const life = oneOf(
+    random,
+    openLives(world).filter((each) => each !== victim),
+  );
+  const applyMs = (backlogMax + 4 * settings.clients) * settings.applyMsMax;
+  const boundMs = delayMs + applyMs + writeElections * settings.electionMs;
+  const endMs = time.monotonicMs() + boundMs;
+  let problem = 'no answer';
+  while (time.monotonicMs() < endMs) {
+    if (world.trial !== trial) return;
+    const error = await new Promise((resolve) =>
+      life.clock.input(() => {
+        const timeoutMs = Math.ceil(swallowsWrites ? applyMs + 2 * settings.electionMs : boundMs);
+        life.node?.checkpoint(id, { timeoutMs }).then(() => resolve(undefined), resolve);
+      }),
+    );
+    if (error === undefined && time.monotonicMs() <= endMs) return;
+    if (isKommanderError(error)) problem = error.message;
+    await pause(world, settings.electionMs / 4);
+  }
+  if (world.trial !== trial) return;
+  throw new ViolationError(
+    'Liveness: while a quorum can store and exchange entries, however slowly, writes go on',
+    `under ${state}, ${life.seat.nodeId} wrote nothing within ${Math.round(boundMs)} ms: ${problem}`,
+    id,
+  );
+}
+
+const onsets: Readonly<Record<keyof typeof degradedStates, Onset>> = {
+  allDisksSlow(world, { trial, random }, slowMs) {
+    // Writes that take from 70 to 100 % of the time make no disk twice as quick as another.
+    const spread = oneOf(random, [0, 0.3, 1]);
+    for (const nodeId of world.seats.keys())
+      trial.delays.set(nodeId, ({ sync }) => (sync ? slowMs * (1 - spread * random.unit()) : 0));
+    return { delayMs: 16 * slowMs, isEven: spread < 1 };
+  },
+
+  pausedInTurn(world, scene, slowMs) {
+    const lives = openLives(world);
+    for (const [at, life] of lives.entries()) {
+      const runMs = (lives.length - 1) * slowMs;
+      keepPausing(world, scene, life, { firstMs: at * slowMs, next: () => [slowMs, runMs] });
+    }
+    return { delayMs: 6 * slowMs, swallowsWrites: true };
+  },
+
+  pausedTogether(world, scene, slowMs) {
+    const runMs = world.settings.electionMs / 2;
+    // As with one slow command on computers of different speeds.
+    for (const life of openLives(world)) {
+      const savedMs = (scene.random.unit() * slowMs) / 3;
+      keepPausing(world, scene, life, {
+        firstMs: 0,
+        next: () => [slowMs - savedMs, runMs + savedMs],
+      });
+    }
+    return { delayMs: 30 * slowMs, isEven: true };
+  },
+
+  starved(world, scene, slowMs) {
+    const { random } = scene;
+    const { electionMs } = world.settings;
+    const next = () => [random.unit() * slowMs, random.unit() * electionMs] as const;
+    for (const life of openLives(world)) keepPausing(world, scene, life, { firstMs: 0, next });
+    return { delayMs: 40 * slowMs };
+  },
+
+  laneDead(world, { random }) {
+    const lane = oneOf(random, [Lane.bulk, Lane.bulk, Lane.control]);
+    return harmLeader(world, { kind: 'lost', lane });
+  },
+
+  largePacketsLost: (world) => harmLeader(world, { kind: 'blocked' }),
+
+  linksNarrow(world, _, slowMs) {
+    const fault = {
+      kind: 'narrow',
+      frameMs: slowMs,
+      partMs: world.settings.electionMs / 2,
+    } as const;
+    for (const [from, to] of allPairs(world)) world.network.setLaneFault(from, to, fault);
+    return {
+      delayMs: 4 * (backlogMax * world.settings.partitions + world.settings.clients) * slowMs,
+      isEven: true,
+    };
+  },
+
+  linksLong(world, _, slowMs) {
+    const quality = { ...healthyLink, delayMs: slowMs / 2 };
+    for (const [from, to] of allPairs(world)) world.network.setQuality(from, to, quality);
+    return { delayMs: 40 * slowMs };
+  },
+};
+
+/** @param next gives the length of each pause, and of the run that follows it */
+function keepPausing(
+  world: World,
+  { trial }: Scene,
+  life: Life,
+  { firstMs, next }: { firstMs: number; next: () => readonly [number, number] },
+): void {
+  const stop = (): void => {
+    if (world.trial !== trial) return;
+    const [pauseMs, runMs] = next();
+    life.clock.pause();
+    world.time.setTimer(pauseMs, () => {
+      world.touched.add(life);
+      life.clock.resume();
+      world.time.setTimer(runMs, stop);
+    });
+  };
+  world.time.setTimer(firstMs, stop);
+}
+
+/** Gives all links from the leader of the first partition a fault. */
+function harmLeader(world: World, fault: LaneFault): Degradation {
+  const life = leaderOf(world, partitionIds(world)[0] ?? 0) as Life;
+  for (const [from, to] of allPairs(world))
+    if (from === life.seat.nodeId) world.network.setLaneFault(from, to, fault);
+  return { delayMs: 0, victim: life, swallowsWrites: true };
+}
+
+function allPairs({ settings: { nodeIds } }: World): (readonly [string, string])[] {
+  return nodeIds.flatMap((from) =>
+    nodeIds.flatMap((to) => (to === from ? [] : [[from, to] as const])),
+  );
+}

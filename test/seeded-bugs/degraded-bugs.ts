@@ -1,0 +1,34 @@
+// Bugs that break no safety rule, but stop writes or change leaders under a fault that never heals.
+
+import type { SeededBug } from './bug.ts';
+
+export const degradedBugs: readonly SeededBug[] = [
+  {
+    id: 'stalls-not-measured',
+    says: 'A node that has stalled keeps its configured election timeout.',
+    profile: 'degraded',
+    seed: 1,
+    places: [{ function: 'noteStall', change: { returns: 'undefined' } }],
+  },
+  {
+    id: 'stalled-leader-stays',
+    says: 'A leader whose entries do not arrive stays.',
+    profile: 'degraded',
+    seed: 1,
+    places: [{ function: 'yieldIfUnreached', change: { returns: 'undefined' } }],
+  },
+  {
+    id: 'narrow-link-is-dead',
+    says: 'Parts of a frame are no sign of progress.',
+    profile: 'degraded',
+    seed: 1,
+    places: [{ function: 'noteReceiving', beside: 'noteHeard', change: { returns: 'undefined' } }],
+  },
+  {
+    id: 'slow-peers-look-well',
+    says: 'A node keeps its stalls from the leader, which gives way to it.',
+    profile: 'degraded',
+    seed: 1,
+    places: [{ function: 'ownTimeoutMs', change: { returns: 'settings.electionMs' } }],
+  },
+];
