@@ -12,6 +12,7 @@ import { diskBytesOf } from './traffic.ts';
 
 export interface HttpCluster extends Servers, AsyncDisposable {
   readonly urls: readonly string[];
+  readonly pids: readonly number[];
 }
 
 export interface ServerSettings {
@@ -24,32 +25,38 @@ export interface ServerSettings {
 
 interface Member {
   readonly name: string;
+  /** Where its peers call it, and where it listens for them. */
   readonly peer: string;
+  readonly listen: string;
   readonly http: string;
 }
+
+/** Starts a proxy in front of a member's port for peers, and resolves with the proxy's address. */
+export type PeerProxy = (listen: string) => Promise<string>;
 
 const startMsMax = 30_000;
 
 export async function startServers(
   directory: string,
   { library, flags, nodeFlags }: ServerSettings,
+  proxy?: PeerProxy,
 ): Promise<HttpCluster> {
-  const members = await newMembers();
+  const members = await newMembers(proxy);
   const all = members.map(({ name, peer }) => `${name}=${peer}`).join();
   const main = join(library, 'server/main.js');
-  return await start(members, '/readyz', ({ name, http }) => [
+  return await start(members, '/readyz', ({ name, listen, http }) => [
     ...[process.execPath, ...nodeFlags, main, 'serve', ...flags],
-    ...[`--node-id=${name}`, `--members=${all}`, `--http=${http}`],
+    ...[`--node-id=${name}`, `--members=${all}`, `--listen=${listen}`, `--http=${http}`],
     ...[`--data=${join(directory, name)}`, '--log-level=error', '--stop-with-parent'],
   ]);
 }
 
-export async function startEtcd(directory: string): Promise<HttpCluster> {
-  const members = await newMembers();
+export async function startEtcd(directory: string, proxy?: PeerProxy): Promise<HttpCluster> {
+  const members = await newMembers(proxy);
   const all = members.map(({ name, peer }) => `${name}=http://${peer}`).join();
-  return await start(members, '/health', ({ name, peer, http }) => [
+  return await start(members, '/health', ({ name, peer, listen, http }) => [
     ...['etcd', `--name=${name}`, `--initial-cluster=${all}`],
-    ...[`--listen-peer-urls=http://${peer}`, `--initial-advertise-peer-urls=http://${peer}`],
+    ...[`--listen-peer-urls=http://${listen}`, `--initial-advertise-peer-urls=http://${peer}`],
     ...[`--listen-client-urls=http://${http}`, `--advertise-client-urls=http://${http}`],
     ...[`--data-dir=${join(directory, `etcd-${name}`)}`, '--logger=zap', '--log-level=fatal'],
   ]);
@@ -93,13 +100,14 @@ export async function etcdLeader({ urls }: HttpCluster): Promise<string> {
   throw new Error('etcd has no leader');
 }
 
-async function newMembers(): Promise<readonly Member[]> {
+async function newMembers(proxy?: PeerProxy): Promise<readonly Member[]> {
   const ports = await freePorts(6);
-  return ['a', 'b', 'c'].map((name, at) => ({
-    name,
-    peer: `127.0.0.1:${ports[at]}`,
-    http: `127.0.0.1:${ports[3 + at]}`,
-  }));
+  return await Promise.all(
+    ['a', 'b', 'c'].map(async (name, at) => {
+      const [listen, http] = [`127.0.0.1:${ports[at]}`, `127.0.0.1:${ports[3 + at]}`];
+      return { name, peer: (await proxy?.(listen)) ?? listen, listen, http };
+    }),
+  );
 }
 
 /** @param readyPath undefined for a server whose clients wait for it */
@@ -122,6 +130,7 @@ async function start(
   if (readyPath !== undefined) for (const url of urls) await untilReady(url + readyPath);
   return {
     urls,
+    pids: children.map(({ pid }) => Number(pid)),
     cpuMs: () => children.reduce((sum, child) => sum + cpuMsOf(child), 0),
     diskBytes: () => children.reduce((sum, { pid }) => sum + diskBytesOf(Number(pid)), 0),
     async [Symbol.asyncDispose]() {
