@@ -172,3 +172,16 @@ test('a leader that leaves out heartbeats does not take a healthy voter for unre
   }
   assert.deepEqual(await cluster.drive(Promise.all(outcomes)), Array(40).fill('moved'));
 });
+
+test('an idle partition 0 sends its heartbeats with the pulses, and one after a quorum check', async () => {
+  await using cluster = await ledCluster(1, 1);
+  await cluster.run(40 * tickMs);
+  let frameCount = 0;
+  cluster.network.dropWhen(({ from, to, frame }) => {
+    const isHeartbeat = frame.items.some(({ kind }) => kind === 'raft');
+    if (from === 'a' && to === 'b' && isHeartbeat) frameCount += 1;
+    return false;
+  });
+  await cluster.run(20 * tickMs);
+  assert.ok(frameCount === 5 || frameCount === 6, `${frameCount} in an election timeout`);
+});

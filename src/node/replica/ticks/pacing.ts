@@ -1,7 +1,7 @@
 // Leaves out the messages of a busy leader that say nothing new. A *commit notice*, an append
 // without entries, is held back when the next append is likely to follow and to say the same. A
-// node with many partitions awake sends fewer heartbeats. To Raft these messages are late or lost,
-// so safety does not depend on anything here.
+// node with many partitions awake sends fewer heartbeats, and so does an idle partition 0. To Raft
+// these messages are late or lost, so safety does not depend on anything here.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import {
@@ -142,24 +142,27 @@ function dropSuperseded({ held }: Pace, { to }: AppendEntries): void {
  * The most ticks until a leader next asks a follower that it has not heard since its quorum check.
  */
 export function heartbeatGapTicks(replicas: Replicas): number {
-  return Math.max(1, sparsePeriod(replicas)) * replicas.settings.heartbeatTicks;
+  return (isSparse(replicas) ? sparsePeriod(replicas) : 1) * replicas.settings.heartbeatTicks;
 }
 
-/** A partition with writes sends at most one in this many heartbeats; 0 means that it sends all. */
-function sparsePeriod({ turns, settings }: Replicas): number {
-  if (turns.watched.size <= denseAwakeMax) return 0;
-  return Math.floor(settings.electionTicks / sparseHeartbeats / settings.heartbeatTicks);
+/** A partition that spares heartbeats sends one in this many. */
+function sparsePeriod({ settings }: Replicas): number {
+  const { electionTicks, heartbeatTicks } = settings;
+  return Math.max(1, Math.floor(electionTicks / sparseHeartbeats / heartbeatTicks));
+}
+
+function isSparse({ turns, settings }: Replicas): boolean {
+  const hasEnough = settings.electionTicks >= sparseHeartbeats * settings.heartbeatTicks;
+  return hasEnough && turns.watched.size > denseAwakeMax;
 }
 
 function isSpared(replicas: Replicas, partition: Partition, message: Heartbeat): boolean {
-  const period = sparsePeriod(replicas);
-  if (period === 0) return false;
+  // Partition 0 does not sleep. While it is idle, its heartbeats share the frames of the pulses.
+  if (partition.id === 0 && isIdleFollower(partition, message))
+    return !isBeatDue(replicas, partition);
   const { pace, raft } = partition;
-  if (pace === undefined || !isFollowing(partition, message)) return false;
-  // Partitions take turns, so that every tick has the same work.
-  const beat =
-    Math.floor(replicas.node.tickCount / replicas.settings.heartbeatTicks) + partition.id;
-  if (beat % period !== 0) return true;
+  if (!isSparse(replicas) || pace === undefined || !isFollowing(partition, message)) return false;
+  if (!isBeatDue(replicas, partition)) return true;
   if (pace.beatAtTick !== replicas.node.tickCount) {
     pace.beatAtTick = replicas.node.tickCount;
     pace.formerBeatIndex = pace.beatIndex;
@@ -169,6 +172,19 @@ function isSpared(replicas: Replicas, partition: Partition, message: Heartbeat):
   // follower's longest silence is two periods.
   const progress = raft.progress.get(message.to);
   return progress?.isRecentlyActive === true && progress.matchIndex > pace.formerBeatIndex;
+}
+
+/** Partitions take turns, so that every tick has the same work. */
+function isBeatDue(replicas: Replicas, { id }: Partition): boolean {
+  const beat = Math.floor(replicas.node.tickCount / replicas.settings.heartbeatTicks) + id;
+  return beat % sparsePeriod(replicas) === 0;
+}
+
+/** Whether the follower has the whole log, and has answered since the last quorum check. */
+function isIdleFollower({ raft }: Partition, { to }: Heartbeat): boolean {
+  const progress = raft.progress.get(to);
+  if (progress?.state !== 'replicate' || !progress.isRecentlyActive) return false;
+  return progress.matchIndex === raft.log.lastIndex;
 }
 
 /** A follower that is probed needs every message. */
