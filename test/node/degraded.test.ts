@@ -79,6 +79,22 @@ test('a leader with a slow disk stays if no quorum without it is quicker', async
   for (const nodeId of 'abc') assert.equal((await write(cluster, nodeId)).term, term);
 });
 
+test('a leader with a quick disk waits for slow followers', async () => {
+  await using cluster = await ledByA();
+  setLatency(cluster, 'bc', 3.5);
+  for (let count = 0; count < 3; count++) await write(cluster, 'a');
+  assert.deepEqual(givenAway(cluster, 'a'), []);
+});
+
+test('a leader that lags because its disk is a little slower than slow ones stays', async () => {
+  await using cluster = await ledByA();
+  const term = termOf(cluster);
+  setLatency(cluster, 'bc', 5);
+  setLatency(cluster, 'a', 9);
+  for (let count = 0; count < 3; count++) assert.equal((await write(cluster, 'a')).term, term);
+  assert.deepEqual(givenAway(cluster, 'a'), []);
+});
+
 test('a leader whose disk hangs gives way to slow disks', async () => {
   await using cluster = await ledByA();
   setLatency(cluster, 'bc', 2);
@@ -96,13 +112,16 @@ test('slow disks elect a new leader (slow)', async () => {
   await write(cluster, 'b');
 });
 
-test('nodes that stand still together keep their leader, also if it takes longer than they', async () => {
+test('nodes that stand still together keep their leader, also if some take longer', async () => {
   await using cluster = await ledByA();
   const term = termOf(cluster);
-  for (let round = 0; round < 3; round++) {
-    cluster.seat('a').clock?.pause();
-    await pause(cluster, 'bc', 5);
-    await pause(cluster, 'a', 4);
+  for (const [quick, slow] of [
+    ['a', 'bc'],
+    ['bc', 'a'],
+  ] as const) {
+    for (const nodeId of slow) cluster.seat(nodeId).clock?.pause();
+    await pause(cluster, quick, 5);
+    await pause(cluster, slow, 4);
     assert.equal((await write(cluster, 'b')).term, term);
   }
 });
@@ -138,8 +157,9 @@ test('a lost connection is answered as quickly after a stall as before', async (
   );
 });
 
-test('an outage without a quorum does not lengthen the next election', async () => {
+test('a quorum that returns after an outage is found quickly, also after a stall', async () => {
   await using cluster = await ledByA();
+  await pause(cluster, 'abc', 8);
   for (const nodeId of 'abc') cluster.isolate([nodeId]);
   await cluster.run(50 * electionMs);
   cluster.network.heal();
@@ -279,14 +299,20 @@ test('it is not blamed for followers whose disks were full or hung (slow)', asyn
     ['fill', 'makeRoom'],
     ['hold', 'release'],
   ] as const) {
-    await using cluster = await ledByA();
+    // The small window lets the queue of a hung disk become full.
+    await using cluster = await ledByA({ settings: { inflightMessagesMax: 1 } });
     const term = termOf(cluster);
     for (const nodeId of 'bc') cluster.seat(nodeId).disk[begin]();
+    // A follower that knows its disk to be full drops the entry, and needs it again afterwards.
+    void Promise.allSettled([cluster.node('a').checkpoint(0)]);
+    await cluster.run(electionMs / 2);
     const written = cluster.node('a').replicate(1, 'put', text('y'), patient);
     await cluster.run(60 * electionMs);
+    setLatency(cluster, 'bc', 0.4);
     for (const nodeId of 'bc') cluster.seat(nodeId).disk[end]();
-    assert.equal((await cluster.drive(written)).term, term);
+    await cluster.drive(written);
     await cluster.run(5 * electionMs);
+    assert.equal(termOf(cluster), term);
     assert.deepEqual(givenAway(cluster, 'a'), []);
     const { findings } = await cluster.drive(cluster.node('a').explain());
     assert.ok(!findings.some(({ cause }) => cause === 'link-cut'));

@@ -19,6 +19,7 @@ import { isLagging } from '../state/lag.ts';
 import { isRunning, type Partition } from '../state/partition.ts';
 import { isSwitching } from '../state/service-steps.ts';
 import type { PulseExchange } from '../state/ticks/quiet.ts';
+import { ownTimeoutMs } from '../ticks/timeouts.ts';
 import { cannotStore, committedIndex, notePeerPositions } from './lagging.ts';
 
 export const lagLimits = {
@@ -211,11 +212,12 @@ function offerLeadership(
   peers: readonly Position[],
 ): void {
   const { raft, lag, applying } = partition;
-  lag.ledCount = raft.role === Role.leader ? lag.ledCount + 1 : 0;
   // Where all nodes stall, they overtake each other by chance. Only a lag that outlasts this node's
   // election timeout shows that another node is doing better.
-  const offerCount = (lag.ledCount - replicas.ownStalls.scale) / lagLimits.offerVerdicts;
-  if (offerCount < 0 || !Number.isInteger(offerCount) || raft.transferee !== undefined) return;
+  if (lag.verdictCount * replicas.settings.electionMs < ownTimeoutMs(replicas)) return;
+  lag.ledCount = raft.role === Role.leader ? lag.ledCount + 1 : 0;
+  const offerCount = (lag.ledCount - 1) / lagLimits.offerVerdicts;
+  if (!Number.isInteger(offerCount) || raft.transferee !== undefined) return;
   const candidates = peers
     .filter(({ replicaId, canStore }) => canStore && raft.confState.voters.includes(replicaId))
     .filter(({ appliedIndex = 0 }) => appliedIndex > applying.lastApplied)

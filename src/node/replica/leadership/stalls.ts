@@ -125,7 +125,10 @@ async function ask(replicas: Replicas, id: ReplicaId): Promise<void> {
   const condition = await conditionOf(replicas, peer);
   if (condition === undefined || node.state !== 'running') return;
   const last = stall.conditions.get(peer);
-  const isUnbroken = last !== undefined && askedAtTick - last.askedAtTick < settings.electionTicks;
+  // A timeout that changes shows a write that runs, or has just ended.
+  const isUnbroken =
+    last?.timeoutMs === condition.timeoutMs &&
+    askedAtTick - last.askedAtTick < settings.electionTicks;
   const sinceTick = (isUnbroken ? last.idleSinceTick : undefined) ?? askedAtTick;
   const idleSinceTick = condition.isDiskFull || condition.isReceiving ? undefined : sinceTick;
   stall.conditions.set(peer, { ...condition, askedAtTick, idleSinceTick });
