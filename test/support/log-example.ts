@@ -8,6 +8,7 @@ import path from 'node:path';
 import { messageOf } from '../../src/base/thrown.ts';
 import { endOf, withFreePorts } from './pages.ts';
 import { until } from './until.ts';
+import { unexpectedAtEnd } from './warnings.ts';
 
 /** Each log store with each transport, and the other discoveries. */
 export const failoverFlags: readonly string[] = [
@@ -17,10 +18,6 @@ export const failoverFlags: readonly string[] = [
   '--discovery dynamic',
   '--discovery multicast',
 ];
-
-/** The nodes start and end one after another, and a busy computer may hold any of them up. */
-const expected =
-  /^kommander . warn (?:peer-unreachable|peer-disconnected|cluster-waits-for-first-members|timer-late|node-slow|leadership-given-away) .*\n/gm;
 
 interface Run {
   readonly nodeId: string;
@@ -87,7 +84,9 @@ async function checkFailover(
   for (const { child } of running) child.kill('SIGTERM');
   await until(() => running.every(({ child }) => (child.exitCode ?? child.signalCode) !== null));
   for (const { child } of running) assert.equal(child.exitCode, 0);
-  for (const { stderr } of [leader, ...running]) assert.equal(stderr.replaceAll(expected, ''), '');
+  const logged = [leader, ...running].flatMap(({ stderr }) => stderr.split('\n').filter(Boolean));
+  const events = logged.map((line) => line.replace(/^kommander . /, ''));
+  assert.deepEqual(unexpectedAtEnd(undefined, events), []);
 }
 
 function writesOf({ stdout }: Run): number[] {
