@@ -13,7 +13,7 @@ export function noteHeard(peers: Peers, nodeId: NodeId): void {
 
 /**
  * Entries of the peer get through, although they cannot be acknowledged yet: a part of a frame has
- * arrived, or a replica has put an append aside.
+ * arrived, or a replica has put an append aside or had no room for it.
  */
 export function noteReceiving(peers: Peers, nodeId: NodeId): void {
   const peer = peers.table.get(nodeId);

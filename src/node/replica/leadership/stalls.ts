@@ -27,6 +27,11 @@ import { logGivenAway } from './giving-up.ts';
 export const stallLimits = {
   /** How often in an election timeout a leader looks for stalls, and asks its voters. */
   reviewsPerElection: 4,
+  /**
+   * The timeouts of a voter for which an entry may be on its way. A timeout has room for two
+   * writes, and a probe of the voter's log may come first.
+   */
+  waitElections: 2,
   /** Election timeouts for which a node remembers that its entries did not arrive. */
   memoryElections: 600,
 } as const;
@@ -130,7 +135,7 @@ async function ask(replicas: Replicas, id: ReplicaId): Promise<void> {
     last?.timeoutMs === condition.timeoutMs &&
     askedAtTick - last.askedAtTick < settings.electionTicks;
   const sinceTick = (isUnbroken ? last.idleSinceTick : undefined) ?? askedAtTick;
-  const idleSinceTick = condition.isDiskFull || condition.isReceiving ? undefined : sinceTick;
+  const idleSinceTick = condition.isReceiving ? undefined : sinceTick;
   stall.conditions.set(peer, { ...condition, askedAtTick, idleSinceTick });
   for (const partition of stalledPartitions(replicas))
     if (!tryYieldForDisk(replicas, partition)) yieldIfUnreached(replicas, partition);
@@ -172,10 +177,9 @@ function tryYieldForDisk(replicas: Replicas, partition: Partition): boolean {
 }
 
 /**
- * A voter was not reached if it has been idle for a further election timeout of the wait. It
- * answers on the lane of its acknowledgements. So however long the round trip is, a voter that has
- * got the entries, and whose timeout shows a quick disk, has acknowledged them before that answer
- * arrives.
+ * A voter was not reached if it has been idle for the whole wait. It answers on the lane of its
+ * acknowledgements. So however long the round trip is, a voter that has got the entries and stored
+ * them has acknowledged them before that answer arrives.
  */
 function yieldIfUnreached(replicas: Replicas, partition: Partition): void {
   const { settings, node, stall } = replicas;
@@ -187,7 +191,9 @@ function yieldIfUnreached(replicas: Replicas, partition: Partition): void {
   const isIdle = ({ askedAtTick, idleSinceTick, timeoutMs, progress }: Voter): boolean => {
     if (idleSinceTick === undefined || progress.state === 'snapshot') return false;
     const idleTicks = askedAtTick - Math.max(idleSinceTick, stalledAtTick);
-    return idleTicks * settings.tickMs >= Math.max(ownMs, timeoutMs);
+    // The first timeout of the wait has passed before the voter was asked.
+    const waitMs = settings.electionMs + idleTicks * settings.tickMs;
+    return waitMs >= stallLimits.waitElections * Math.max(ownMs, timeoutMs);
   };
   const better = heardVoters(replicas, partition).filter((each) => hasEntry(each) || isIdle(each));
   const unreached = better.filter((each) => !hasEntry(each)).map(({ peer }) => peer);

@@ -81,7 +81,10 @@ function receiveMessage(
   if (!isAddressed) return;
   const isResponse = message.type === 'appendEntriesResponse';
   if (!isResponse) noteLeaderPosition(replicas, partition, message);
-  if (!canTake(replicas, partition, message)) return;
+  if (!canTake(replicas, partition, message)) {
+    if (message.type === 'appendEntries') noteReceiving(replicas.peers, from);
+    return;
+  }
   if (message.type !== 'appendEntries' && message.type !== 'appendEntriesResponse') {
     if (tryStepForRead(replicas, partition, message)) return;
   } else hurryForPeer(replicas);

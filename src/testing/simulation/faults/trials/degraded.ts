@@ -136,7 +136,10 @@ const onsets: Readonly<Record<keyof typeof degradedStates, Onset>> = {
     const spread = oneOf(random, [0, 0.3, 1]);
     for (const nodeId of world.seats.keys())
       trial.delays.set(nodeId, ({ sync }) => (sync ? slowMs * (1 - spread * random.unit()) : 0));
-    return { delayMs: 16 * slowMs, isEven: spread < 1 };
+    // With a small window, the entries of all clients may need a round of syncs each.
+    const { clients, nodeSettings } = world.settings;
+    const rounds = (backlogMax + 2 * clients) / (nodeSettings.inflightMessagesMax ?? 1);
+    return { delayMs: (16 + 2 * rounds) * slowMs, isEven: spread < 1 };
   },
 
   pausedInTurn(world, scene, slowMs) {
