@@ -10,7 +10,6 @@ import type { NodeCalls } from '../ports/calls.ts';
 import type { DiscoveredNode, Discovery } from '../ports/discovery.ts';
 import {
   type Endpoint,
-  Lane,
   type NodeId,
   type NodeIdentity,
   noClusterId,
@@ -32,7 +31,7 @@ import {
 } from './control/index.ts';
 import { noteReachable, noteRefused, receiveFrame } from './inbox.ts';
 import type { Layers } from './layers.ts';
-import { noteReceiving } from './peers/index.ts';
+import { notePartOfFrame } from './peers/index.ts';
 import type { FirstMembers, NodeSettings } from './shared/index.ts';
 import { clusterIdOf, formedBy, recoveredFrom } from './shared/index.ts';
 
@@ -133,9 +132,8 @@ async function listen(presence: Presence): Promise<Endpoint> {
     observer: settings.logger,
     calls: presence.calls ?? callsOnceJoined(settings, () => presence.calls),
     receive: (from, _lane, frame) => presence.layers && receiveFrame(presence.layers, from, frame),
-    receiving(from, lane) {
-      if (lane === Lane.bulk && presence.layers) noteReceiving(presence.layers.peers, from);
-    },
+    receiving: (from, lane) =>
+      presence.layers && notePartOfFrame(presence.layers.peers, from, lane),
     reachable: (peer, isUp) => presence.layers && noteReachable(presence.layers, peer, isUp),
     refused: (peer, error) => presence.layers && noteRefused(presence.layers, peer, error),
     answer: async (from, bytes) => encodeAnswer(await answer(presence, from, requestIn(bytes))),

@@ -296,7 +296,7 @@ export interface TransportContext {
   receive(from: NodeId, lane: Lane, frame: Frame): void;
   /**
    * A part of a frame has arrived, and the rest has not. A transport that calls this lets a leader
-   * tell a slow link from one that carries no entries.
+   * tell a slow link from one that loses its entries or snapshots.
    */
   receiving?(from: NodeId, lane: Lane): void;
   /**

@@ -112,6 +112,32 @@ test('slow disks elect a new leader (slow)', async () => {
   await write(cluster, 'b');
 });
 
+test('a pre-vote is granted without waiting for the disk, so that slow disks split no vote', async () => {
+  await using cluster = await ledByA();
+  const term = termOf(cluster);
+  setLatency(cluster, 'bc', 0.9);
+  void Promise.allSettled([cluster.node('a').checkpoint(0)]);
+  await cluster.run(1);
+  await cluster.crash('a');
+  await cluster.until(() => termOf(cluster) > term, 'an election begins', electionMs / 2);
+  await cluster.leader();
+  assert.equal(termOf(cluster), term + 1);
+});
+
+test('a retried write on slow disks takes no longer than another', async () => {
+  await using cluster = await ledByA();
+  setLatency(cluster, 'abc', 3);
+  await write(cluster, 'a');
+  const writes = [];
+  for (let count = 0; count < 12; count++) {
+    const options = { retry: true, timeoutMs: 10 * electionMs };
+    writes.push(cluster.node(count % 2 === 0 ? 'a' : 'b').replicate(1, 'put', text('y'), options));
+    await cluster.run(electionMs / 2);
+  }
+  const results = await cluster.drive(Promise.all(writes));
+  assert.ok(results.every(({ repeated }) => repeated !== true));
+});
+
 test('nodes that stand still together keep their leader, also if some take longer', async () => {
   await using cluster = await ledByA();
   const term = termOf(cluster);

@@ -1,6 +1,6 @@
 // Whether a peer is connected, and whether it is heard.
 
-import type { NodeId } from '../../ports/transport.ts';
+import { Lane, type NodeId } from '../../ports/transport.ts';
 import type { Peers } from './context.ts';
 import { peerLacks } from './features.ts';
 import { isTakingPart, type PeerTable } from './table.ts';
@@ -18,6 +18,13 @@ export function noteHeard(peers: Peers, nodeId: NodeId): void {
 export function noteReceiving(peers: Peers, nodeId: NodeId): void {
   const peer = peers.table.get(nodeId);
   if (peer !== undefined) peer.receivingAtTick = peers.node.tickCount;
+}
+
+/** A part of a frame has arrived, and the rest has not. */
+export function notePartOfFrame(peers: Peers, nodeId: NodeId, lane: Lane): void {
+  const peer = peers.table.get(nodeId);
+  if (lane === Lane.bulk) noteReceiving(peers, nodeId);
+  else if (lane === Lane.snapshot && peer) peer.piecePartAtTick = peers.node.tickCount;
 }
 
 /**

@@ -24,6 +24,7 @@ export {
   isUnheard,
   noteDisconnected,
   noteHeard,
+  notePartOfFrame,
   noteReceiving,
   tryNoteConnected,
 } from './contact.ts';

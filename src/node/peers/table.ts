@@ -26,6 +26,8 @@ export interface PeerRecord {
   heardAtTick: number;
   /** When entries of the peer last showed that they are on their way (`noteReceiving`). */
   receivingAtTick: number | undefined;
+  /** When a part of a snapshot's piece last came from the peer. */
+  piecePartAtTick: number | undefined;
   /** Ticks since this node last had contact with the peer (`contact.ts`). */
   silentTicks: number;
   /**
@@ -110,6 +112,7 @@ export function newPeer(nodeId: NodeId, heardAtTick = 0): PeerRecord {
     isConnected: false,
     heardAtTick,
     receivingAtTick: undefined,
+    piecePartAtTick: undefined,
     silentTicks: 0,
     told: undefined,
     endpoint: undefined,

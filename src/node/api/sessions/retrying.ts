@@ -39,8 +39,8 @@ interface Routing {
 }
 
 /**
- * The time of the first attempt. It doubles whenever it runs out, so that a slow leader is not
- * flooded.
+ * The time of the first attempt, in timeouts as this node's stalls have lengthened them. It doubles
+ * whenever it runs out, so that a slow leader is not flooded.
  */
 const firstAttemptElectionTimeouts = 2;
 
@@ -87,7 +87,8 @@ export class Submission implements RetryPolicy {
     this.#request = request;
     this.#payload = ledgerPayload(request);
     this.routing = routing;
-    this.#attemptMs = firstAttemptElectionTimeouts * api.settings.electionMs;
+    const electionMs = api.replicas.ownStalls.scale * api.settings.electionMs;
+    this.#attemptMs = firstAttemptElectionTimeouts * electionMs;
   }
 
   /** The partition to which the last attempt went. */

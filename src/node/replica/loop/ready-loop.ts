@@ -22,6 +22,7 @@ import {
 import { startWrite } from '../storage/writer.ts';
 import { withoutRepetition } from '../ticks/acknowledging.ts';
 import { noteRoundConfirmed } from '../ticks/batching.ts';
+import { sendPreVotes } from '../ticks/campaigns.ts';
 import { noteCommitted } from '../ticks/distance.ts';
 import { sendNoticesIfIdle, sendPaced, tryAnnounceCommit } from '../ticks/pacing.ts';
 import { beginTurn, endTurn, guard, scheduleTurn } from '../turns.ts';
@@ -86,8 +87,10 @@ export function handOut(replicas: Replicas, partition: Partition): void {
     if (message.type === 'installSnapshot') startSnapshotSend(replicas, partition, message);
     else sendPaced(replicas, partition, message);
   }
-  if (ready.storageAppend !== undefined)
-    enqueueAppend(replicas, partition, withoutRepetition(partition, ready.storageAppend));
+  if (ready.storageAppend !== undefined) {
+    const request = sendPreVotes(replicas, partition, ready.storageAppend);
+    enqueueAppend(replicas, partition, withoutRepetition(partition, request));
+  }
   if (ready.storageApply !== undefined) {
     const { backlog } = replicas.turns;
     const { entries } = ready.storageApply;

@@ -431,6 +431,11 @@ export function tickSnapshotReceives(replicas: Replicas): void {
     receive.silentTicks += 1;
     if (receive.writer === undefined || partition.snapshots.receive !== receive) continue;
     receive.tickCount += 1;
+    if (isPieceArriving(replicas)) {
+      // Otherwise the sender would take the pieces for lost, and queue copies behind them.
+      receive.silentTicks = 0;
+      answer(replicas, partition, receive, false);
+    }
     // A new leader may have had the entries in its log.
     const isPassed = receive.identity.index <= partition.raft.log.commitIndex;
     if (receive.silentTicks >= ticksMax || isPassed) endSnapshotReceive(partition);
@@ -438,6 +443,13 @@ export function tickSnapshotReceives(replicas: Replicas): void {
     // A complete snapshot waits for a leader.
     if (receive.receivedBytes === receive.identity.byteLength) receive.wake();
   }
+}
+
+/** Whether a part of a piece has come since the last tick. Any member may send the pieces. */
+function isPieceArriving({ peers, node }: Replicas): boolean {
+  return [...peers.table.values()].some(
+    ({ piecePartAtTick }) => piecePartAtTick === node.tickCount - 1,
+  );
 }
 
 /**

@@ -174,7 +174,9 @@ export function handleSnapshotProgress(
   const { byteLength } = send.identity;
   if (item.receivedBytes > byteLength) return;
   send.silentTicks = 0;
-  if (item.receivedBytes > send.receivedBytes || !send.isAnswered) noteProgress(replicas, send);
+  // A report without a gap comes after a piece, or while one arrives.
+  if (!item.isBroken || item.receivedBytes > send.receivedBytes || !send.isAnswered)
+    noteProgress(replicas, send);
   if (item.isBroken || !send.isAnswered) {
     send.isAnswered = true;
     send.sentBytes = item.receivedBytes;

@@ -3,11 +3,17 @@
 
 import { lastTerm } from '../../../raft/log.ts';
 import { campaign, isCampaignDue } from '../../../raft/raft.ts';
-import { type RequestVote, Role } from '../../../raft/types.ts';
+import type { StorageAppend } from '../../../raft/ready.ts';
+import {
+  type Message,
+  type RequestVote,
+  type RequestVoteResponse,
+  Role,
+} from '../../../raft/types.ts';
 import { isCrowded } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import { guard, markDirty } from '../turns.ts';
+import { guard, markDirty, sendMessage, stepPartition } from '../turns.ts';
 
 /** Campaigns that the timers of the application's partitions start in one tick. */
 export const campaignsMax = 128;
@@ -55,6 +61,30 @@ export function tryOutbid(replicas: Replicas, partition: Partition, request: Req
   guard(replicas, partition, () => campaign(partition.raft));
   markDirty(replicas, partition);
   return true;
+}
+
+/**
+ * Takes the granted pre-votes out of a request to a busy disk, and delivers them now: they promise
+ * nothing. Otherwise disks that finish together would let two replicas campaign together.
+ */
+export function sendPreVotes(
+  replicas: Replicas,
+  partition: Partition,
+  request: StorageAppend,
+): StorageAppend {
+  const { responses } = request;
+  if (replicas.writer.busySinceMs === undefined || !responses.some(isGrantedPreVote))
+    return request;
+  for (const vote of responses.filter(isGrantedPreVote)) {
+    if (vote.to === partition.raft.id) stepPartition(replicas, partition, vote);
+    else sendMessage(replicas, partition, vote);
+  }
+  markDirty(replicas, partition);
+  return { ...request, responses: responses.filter((each) => !isGrantedPreVote(each)) };
+}
+
+function isGrantedPreVote(message: Message): message is RequestVoteResponse {
+  return message.type === 'requestVoteResponse' && message.preVote && !message.rejected;
 }
 
 function outranks(replicas: Replicas, { id, raft }: Partition, request: RequestVote): boolean {

@@ -50,10 +50,12 @@ export async function degrade(world: World, scene: Scene): Promise<void> {
   const termsBefore = termsOf(world);
   world.log.note('degraded', {}, { state, slowMs });
   const degradation = onsets[state](world, scene, slowMs);
+  // State machines that take a random, long time for a batch make one replica lag behind another.
+  const isEven = degradation.isEven === true && 4 * world.settings.applyMsMax < electionMs;
   for (let round = 1; world.trial === trial; round++) {
     const ids = [0, ...partitionIds(world)];
     await Promise.all(ids.map((id) => expectWrite(world, scene, { id, state, ...degradation })));
-    if (degradation.isEven && world.trial === trial && termsOf(world) !== termsBefore)
+    if (isEven && world.trial === trial && termsOf(world) !== termsBefore)
       throw new ViolationError(
         'Liveness: a leader gives way only to a node that is doing better',
         `under ${state}, the terms went from ${termsBefore} to ${termsOf(world)}`,
