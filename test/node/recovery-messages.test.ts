@@ -10,6 +10,7 @@ import type { OldStore } from '../../src/offline/recovery/survivors.ts';
 import { defineWorkflow, openWorkflows, workflowMachine } from '../../src/workflows/index.ts';
 import { shardOf } from '../../src/workflows/service/state.ts';
 import { audit, bankIn } from '../support/bank.ts';
+import { loseAppends } from '../support/lost-appends.ts';
 import { bank, driven, machines, pass, type Transfer } from '../support/moving-bank.ts';
 import { namedCluster } from '../support/named-cluster.ts';
 import { electionMs, type NodeCluster, nodeCluster } from '../support/node-cluster.ts';
@@ -20,16 +21,9 @@ const waiting = { waitForMessages: true };
 /** From now on, c gets no entries of the partition. */
 async function cutOff(cluster: NodeCluster, partitionId: number): Promise<void> {
   await cluster.run(electionMs);
-  cluster.network.dropWhen(
-    ({ to, frame }) =>
-      to === 'c' &&
-      frame.items.some(
-        (item) =>
-          item.kind === 'raft' &&
-          item.partitionId === partitionId &&
-          item.message.type === 'appendEntries' &&
-          item.message.entries.length > 0,
-      ),
+  loseAppends(
+    cluster,
+    (append) => append.to === 'c' && append.partitionId === partitionId && append.hasEntries,
   );
 }
 

@@ -9,7 +9,11 @@ import type { NodeCluster } from './node-cluster.ts';
  */
 export function loseAppends(
   cluster: Pick<NodeCluster, 'seats'>,
-  isLost: (append: { readonly to: NodeId; readonly partitionId: number }) => boolean,
+  isLost: (append: {
+    readonly to: NodeId;
+    readonly partitionId: number;
+    readonly hasEntries: boolean;
+  }) => boolean,
 ): () => void {
   let isOn = true;
   for (const { transport } of cluster.seats.values()) {
@@ -19,7 +23,7 @@ export function loseAppends(
       const passes = (item: FrameItem): boolean =>
         item.kind !== 'raft' ||
         item.message.type !== 'appendEntries' ||
-        !isLost({ to, partitionId: item.partitionId });
+        !isLost({ to, partitionId: item.partitionId, hasEntries: item.message.entries.length > 0 });
       return send(to, lane, isOn ? { ...frame, items: frame.items.filter(passes) } : frame, onSent);
     };
   }
