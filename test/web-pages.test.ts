@@ -95,8 +95,10 @@ async function openSite(t: TestContext) {
   return site;
 }
 
-const add = (room: string, text: string) =>
-  ports.post('/v1/services/board/add', JSON.stringify({ room, text }));
+async function add(room: string, text: string): Promise<void> {
+  const response = await ports.post('/v1/services/board/add', JSON.stringify({ room, text }));
+  assert.ok(response.ok, await response.text());
+}
 const shows = (tab: Page, text: string) => tab.getByText(text, { exact: true }).waitFor();
 
 test('a page that only calls services loads at most 25 KB with gzip', () => {

@@ -275,8 +275,13 @@ export function suspectLeader(state: RaftState): void {
   // followers that do not vote.
   if (!config.preVote || config.reads === 'lease') return;
   setLeader(state, undefined);
-  const delayTicks = 1 + config.random.below(Math.ceil(config.electionTicks / 4));
+  const delayTicks = 1 + config.random.below(hurriedTicksMax(state));
   state.electionElapsed = Math.max(state.electionElapsed, campaignTicks(state) - delayTicks);
+}
+
+/** The longest wait for the campaign after `suspectLeader`. */
+export function hurriedTicksMax({ config }: RaftState): number {
+  return Math.ceil(config.electionTicks / 4);
 }
 
 export function becomeFollower(state: RaftState, term: Term, leader: ReplicaId | undefined): void {

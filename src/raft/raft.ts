@@ -14,6 +14,7 @@ import {
 import {
   becomeFollower,
   campaignTicks,
+  hurriedTicksMax,
   isCampaignDue,
   leadSeededTerm,
   setLeader,
@@ -243,11 +244,18 @@ export function skipElectionTimeout(raft: Raft): void {
     raft.electionElapsed = campaignTicks(raft);
 }
 
-/** Multiplies the election timeout by `scale` from now on. 1 restores the configured timeout. */
+/**
+ * Multiplies the election timeout by `scale` from now on. 1 restores the configured timeout. A
+ * follower that has given its leader up, and is about to campaign, keeps the time of that campaign.
+ */
 export function scaleElectionTimeout(raft: Raft, scale: number): void {
   recordInput(raft, { kind: 'scaleElectionTimeout', scale });
   assert(Number.isSafeInteger(scale) && scale >= 1, 'the scale is a positive integer');
+  const restTicks = campaignTicks(raft) - raft.electionElapsed;
   raft.electionScale = scale;
+  const isLeaderless = raft.role === Role.follower && raft.leader === undefined;
+  if (isLeaderless && restTicks <= hurriedTicksMax(raft))
+    raft.electionElapsed = campaignTicks(raft) - restTicks;
 }
 
 /**

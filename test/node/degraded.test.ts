@@ -183,6 +183,23 @@ test('a lost connection is answered as quickly after a stall as before', async (
   );
 });
 
+test('so it is by followers that have slept since the stall', async () => {
+  await using cluster = await ledByA();
+  await cluster.run(2 * electionMs);
+  await pause(cluster, 'abc', 5);
+  await cluster.run(electionMs / 2);
+  await cluster.crash('a');
+  await cluster.drive(cluster.leader(), electionMs);
+});
+
+for (const nodes of [1, 3])
+  test(`a stall at the start does not delay the first election of ${nodes}`, async () => {
+    await using cluster = nodeCluster({ nodes });
+    await cluster.openAll();
+    await pause(cluster, cluster.nodeIds.join(''), 5);
+    await cluster.drive(cluster.leader(), 4 * electionMs);
+  });
+
 test('a quorum that returns after an outage is found quickly, also after a stall', async () => {
   await using cluster = await ledByA();
   await pause(cluster, 'abc', 8);

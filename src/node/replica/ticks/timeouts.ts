@@ -67,6 +67,9 @@ export function ownTimeoutMs({ ownStalls, settings }: Replicas): number {
 /** Gives a core its present timeout. Called before each of its ticks. */
 export function adaptTimeout(replicas: Replicas, partition: Partition): void {
   const { raft, backoff } = partition;
+  // Nodes often stall while they start. A longer wait would protect no leader and no election.
+  backoff.isFresh &&= raft.leader === undefined && raft.currentTerm === backoff.term;
+  if (backoff.isFresh) return;
   if (backoff.term !== raft.currentTerm || !backoff.hasCommitted) reviewTerm(replicas, partition);
   if (backoff.failureCount > 0 && backoff.hasCommitted) forgetFailures(replicas, partition);
   const scale = Math.max(replicas.ownStalls.scale, backoffScale(partition));

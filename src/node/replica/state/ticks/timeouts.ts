@@ -18,6 +18,8 @@ export interface Backoff {
   /** The last term that a tick has seen, and whether an entry of that term was committed. */
   term: Term;
   hasCommitted: boolean;
+  /** Since it was opened, the replica has neither known a leader nor seen an election. */
+  isFresh: boolean;
   /** The failures that still count. */
   failureCount: number;
   /** Since when nothing has failed, and `failureCount` has not been lowered. */
@@ -30,5 +32,5 @@ export function newOwnStalls(): OwnStalls {
 
 /** @param term in which the replica is opened; it does not count as failed */
 export function newBackoff(term: Term): Backoff {
-  return { term, hasCommitted: true, failureCount: 0, calmSinceTick: 0 };
+  return { term, hasCommitted: true, isFresh: true, failureCount: 0, calmSinceTick: 0 };
 }
