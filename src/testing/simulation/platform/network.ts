@@ -177,6 +177,12 @@ export function simulatedNetwork(options: NetworkOptions): SimulatedNetwork {
       }
     },
     heal(quality) {
+      // The frames that wait on a narrow lane would keep it slow, so they end with their
+      // connection.
+      for (const { nodeId, peers } of network.ports.values())
+        for (const { connection, nodeId: to } of peers.values())
+          if (connection && network.links.get(`${nodeId}>${to}`)?.laneFault?.kind === 'narrow')
+            breakConnection(network, connection);
       network.quality = quality;
       network.links.clear();
     },

@@ -138,10 +138,7 @@ const onsets: Readonly<Record<keyof typeof degradedStates, Onset>> = {
     const spread = oneOf(random, [0, 0.3, 1]);
     for (const nodeId of world.seats.keys())
       trial.delays.set(nodeId, ({ sync }) => (sync ? slowMs * (1 - spread * random.unit()) : 0));
-    // With a small window, the entries of all clients may need a round of syncs each.
-    const { clients, nodeSettings } = world.settings;
-    const rounds = (backlogMax + 2 * clients) / (nodeSettings.inflightMessagesMax ?? 1);
-    return { delayMs: (16 + 2 * rounds) * slowMs, isEven: spread < 1 };
+    return { delayMs: (16 + 2 * backlogRounds(world)) * slowMs, isEven: spread < 1 };
   },
 
   pausedInTurn(world, scene, slowMs) {
@@ -197,9 +194,16 @@ const onsets: Readonly<Record<keyof typeof degradedStates, Onset>> = {
   linksLong(world, _, slowMs) {
     const quality = { ...healthyLink, delayMs: slowMs / 2 };
     for (const [from, to] of allPairs(world)) world.network.setQuality(from, to, quality);
-    return { delayMs: 40 * slowMs };
+    return { delayMs: (40 + 2 * backlogRounds(world)) * slowMs };
   },
 };
+
+/**
+ * With a small window, the waiting entries of all clients may need a round trip and a sync each.
+ */
+function backlogRounds({ settings: { clients, nodeSettings } }: World): number {
+  return (backlogMax + 2 * clients) / (nodeSettings.inflightMessagesMax ?? 1);
+}
 
 /** @param next gives the length of each pause, and of the run that follows it */
 function keepPausing(
