@@ -7,7 +7,7 @@ export const degradedBugs: readonly SeededBug[] = [
     id: 'stalls-not-measured',
     says: 'A node that has stalled keeps its configured election timeout.',
     profile: 'degraded',
-    seed: 15,
+    seed: 83,
     places: [{ function: 'noteStall', change: { returns: 'undefined' } }],
   },
   {
