@@ -173,7 +173,13 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'workflows/service/timeline',
   ],
   // As the server, whose options it reads.
-  cli: [...forPrograms, 'server', 'frozen/freezing/', 'sqlite/migrations/lost-triggers'],
+  cli: [
+    ...forPrograms,
+    'server',
+    'frozen/freezing/',
+    'sqlite/migrations/lost-triggers',
+    'wal/directory/node-sqlite',
+  ],
   // `main.ts` stays where releases have had it.
   server: [...forPrograms, 'cli/command-line'],
   testing: [

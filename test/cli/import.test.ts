@@ -43,13 +43,24 @@ const blog = defineMachine({
   queries: { all: (db) => db.all('SELECT * FROM articles ORDER BY id').map((row) => ({ ...row })) },
 });
 
+const company = defineMachine({
+  initial: sqlite({
+    schema: `CREATE TABLE staff (id INTEGER PRIMARY KEY, code TEXT COLLATE NOCASE UNIQUE,
+        manager INTEGER REFERENCES staff, mentor TEXT REFERENCES Staff (CODE));
+      CREATE TABLE items (id INTEGER PRIMARY KEY, note TEXT NOT NULL DEFAULT plain, tag TEXT,
+        token BLOB NOT NULL UNIQUE DEFAULT (randomblob(8)), price NUMERIC, weight REAL)`,
+  }),
+  commands: { run: (db, sql: string) => db.exec(sql) },
+  queries: { get: (db, sql: string) => Object.values(db.get(sql) ?? {}) },
+});
+
 let cluster: PortCluster;
 /** Each test imports numbers of its own, from here on. */
 let firstNumber = 0;
 const node = () => cluster.node('a');
 
 before(async () => {
-  const options = { machines: { visits, blog }, electionTicks: 50 };
+  const options = { machines: { visits, blog, company }, electionTicks: 50 };
   cluster = await portCluster({ a: options, b: options });
   await node().service(visits).visit('home');
   await node().splitPartition(visits);
@@ -199,6 +210,63 @@ for (const format of ['csv', 'jsonl']) {
     assert.deepEqual(await articles.all(), all);
   });
 }
+
+/** The words that import these lines into a table of the company. */
+async function companyFile(t: TestContext, table: string, lines: readonly string[]) {
+  const path = join(temporaryDirectory(t), 'rows');
+  await writeFile(path, lines.join('\n'));
+  return ['sql', 'company', '--import', path, '--table', table];
+}
+
+test('a table that refers to itself is imported in any order, also across an interruption', async (t) => {
+  const count = 3 * batchLimits.rowsMax;
+  // Each row refers to the one before it and to its half, and 7 scatters them over the file.
+  const lines = Array.from({ length: count }, (_, at) => ((count - 1 - at) * 7) % count).map(
+    (id) => `${id},c${id},${Math.max(0, id - 1)},${id > 0 ? `C${id >> 1}` : ''}`,
+  );
+  const words = await companyFile(t, 'staff', ['id,code,manager,mentor', ...lines]);
+  assert.match((await run(words, await cutAt(t, 2))).stderr, /1,000 of 3,000 rows are imported/);
+  const { stdout, stderr } = await run(words);
+  assert.equal(stdout, 'Imported 3,000 rows into staff.\n', stderr);
+  assert.deepEqual(await node().service(company).get('SELECT count(*) FROM staff'), [count]);
+});
+
+test('rows that refer to each other are named before anything is written, and so is an orphan', async (t) => {
+  const words = await companyFile(t, 'staff', ['id,manager', '-1,', '-2,-3', '-3,-4', '-4,-3']);
+  assert.match((await run(words)).stderr, /line [45]: it refers to line [45].*Nothing was written/);
+  await node().service(company).run('INSERT INTO staff (id, manager) VALUES (-3, -4), (-4, -3)');
+  assert.match((await run([...words, '--skip-existing'])).stdout, /^Imported 4 rows/);
+  const orphan = await companyFile(t, 'staff', ['id,manager', '-5,-6']);
+  assert.match((await run(orphan)).stderr, /line 2: FOREIGN KEY.*import that table first/);
+});
+
+test('rows that lack different columns share a batch, and each gets its own defaults', async (t) => {
+  const kinds = ['{"note":"own"}', '{"tag":"a"}', (at: number) => `{"token":"\\\\x${1000 + at}"}`];
+  const lines = Array.from({ length: 300 }, (_, at) => {
+    const kind = kinds[at % 3] ?? '';
+    return typeof kind === 'string' ? kind : kind(at);
+  });
+  let batchCount = 0;
+  const counting = await proxy(t, () => void batchCount++);
+  assert.equal(
+    (await run(await companyFile(t, 'items', ['{"id":7}', ...lines]), counting)).code,
+    0,
+  );
+  assert.equal(batchCount, 1);
+  const sql = "SELECT max(id), sum(note = 'plain'), count(tag), count(DISTINCT token) FROM items";
+  assert.deepEqual(await node().service(company).get(sql), [307, 201, 100, 301]);
+});
+
+test('a REAL is rounded, a NUMERIC is not, and lines that are left out are counted', async (t) => {
+  const long = '0.12345678901234567891';
+  const exact = await run(await companyFile(t, 'items', ['tag,price', `a,${long}`]));
+  assert.match(exact.stderr, /line 2: .*would drop some of its digits/);
+  const rounded = await run(await companyFile(t, 'items', ['tag,weight', `a,${long}`, ',']));
+  assert.deepEqual(
+    [rounded.code, rounded.stderr],
+    [0, 'leaving out 1 row with only empty fields\n'],
+  );
+});
 
 test('the options of an import say what is missing', async (t) => {
   const { path, words } = await fileOf(t, numbersOf(1));

@@ -6,7 +6,7 @@ import { FreeKommanderError, isKommanderError, type KommanderError } from '../..
 import { usageError } from '../../base/usage-error.ts';
 import type { ImportsJson } from '../../http/operators/services/imports.ts';
 import { writeBatches } from '../import/batches.ts';
-import type { FileFormat } from '../import/records.ts';
+import type { FileOptions } from '../import/fields.ts';
 import { openSource, type Source } from '../import/source.ts';
 import { surveyOf } from '../import/survey.ts';
 import { callRoute } from '../remote/requests.ts';
@@ -16,11 +16,10 @@ import { withProgress } from '../terminal/progress.ts';
 import { linesText } from '../terminal/table.ts';
 
 /** What the command line says of an import. */
-export interface Import {
+export interface Import extends FileOptions {
   readonly service: string;
   readonly table: string;
   readonly path: string;
-  readonly format: FileFormat | undefined;
   readonly idempotencyKey: string | undefined;
   readonly skipsExisting: boolean;
 }
@@ -46,7 +45,7 @@ const outdatedCodes = ['PARTITION_MOVED', 'PARTITION_BUSY', 'MACHINE_VERSION', '
 /** @throws INVALID_LINE, INVALID_OPTION, and as a write */
 export async function importRows(command: Command, asked: Import): Promise<void> {
   const counts: Counts = { rowCount: undefined, doneCount: 0, writtenCount: 0 };
-  const source = await openSource(asked.path, asked.format);
+  const source = await openSource(asked.path, asked);
   try {
     for (let futileCount = 0; counts.doneCount !== counts.rowCount; ) {
       const { doneCount } = counts;
@@ -82,6 +81,7 @@ async function importRest(
     return surveyOf(source, { described, idempotencyKey, skipBy, onRow });
   });
   const { rowCount, doneCount } = survey;
+  if (counts.rowCount === undefined) noteRemarks(command, source);
   if (counts.rowCount === undefined && doneCount > 0 && doneCount < rowCount)
     note(command, `going on after the ${rowsText(doneCount)} that an earlier run has imported`);
   Object.assign(counts, { rowCount, doneCount });
@@ -94,6 +94,15 @@ async function importRest(
     };
     return writeBatches(source, { target, service, described, survey, skipBy, onBatch });
   });
+}
+
+function noteRemarks(command: Command, { remarks: { emptyCount, unguardedCount } }: Source): void {
+  if (emptyCount > 0) note(command, `leaving out ${rowsText(emptyCount)} with only empty fields`);
+  if (unguardedCount > 0)
+    note(
+      command,
+      `the file is written like the CSV of a statement, so the apostrophes and escapes that this format adds are removed from ${unguardedCount.toLocaleString('en')} of its texts`,
+    );
 }
 
 function primaryKeyOf({ table }: ImportsJson): string[] {

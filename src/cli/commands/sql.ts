@@ -1,5 +1,5 @@
-// `kommander sql`: reads the tables of a service. `sql-write.ts` changes their rows, and
-// `sql-import.ts` inserts those of a file.
+// `kommander sql`: reads the tables of a service. `sql-write.ts` changes their rows,
+// `sql-import.ts` inserts those of a file, and `sql-export.ts` writes them to one.
 
 import { type Command, Option } from 'commander';
 import { usageError } from '../../base/usage-error.ts';
@@ -11,16 +11,19 @@ import { type Target, targetOf } from '../remote/target.ts';
 import { endWithReader, isJson, print, show } from '../terminal/output.ts';
 import { linesText } from '../terminal/table.ts';
 import { type RowFormat, rowFormats, rowsText } from '../text/rows.ts';
+import type { Export } from './sql-export.ts';
 import type { Import } from './sql-import.ts';
 import { type Statement, writeRows } from './sql-write.ts';
 
 interface SqlFlags {
-  readonly format?: RowFormat;
+  readonly format?: RowFormat | 'text';
   readonly partition?: string;
   readonly eachPartition?: boolean;
   readonly write?: boolean;
   readonly confirm?: string;
   readonly import?: string;
+  readonly export?: string;
+  readonly null?: string;
   readonly table?: string;
   readonly skipExisting?: boolean;
   readonly idempotencyKey?: string;
@@ -33,14 +36,16 @@ const blockRows = 10_000;
 export function addSqlCommand(program: Command): void {
   addClusterCommand(program, {
     name: 'sql',
-    summary: 'read, correct or fill the tables of a service',
+    summary: 'read, correct, import or export the tables of a service',
     description:
       'Runs one statement on the tables of a service, as if its partitions were one database. Without a statement, prints the schema.\n\n' +
       'With --write, it shows how many rows an INSERT, UPDATE or DELETE would change, asks, and changes them through the log, one partition after the other.\n\n' +
-      'With --import, it checks a file of CSV or JSON lines, and inserts its rows through the log. After an interruption, the same command goes on, and doubles no row.',
+      'With --import, it checks a file of CSV or JSON lines, and inserts its rows through the log. After an interruption, the same command goes on, and doubles no row.\n\n' +
+      'With --export, it writes all tables as an SQLite file, or with --table the rows of one, whatever their size.',
     examples: {
       'Sum over all partitions': 'kommander sql shop "select count(*), sum(seats) from bookings"',
-      'Export a table': 'kommander sql shop "select * from bookings" --format csv > bookings.csv',
+      'Export a table': 'kommander sql shop --export bookings.csv --table bookings',
+      'Export all tables': 'kommander sql shop --export shop.sqlite',
       'Import a table': 'kommander sql shop --import bookings.csv --table bookings',
       'Correct rows':
         'kommander sql shop "update shows set free = 0 where id = \'hamlet\'" --write',
@@ -52,9 +57,9 @@ export function addSqlCommand(program: Command): void {
       choosing(
         new Option(
           '--format <FORMAT>',
-          'of the rows (default: table, or what the file to import has)',
+          'of the rows (default: table, or that of the file); text is for importing from COPY or MySQL',
         ).conflicts('write'),
-        rowFormats,
+        [...rowFormats, 'text'],
       ),
     )
     .option('--partition <ID>', 'only this partition')
@@ -72,7 +77,14 @@ export function addSqlCommand(program: Command): void {
         'insert the rows of this file; - is the standard input',
       ).conflicts(['write', 'confirm', 'partition', 'eachPartition']),
     )
-    .option('--table <NAME>', 'the table that --import fills')
+    .addOption(
+      new Option(
+        '--export <FILE>',
+        'write all rows to this new file; - is the standard output',
+      ).conflicts(['write', 'confirm', 'import', 'eachPartition']),
+    )
+    .option('--table <NAME>', 'the table to import or export')
+    .option('--null <TEXT>', 'what stands for NULL in the file to import')
     .option('--skip-existing', 'import only the rows whose primary key the table lacks')
     .option('--idempotency-key <TEXT>', 'a new text imports a file that was imported before')
     .option('--timeout <SECONDS>', 'stop the statement after this time, at most 600', '30')
@@ -82,6 +94,9 @@ export function addSqlCommand(program: Command): void {
         return await (await import('./sql-import.ts')).importRows(command, asked);
       const partition =
         flags.partition === undefined ? undefined : partitionIn(flags.partition, '--partition');
+      const wanted = exportIn({ service, sql, partition }, flags);
+      if (wanted !== undefined)
+        return await (await import('./sql-export.ts')).exportRows(command, wanted);
       const statement = { service, sql, partition, timeoutMs: timeoutMsIn(flags.timeout) };
       const confirmed =
         flags.confirm === undefined ? undefined : countIn('--confirm', flags.confirm, 0);
@@ -98,7 +113,7 @@ export function addSqlCommand(program: Command): void {
         );
       }
       const { format = isJson(command) ? 'jsonl' : 'table', eachPartition } = flags;
-      printRows(format, await fetchRows(target, { ...statement, eachPartition }));
+      printRows(format as RowFormat, await fetchRows(target, { ...statement, eachPartition }));
     });
 }
 
@@ -106,15 +121,42 @@ export function addSqlCommand(program: Command): void {
 function importIn(service: string, sql: string | undefined, flags: SqlFlags): Import | undefined {
   const { import: path, table, format, skipExisting, idempotencyKey } = flags;
   if (path === undefined) {
-    if ((table ?? skipExisting ?? idempotencyKey) === undefined) return undefined;
-    const message = '--table, --skip-existing and --idempotency-key need --import FILE';
-    throw usageError(message, { option: 'import' });
+    if ((skipExisting ?? idempotencyKey ?? flags.null) !== undefined || format === 'text') {
+      const message =
+        '--skip-existing, --idempotency-key, --null and --format text need --import FILE';
+      throw usageError(message, { option: 'import' });
+    }
+    if (table === undefined || flags.export !== undefined) return undefined;
+    throw usageError('with --table, you need --import FILE or --export FILE', { option: 'import' });
   }
   if (sql !== undefined) throw usageError('--import takes no statement', { option: 'import' });
   if (table === undefined) throw usageError('--import needs --table NAME', { option: 'table' });
   if (format === 'table')
-    throw usageError('--import reads the formats csv and jsonl', { option: 'format' });
-  return { service, table, path, format, idempotencyKey, skipsExisting: skipExisting === true };
+    throw usageError('--import reads the formats csv, jsonl and text', { option: 'format' });
+  const skipsExisting = skipExisting === true;
+  return { service, table, path, format, nullText: flags.null, idempotencyKey, skipsExisting };
+}
+
+/** Undefined without `--export`. @throws INVALID_OPTION */
+function exportIn(
+  { service, sql, partition }: Omit<Statement, 'timeoutMs'>,
+  { export: path, table, format: given }: SqlFlags,
+): Export | undefined {
+  if (path === undefined) return undefined;
+  const refused = (problem: string): Error =>
+    usageError(`--export ${problem}`, { option: 'export' });
+  if (sql !== undefined) throw refused('takes no statement; give --table NAME for one table');
+  if (path === '') throw refused('needs the name of a file');
+  const format = given ?? /\.(csv|jsonl)$/i.exec(path)?.[1]?.toLowerCase();
+  if (table === undefined) {
+    if (format === undefined && path !== '-') return { service, partition, path, table, format };
+    throw refused('needs --table NAME, unless it writes an SQLite file');
+  }
+  if (format !== 'csv' && format !== 'jsonl')
+    throw refused('of a table needs --format csv or jsonl, or a file whose name ends so');
+  if (path === '-' && process.stdout.isTTY)
+    throw refused('writes texts unchanged, which could control a terminal; give a file or a pipe');
+  return { service, partition, path, table, format };
 }
 
 /** Fetches the whole answer first, so a lost connection leaves no export that looks complete. */

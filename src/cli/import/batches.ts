@@ -12,7 +12,8 @@ import type {
 import { postOnce } from '../remote/once.ts';
 import { requestMsMax } from '../remote/requests.ts';
 import type { Target } from '../remote/target.ts';
-import { invalidLine } from './records.ts';
+import { openDefaults } from './defaults.ts';
+import { invalidLine } from './fields.ts';
 import { addDigest, type Source, type SourceRow } from './source.ts';
 import { type Covering, isWithin, type Survey } from './survey.ts';
 
@@ -63,26 +64,32 @@ export async function writeBatches(source: Source, writing: Writing): Promise<vo
     const coverings = survey.coverings[at] ?? [];
     return { range, coverings, rowCount: 0, digest: 0, pending: [], pendingBytes: 0 };
   });
-  for await (const row of source.rows(described)) {
-    const lane = must(
-      lanes.find(({ range }) => isWithin(range, row)),
-      'the ranges cover every hash',
-    );
-    lane.rowCount += 1;
-    lane.digest = addDigest(lane.digest, row);
-    const isDone = ({ mark, lastNumber }: Covering): boolean =>
-      row.number <= lastNumber && isWithin(mark, row);
-    if (lane.coverings.some(isDone)) continue;
-    if (!hasRoom(lane, row)) await flush(run, lane);
-    lane.pending.push({ row, rowCount: lane.rowCount, digest: lane.digest });
-    lane.pendingBytes += row.bytes;
+  const defaults = openDefaults(described.table, survey.columns);
+  try {
+    for await (const given of source.rows(described)) {
+      const lane = must(
+        lanes.find(({ range }) => isWithin(range, given)),
+        'the ranges cover every hash',
+      );
+      lane.rowCount += 1;
+      lane.digest = addDigest(lane.digest, given);
+      const isDone = ({ mark, lastNumber }: Covering): boolean =>
+        given.number <= lastNumber && isWithin(mark, given);
+      if (lane.coverings.some(isDone)) continue;
+      const row = defaults.filled(given);
+      if (!hasRoom(lane, row)) await flush(run, lane);
+      lane.pending.push({ row, rowCount: lane.rowCount, digest: lane.digest });
+      lane.pendingBytes += row.bytes;
+    }
+  } finally {
+    defaults[Symbol.dispose]();
   }
   for (const lane of lanes) await flush(run, lane);
   await source.checkUnchanged();
   assert(run.restCount === 0, 'every row that the survey has counted is written');
 }
 
-/** All rows of a batch have the same columns. */
+/** All rows of a batch have the same columns. They differ only if a node of 0.5.0 was asked. */
 function hasRoom({ pending, pendingBytes }: Lane, row: SourceRow): boolean {
   const { columns } = pending[0]?.row ?? row;
   return (
@@ -104,11 +111,17 @@ async function flush(run: Run, lane: Lane): Promise<void> {
       await write(run, lane, batch);
     } catch (error) {
       if (!isKommanderError(error, 'REQUEST_REFUSED')) throw error;
-      if (batch.length === 1) throw invalidLine(batch[0]?.row.line ?? 0, error.message);
+      if (batch.length === 1) throw invalidLine(batch[0]?.row.line ?? 0, withAdvice(error.message));
       const half = Math.ceil(batch.length / 2);
       batches.unshift(batch.slice(0, half), batch.slice(half));
     }
   }
+}
+
+function withAdvice(reason: string): string {
+  return reason.includes('FOREIGN KEY')
+    ? `${reason}: the row that it refers to does not exist yet. If that is in another table, import that table first`
+    : reason;
 }
 
 async function write(run: Run, lane: Lane, batch: readonly Pending[]): Promise<void> {

@@ -10,11 +10,12 @@ import type { ColumnShape, TableShape } from '../../http/operators/services/impo
 import type { SqlCell } from '../../http/operators/services/sql.ts';
 import { rowsText } from '../text/rows.ts';
 import { rowMaker } from './cells.ts';
-import { type FileRecord, recordLengthMax, recordsIn } from './records.ts';
+import { type FileOptions, type FileRecord, recordLengthMax } from './fields.ts';
+import { recordsIn } from './records.ts';
 
 function column(name: string, kind: ColumnShape['kind'], more: Partial<ColumnShape> = {}) {
   const usual = { isPrimary: false, isGenerated: false, isNullable: true, hasDefault: false };
-  return { name, kind, ...usual, ...more };
+  return { name, kind, ...usual, isNumeric: false, ...more };
 }
 
 const items: TableShape = {
@@ -26,19 +27,31 @@ const items: TableShape = {
     column('price', 'real'),
     column('picture', 'blob'),
     column('other', 'any'),
+    column('amount', 'real', { isNumeric: true }),
+    column('day', 'any', { isNumeric: true }),
     column('half', 'real', { isGenerated: true }),
   ],
 };
 
 /** The rows without their NULLs. The file arrives in small pieces, which cut characters in two. */
-async function rowsIn(file: string | Buffer, table = items, pieceBytes = 7): Promise<object[]> {
+async function rowsIn(
+  file: string | Buffer,
+  {
+    table = items,
+    pieceBytes = 7,
+    ...options
+  }: FileOptions & { table?: TableShape; pieceBytes?: number } = {},
+): Promise<object[]> {
   const bytes = Buffer.from(file);
   const pieces = Array.from({ length: Math.ceil(bytes.length / pieceBytes) }, (_, at) =>
     bytes.subarray(at * pieceBytes, (at + 1) * pieceBytes),
   );
-  const records = (await Readable.from(recordsIn(Readable.from(pieces))).toArray()) as FileRecord[];
+  const records = (await Readable.from(
+    recordsIn(Readable.from(pieces), options),
+  ).toArray()) as FileRecord[];
   return records
-    .map(rowMaker(table))
+    .map(rowMaker(table, { emptyCount: 0, unguardedCount: 0 }))
+    .filter((row) => row !== undefined)
     .map(({ columns, values }) =>
       Object.fromEntries(
         columns.flatMap((name, at) => (values[at] === null ? [] : [[name, values[at]]])),
@@ -88,11 +101,103 @@ test('an empty field of a NOT NULL column is its default, or else an empty text'
     column('count', 'integer', required),
   ];
   const table = { ...items, columns };
-  assert.deepEqual(await rowsIn('note,kind,count\n,,3\n', table), [{ note: '', count: 3 }]);
-  await assert.rejects(rowsIn('note,count\na,\n', table), /line 2: the column count is NOT NULL/);
+  assert.deepEqual(await rowsIn('note,kind,count\n,,3\n', { table }), [{ note: '', count: 3 }]);
+  await assert.rejects(
+    rowsIn('note,count\na,\n', { table }),
+    /line 2: the column count is NOT NULL/,
+  );
+});
+
+test('a value that is not of the type of its column is refused however the file is written', async () => {
+  for (const [name, value] of [
+    ['price', '1,234.50'],
+    ['id', '2024-03-04 10:00:00'],
+    ['id', '1.5'],
+    ['price', '1e999'],
+    ['amount', '12345678901234567.89'],
+    ['amount', '123456789012345678901'],
+    ['day', '123456789012345678901'],
+    ['day', '007'],
+    ['picture', '1234'],
+  ] as const) {
+    const quoted = ['\n', '\r\n', '\r'].map((end) => `"name","${name}"${end}"a","${value}"${end}`);
+    for (const file of [...quoted, `name|${name}\na|${value}`, `\n{"${name}":"${value} "}`])
+      await assert.rejects(rowsIn(file), { message: /^line 2: .* does not fit/ }, file);
+  }
+});
+
+test('a NUMERIC keeps every digit, and an integer may have zeros after its point', async () => {
+  assert.deepEqual(
+    await rowsIn('id,amount,day\n20.00,12345678901234567.00,1.50\n1e3,0.10,2024-03-04'),
+    [
+      { id: 20, amount: { integer: '12345678901234567' }, day: { real: '1.50' } },
+      { id: 1_000, amount: { real: '0.10' }, day: '2024-03-04' },
+    ],
+  );
+});
+
+test('every line of a file of one column is a row', async () => {
+  for (const file of ['name\na\n\n \n""\n', '\r\n"name"\r\n"a"\r\n\r\n" "\r\n""\r\n'])
+    assert.deepEqual(await rowsIn(file), [{ name: 'a' }, {}, { name: ' ' }, { name: '' }]);
+});
+
+test('a line of empty fields is a row where the table can hold a row of NULLs', async () => {
+  const table = { ...items, columns: items.columns.slice(1) };
+  assert.deepEqual(await rowsIn('name,price\n,\n\n', { table }), [{}]);
+  assert.deepEqual(await rowsIn('name,price\n,\n\n'), []);
+});
+
+test('between tabs, a quote within a field is an ordinary character', async () => {
+  const file = 'id\tname\n1\t5" disk\n2\t"Yes" she said\n3\t"""a""\tb"\n4\tC:\\Users\n';
+  const names = ['5" disk', '"Yes" she said', '"a"\tb', 'C:\\Users'];
+  assert.deepEqual(
+    await rowsIn(file),
+    names.map((name, at) => ({ id: at + 1, name })),
+  );
+  assert.deepEqual(await rowsIn('name\nC:\\temp\n', { format: 'csv' }), [{ name: 'C:\\temp' }]);
+});
+
+test('the format text has the NULL and the escapes of PostgreSQL and MySQL in every column', async () => {
+  const lines = [
+    'id\tname\tpicture\tday',
+    '\\N\t"a\\nb\\\\N\\\tc\\\nd\\\\\t\\\\x00ff\t\\N',
+    '2\t\t\\N\tNULL',
+  ];
+  for (const end of ['\n', '\r\n'])
+    assert.deepEqual(await rowsIn(lines.join(end) + end, { format: 'text' }), [
+      { name: '"a\nb\\N\tc\nd\\', picture: { blob: 'AP8=' } },
+      { id: 2, name: '', day: 'NULL' },
+    ]);
+  await assert.rejects(
+    rowsIn('name\na\\\nb\nC:\\Users', { format: 'text' }),
+    /line 4: .*no escape/,
+  );
+});
+
+test('--null says what stands for NULL in every column, unless it is in quotes', async () => {
+  const file = 'id,name,day\nNULL,NULL,NULL\n1,"NULL",\n';
+  assert.deepEqual(await rowsIn(file, { nullText: 'NULL' }), [
+    {},
+    { id: 1, name: 'NULL', day: '' },
+  ]);
+  assert.deepEqual(await rowsIn('name,day\nNULL,\n', { nullText: '' }), [{ name: 'NULL' }]);
+  await assert.rejects(rowsIn(file, { nullText: '' }), /line 2: "NULL" does not fit the column id/);
+  await assert.rejects(rowsIn('{"id":1}', { nullText: '' }), /leave out --null/);
+});
+
+test('a file that quotes its numbers keeps its apostrophes', async () => {
+  assert.deepEqual(await rowsIn(`"id","name"\r\n"1","'-5"\r\n`), [{ id: 1, name: "'-5" }]);
 });
 
 for (const [file, reason] of [
+  ['id,day\n\\N,\\N\n', /line 2: .*column day: give --null '\\N'/],
+  ['id,name\nNULL,NULL\n', /line 2: .*give --null 'NULL'/],
+  ['id,name\n"NULL","NULL"\n', /line 2: "NULL" does not fit the column id/],
+  ['id\tname\n1\ta\\nb\n', /line 2: .*Give --format text/],
+  ['id\tname\n1\t"Hello\n2\t5" disk\n', /line 2: it is not valid CSV; a field/],
+  ['id\n1\n\n2\n', /line 3: it is empty, and the column id cannot be NULL/],
+  ['{"other":0.12345678901234567891}', /drop some of its digits/],
+  ['{"name":"\\ud800"}', /surrogate/],
   ['id,title\n1,a\n', /line 1: the table items has no column "title".*id, name/],
   ['id,ID\n1,1\n', /named twice/],
   ['id,name\n1,a\n2,b,c\n', /line 3: it has 3 fields, and the first line 2/],
@@ -119,8 +224,18 @@ for (const [file, reason] of [
 
 test('a line or a quote that does not end is given up at the limit (slow)', async () => {
   const endless = 'x'.repeat(recordLengthMax + 1_048_576);
-  await assert.rejects(rowsIn(`{"id":1}\n${endless}`, items, 262_144), /line 2: it is longer than/);
-  await assert.rejects(rowsIn(`name\n"${endless}"`, items, 262_144), /CSV_MAX_RECORD_SIZE/);
+  await assert.rejects(
+    rowsIn(`{"id":1}\n${endless}`, { pieceBytes: 262_144 }),
+    /line 2: it is longer than/,
+  );
+  await assert.rejects(
+    rowsIn(`name\n"${endless}"`, { pieceBytes: 262_144 }),
+    /CSV_MAX_RECORD_SIZE/,
+  );
+  await assert.rejects(
+    rowsIn(`name\n${endless}`, { pieceBytes: 262_144, format: 'text' }),
+    /line 2: it is longer than/,
+  );
 });
 
 const pieces = [
@@ -152,7 +267,7 @@ test('every text and value of an export is imported as it was', async () => {
   const roundTrip = async (format: 'csv' | 'jsonl', name: string, other: string) => {
     const file = rowsText(format, { columns, rows: [[name, other, ...others]], isFirst: true });
     const [id, price, picture] = others;
-    assert.deepEqual(await rowsIn(file, items, 64), [{ name, other, id, price, picture }]);
+    assert.deepEqual(await rowsIn(file, { pieceBytes: 64 }), [{ name, other, id, price, picture }]);
   };
   await fc.assert(fc.asyncProperty(fc.constantFrom('csv', 'jsonl'), texts, texts, roundTrip), {
     examples: [
@@ -166,13 +281,20 @@ test('any bytes give rows, or an error that names a line', async () => {
   const files = fc.array(
     fc.constantFrom(...pieces, 'id', 'name', '{', '}', ':', '1', ';', '\ufeff'),
   );
-  const read = async (head: string, rest: string[]): Promise<void> => {
-    await rowsIn(head + rest.join('')).catch((error: unknown) => {
+  const read = async (head: string, rest: string[], isText: boolean): Promise<void> => {
+    await rowsIn(head + rest.join(''), isText ? { format: 'text' } : {}).catch((error: unknown) => {
       assert.ok(
         isKommanderError(error, 'INVALID_LINE') && Number(error.details.line) >= 1,
         String(error),
       );
     });
   };
-  await fc.assert(fc.asyncProperty(fc.constantFrom('', 'id,name\n', '{"name":'), files, read));
+  await fc.assert(
+    fc.asyncProperty(
+      fc.constantFrom('', 'id,name\n', 'id\tname\n', '{"name":'),
+      files,
+      fc.boolean(),
+      read,
+    ),
+  );
 });

@@ -1,10 +1,12 @@
-// Gives the fields of a record the types of their columns. SQLite would silently store a text in a
-// column of integers, so whatever does not fit, or could mean two things, is refused here.
+// Makes a row of a table from a record of a file: finds the column of each field, and what is to
+// become of the columns that have none. `values.ts` gives each field its type.
 
 import { shownJson } from '../../base/shown-json.ts';
 import type { ColumnShape, TableShape } from '../../http/operators/services/imports.ts';
 import type { SqlCell } from '../../http/operators/services/sql.ts';
-import { type Field, type FileRecord, invalidLine } from './records.ts';
+import { unguardedText } from '../text/rows.ts';
+import { type Field, type FileRecord, invalidLine, isBlank } from './fields.ts';
+import { cellOf, holdsNumbers, Misfit } from './values.ts';
 
 /** A record that is ready to be inserted. */
 export interface Row {
@@ -14,35 +16,67 @@ export interface Row {
   readonly values: readonly SqlCell[];
   /** Null in a service without `keys`. */
   readonly key: string | null;
+  /** The texts of its fields, by which a file is known. */
+  readonly texts: readonly string[];
 }
 
-/** Why a field is no value for its column. */
-class Misfit {
-  readonly advice: string;
-
-  constructor(advice: string) {
-    this.advice = advice;
-  }
+/** What an import has made of lines that could be meant otherwise. The operator is told. */
+export interface Remarks {
+  /** The lines that have only delimiters, and were left out. */
+  emptyCount: number;
+  /** The texts that have lost an apostrophe or an escape. */
+  unguardedCount: number;
 }
 
-const decimal = /^[+-]?(?:\d+\.?\d*|\.\d+)(?:e[+-]?\d+)?$/i;
-const truths: ReadonlyMap<string, number> = new Map([
-  ['t', 1],
-  ['true', 1],
-  ['f', 0],
-  ['false', 0],
-]);
-
-/** Returns a function that makes a row of each record of one file, or throws INVALID_LINE. */
-export function rowMaker(table: TableShape): (record: FileRecord) => Row {
+/**
+ * Returns a function that makes a row of each record of one file, or throws INVALID_LINE. It gives
+ * nothing for the empty row of a spreadsheet.
+ */
+export function rowMaker(
+  table: TableShape,
+  remarks: Remarks,
+): (record: FileRecord) => Row | undefined {
+  const takesNulls = table.columns.every(({ isNullable, isPrimary }) => isNullable && !isPrimary);
   let known: { readonly names: readonly string[]; readonly places: Places } | undefined;
   return (record) => {
-    const { names } = record;
+    const { names, fields } = record;
     const isSame =
       known?.names.length === names.length && names.every((name, at) => name === known?.names[at]);
     if (known === undefined || !isSame) known = { names, places: placesOf(table, record) };
-    return rowOf(table, record, known.places);
+    const { places } = known;
+    if (fields.length > 1 && !takesNulls && isBlank(fields)) {
+      remarks.emptyCount += 1;
+      return undefined;
+    }
+    if (fields.length === 1) checkOnlyField(record, places);
+    if (!record.dialect.mayBeGuarded) return rowOf(table, record, places);
+    const plain = unguardedFields(fields, places);
+    remarks.unguardedCount += plain.filter(({ text }, at) => text !== fields[at]?.text).length;
+    return rowOf(table, { ...record, fields: plain }, places);
   };
+}
+
+/** An empty line in a file of one column is NULL. It must not make up an id or an empty text. */
+function checkOnlyField({ line, fields: [field] }: FileRecord, places: Places): void {
+  const [column] = places.keys();
+  if (field?.kind !== 'bare' || field.text !== '' || column === undefined) return;
+  if (column.isPrimary || !column.isNullable)
+    throw invalidLine(line, `it is empty, and the column ${column.name} cannot be NULL`);
+}
+
+/**
+ * Undoes what the CSV of a statement does to texts. That format quotes no number, so a line
+ * that does is from another program, and stays as it is.
+ */
+function unguardedFields(fields: readonly Field[], places: Places): readonly Field[] {
+  const isForeign = [...places].some(
+    ([column, at]) => fields[at]?.kind === 'quoted' && holdsNumbers(column),
+  );
+  if (isForeign) return fields;
+  return fields.map(({ kind, text }) => ({
+    kind,
+    text: kind === 'quoted' ? unguardedText(text) : text,
+  }));
 }
 
 /** For each column that the record has, the index of its field. */
@@ -81,7 +115,7 @@ function rowOf(table: TableShape, record: FileRecord, places: Places): Row {
   for (const column of table.columns) {
     if (column.isGenerated) continue;
     const field = fields[places.get(column) ?? -1];
-    const cell = field && cellOf(column, field, record);
+    const cell = field && cellOf(column, field, record.dialect);
     if (cell instanceof Misfit)
       throw invalidLine(
         line,
@@ -100,6 +134,7 @@ function rowOf(table: TableShape, record: FileRecord, places: Places): Row {
     columns,
     values,
     key: keyOf(table, line, values[columns.indexOf(table.key ?? '')]),
+    texts: fields.map(({ text }) => text),
   };
 }
 
@@ -108,81 +143,4 @@ function keyOf({ key }: TableShape, line: number, cell: SqlCell | undefined): st
   if (typeof cell === 'string' || typeof cell === 'number') return String(cell);
   if (typeof cell === 'object' && cell !== null && 'integer' in cell) return cell.integer;
   throw invalidLine(line, `${key} decides the partition of a row; give it a text or an integer`);
-}
-
-function cellOf(column: ColumnShape, field: Field, record: FileRecord): SqlCell | Misfit {
-  const { kind, text } = field;
-  if (kind === 'null') return null;
-  // A spreadsheet cannot tell an empty text from NULL, so the column decides.
-  if (kind === 'bare' && text === '')
-    return column.kind === 'text' && !column.isNullable && !column.hasDefault ? '' : null;
-  if (text.includes('\0')) return new Misfit('a text must not have NUL characters');
-  if (column.kind === 'text' || kind === 'json') return textIn(column, field);
-  if (column.kind === 'integer' || column.kind === 'real') return numberIn(column, field, record);
-  if (kind === 'exact') return text;
-  if (kind === 'literal') return truths.get(text) ?? numberOf(text) ?? text;
-  if (column.kind === 'blob') return blobIn(field);
-  // The column has no type, so the way in which the file writes the field decides.
-  if (kind !== 'bare') return text;
-  const isPlainNumber = /^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:e[+-]\d+)?$|^-?Infinity$/.test(text);
-  return (isPlainNumber ? numberOf(text) : hexBlobOf(text)) ?? text;
-}
-
-function textIn({ kind }: ColumnShape, { text }: Field): SqlCell | Misfit {
-  return kind === 'integer' || kind === 'real' ? new Misfit('it must be a number') : text;
-}
-
-function numberIn(column: ColumnShape, field: Field, record: FileRecord): SqlCell | Misfit {
-  let text = field.text.trim();
-  if (/^(?:|null|\\N)$/i.test(text)) return null;
-  const truth = truths.get(text.toLowerCase());
-  if (truth !== undefined) return truth;
-  if (record.mayHaveDecimalComma) {
-    if (/^[+-]?[1-9]\d{0,2}[.,]\d{3}$/.test(text))
-      return new Misfit(
-        'its mark may be a decimal one, or separate thousands. Save the file with commas between the fields, and without such separators',
-      );
-    text = text.replace(/^([+-]?\d+),(\d+)$/, '$1.$2');
-  }
-  const number = numberOf(text);
-  const isRounded = column.kind === 'integer' && /^[+-]?\d[.,]?\d*E\+\d+$/.test(text);
-  if (isRounded && field.kind !== 'literal')
-    return new Misfit('a spreadsheet has rounded it. Format that column as text, and save again');
-  if (number !== undefined) return number;
-  if (/^[+-]?\d+$/.test(text))
-    return column.kind === 'real' ? { real: text } : new Misfit('an integer has at most 64 bits');
-  // A table that is not STRICT may hold a text in this column, and its export must import again.
-  if (field.kind === 'exact') return field.text;
-  return new Misfit(
-    'it must be a plain number, or true or false. Write a time as the number that the column holds',
-  );
-}
-
-/** Undefined if the text is no number, or an integer that SQLite cannot hold. */
-function numberOf(text: string): SqlCell | undefined {
-  if (/^[+-]?\d+$/.test(text)) {
-    const integer = BigInt(text);
-    if (BigInt.asIntN(64, integer) !== integer) return undefined;
-    return Number.isSafeInteger(Number(integer)) ? Number(integer) : { integer: String(integer) };
-  }
-  return decimal.test(text) || /^-?Infinity$/.test(text) ? { real: text } : undefined;
-}
-
-function blobIn({ kind, text }: Field): SqlCell | Misfit {
-  const hex = hexBlobOf(text);
-  if (hex !== undefined) return hex;
-  if (kind === 'string' && Buffer.from(text, 'base64').toString('base64') === text)
-    return { blob: text };
-  const number = kind === 'bare' ? numberOf(text) : undefined;
-  return (
-    number ?? new Misfit("bytes are written as x'00ff' or \\x00ff, and in JSON also as base64")
-  );
-}
-
-/** As `kommander sql` and PostgreSQL write bytes. */
-function hexBlobOf(text: string): SqlCell | undefined {
-  const [, own, other] = /^x'([\da-f]*)'$|^\\x([\da-f]*)$/i.exec(text) ?? [];
-  const hex = own ?? other;
-  if (hex === undefined || hex.length % 2 !== 0) return undefined;
-  return { blob: Buffer.from(hex, 'hex').toString('base64') };
 }

@@ -13,12 +13,14 @@ import { sizeText } from '../../base/wording.ts';
 import { type ImportsJson, sqlLimits } from '../../http/operators/services/imports.ts';
 import { hashOfKey } from '../../index.ts';
 import { openInput } from '../input-file.ts';
-import { type Row, rowMaker } from './cells.ts';
-import { type FileFormat, invalidLine, recordsIn } from './records.ts';
+import { type Remarks, type Row, rowMaker } from './cells.ts';
+import { type FileOptions, invalidLine } from './fields.ts';
+import { parentsFirst } from './order.ts';
+import { recordsIn } from './records.ts';
 
 /** A row with what an import must know of it. */
-export interface SourceRow extends Row {
-  /** Its place among the file's rows, from 1. */
+export interface SourceRow extends Omit<Row, 'texts'> {
+  /** Its place in the order in which the file's rows are inserted, from 1. */
   readonly number: number;
   /** The hash of its key, which decides its range. */
   readonly hash: number;
@@ -32,6 +34,8 @@ export interface SourceRow extends Row {
 export interface Source extends AsyncDisposable {
   /** Reads the file from its beginning. @throws INVALID_LINE */
   rows(shape: Pick<ImportsJson, 'table' | 'keyRouting'>): AsyncGenerator<SourceRow>;
+  /** Of the last reading. */
+  readonly remarks: Readonly<Remarks>;
   /** @throws INVALID_OPTION the file has been written since it was opened */
   checkUnchanged(): Promise<void>;
 }
@@ -46,15 +50,33 @@ export function addDigest(sum: number, { digest }: SourceRow): number {
   return (sum + digest) % digestEnd;
 }
 
+/** The size of a row in a batch. */
+export function bytesInBatch({ key, values }: Pick<Row, 'key' | 'values'>): number {
+  return Buffer.byteLength(JSON.stringify({ key, at: [], hash: '', values }));
+}
+
 /**
  * @param path `-` for the standard input
  * @throws INVALID_OPTION
  */
-export async function openSource(path: string, format: FileFormat | undefined): Promise<Source> {
+export async function openSource(
+  path: string,
+  options: FileOptions & { readonly skipsExisting: boolean },
+): Promise<Source> {
   const file = await rereadable(path === '-' ? undefined : await openInput(path, 'import'));
   const opened = await file.stat();
+  const remarks = { emptyCount: 0, unguardedCount: 0 };
   return {
-    rows: (shape) => rowsIn(file, format, shape),
+    remarks,
+    async *rows(shape) {
+      Object.assign(remarks, { emptyCount: 0, unguardedCount: 0 });
+      const rows = rowsIn(recordsIn(chunksOf(file), options), shape, remarks);
+      const { selfReferences: references = [] } = shape.table;
+      const ordering = { references, allowsCycles: options.skipsExisting };
+      let number = 0;
+      for await (const row of references.length > 0 ? parentsFirst(rows, ordering) : rows)
+        yield Object.assign(row, { number: ++number });
+    },
     async checkUnchanged() {
       const { size, mtimeMs } = await file.stat();
       if (size !== opened.size || mtimeMs !== opened.mtimeMs)
@@ -77,31 +99,21 @@ async function rereadable(input: FileHandle | undefined): Promise<FileHandle> {
 }
 
 async function* rowsIn(
-  file: FileHandle,
-  format: FileFormat | undefined,
+  records: ReturnType<typeof recordsIn>,
   { table, keyRouting }: Pick<ImportsJson, 'table' | 'keyRouting'>,
-): AsyncGenerator<SourceRow> {
-  const rowOf = rowMaker(table);
+  remarks: Remarks,
+): AsyncGenerator<Omit<SourceRow, 'number'>> {
+  const rowOf = rowMaker(table, remarks);
   const bytesMax = sqlLimits.changeBytesMax - batchOverheadBytes;
-  let number = 0;
-  for await (const record of recordsIn(chunksOf(file), format)) {
-    const { line, columns, values, key } = rowOf(record);
-    const bytes = Buffer.byteLength(JSON.stringify({ key, at: [], hash: '', values }));
+  for await (const record of records) {
+    const row = rowOf(record);
+    if (row === undefined) continue;
+    const { line, columns, values, key, texts } = row;
+    const bytes = bytesInBatch(row);
     if (bytes > bytesMax)
       throw invalidLine(line, `the row has more than ${sizeText(bytesMax)}, which no entry holds`);
-    const texts = JSON.stringify(record.fields.map(({ text }) => text));
-    const digest = hash('sha256', texts, 'buffer').readUIntBE(0, 6);
-    number += 1;
-    yield {
-      line,
-      columns,
-      values,
-      key,
-      number,
-      hash: hashOfKey(key ?? '', keyRouting),
-      digest,
-      bytes,
-    };
+    const digest = hash('sha256', JSON.stringify(texts), 'buffer').readUIntBE(0, 6);
+    yield { line, columns, values, key, hash: hashOfKey(key ?? '', keyRouting), digest, bytes };
   }
 }
 

@@ -7,7 +7,7 @@
 import { hash } from 'node:crypto';
 import { usageError } from '../../base/usage-error.ts';
 import type { ImportMark, ImportsJson } from '../../http/operators/services/imports.ts';
-import { invalidLine } from './records.ts';
+import { invalidLine } from './fields.ts';
 import { addDigest, type Source, type SourceRow } from './source.ts';
 
 /** A mark of an earlier run, and the number of the last row of the file that the mark covers. */
@@ -20,6 +20,8 @@ export interface Covering {
 export interface Survey {
   readonly identity: Pick<ImportMark, 'id' | 'target' | 'firstDigest'>;
   readonly rowCount: number;
+  /** The columns that at least one row has. */
+  readonly columns: ReadonlySet<string>;
   /** The number of rows that `coverings` cover. */
   readonly doneCount: number;
   /** For each of `described.ranges`, the marks of this import. */
@@ -64,11 +66,13 @@ export async function surveyOf(source: Source, surveying: Surveying): Promise<Su
   let rowCount = 0;
   let digest = 0;
   let firstDigest = 0;
+  const columns = new Set<string>();
   for await (const row of source.rows(described)) {
     const lacking = skipBy.find((name) => !row.columns.includes(name));
     if (lacking !== undefined)
       throw invalidLine(row.line, `it lacks ${lacking}, by which --skip-existing knows a row`);
     if (rowCount === 0) firstDigest = row.digest;
+    for (const name of row.columns) columns.add(name);
     rowCount = row.number;
     digest = addDigest(digest, row);
     for (const each of earlier) count(each, row);
@@ -83,6 +87,7 @@ export async function surveyOf(source: Source, surveying: Surveying): Promise<Su
   return {
     identity: { id, target, firstDigest },
     rowCount,
+    columns,
     doneCount: own?.doneCount ?? 0,
     coverings: tallies.map((ofRange) => ofRange.filter(({ mark }) => mark.id === id)),
   };

@@ -223,14 +223,19 @@ export async function callRoute<Json>(
     const post = body && { method: 'POST', body: JSON.stringify(body) };
     return await jsonOf<Json>(target, path, { ...init, ...post });
   } catch (error) {
-    const isUnknown =
-      isKommanderError(error, 'METHOD_NOT_ALLOWED') || isKommanderError(error, 'ROUTE_NOT_FOUND');
-    if (!isUnknown) throw error;
-    throw new FreeKommanderError(
-      `the node at ${askedUrl(target)} runs an earlier version, which cannot do this: upgrade it and all other nodes first`,
-      { code: error.code },
-    );
+    throw newRouteError(target, error);
   }
+}
+
+/** What to throw for an error of a route that earlier versions lack. */
+export function newRouteError(target: Target, error: unknown): unknown {
+  const isUnknown =
+    isKommanderError(error, 'METHOD_NOT_ALLOWED') || isKommanderError(error, 'ROUTE_NOT_FOUND');
+  if (!isUnknown) return error;
+  return new FreeKommanderError(
+    `the node at ${askedUrl(target)} runs an earlier version, which cannot do this: upgrade it and all other nodes first`,
+    { code: error.code },
+  );
 }
 
 /** All pages of `GET /v1/partitions`, with the version and the changes of the last one. */

@@ -64,7 +64,8 @@ function unescaped(escaped: string): string | undefined {
   return character === '\\' || harmless(character) === escaped ? character : undefined;
 }
 
-function literal(cell: NonNullable<SqlCell>): string {
+/** A number with all its digits, a real with its point, and bytes as in SQL. */
+export function literal(cell: NonNullable<SqlCell>): string {
   if (typeof cell !== 'object') return String(cell);
   if ('blob' in cell) return `x'${Buffer.from(cell.blob, 'base64').toString('hex')}'`;
   return 'integer' in cell ? cell.integer : cell.real.replace(/^-?\d+$/, '$&.0');

@@ -30,6 +30,7 @@ import {
 } from './partitions.ts';
 import { callOperation, showState } from './services/calls.ts';
 import { applyRows } from './services/changes.ts';
+import { exportRows } from './services/exports.ts';
 import {
   listFailedEvents,
   listFailedMessages,
@@ -78,6 +79,7 @@ const routes: RouteGroup<KeepsBackupTimes>['routes'] = {
   'POST /v1/sql': { answer: selectRows },
   'POST /v1/sql/plan': { answer: planRows },
   'POST /v1/sql/imports': { answer: describeImports },
+  'POST /v1/sql/export': { answer: exportRows },
   'POST /v1/sql/apply': { answer: applyRows },
   'GET /metrics': { ...metricsRoute, openTo: 'monitors' },
   'GET /healthz': { answer: getHealth, isForOperators, probe: 'health' },

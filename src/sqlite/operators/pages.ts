@@ -5,6 +5,7 @@ import type { Timer } from '../../ports/clock.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import type { SqlPage, SqlRequest, SqlRows } from '../../typed/service/tables.ts';
 import type { OpenDatabase } from '../open-database.ts';
+import { exportPageOf } from './exports.ts';
 import { runJob } from './process.ts';
 import { readingIn, refusal } from './statements.ts';
 
@@ -14,6 +15,7 @@ const kept = new Map<string, { readonly rows: SqlRows; readonly timer: Timer }>(
 
 /** @throws REQUEST_REFUSED */
 export async function pageOf(database: OpenDatabase, request: SqlRequest): Promise<SqlPage> {
+  if ('export' in request) return await exportPageOf(database, request);
   const { connection, files, log } = database;
   const { id } = request;
   const from = 'from' in request ? request.from : 0;

@@ -46,6 +46,6 @@ export async function runJob(job: Job, check: () => void): Promise<SqlRows> {
   throw refusal(
     'thrown' in answer
       ? answer.thrown.message
-      : 'the answer, or the rows that it needs from all partitions, have too many bytes. Narrow the statement with WHERE or LIMIT, or ask each partition',
+      : 'the answer, or the rows that it needs from all partitions, have too many bytes. Narrow the statement with WHERE or LIMIT, or ask each partition; --export writes a table of any size',
   );
 }

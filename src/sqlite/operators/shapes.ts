@@ -2,10 +2,20 @@
 
 import type { ColumnShape, TableShape } from '../../typed/service/tables.ts';
 import type { Version } from '../../typed/service/versions.ts';
-import { schemaOf } from '../schema.ts';
+import { rowid, schemaOf } from '../schema.ts';
 import { quoted } from '../sql.ts';
 import { describeColumns, lowerCase } from './columns.ts';
+import { columnsOf } from './gathering.ts';
 import { refusal } from './statements.ts';
+
+/** Two columns of the foreign key `id`. */
+type Pair = Readonly<Record<'from' | 'to', string> & { id: number }>;
+
+/** A foreign key that names no columns of its parent refers to the primary key. */
+const selfReferencesSql = `SELECT pair.id, pair."from", parent.name AS "to"
+  FROM pragma_foreign_key_list(?1) pair JOIN pragma_table_xinfo(?1) parent
+    ON iif(pair."to" IS NULL, parent.pk = pair.seq + 1, parent.name = pair."to" COLLATE NOCASE)
+  WHERE pair."table" = ?1 COLLATE NOCASE ORDER BY pair.id, pair.seq`;
 
 /** @throws REQUEST_REFUSED there is no such table */
 export function shapeOf(version: Version, wanted: string): TableShape {
@@ -16,12 +26,14 @@ export function shapeOf(version: Version, wanted: string): TableShape {
     throw refusal(
       `there is no table ${JSON.stringify(wanted)}; the tables are ${tables.map(({ name }) => name).join(', ')}`,
     );
-  return describeColumns(schema, table, (found) => {
+  return describeColumns(schema, table, (found, raw) => {
+    const isStrict = raw.prepare('SELECT strict FROM pragma_table_list(?)').get(table.name)?.strict;
     const primaryCount = found.filter(({ pk }) => pk !== 0).length;
     const columns = found.map((column): ColumnShape => {
       const type = String(column.type).toUpperCase();
       const isPrimary = column.pk !== 0;
-      const isRowid = isPrimary && primaryCount === 1 && type === 'INTEGER';
+      const isRowid =
+        isPrimary && primaryCount === 1 && type === 'INTEGER' && table.identity[0] === rowid;
       return {
         name: String(column.name),
         kind: kindOf(type),
@@ -29,10 +41,19 @@ export function shapeOf(version: Version, wanted: string): TableShape {
         isGenerated: column.hidden !== 0,
         isNullable: column.notnull === 0,
         hasDefault: column.dflt_value !== null || isRowid,
+        defaultSql: isRowid ? 'NULL' : String(column.dflt_value ?? 'NULL'),
+        isNumeric: !/^$|INT|CHAR|CLOB|TEXT|BLOB|REAL|FLOA|DOUB/.test(type) && isStrict === 0,
       };
     });
     const key = columns.find(({ name }) => quoted(name) === table.key)?.name ?? null;
-    return { name: table.name, columns, key };
+    const pairs = raw.prepare(selfReferencesSql).all(table.name) as unknown as Pair[];
+    const selfReferences = [...Map.groupBy(pairs, ({ id }) => id).values()].map((parts) =>
+      parts.map(({ from, to }) => {
+        const traits = columnsOf(schema, table).find(({ name }) => name === to)?.traits ?? '';
+        return { from, to, traits };
+      }),
+    );
+    return { name: table.name, columns, key, selfReferences };
   });
 }
 

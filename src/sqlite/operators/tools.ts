@@ -1,6 +1,7 @@
 // What the HTTP port loads when an operator first sends SQL.
 
 import type { TableTools } from '../../typed/service/tables.ts';
+import { exportPartition } from './exports.ts';
 import { planChanges } from './planning.ts';
 import { definitionsOf, selectEach, selectWhole } from './selecting.ts';
 import { shapeOf } from './shapes.ts';
@@ -11,4 +12,5 @@ export const tableTools: TableTools = {
   selectWhole,
   selectEach,
   planChanges,
+  exportPartition,
 };

@@ -75,6 +75,21 @@ export interface ColumnShape {
   readonly isNullable: boolean;
   /** Also true for a column that is the rowid. */
   readonly hasDefault: boolean;
+  /** The SQL of what a row gets that lacks the column. A node of 0.5.0 does not tell it. */
+  readonly defaultSql?: string;
+  /**
+   * Whether it has the affinity NUMERIC, which turns a text of digits into a number. A node of
+   * 0.5.0 does not tell it.
+   */
+  readonly isNumeric?: boolean;
+}
+
+/** One pair of columns of a foreign key from a table to itself. */
+export interface SelfReferencePart {
+  readonly from: string;
+  readonly to: string;
+  /** The type and the collation of `to`, as SQL. They decide which values are equal. */
+  readonly traits: string;
 }
 
 /** What an import must know of a table. */
@@ -83,6 +98,8 @@ export interface TableShape {
   readonly columns: readonly ColumnShape[];
   /** The column that decides the partition of a row; null in a service without `keys`. */
   readonly key: string | null;
+  /** The foreign keys from the table to itself. A node of 0.5.0 does not tell them. */
+  readonly selfReferences?: readonly (readonly SelfReferencePart[])[];
 }
 
 export interface ChangePlan extends RowChanges {
@@ -97,7 +114,28 @@ export interface ChangePlan extends RowChanges {
  * Either runs a statement and keeps its rows under `id`, or fetches more of the kept rows,
  * beginning at the byte `from`.
  */
-export type SqlRequest = { readonly id: string } & (Selection | { readonly from: number });
+export type SqlRequest = { readonly id: string } & (
+  | Selection
+  | { readonly from: number }
+  | ExportStep
+);
+
+/**
+ * Fetches a page of the export `id`. Page 0 is empty, and fixes the state that the others show. The
+ * fields of `Selection` are for a replica of 0.5.0, which then answers without `isLast`.
+ */
+export interface ExportStep extends Selection {
+  readonly export: ExportScope;
+  /** A negative number ends the export. */
+  readonly page: number;
+}
+
+/** What is exported from one partition. */
+export interface ExportScope {
+  /** Without it, all tables, with those that SQLite keeps for virtual tables and for sequences. */
+  readonly table: string | undefined;
+  readonly hasRowids: boolean;
+}
 
 export interface Selection {
   readonly sql: string;
@@ -111,6 +149,8 @@ export interface Selection {
 
 export interface SqlPage extends SqlRows {
   readonly byteCount: number;
+  /** Only in an export. */
+  readonly isLast?: boolean;
 }
 
 /** The partitions that one statement reads, which are all in one version. */
@@ -138,6 +178,12 @@ export interface TableTools {
   /** Answers for each partition, whose id is the first column. */
   selectEach(this: void, reading: SqlReading, sql: string): Promise<SqlRows>;
   planChanges(reading: SqlReading, sql: string): Promise<ChangePlan>;
+  /** The lines of one state of a partition, in pieces. The first piece is empty. */
+  exportPartition(
+    version: Version,
+    partition: SqlPartition,
+    scope: ExportScope,
+  ): AsyncGenerator<Uint8Array, undefined>;
 }
 
 /** Checks what an operator has sent, or what an entry contains. @throws MalformedBytesError */

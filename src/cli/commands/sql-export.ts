@@ -1,0 +1,190 @@
+// `kommander sql --export`: writes a table, or all tables as an SQLite file. A file gets its name
+// only when it is complete.
+
+import { once } from 'node:events';
+import {
+  closeSync,
+  fsyncSync,
+  lstatSync,
+  openSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
+import process from 'node:process';
+import type { Command } from 'commander';
+import { FreeKommanderError, isKommanderError, KommanderError } from '../../base/errors.ts';
+import { messageOf } from '../../base/thrown.ts';
+import { usageError } from '../../base/usage-error.ts';
+import { systemClock } from '../../time/system-clock.ts';
+import { sqliteCodeOf } from '../../wal/directory/node-sqlite.ts';
+import { databaseWriter } from '../export/database-file.ts';
+import { type ExportWriter, exportLines } from '../export/lines.ts';
+import { brokenEnd, type TableFormat, tableTexts } from '../export/table-file.ts';
+import { askedUrl, newRouteError, request } from '../remote/requests.ts';
+import { targetOf } from '../remote/target.ts';
+import { endWithReader, note, print, show } from '../terminal/output.ts';
+import { withProgress } from '../terminal/progress.ts';
+import { linesText } from '../terminal/table.ts';
+
+/** What the command line says of an export. */
+export interface Export {
+  readonly service: string;
+  readonly partition: number | undefined;
+  /** `-` is the standard output. */
+  readonly path: string;
+  /** Both are undefined for an SQLite file. */
+  readonly table: string | undefined;
+  readonly format: TableFormat | undefined;
+}
+
+interface Outcome {
+  rows: number;
+  partitions: readonly number[];
+}
+
+/** The export fails if the node is silent for this long. It reports its own timeouts earlier. */
+export const exportSilence = { msMax: 60_000 };
+
+const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+const [sqliteFull, sqliteConstraint] = [13, 19];
+
+/** @throws INVALID_OPTION, DISK_FULL, ABORTED, and as a read */
+export async function exportRows(command: Command, asked: Export): Promise<void> {
+  const { path, format } = asked;
+  const stop = new AbortController();
+  const interrupt = (): void =>
+    stop.abort(new KommanderError('the command was interrupted', { code: 'ABORTED' }));
+  for (const signal of signals) process.once(signal, interrupt);
+  const into = (writer: ExportWriter): Promise<Outcome> =>
+    transfer(command, asked, { writer, stop });
+  try {
+    const { rows, partitions } =
+      path === '-' ? await into(outputWriter(format ?? 'csv', stop)) : await toFile(asked, into);
+    if (partitions.length > 1)
+      note(command, `each of the ${partitions.length} partitions was read at a moment of its own`);
+    const text = `Exported ${rows.toLocaleString('en')} ${rows === 1 ? 'row' : 'rows'} to ${path}.`;
+    if (path !== '-') show(command, { file: path, rows, partitions }, () => linesText([text]));
+  } catch (error) {
+    throw report(stop.signal.aborted ? stop.signal.reason : error, path);
+  } finally {
+    for (const signal of signals) process.off(signal, interrupt);
+    // An answer that is not read to its end would keep this process alive.
+    stop.abort();
+  }
+}
+
+async function transfer(
+  command: Command,
+  { service, table, partition }: Export,
+  { writer, stop }: { readonly writer: ExportWriter; readonly stop: AbortController },
+): Promise<Outcome> {
+  const outcome: Outcome = { rows: 0, partitions: [] };
+  const silent = (): void => {
+    const message = `the node has sent nothing for ${exportSilence.msMax / 1_000} s`;
+    stop.abort(new KommanderError(message, { code: 'TRANSPORT_FAILED' }));
+  };
+  let timer = systemClock.setTimer(exportSilence.msMax, silent);
+  try {
+    return await withProgress(command, 'exporting', async (progress) => {
+      const target = targetOf(command);
+      const body = JSON.stringify({ service, table, partition });
+      const reply = await request(target, '/v1/sql/export', {
+        method: 'POST',
+        body,
+        signal: stop.signal,
+      }).catch((error: unknown) => {
+        throw newRouteError(target, error);
+      });
+      let section = { table: '', isInternal: false };
+      for await (const lines of exportLines(reply.body, askedUrl(target))) {
+        timer.cancel();
+        for (const line of lines) {
+          if ('shape' in line) outcome.partitions = line.partitions;
+          else if ('table' in line) section = line;
+          else if (!section.isInternal) outcome.rows += 1;
+        }
+        await writer.write(lines);
+        progress(`${outcome.rows.toLocaleString('en')} rows, now from ${section.table}`);
+        timer = systemClock.setTimer(exportSilence.msMax, silent);
+      }
+      timer.cancel();
+      writer.finish();
+      return outcome;
+    });
+  } finally {
+    timer.cancel();
+    writer.close();
+  }
+}
+
+async function toFile(
+  { path, format }: Export,
+  into: (writer: ExportWriter) => Promise<Outcome>,
+): Promise<Outcome> {
+  const checkFree = (): void => {
+    if (lstatSync(path, { throwIfNoEntry: false }) === undefined) return;
+    throw usageError(`${path} exists; remove it, or give another name`, { option: 'export' });
+  };
+  checkFree();
+  const partial = `${path}.${process.pid}.partial`;
+  const file = openSync(partial, 'wx', 0o600);
+  try {
+    const outcome = await into(format ? fileWriter(format, file) : databaseWriter(partial))
+      .then((done) => {
+        fsyncSync(file);
+        return done;
+      })
+      .finally(() => closeSync(file));
+    checkFree();
+    renameSync(partial, path);
+    return outcome;
+  } finally {
+    rmSync(partial, { force: true });
+  }
+}
+
+function fileWriter(format: TableFormat, file: number): ExportWriter {
+  const textOf = tableTexts(format);
+  return { write: (lines) => writeFileSync(file, textOf(lines)), finish() {}, close() {} };
+}
+
+/** Waits for a slow reader, and marks an output that is not complete. */
+function outputWriter(format: TableFormat, stop: AbortController): ExportWriter {
+  const textOf = tableTexts(format);
+  let isComplete = false;
+  endWithReader();
+  process.stdout.once('error', (error) => stop.abort(error));
+  return {
+    async write(lines) {
+      print(textOf(lines));
+      if (process.stdout.writableNeedDrain) await once(process.stdout, 'drain', stop);
+    },
+    finish() {
+      isComplete = true;
+    },
+    close() {
+      if (!isComplete) print(brokenEnd);
+    },
+  };
+}
+
+/** Adds to an error what has become of the file. */
+function report(error: unknown, path: string): unknown {
+  const state = path === '-' ? 'The output is not complete' : 'No file was written';
+  if (isKommanderError(error)) {
+    const { code, details } = error;
+    return new FreeKommanderError(`${error.message}. ${state}`, { code, details });
+  }
+  const { code, syscall } = Object(error) as NodeJS.ErrnoException;
+  const sqliteCode = sqliteCodeOf(error);
+  if (syscall === undefined && sqliteCode === undefined) return error;
+  const isCollision = (sqliteCode ?? 0) % 256 === sqliteConstraint;
+  const advice = isCollision
+    ? '; if the rows of partitions collide, export each with --partition'
+    : '';
+  const message = `${path === '-' ? 'the output' : path} cannot be written: ${messageOf(error)}${advice}. ${state}`;
+  return code === 'ENOSPC' || sqliteCode === sqliteFull
+    ? new FreeKommanderError(message, { code: 'DISK_FULL' })
+    : usageError(message, { option: 'export' });
+}

@@ -1,0 +1,99 @@
+// Builds a plain SQLite file from the lines of an export. Indexes, views and triggers are created
+// after the rows, so that no trigger fires again.
+
+import type { StatementSync } from 'node:sqlite';
+import { must } from '../../base/assert.ts';
+import type {
+  ExportCell,
+  ExportHead,
+  ExportSection,
+} from '../../http/operators/services/exports.ts';
+import type { SqlCell } from '../../http/operators/services/sql.ts';
+import { loadSqlite } from '../../wal/directory/node-sqlite.ts';
+import { sqlValueOf } from '../sql-values.ts';
+import type { ExportWriter } from './lines.ts';
+
+const isTable = (definition: string): boolean => /^CREATE (?:VIRTUAL )?TABLE/i.test(definition);
+const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`;
+const isRawText = (cell: ExportCell): cell is { text: string } =>
+  typeof cell === 'object' && cell !== null && 'text' in cell;
+
+/** @param path an empty file */
+export function databaseWriter(path: string): ExportWriter {
+  // The rows of a virtual table are written to the tables behind it, which that mode forbids.
+  const options = { enableForeignKeyConstraints: false, defensive: false };
+  const database = new (loadSqlite().DatabaseSync)(path, options);
+  const begun = new Set<string>();
+  let head: ExportHead | undefined;
+  let section: (ExportSection & { insert: StatementSync }) | undefined;
+
+  /** OR ABORT overrides a constraint whose ON CONFLICT clause would drop a row. */
+  function prepared({ table, columns }: ExportSection, marks: readonly string[]): StatementSync {
+    const statement = database.prepare(
+      `INSERT OR ABORT INTO ${quoted(table)} (${columns.map(quoted).join()}) VALUES (${marks.join()})`,
+    );
+    statement.setReadBigInts(true);
+    return statement;
+  }
+
+  function begin(given: ExportHead): void {
+    head = given;
+    // A constraint on the date may no longer hold for an old row.
+    database.exec(
+      'PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF; PRAGMA ignore_check_constraints = ON',
+    );
+    for (const definition of given.definitions.filter(isTable)) database.prepare(definition).run();
+    database.exec('BEGIN');
+  }
+
+  function beginSection(given: ExportSection): void {
+    // A virtual table begins with some rows in the tables behind it.
+    if (!begun.has(given.table) && given.table !== 'sqlite_sequence')
+      database.exec(`DELETE FROM ${quoted(given.table)}`);
+    begun.add(given.table);
+    const exists = database.prepare('SELECT 1 FROM sqlite_schema WHERE name = ?').get(given.table);
+    // SQLite keeps its sequences after the last table with AUTOINCREMENT is dropped.
+    section = exists && {
+      ...given,
+      insert: prepared(
+        given,
+        given.columns.map(() => '?'),
+      ),
+    };
+  }
+
+  function add(cells: readonly ExportCell[]): void {
+    if (section === undefined) return;
+    const insert = cells.some(isRawText)
+      ? prepared(
+          section,
+          cells.map((cell) => (isRawText(cell) ? 'CAST(? AS TEXT)' : '?')),
+        )
+      : section.insert;
+    insert.run(
+      ...cells.map((cell) => sqlValueOf(isRawText(cell) ? { blob: cell.text } : (cell as SqlCell))),
+    );
+  }
+
+  return {
+    write(lines) {
+      for (const line of lines) {
+        if ('shape' in line) begin(line);
+        else if ('table' in line) beginSection(line);
+        else add(line);
+      }
+    },
+    finish() {
+      const { definitions } = must(head, 'a complete export has a first line');
+      if (database.prepare("SELECT 1 FROM sqlite_schema WHERE name = 'sqlite_sequence'").get())
+        database.exec(`DELETE FROM sqlite_sequence WHERE rowid NOT IN
+          (SELECT id FROM (SELECT rowid AS id, max(seq) FROM sqlite_sequence GROUP BY name))`);
+      for (const definition of definitions)
+        if (!isTable(definition)) database.prepare(definition).run();
+      database.exec('COMMIT');
+    },
+    close() {
+      if (database.isOpen) database.close();
+    },
+  };
+}

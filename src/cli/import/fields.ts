@@ -1,0 +1,67 @@
+// What the readers of all formats make of a file to import: records of fields without types.
+
+import { KommanderError } from '../../base/errors.ts';
+
+/** What the command line says of a file. */
+export interface FileOptions {
+  /** By default, JSON lines if the file begins with a brace, and else CSV. */
+  readonly format?: 'csv' | 'jsonl' | 'text' | undefined;
+  /** The field without quotes that stands for NULL. */
+  readonly nullText?: string | undefined;
+}
+
+/** A value as the file has it. */
+export interface Field {
+  /**
+   * `bare` and `quoted` are fields of CSV, and of the format `text`. `string`, `literal` (a number
+   * or a boolean) and `json` (an object or an array) are from JSON.
+   */
+  readonly kind: 'bare' | 'quoted' | 'null' | 'string' | 'literal' | 'json';
+  readonly text: string;
+}
+
+/** What the fields of a file may mean besides the obvious. */
+export interface Dialect {
+  /** The delimiter leaves the comma free to be a decimal mark. */
+  readonly mayHaveDecimalComma?: boolean;
+  /** Nobody has said how the file writes NULL. */
+  readonly mayHaveNullMarkers?: boolean;
+  /** It has tabs, and nobody has said whether it is CSV or in the format `text`. */
+  readonly mayHaveEscapes?: boolean;
+  /** Its first line is as that of `kommander sql STATEMENT --format csv` (`text/rows.ts`). */
+  readonly mayBeGuarded?: boolean;
+}
+
+/** One row of the file. */
+export interface FileRecord {
+  /** The line on which it begins, from 1. */
+  readonly line: number;
+  /** The line that has its names. */
+  readonly namesLine: number;
+  readonly names: readonly string[];
+  readonly fields: readonly Field[];
+  readonly dialect: Dialect;
+}
+
+/** Bounds a record whose quote is never closed, and a file without line ends. */
+export const recordLengthMax = 8_388_608;
+
+/** The error for a line of the file. */
+export function invalidLine(line: number, reason: string): KommanderError {
+  return new KommanderError(`line ${line}: ${reason}`, {
+    code: 'INVALID_LINE',
+    details: { line },
+  });
+}
+
+/** Counts the line feeds. */
+export function lineEndsIn(text: string): number {
+  let count = 0;
+  for (let at = text.indexOf('\n'); at >= 0; at = text.indexOf('\n', at + 1)) count += 1;
+  return count;
+}
+
+/** Whether nothing but spaces stands between the delimiters. */
+export function isBlank(fields: readonly Field[]): boolean {
+  return fields.every(({ kind, text }) => kind === 'bare' && text.trim() === '');
+}

@@ -1,0 +1,165 @@
+// Gives a field the type of its column. SQLite would silently store a text in a column of integers,
+// or round a long number, so whatever does not fit, or could mean two things, is refused here
+// (docs/operate/import.md#values).
+
+import type { ColumnShape } from '../../http/operators/services/imports.ts';
+import type { SqlCell } from '../../http/operators/services/sql.ts';
+import { hasEscape } from './delimited.ts';
+import type { Dialect, Field } from './fields.ts';
+
+/** Why a field is no value for its column. */
+export class Misfit {
+  readonly advice: string;
+
+  constructor(advice: string) {
+    this.advice = advice;
+  }
+}
+
+/** A number as `digits` × 10 ^ `exponent`, where no zero begins or ends `digits`. */
+interface Decimal {
+  readonly sign: string;
+  readonly digits: string;
+  readonly exponent: number;
+}
+
+const truths: ReadonlyMap<string, number> = new Map([
+  ['t', 1],
+  ['true', 1],
+  ['f', 0],
+  ['false', 0],
+]);
+/** JSON has no infinity, for which SQLite writes 9e999. */
+const infinity = /^-?(?:Infinity|9(?:\.0)?e\+?999)$/;
+const lostDigits = new Misfit(
+  'SQLite would drop some of its digits. Round it to 15 digits, or make the column TEXT',
+);
+
+/** Whether a column holds nothing but numbers. */
+export function holdsNumbers({ kind }: ColumnShape): boolean {
+  return kind === 'integer' || kind === 'real';
+}
+
+/** The value of a field in a column. */
+export function cellOf(column: ColumnShape, field: Field, dialect: Dialect): SqlCell | Misfit {
+  const { kind, text } = field;
+  if (kind === 'null') return null;
+  // A spreadsheet cannot tell an empty text from NULL, so the column decides.
+  if (kind === 'bare' && text === '')
+    return column.kind === 'text' && !column.isNullable && !column.hasDefault ? '' : null;
+  if (text.includes('\0') || !text.isWellFormed())
+    return new Misfit('a text must have neither NUL characters nor halves of surrogate pairs');
+  if (holdsNumbers(column)) return numberIn(column, field, dialect);
+  const doubt = kind === 'bare' ? doubtAbout(text, dialect) : undefined;
+  if (doubt !== undefined) return doubt;
+  if (column.kind === 'text') return text;
+  return column.kind === 'blob' ? blobIn(field) : anyIn(column, field);
+}
+
+function doubtAbout(text: string, dialect: Dialect): Misfit | undefined {
+  if (dialect.mayHaveEscapes && (text === '\\N' || hasEscape(text)))
+    return new Misfit(
+      `its backslash may begin an escape. Give --format text for a file of PostgreSQL's COPY or of MySQL, and else --format csv`,
+    );
+  if (dialect.mayHaveNullMarkers && /^(?:NULL|null|\\N)$/.test(text))
+    return new Misfit(`give --null '${text}' if it stands for NULL, and --null '' if it is a text`);
+  return undefined;
+}
+
+function numberIn(column: ColumnShape, field: Field, dialect: Dialect): SqlCell | Misfit {
+  let text = field.text.trim();
+  // These could be nothing else here, and `doubtAbout` refuses them wherever they could.
+  const isMarker = field.kind === 'bare' && /^(?:null|\\N)$/i.test(text);
+  if (text === '' || (isMarker && dialect.mayHaveNullMarkers)) return null;
+  const truth = truths.get(text.toLowerCase());
+  if (truth !== undefined) return truth;
+  if (dialect.mayHaveDecimalComma) {
+    if (/^[+-]?[1-9]\d{0,2}[.,]\d{3}$/.test(text))
+      return new Misfit(
+        'its mark may be a decimal one, or separate thousands. Save the file with commas between the fields, and without such separators',
+      );
+    text = text.replace(/^([+-]?\d+),(\d+)$/, '$1.$2');
+  }
+  if (column.kind === 'real' && infinity.test(text)) return { real: text };
+  const decimal = decimalOf(text);
+  if (decimal === undefined)
+    return new Misfit(
+      'it must be a plain number, or true or false. Write a time as the number that the column holds',
+    );
+  if (column.kind === 'real')
+    return column.isNumeric === false ? nearestReal(text, decimal) : numericOf(text, decimal);
+  if (field.kind !== 'literal' && /^[+-]?\d[.,]?\d*E\+\d+$/.test(text))
+    return new Misfit('a spreadsheet has rounded it. Format that column as text, and save again');
+  return integerOf(decimal) ?? new Misfit('it must be a whole number of at most 64 bits');
+}
+
+/** In a column without a known type, the way in which the file writes the field decides. */
+function anyIn({ isNumeric = true }: ColumnShape, { kind, text }: Field): SqlCell | Misfit {
+  const isUnquoted = kind === 'bare' || kind === 'literal';
+  if (isUnquoted && infinity.test(text)) return { real: text };
+  const other = kind === 'literal' ? truths.get(text) : isUnquoted ? hexBlobOf(text) : undefined;
+  // SQLite ignores these spaces when it takes a text for a number.
+  const number = /^[ \t-\r]*(\S+)[ \t-\r]*$/.exec(text)?.[1] ?? '';
+  const decimal = decimalOf(number);
+  if (other !== undefined || decimal === undefined) return other ?? text;
+  if (isNumeric)
+    return /^[+-]?0\d/.test(number)
+      ? new Misfit('SQLite would drop its leading zeros. Make the column TEXT')
+      : numericOf(number, decimal);
+  const isPlain = /^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:e[+-]\d+)?$/.test(text);
+  if (kind !== 'literal' && !(isUnquoted && isPlain)) return text;
+  return /^-?\d+$/.test(text) ? (integerOf(decimal) ?? text) : exactReal(text, decimal);
+}
+
+/** Undefined if the text is no number. */
+function decimalOf(text: string): Decimal | undefined {
+  const match = /^([+-]?)(?=\.?\d)(\d*)(?:\.(\d*))?(?:e([+-]?\d+))?$/i.exec(text);
+  if (match === null) return undefined;
+  const [, sign = '', whole = '', fraction = '', power = '0'] = match;
+  const all = (whole + fraction).replace(/^0+/, '');
+  let end = all.length;
+  while (all[end - 1] === '0') end -= 1;
+  const exponent = end === 0 ? 0 : Number(power) - fraction.length + all.length - end;
+  return { sign, digits: all.slice(0, end), exponent };
+}
+
+/** Undefined if the number has a fraction, or more than 64 bits. */
+function integerOf({ sign, digits, exponent }: Decimal): SqlCell | undefined {
+  if (exponent < 0 || digits.length + exponent > 19) return undefined;
+  const integer = BigInt(`${sign}0${digits}${'0'.repeat(exponent)}`);
+  if (BigInt.asIntN(64, integer) !== integer) return undefined;
+  return Number.isSafeInteger(Number(integer)) ? Number(integer) : { integer: String(integer) };
+}
+
+function numericOf(text: string, decimal: Decimal): SqlCell | Misfit {
+  return integerOf(decimal) ?? exactReal(text, decimal);
+}
+
+/** A real that is printed with the same digits again. */
+function exactReal(text: string, { digits, exponent }: Decimal): SqlCell | Misfit {
+  const stored = decimalOf(String(Number(text)));
+  return stored?.digits === digits && stored.exponent === exponent ? { real: text } : lostDigits;
+}
+
+function nearestReal(text: string, { digits }: Decimal): SqlCell | Misfit {
+  const isInRange = Number.isFinite(Number(text)) && (Number(text) !== 0 || digits === '');
+  return isInRange ? { real: text } : new Misfit('it is beyond the range of a REAL');
+}
+
+function blobIn({ kind, text }: Field): SqlCell | Misfit {
+  if (kind === 'string' && Buffer.from(text, 'base64').toString('base64') === text)
+    return { blob: text };
+  if (text === '') return null;
+  return (
+    hexBlobOf(text) ??
+    new Misfit("bytes are written as x'00ff' or \\x00ff, and in JSON also as base64")
+  );
+}
+
+/** As `kommander sql` and PostgreSQL write bytes. */
+function hexBlobOf(text: string): SqlCell | undefined {
+  const [, own, other] = /^x'([\da-f]*)'$|^\\x([\da-f]*)$/i.exec(text) ?? [];
+  const hex = own ?? other;
+  if (hex === undefined || hex.length % 2 !== 0) return undefined;
+  return { blob: Buffer.from(hex, 'hex').toString('base64') };
+}
