@@ -12,10 +12,10 @@ import {
   type Base,
   lastCutSequence,
   layoutCodec,
+  layoutName,
   recordCodec,
   recordName,
   type Span,
-  stateName,
   type Tail,
 } from './format.ts';
 import { markOf, withMark } from './marks.ts';
@@ -73,6 +73,8 @@ export interface Chain {
   storedCut: TakenCut | undefined;
   /** No base is renewed before this `runMs`. */
   renewalRunMs: number;
+  /** The bases whose names have at most this sequence are older than `keep`. A sweep sets it. */
+  oldSequence: number;
   /** The first cut to keep. Retention sets it, and the record that drops older cuts clears it. */
   floor: CutPlace | undefined;
 }
@@ -102,7 +104,11 @@ export async function loadChain(
     sequenceMax: Math.max(damagedSequence, record?.sequence ?? 0),
     agreedMs,
   };
-  const objects = { ...given.objects, store: guardedStore(given.objects, expected) };
+  const objects: Objects = {
+    ...given.objects,
+    store: guardedStore(given.objects, expected),
+    newestName: () => expected.mark && recordName(expected.mark.sequence),
+  };
   const layout = record && (await unlessDamaged(getObject(objects, record.layout, layoutCodec)));
   // A restore cannot replay across a damaged record, or without a layout.
   const isSound = layout !== undefined && damagedSequence === 0;
@@ -134,6 +140,7 @@ export async function loadChain(
     lastCut: undefined,
     storedCut: undefined,
     renewalRunMs: 0,
+    oldSequence: 0,
     floor: undefined,
   };
 }
@@ -170,7 +177,7 @@ export async function tryAppend(chain: Chain, draft: Draft, map: PartitionMap): 
   assert(sequence === nextSequence(chain), 'no record was written since the draft began');
   const bases = [...chain.bases.values()].sort((a, b) => a.partitionId - b.partitionId);
   if (chain.layoutName === undefined) {
-    const name = stateName(sequence, `layout-${origin.unique()}`);
+    const name = layoutName(sequence, head?.layout, origin.unique());
     const layout = { map, system: origin.system(), bases };
     if (!(await putObject(objects, name, layoutCodec, layout))) return false;
     chain.layoutName = name;

@@ -217,6 +217,20 @@ export function stateName(sequence: number, unique: string): string {
   return `${statesPrefix}${digitsOf(sequence)}-${unique}`;
 }
 
+/**
+ * The name of a layout. It has the sequence of the layout before it, so that a listing shows
+ * whether one is missing.
+ */
+export function layoutName(sequence: number, previous: string | undefined, unique: string): string {
+  return stateName(sequence, `layout-after-${sequenceIn(previous ?? '') ?? 0}-${unique}`);
+}
+
+/** The sequence of the layout before this one; undefined if an earlier release has named it. */
+export function previousLayoutSequence(name: string): number | undefined {
+  const [, digits] = /^states\/\d{12}-layout-after-(\d{1,12})-/.exec(name) ?? [];
+  return digits === undefined ? undefined : Number(digits);
+}
+
 export function pieceName({ name }: Pick<Base, 'name'>, at: number): string {
   return `${name}/${at}`;
 }

@@ -32,7 +32,7 @@ export async function seemsWhole(chain: Chain, objects: Objects): Promise<boolea
 }
 
 /** Whether a layout or a piece is there, and matches its checksum. */
-export async function isStateSound(objects: Objects, name: string): Promise<boolean> {
+async function isStateSound(objects: Objects, name: string): Promise<boolean> {
   return (await unlessDamaged(getObject(objects, name, wholeContent))) !== undefined;
 }
 

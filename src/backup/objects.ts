@@ -21,6 +21,11 @@ export interface Objects extends OpenedStore {
   readonly signal: AbortSignal;
   /** Whether a call that has failed is made again. @param count 1 after its first failure */
   mayRepeat(error: KommanderError, count: number): boolean;
+  /**
+   * The name of the newest record. An object that the store does not give, while it gives that
+   * record, counts as damaged. Without this function, it is a failure of the store.
+   */
+  readonly newestName?: () => string | undefined;
 }
 
 /** `KBK`, and the version of the format. */
@@ -36,6 +41,12 @@ const deletionsMax = 8;
 /** After so many damaged records in a row, the search for a sound one ends. */
 const damagedRecordsMax = 1_000;
 const repeatMs = { min: 100, max: 2_000 } as const;
+/**
+ * After so many failed reads of an object in a row, each followed by a successful read of the
+ * newest record, the object counts as damaged. A refusal is the store's own verdict, and is only
+ * confirmed once, because keys may have been renewed in between.
+ */
+export const failedReadsMax = { refused: 2, other: 8 } as const;
 
 /**
  * @returns false if another object has this name
@@ -55,7 +66,7 @@ export async function putObject<Value>(
   const bytes = Buffer.concat([magic, checksumOf(name, packed), packed]);
   if (await callStore(objects, (store, call) => store.putIfAbsent(name, bytes, call))) return true;
   // An earlier attempt whose answer was lost may have stored it, so equal bytes count as success.
-  return (await bytesAt(objects, name))?.equals(bytes) === true;
+  return (await callStore(objects, fetching(objects, name)))?.equals(bytes) === true;
 }
 
 /** @throws BACKUP_CORRUPT it is missing or damaged; BACKUP_STORE_FAILED, ABORTED */
@@ -64,7 +75,7 @@ export async function getObject<Value>(
   name: string,
   codec: Codec<Value>,
 ): Promise<Value> {
-  const bytes = await bytesAt(objects, name);
+  const bytes = await readStore(objects, name, fetching(objects, name));
   if (bytes === undefined) throw damagedObject(objects, name, 'is missing');
   try {
     return decode(codec, await unpackObject(name, bytes));
@@ -72,6 +83,18 @@ export async function getObject<Value>(
     if (!(error instanceof MalformedBytesError)) throw error;
     throw damagedObject(objects, name, `cannot be read: ${error.message}`);
   }
+}
+
+/**
+ * Asks the store for the first byte of an object. A store of the user's own has no such call, and
+ * is not asked.
+ *
+ * @throws as `getObject`
+ */
+export async function probeObject(objects: Objects, name: string): Promise<void> {
+  const { probe } = objects;
+  if (probe !== undefined && !(await readStore(objects, name, (_, call) => probe(name, call))))
+    throw damagedObject(objects, name, 'is missing');
 }
 
 /** @throws MalformedBytesError */
@@ -211,8 +234,8 @@ export async function deleteObjects(
   await deleteBatch();
 }
 
-async function bytesAt(objects: Objects, name: string): Promise<Buffer | undefined> {
-  return await callStore(objects, async (store, call) => {
+function fetching(objects: Objects, name: string): Work<Buffer | undefined> {
+  return async (store, call) => {
     const stream = await store.get(name, call);
     if (stream === undefined) return undefined;
     const pieces: Uint8Array[] = [];
@@ -223,10 +246,41 @@ async function bytesAt(objects: Objects, name: string): Promise<Buffer | undefin
       pieces.push(piece);
     }
     return Buffer.concat(pieces);
-  });
+  };
 }
 
 type Work<Result> = (store: BackupStore, call: StoreCall) => Promise<Result>;
+
+/** As `callStore`, but tells an object that cannot be read from a store that is away. */
+async function readStore<Result>(
+  objects: Objects,
+  name: string,
+  work: Work<Result>,
+): Promise<Result> {
+  const { clock, signal, newestName } = objects;
+  if (newestName === undefined) return callStore(objects, work);
+  const once = { ...objects, mayRepeat: () => false };
+  const givesNewest = async (): Promise<boolean> => {
+    const newest = newestName();
+    if (newest === undefined || newest === name) return false;
+    return (await callStore(once, fetching(once, newest)).catch(() => undefined)) !== undefined;
+  };
+  for (let count = 1, ownCount = 0; ; count++) {
+    try {
+      return await callStore(once, work);
+    } catch (error) {
+      if (!isKommanderError(error, 'BACKUP_STORE_FAILED')) throw error;
+      const { status, reason } = error.details;
+      const isRefused = status !== undefined || isDenial(error.cause);
+      ownCount = (await givesNewest()) ? ownCount + 1 : 0;
+      if (ownCount >= failedReadsMax[isRefused ? 'refused' : 'other'])
+        throw damagedObject(objects, name, `cannot be read: ${reason}`);
+      if (ownCount === 0 && !objects.mayRepeat(error, count)) throw error;
+      if (ownCount > 0 && isRefused) continue;
+    }
+    await pause(clock, doubled(repeatMs.min, count - 1, repeatMs.max), { signal });
+  }
+}
 
 async function callStore<Result>(objects: Objects, work: Work<Result>): Promise<Result> {
   const { clock, signal } = objects;

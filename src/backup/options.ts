@@ -1,6 +1,7 @@
 // Checks the option `backup`, and makes its store.
 
 import { millisecondsIn } from '../base/durations.ts';
+import { invalidOption } from '../base/errors.ts';
 import { type OptionTable, settingsOf, type TestRule } from '../base/option-table.ts';
 import {
   accessOptionTable,
@@ -30,12 +31,13 @@ export const locationRule: TestRule & { readonly isRequired: true; readonly isSe
   isSecret: true,
 };
 
-type Checked = BackupAccess & {
-  readonly to: BackupLocation;
-  readonly keep: string | number;
-  readonly interval: string | number;
-  readonly heldBytesMax: number;
-};
+type Checked = BackupAccess &
+  Pick<BackupOptions, 'sse' | 'sseKmsKeyId'> & {
+    readonly to: BackupLocation;
+    readonly keep: string | number;
+    readonly interval: string | number;
+    readonly heldBytesMax: number;
+  };
 
 const backupOptionTable: OptionTable<Checked> = {
   to: locationRule,
@@ -51,13 +53,20 @@ const backupOptionTable: OptionTable<Checked> = {
     byDefault: '1s',
   },
   heldBytesMax: { min: 1_024, max: 2 ** 40, byDefault: 2 ** 30 },
+  sse: { choices: ['AES256', 'aws:kms', 'aws:kms:dsse'] },
+  sseKmsKeyId: {
+    expected: 'the ARN, id or alias of a KMS key',
+    accepts: (id) => typeof id === 'string' && /^[!-~]{1,2048}$/.test(id),
+  },
   ...accessOptionTable,
 };
 
-/** @throws INVALID_OPTION */
+/** @throws INVALID_OPTION, MISSING_DEPENDENCY */
 export async function backupSettings(given: BackupOptions, clock: Clock): Promise<BackupSettings> {
   const checked = settingsOf(backupOptionTable, given, { prefix: 'backup.' });
   const { to: location, keep, interval, heldBytesMax, ...access } = checked;
+  if (access.sseKmsKeyId !== undefined && !access.sse?.startsWith('aws:kms'))
+    throw invalidOption('backup.sseKmsKeyId', "needs sse: 'aws:kms' (--backup-sse aws:kms)");
   const opened = await openStore({ location, access, option: 'backup.to', clock });
   return {
     ...opened,

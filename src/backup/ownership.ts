@@ -66,13 +66,14 @@ export async function checkOwn(chain: Chain, head: Head, cut: Cut): Promise<Kept
   if (marks.some((mark) => isMarked(mark, head))) return undefined;
   if (own !== undefined && head.sequence <= own.sequence) throw foreign;
   // The record may be ours: its shipper may have stopped after writing it, before remembering it.
-  if (chain.map !== undefined) {
-    if (marks.some(({ sequence, timeMs }) => sequence < head.sequence && timeMs === head.timeMs))
-      return undefined;
-    const kept = await keptLastCut(chain, head);
-    if (kept !== undefined) return kept;
-    if (await isInLogs(chain, head, cut)) return undefined;
-  }
+  const hasLayout = chain.map !== undefined;
+  const hasMarkedCut = marks.some(
+    ({ sequence, timeMs }) => sequence < head.sequence && timeMs === head.timeMs,
+  );
+  if (hasLayout && hasMarkedCut) return undefined;
+  const kept = await keptLastCut(chain, head);
+  if (kept !== undefined) return kept;
+  if (hasLayout && (await isInLogs(chain, head, cut))) return undefined;
   throw foreign;
 }
 

@@ -9,7 +9,7 @@ import { type Entry, payloadOf } from '../raft/types.ts';
 import { timestampWallMs } from '../time/timestamp.ts';
 import { type Chain, type Draft, isBehind, nextSequence, runMsOf, shippedIndex } from './chain.ts';
 import { type Cuts, dequeue, forgetKnown, type TakenCut } from './cuts.ts';
-import type { Base } from './format.ts';
+import { type Base, sequenceIn } from './format.ts';
 import { timeAfter, withCut } from './spans.ts';
 import { keyOf, type Upload, uploadOf, uploadsMax } from './uploads.ts';
 
@@ -160,9 +160,9 @@ function setBase(chain: Chain, base: Base): void {
 }
 
 /**
- * Renews the bases with long tails. That bounds the time of a restore, and lets old records be
- * deleted. The old base stays in use until the new one is stored and the entries up to it are
- * shipped.
+ * Renews the bases that are older than `keep`, and those with long tails. That bounds the age of
+ * the objects and the time of a restore, and lets old records be deleted. The old base stays in use
+ * until the new one is stored and the entries up to it are shipped.
  */
 function reviewRenewals(chain: Chain, cut: TakenCut): void {
   const { unused } = chain.uploads;
@@ -179,20 +179,42 @@ function reviewRenewals(chain: Chain, cut: TakenCut): void {
       chain.origin.observe({ level: 'warn', name: 'backup-base-failed', fields: { error } });
       chain.renewalRunMs = runMs + Math.min(tailMsMax, renewalPauseMs);
     }
-    if (state !== 'stored' || !isCurrent || !tail || !base) unused.delete(key);
-    else if (tail.index >= base.index) {
+    const index = shippedIndex(chain, partitionId);
+    if (state !== 'stored' || !isCurrent || !base || (!tail && index > base.index))
+      unused.delete(key);
+    else if (index >= base.index) {
       adopt(chain, upload);
-      const rest = { ...tail, fromSequence: upload.sequence, fromRunMs: runMs, byteLength: 0 };
-      if (tail.index === base.index) chain.tails.delete(partitionId);
-      else chain.tails.set(partitionId, rest);
+      const rest = { fromSequence: upload.sequence, fromRunMs: runMs, byteLength: 0 };
+      if (!tail || index === base.index) chain.tails.delete(partitionId);
+      else chain.tails.set(partitionId, { ...tail, ...rest });
     }
   }
+  for (const { partitionId } of oldBases(chain))
+    if (mayRenew(chain)) beginUpload(chain, cut, partitionId);
   for (const { partitionId, byteLength, fromRunMs } of chain.tails.values()) {
     if (!mayRenew(chain)) return;
     const baseBytes = chain.bases.get(partitionId)?.byteLength ?? 0;
     const isLong = byteLength >= Math.max(recordLimits.tailBytesMin, 2 * baseBytes);
     if (isLong || runMs - fromRunMs >= tailMsMax) beginUpload(chain, cut, partitionId);
   }
+}
+
+/** The bases that are older than `keep`, the oldest first. */
+function oldBases({ bases, oldSequence }: Chain): Base[] {
+  return [...bases.values()]
+    .filter(({ name }) => (sequenceIn(name) ?? 0) <= oldSequence)
+    .sort((a, b) => (a.name < b.name ? -1 : 1));
+}
+
+/**
+ * Whether the renewal of an old base waits for a cut. Only a cut begins it and puts it into the
+ * layout, and an idle cluster would take none.
+ */
+export function isRenewalDue(chain: Chain): boolean {
+  return oldBases(chain).some((base) => {
+    const state = chain.uploads.unused.get(keyOf(base))?.state;
+    return state === undefined ? mayRenew(chain) : state !== 'holding' && state !== 'uploading';
+  });
 }
 
 function mayRenew(chain: Chain): boolean {

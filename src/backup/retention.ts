@@ -83,7 +83,8 @@ export function neededStates(head: Head): string[] {
   return [head.layout, ...head.bases.flatMap(pieceNames)];
 }
 
-function pieceNames(base: Base): string[] {
+/** The names of the pieces of a base that is completely uploaded. */
+export function pieceNames(base: Base): string[] {
   return Array.from({ length: base.pieceCount }, (_, at) => pieceName(base, at));
 }
 
@@ -108,8 +109,32 @@ export async function floorOf(chain: Chain, head: Head): Promise<CutPlace | unde
   return first && { sequence, timeMs: first.timeMs };
 }
 
+/**
+ * The highest sequence in the name of a base that is older than `keep`; 0 if no base is. A base is
+ * as old as the record with that sequence. Either clock suffices here, because a needless renewal
+ * loses nothing.
+ *
+ * @throws BACKUP_STORE_FAILED, ABORTED
+ */
+export async function oldSequenceOf(chain: Chain, head: Head): Promise<number> {
+  const reader = new RecordReader(chain.objects);
+  const sequences = new Set(head.bases.map(({ name }) => sequenceIn(name) ?? 0));
+  let { oldSequence } = chain;
+  for (const sequence of [...sequences].sort((a, b) => a - b)) {
+    if (sequence <= oldSequence) continue;
+    // A record is deleted only when it is older than `keep`.
+    const record = await unlessDamaged(reader.get(sequence));
+    if (record !== undefined && Math.max(...agesOf(chain, record)) < chain.keepMs) break;
+    oldSequence = sequence;
+  }
+  return oldSequence;
+}
+
 /** A record must be old by both `runMs` and the wall clock, so a wrong clock deletes nothing. */
-function isOld(chain: Chain, { runMs, writtenMs }: BackupRecord): boolean {
-  const ageMs = Math.min(runMsOf(chain) - runMs, chain.origin.clock.wallMs() - writtenMs);
-  return ageMs >= chain.keepMs;
+function isOld(chain: Chain, record: BackupRecord): boolean {
+  return Math.min(...agesOf(chain, record)) >= chain.keepMs;
+}
+
+function agesOf(chain: Chain, { runMs, writtenMs }: BackupRecord): [number, number] {
+  return [runMsOf(chain) - runMs, chain.origin.clock.wallMs() - writtenMs];
 }

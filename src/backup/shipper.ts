@@ -5,7 +5,7 @@
 // remembers.
 
 import { must } from '../base/assert.ts';
-import { isKommanderError } from '../base/errors.ts';
+import { isKommanderError, type KommanderError } from '../base/errors.ts';
 import { messageOf } from '../base/thrown.ts';
 import { pause } from '../ports/pauses.ts';
 import { type Chain, type Head, isBehind, loadChain, rememberHead, tryAppend } from './chain.ts';
@@ -17,9 +17,9 @@ import type { BackupSettings } from './options.ts';
 import type { Origin } from './origin.ts';
 import { checkMayBegin, checkOwn } from './ownership.ts';
 import { checkPlace, isRefusal } from './place.ts';
-import { beginNeeded, draftRecord, hasEndedUpload } from './records.ts';
+import { beginNeeded, draftRecord, hasEndedUpload, isRenewalDue } from './records.ts';
 import { freeRoom, keepUp } from './upkeep.ts';
-import { keepVerifying } from './verifying.ts';
+import { keepProbing, keepVerifying, type Reporting } from './verifying.ts';
 import { type KnownBases, reviewVersions } from './versions.ts';
 
 /** How far a shipper has come. */
@@ -46,9 +46,10 @@ export interface Shipper {
 
 /**
  * The kinds of work that can fail: writing, the periodic look at the place, repairing a lost
- * object, and taking a cut. If several fail, the first in this list is reported.
+ * object, reading objects back whole or by their first byte, and taking a cut. If several
+ * fail, the first in this list is reported.
  */
-const works = ['write', 'look', 'damage', 'cut'] as const;
+const works = ['write', 'look', 'damage', 'verify', 'probe', 'cut'] as const;
 type Work = (typeof works)[number];
 
 interface Shipping {
@@ -65,6 +66,8 @@ interface Shipping {
   cutMs: number;
   /** Since when every attempt to ship has failed at the store, with no cut stored or room freed. */
   stuckMs: number | undefined;
+  /** When `verify` or `probe` began to fail, if one of them fails now. */
+  unreadMs: number | undefined;
 }
 
 /** While the store is away, this many copies beyond one for each partition may wait on disks. */
@@ -94,6 +97,7 @@ export function startShipper(origin: Origin, settings: BackupSettings): Shipper 
     sleepers: new Set(),
     cutMs: -Infinity,
     stuckMs: undefined,
+    unreadMs: undefined,
   };
   void keepCutting(shipping);
   void keepWriting(shipping);
@@ -104,11 +108,12 @@ export function startShipper(origin: Origin, settings: BackupSettings): Shipper 
   };
 }
 
-function shippedBy({ chain, failures }: Shipping): Shipped {
+function shippedBy({ chain, failures, unreadMs = Infinity }: Shipping): Shipped {
   const error = works.map((work) => failures.get(work)).find((each) => each !== undefined);
+  const seenMs = chain?.storedCut?.seenMs;
   return {
     head: chain?.head,
-    currentMs: chain?.storedCut?.seenMs,
+    currentMs: seenMs === undefined ? undefined : Math.min(seenMs, unreadMs),
     failure: error === undefined ? undefined : messageOf(error),
     isRefused: isRefusal(error),
     isDamaged: failures.has('damage'),
@@ -188,8 +193,8 @@ async function keepWriting(shipping: Shipping): Promise<void> {
     signal.removeEventListener('abort', end);
     if (shipping.chain !== undefined) forgetKnown(shipping.cuts);
     shipping.chain = undefined;
-    failures.delete('look');
-    failures.delete('damage');
+    for (const work of ['look', 'damage', 'verify', 'probe'] as const) failures.delete(work);
+    shipping.unreadMs = undefined;
     if (hasFailed) await pause(origin.clock, failurePauseMs, { signal });
   }
 }
@@ -212,15 +217,21 @@ async function ship(
   const chain = await loadChain({ origin, objects, keepMs, intervalMs }, () => wake(shipping));
   await takeOver(shipping, chain, gathered);
   shipping.chain = chain;
-  const onSuspect = (name: string): void => {
+  const onSuspect = (name: string, damage?: KommanderError): void => {
     confirmedLoss(chain, name).then(
-      (missing) => noteDamage(shipping, chain, missing),
+      (missing) => noteDamage(shipping, chain, missing, missing === name ? damage : undefined),
       // If the store is away, `keepLooking` reports that, and finds the loss when it is back.
       (error: unknown) => isKommanderError(error, 'BACKUP_STORE_FAILED') || fail(error),
     );
   };
   void keepUp(chain, onSuspect);
-  void keepVerifying(chain, onSuspect);
+  const reporting = (work: 'verify' | 'probe'): Reporting => ({
+    onSuspect,
+    onRead: (error) => objects.signal.aborted || noteRead(shipping, work, error),
+  });
+  void keepVerifying(chain, reporting('verify'));
+  void keepProbing(chain, reporting('probe'));
+  void keepRenewing(shipping, chain);
   void keepVersions(shipping, chain);
   keepLooking(shipping, chain).catch(fail);
   try {
@@ -321,6 +332,12 @@ async function keepLooking(shipping: Shipping, chain: Chain): Promise<void> {
   }
 }
 
+async function keepRenewing({ origin, cuts }: Shipping, chain: Chain): Promise<void> {
+  const { signal } = chain.objects;
+  for (; !signal.aborted; await pause(origin.clock, sleepMsMax, { signal }))
+    if (cuts.waiting.length === 0 && isRenewalDue(chain)) forgetKnown(cuts);
+}
+
 async function keepVersions({ origin, cuts }: Shipping, chain: Chain): Promise<void> {
   const { signal } = chain.objects;
   const known: KnownBases = new Map();
@@ -333,14 +350,33 @@ async function keepVersions({ origin, cuts }: Shipping, chain: Chain): Promise<v
   }
 }
 
-/** Begins the repair of a lost object: no cut counts as stored until all bases are new. */
-function noteDamage(shipping: Shipping, chain: Chain, missing: string | undefined): void {
+/** The backup is not current from a read that has failed until that read succeeds. */
+function noteRead(shipping: Shipping, work: 'verify' | 'probe', error: unknown): void {
+  const { origin, failures } = shipping;
+  if (error === undefined) failures.delete(work);
+  else noteFailure(shipping, work, error);
+  const isUnread = failures.has('verify') || failures.has('probe');
+  shipping.unreadMs = isUnread ? (shipping.unreadMs ?? origin.clock.monotonicMs()) : undefined;
+}
+
+/**
+ * Begins the repair of a lost object: no cut counts as stored until all bases are new.
+ *
+ * @param known what a reading has found wrong with that object
+ */
+function noteDamage(
+  shipping: Shipping,
+  chain: Chain,
+  missing: string | undefined,
+  known?: KommanderError,
+): void {
   const { origin, failures, cuts } = shipping;
   if (missing === undefined || chain.objects.signal.aborted) return;
   // The repair that is under way must not begin again.
   if (failures.has('damage') && chain.awaited.size + chain.broken.size > 0) return;
-  origin.observe({ level: 'error', name: 'backup-damaged', fields: { missing } });
-  failures.set('damage', damagedObject(chain.objects, missing, 'is missing, or cannot be read'));
+  const error = known ?? damagedObject(chain.objects, missing, 'is missing, or cannot be read');
+  origin.observe({ level: 'error', name: 'backup-damaged', fields: { missing, error } });
+  failures.set('damage', error);
   for (const partitionId of chain.bases.keys()) chain.broken.add(partitionId);
   chain.lastCut = undefined;
   chain.storedCut = undefined;

@@ -7,7 +7,7 @@ import type { Chain, Head } from './chain.ts';
 import { recordName } from './format.ts';
 import { merge, mergeLimits, newMerging } from './merging.ts';
 import type { Objects } from './objects.ts';
-import { deleteBefore, floorOf, missingObject, tailSequence } from './retention.ts';
+import { deleteBefore, floorOf, missingObject, oldSequenceOf, tailSequence } from './retention.ts';
 
 const sweepMsMax = 3_600_000;
 /** Attempts of one call of the store. The next sweep or pass tries again. */
@@ -25,6 +25,8 @@ export async function keepUp(chain: Chain, onMissing: (name: string) => void): P
   const merging = newMerging(objects, (error) => warn(chain, 'backup-not-merged', error));
   const sweepMs = Math.min(sweepMsMax, keepMs / 8);
   const sweep = async (head: Head): Promise<void> => {
+    // This comes first, so that bases are renewed even in a store that refuses to delete.
+    chain.oldSequence = await oldSequenceOf({ ...chain, objects }, head);
     // First a record stops listing the old cuts, and one sweep later their objects are deleted, so
     // that every listed time can be restored. But a full store takes no record until something is
     // deleted. So if `floor`, the first cut to keep, still waits for its record, the objects before

@@ -4,7 +4,7 @@
 import { type ConcurrencyLimit, concurrencyLimit } from '../base/concurrency-limit.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import { type Base, type Piece, pieceCodec, pieceName, stateName } from './format.ts';
-import { damagedObject, type Objects, putObject } from './objects.ts';
+import { damagedObject, getObject, type Objects, putObject, unlessDamaged } from './objects.ts';
 import type { HeldBase, Origin, WantedBase } from './origin.ts';
 
 /** Snapshots that are taken at a time, and uploads that run at a time. */
@@ -77,6 +77,7 @@ export function uploadOf(uploads: Uploads, wanted: WantedUpload): Upload {
     upload.base = base;
     resolve();
     const stored = await uploads.sending(() => send(objects, base, copy)).finally(free);
+    await uploads.sending(() => awaitReadable(objects, base));
     upload.base = { ...base, ...stored };
     upload.state = 'stored';
   };
@@ -90,6 +91,15 @@ export function uploadOf(uploads: Uploads, wanted: WantedUpload): Upload {
       uploads.onEnd();
     });
   return upload;
+}
+
+/**
+ * Waits until the store gives the first piece back. If it refuses even a new base, another one
+ * would not help. A piece that it has lost or damaged is left to the checks of the shipper.
+ */
+async function awaitReadable(given: Objects, base: Base): Promise<void> {
+  const objects = { ...given, newestName: () => undefined };
+  await unlessDamaged(getObject(objects, pieceName(base, 0), pieceCodec));
 }
 
 async function send(

@@ -1,14 +1,14 @@
 // Reads back what the newest cut needs. A listing shows that an object is there, but not that it
-// is sound, and one damaged object makes every cut useless until there are new bases
-// (docs/internals/backups.md#the-place).
+// is sound or that the store gives it, and one such object makes every cut useless until there are
+// new bases (docs/internals/backups.md#the-place).
 
-import { isKommanderError } from '../base/errors.ts';
+import { isKommanderError, type KommanderError } from '../base/errors.ts';
 import { pause } from '../ports/pauses.ts';
 import type { Chain, Head } from './chain.ts';
-import { recordName } from './format.ts';
-import { isStateSound, isTooLongToList } from './losses.ts';
-import { type Objects, unlessDamaged } from './objects.ts';
-import { RecordReader } from './record-reader.ts';
+import { pieceName, recordName } from './format.ts';
+import { isTooLongToList } from './losses.ts';
+import { getObject, isDamage, type Objects, probeObject } from './objects.ts';
+import { RecordReader, wholeContent } from './record-reader.ts';
 import { neededStates, tailSequence } from './retention.ts';
 
 /** The pause after a pass grows with what it has read, so that the cost has a bound. */
@@ -24,55 +24,106 @@ const pauses = {
   unfinishedMsMax: 3_600_000,
 } as const;
 
+/** At most 780,000 reads of one byte in 30 days. */
+export const probeLimits = { intervalMs: 10_000, objectsMax: 3 } as const;
+
+/** Where a loop of this file tells what it finds. */
+export interface Reporting {
+  /** An object is missing or damaged, or the store gives other objects but not this one. */
+  onSuspect(name: string, damage: KommanderError): void;
+  /** A read has failed and is being repeated; or, without an error, that is over. */
+  onRead(error?: KommanderError): unknown;
+}
+
 /**
- * Runs until the signal of the chain's objects is aborted, and never rejects.
- *
- * @param onDamaged is called with the name of an object that could not be read
+ * Reads all that the newest cut needs, again and again. Runs until the signal of the chain's
+ * objects is aborted, and never rejects.
  */
-export async function keepVerifying(
-  chain: Chain,
-  onDamaged: (name: string) => void,
-): Promise<void> {
-  const { origin } = chain;
+export async function keepVerifying(chain: Chain, reporting: Reporting): Promise<void> {
   const { clock, signal } = chain.objects;
   for (let pauseMs: number = pauses.msMin; ; ) {
     await pause(clock, Math.max(pauses.msMin, Math.ceil(pauseMs)), { signal });
     if (signal.aborted) return;
-    const { head, broken, awaited } = chain;
+    const head = wholeHead(chain);
     pauseMs = 0;
-    if (head === undefined || broken.size + awaited.size > 0) continue;
-    const objects = counted(chain.objects, (costMs) => (pauseMs += costMs));
-    let pauseMsMax: number = pauses.unfinishedMsMax;
-    try {
-      const damaged = await firstDamaged(chain, head, objects);
-      if (damaged === undefined) pauseMsMax = pauses.msMax;
-      else onDamaged(damaged);
-    } catch (error) {
-      const level = isKommanderError(error) ? 'warn' : 'error';
-      if (!signal.aborted)
-        origin.observe({ level, name: 'backup-not-verified', fields: { error } });
-    }
-    pauseMs = Math.min(pauseMs, pauseMsMax);
+    if (head === undefined) continue;
+    const objects = counted(repeating(chain, reporting), (costMs) => (pauseMs += costMs));
+    const isSound = await tryReads(chain, reporting, wholeReads(chain, head, objects));
+    pauseMs = Math.min(pauseMs, isSound ? pauses.msMax : pauses.unfinishedMsMax);
   }
 }
 
-async function firstDamaged(
-  chain: Chain,
-  head: Head,
-  objects: Objects,
-): Promise<string | undefined> {
-  for (const name of neededStates(head)) if (!(await isStateSound(objects, name))) return name;
-  if (isTooLongToList(chain, head)) return undefined;
-  const reader = new RecordReader(objects);
-  for (let sequence = tailSequence(head); sequence <= head.sequence; sequence++)
-    if ((await unlessDamaged(reader.encoded(sequence))) === undefined) return recordName(sequence);
-  return undefined;
+/**
+ * Asks for the first byte of the layout and of each base, in turns. That finds an archived object,
+ * or a lost key or permission, long before the next pass over a large backup. Runs as
+ * `keepVerifying` does.
+ */
+export async function keepProbing(chain: Chain, reporting: Reporting): Promise<void> {
+  const { clock, signal, probe } = chain.objects;
+  const objects = repeating(chain, reporting);
+  for (let turn = 0; probe !== undefined; ) {
+    await pause(clock, probeLimits.intervalMs, { signal });
+    if (signal.aborted) return;
+    const head = wholeHead(chain);
+    if (head === undefined) continue;
+    const names = [head.layout, ...head.bases.map((base) => pieceName(base, 0))];
+    if (turn >= names.length) turn = 0;
+    const due = names.slice(turn, turn + probeLimits.objectsMax);
+    turn += due.length;
+    const reads = due.map((name): Read => [name, () => probeObject(objects, name)]);
+    await tryReads(chain, reporting, reads);
+  }
 }
 
-/**
- * Reports how much pause each request adds. Failed calls are repeated, so that an outage does not
- * make a long pass begin again.
- */
+/** The newest record, unless new bases are on their way. */
+function wholeHead({ head, broken, awaited }: Chain): Head | undefined {
+  return broken.size + awaited.size > 0 ? undefined : head;
+}
+
+type Read = readonly [name: string, read: () => Promise<unknown>];
+
+function* wholeReads(chain: Chain, head: Head, objects: Objects): Generator<Read, undefined> {
+  for (const name of neededStates(head)) yield [name, () => getObject(objects, name, wholeContent)];
+  if (isTooLongToList(chain, head)) return;
+  const reader = new RecordReader(objects);
+  for (let sequence = tailSequence(head); sequence <= head.sequence; sequence++)
+    yield [recordName(sequence), () => reader.encoded(sequence)];
+}
+
+/** Reads up to the first object that is not sound. Returns whether all are. */
+async function tryReads(
+  { origin, objects }: Chain,
+  reporting: Reporting,
+  reads: Iterable<Read>,
+): Promise<boolean> {
+  for (const [name, read] of reads) {
+    try {
+      await read();
+    } catch (error) {
+      const level = isKommanderError(error) ? 'warn' : 'error';
+      if (isDamage(error)) reporting.onSuspect(name, error);
+      else if (!objects.signal.aborted)
+        origin.observe({ level, name: 'backup-not-verified', fields: { error } });
+      return false;
+    } finally {
+      reporting.onRead();
+    }
+  }
+  return true;
+}
+
+/** While the whole store fails, calls are repeated, so that a long pass need not begin again. */
+function repeating({ objects }: Chain, reporting: Reporting): Objects {
+  return {
+    ...objects,
+    mayRepeat(error) {
+      reporting.onRead(error);
+      return true;
+    },
+  };
+}
+
+/** Reports how much pause each request adds. */
 function counted(objects: Objects, onCost: (costMs: number) => void): Objects {
   const { store } = objects;
   async function* measured(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
@@ -83,7 +134,6 @@ function counted(objects: Objects, onCost: (costMs: number) => void): Objects {
   }
   return {
     ...objects,
-    mayRepeat: () => true,
     store: {
       ...store,
       async get(name, call) {

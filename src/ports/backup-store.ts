@@ -72,7 +72,8 @@ export interface BackupAccess {
   readonly region?: string | undefined;
   /**
    * Called for every request to S3; the providers of `@aws-sdk/credential-providers` fit. Default:
-   * `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and `AWS_SESSION_TOKEN`.
+   * `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and `AWS_SESSION_TOKEN`, or else the role of the
+   * pod on EKS or of the task on ECS, which needs that package.
    */
   readonly credentials?: (() => S3Credentials | Promise<S3Credentials>) | undefined;
   /** The time limit of one call to the store. Default: 60,000. */
@@ -95,6 +96,10 @@ export interface BackupOptions extends BackupAccess {
    * gap. Default: 1 GiB.
    */
   readonly heldBytesMax?: number | undefined;
+  /** The server-side encryption that each write to S3 asks for. Default: that of the bucket. */
+  readonly sse?: 'AES256' | 'aws:kms' | 'aws:kms:dsse' | undefined;
+  /** The ARN, id or alias of the KMS key for `sse: 'aws:kms'`. Default: the key that S3 manages. */
+  readonly sseKmsKeyId?: string | undefined;
 }
 
 export const accessOptionTable: OptionTable<BackupAccess> = {

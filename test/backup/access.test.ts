@@ -69,13 +69,21 @@ test('the server and the commands take the key and the endpoint, and say how the
   const directory = temporaryDirectory(t);
   const keyFile = join(directory, 'key');
   await writeFile(keyFile, `${key}\n`);
-  await using store = await simpleS3();
+  // The bucket demands server-side encryption.
+  await using store = await simpleS3(({ headers }, _, isTaken) => {
+    if (headers['x-amz-server-side-encryption-aws-kms-key-id'] !== 'alias/b') return 403;
+    return isTaken ? 412 : 200;
+  });
   const { env } = process;
   process.env = { ...variables };
   t.after(() => Object.assign(process, { env }));
   const [port] = await freePorts(1);
   const access = { backupTo: bucket, backupKeyFile: keyFile, backupEndpoint: store.endpoint };
-  const options = serveOptions('a', { a: `127.0.0.1:${port}` }, { ...access, partitions: 1 });
+  const options = serveOptions(
+    'a',
+    { a: `127.0.0.1:${port}` },
+    { ...access, backupSse: 'aws:kms', backupSseKmsKeyId: 'alias/b', partitions: 1 },
+  );
   const server = await openServer(options, () => {});
   const place = ['--from', bucket, '--backup-endpoint', store.endpoint];
   const list = (more: Record<string, string>, ...flags: string[]) =>

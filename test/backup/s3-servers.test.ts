@@ -93,6 +93,15 @@ for (const command of ['minio', 'weed'] as const) {
           });
     });
 
+    test('a probe tells whether an object is there, also an empty one', async () => {
+      const access = { endpoint: server.endpoint, region: s3Region, credentials: () => s3Keys };
+      const location = `s3://${s3Bucket}/probes`;
+      const { store, probe } = await openStore({ location, access, option: 'to', clock: hasty });
+      await store.putIfAbsent('a', Buffer.from('abc'), call);
+      await store.putIfAbsent('b', Buffer.of(), call);
+      for (const name of 'abc') assert.equal(await probe?.(name, call), name !== 'c');
+    });
+
     test('a listing goes on beyond 1,000 names', onlyInSoak, async () => {
       const store = await storeAt(`s3://${s3Bucket}/many`);
       const names = Array.from({ length: 1_002 }, (_, at) => `a/${1_000 + at}`);

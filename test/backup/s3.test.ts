@@ -4,8 +4,9 @@
 import assert from 'node:assert/strict';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { type TestContext, test } from 'node:test';
+import { backupSettings } from '../../src/backup/options.ts';
 import { openStore } from '../../src/backup/stores/open.ts';
-import { pagesMax, s3Store } from '../../src/backup/stores/s3.ts';
+import { pagesMax, type S3Opening, s3Store } from '../../src/backup/stores/s3.ts';
 import { addressOf, type Environment } from '../../src/backup/stores/s3-address.ts';
 import { settingsOf } from '../../src/base/option-table.ts';
 import { accessOptionTable, type BackupAccess } from '../../src/ports/backup-store.ts';
@@ -34,7 +35,7 @@ const listing = (names: string[], token?: string): Answer => [
 ];
 
 /** A store whose server gives the answers of `script` in turn, and the last one for ever. */
-async function scripted(t: TestContext, access: BackupAccess = {}) {
+async function scripted(t: TestContext, access: S3Opening['access'] = {}) {
   const script: (Answer | ((response: ServerResponse) => void))[] = [];
   const requests: IncomingMessage[] = [];
   const server = await serveHttp((request, response) => {
@@ -106,6 +107,39 @@ test('a location or a setting that cannot work is refused at once, and not shown
   await assert.rejects(open('bucket/a', { region: 'x' }), refused(/region has no use/));
   for (const name of ['key', 'endpoint', 'credentials'])
     assert.throws(() => settingsOf(accessOptionTable, { [name]: 'hush' }), refused(/expected/));
+});
+
+test('every write asks for the chosen server-side encryption, and no read does', async (t) => {
+  const { store, play, requests } = await scripted(t, { sse: 'aws:kms', sseKmsKeyId: 'alias/b' });
+  play([200], [412], [200]);
+  await store.putIfAbsent('a', Buffer.from('abc'), call);
+  await store.get('a', call);
+  const name = 'x-amz-server-side-encryption';
+  assert.deepEqual(
+    requests.map(({ headers }) => [headers[name], headers[`${name}-aws-kms-key-id`]].join()),
+    [...Array<string>(3).fill('aws:kms,alias/b'), ','],
+  );
+  assert.match(requests[0]?.headers.authorization ?? '', /SignedHeaders=.*kms-key-id/);
+});
+
+test('server-side encryption is refused where it would have no effect', async (t) => {
+  const settings = (more: object) => backupSettings({ to: 'backups', ...more }, clock);
+  await assert.rejects(settings({ sse: 'AES256' }), /sse has no use/);
+  await assert.rejects(settings({ sse: 'AES256', sseKmsKeyId: 'b' }), /needs sse: 'aws:kms'/);
+  const { store, play } = await scripted(t, { sse: 'AES256' });
+  // Only Google's condition is obeyed.
+  play([200], [200], [412]);
+  await assert.rejects(store.putIfAbsent('a', Buffer.of(1), call), /Google's API.*omit/);
+});
+
+test('a probe reads one byte, and is refused for an archived object or a lost key', async (t) => {
+  const { store, play, requests } = await scripted(t);
+  play([206, 'K'], [416], refusal(404, 'NoSuchKey'));
+  for (const isThere of [true, true, false]) assert.equal(await store.probe('a', call), isThere);
+  assert.deepEqual([requests[0]?.method, requests[0]?.headers.range], ['GET', 'bytes=0-0']);
+  play(refusal(403, 'InvalidObjectState'), refusal(400, 'KMS.DisabledException'));
+  await assert.rejects(store.probe('a', call), /the object is archived/);
+  await assert.rejects(store.probe('a', call), /400 KMS.DisabledException/);
 });
 
 test('a write is conditional, has its MD5 signed, and follows one probe', async (t) => {

@@ -67,7 +67,7 @@ export const backupBugs: readonly SeededBug[] = [
     says: 'A shipper that finds its place empty begins another backup there.',
     profile: 'calm',
     model: 'backup-places',
-    seed: 6,
+    seed: 24,
     places: [{ function: 'checkMayBegin', change: { returns: 'undefined' } }],
   },
   {
@@ -83,7 +83,7 @@ export const backupBugs: readonly SeededBug[] = [
     says: 'A node tells the age that the shipper tells, whatever its own place has.',
     profile: 'calm',
     model: 'backup-places',
-    seed: 3,
+    seed: 23,
     places: [{ function: 'checkMark', beside: 'checkPlace', change: { returns: 'undefined' } }],
   },
   {
@@ -91,7 +91,7 @@ export const backupBugs: readonly SeededBug[] = [
     says: 'A shipper looks for the objects of its newest cut only in a sweep.',
     profile: 'calm',
     model: 'backup-places',
-    seed: 1,
+    seed: 10,
     places: [{ function: 'confirmedLoss', change: { returns: 'undefined' } }],
   },
   {
@@ -99,7 +99,7 @@ export const backupBugs: readonly SeededBug[] = [
     says: 'A new shipper does not write the cuts that the one before has taken.',
     profile: 'calm',
     model: 'backup-places',
-    seed: 4,
+    seed: 6,
     places: [{ function: 'recallCuts', change: { returns: 'undefined' } }],
   },
 ];

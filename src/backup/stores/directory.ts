@@ -7,6 +7,7 @@ import { errorCodeOf } from '../../base/thrown.ts';
 import { type BackupStore, storedBytesMax } from '../../ports/backup-store.ts';
 import { drawNonce } from '../../time/seed.ts';
 import { piecesOf } from './pieces.ts';
+import type { Probing } from './probing.ts';
 
 /** A draft of this age was left by a crash. A younger one may belong to a write in progress. */
 const draftMsMax = 3_600_000;
@@ -14,7 +15,7 @@ const draftMsMax = 3_600_000;
 const linksMax = 4;
 
 /** @param root an absolute path */
-export function directoryStore(root: string): BackupStore {
+export function directoryStore(root: string): BackupStore & Probing {
   const drafts = join(root, '.drafts');
   let sweptMs = 0;
   /** Whether this process has seen an object below the root. */
@@ -63,6 +64,11 @@ export function directoryStore(root: string): BackupStore {
           throw new Error(`the file has more than ${storedBytesMax} bytes, so no backup wrote it`);
         return piecesOf([await file.readFile({ signal })]);
       });
+    },
+    async probe(name) {
+      const file = await unless(['ENOENT'], open(join(root, name), 'r'));
+      if (file !== undefined) await closing(file, () => file.read(new Uint8Array(1)));
+      return file !== undefined;
     },
     async list(prefix, { after = '', limit }) {
       const names: string[] = [];

@@ -39,10 +39,13 @@ export function codeOf({ body }: S3Answer): string | undefined {
 
 /** Whether the same request may succeed a moment later. */
 export function isPassing(answer: S3Answer): boolean {
-  // 409 is a conflict with a concurrent write. The codes mean that the body was damaged on its way.
+  // 409 is a conflict with a concurrent write. The codes mean that the body was damaged on its way,
+  // or that KMS is busy.
   return (
     [408, 409, 429, 500, 502, 503, 504].includes(answer.status) ||
-    /^(?:RequestTimeout|BadDigest|IncompleteBody)$/.test(codeOf(answer) ?? '')
+    /^(?:RequestTimeout|BadDigest|IncompleteBody|(?:KMS\.)?ThrottlingException)$/.test(
+      codeOf(answer) ?? '',
+    )
   );
 }
 
@@ -52,7 +55,7 @@ export function isPassing(answer: S3Answer): boolean {
  */
 export function refusalText(answer: S3Answer, address: S3Address, nowMs: number): string {
   const code = codeOf(answer) ?? '';
-  const what = `it has answered ${answer.status}${/^\w{1,64}$/.test(code) ? ` ${code}` : ''}`;
+  const what = `it has answered ${answer.status}${/^[\w.]{1,64}$/.test(code) ? ` ${code}` : ''}`;
   // Google names a missing right in `Details`.
   const reasons = ['Message', 'Details'].flatMap(
     (name) => textsOf(answer.body.toString(), name)[0] || [],
@@ -91,7 +94,9 @@ function adviceFor(answer: S3Answer, address: S3Address, nowMs: number): string 
       return `the clocks of this computer and of the store differ${by}: set the one that is wrong`;
     }
     case 'AccessDenied':
-      return 'allow the keys any right that it names. They always need s3:ListBucket and s3:GetObject, and on a node s3:PutObject and s3:DeleteObject';
+      return 'allow the keys any right that it names. They always need s3:ListBucket and s3:GetObject, and on a node s3:PutObject and s3:DeleteObject. If the bucket demands server-side encryption, set sse (--backup-sse)';
+    case 'InvalidObjectState':
+      return 'the object is archived: restore it in the bucket, and let no lifecycle rule archive objects that the backup still keeps';
     case 'NotImplemented':
       return 'a backup needs a store with ListObjectsV2 and conditional writes (If-None-Match): upgrade it, or use another';
     default:

@@ -1,5 +1,5 @@
 // Sends a request to S3, and repeats it after a failure that may pass. Requests go to the
-// bucket's URL alone: no redirect is followed, and no metadata service is asked for keys.
+// bucket's URL alone: no redirect is followed.
 
 import * as http from 'node:http';
 import * as https from 'node:https';
@@ -35,6 +35,8 @@ export interface S3Request<Result> {
   readonly target: string;
   /** Written only if the name is free. */
   readonly body?: Uint8Array;
+  /** Besides those of the condition, the checksum and the signature. */
+  readonly headers?: Readonly<Record<string, string>>;
   /** Only for a write. Default: `amazon`. */
   readonly dialect?: Dialect;
   readonly signal: AbortSignal;
@@ -87,11 +89,12 @@ export function failed(address: S3Address, reason: string, status?: number): Kom
 
 async function send(
   { address, clock, silenceMsMax }: S3Link,
-  { method, target, body, dialect = 'amazon', signal }: S3Request<unknown>,
+  { method, target, body, headers: more = {}, dialect = 'amazon', signal }: S3Request<unknown>,
   credentials: S3Credentials,
 ): Promise<S3Answer> {
   const { bucketUrl, region } = address;
-  const unsigned = { method, url: bucketUrl + target, body, region, timeMs: clock.wallMs() };
+  const timeMs = clock.wallMs();
+  const unsigned = { method, url: bucketUrl + target, body, headers: more, region, timeMs };
   const { url, headers } = await signed(dialect, unsigned, credentials);
   const { promise, resolve, reject } = Promise.withResolvers<S3Answer>();
   const sent = (url.protocol === 'https:' ? https : http).request(url, {

@@ -20,6 +20,8 @@ export interface Unsigned {
   readonly url: string;
   /** Written only if the name is free. */
   readonly body: Uint8Array | undefined;
+  /** Further headers, for Amazon's API alone. */
+  readonly headers?: Readonly<Record<string, string>>;
   readonly region: string;
   /** Milliseconds since 1970. */
   readonly timeMs: number;
@@ -50,7 +52,10 @@ export async function signed(
     url: request.url,
     datetime: basicTime(timeMs),
     // The signature covers the MD5, and so the body, which needs no second hash.
-    headers: body ? { 'if-none-match': '*', 'content-md5': md5Of(body) } : {},
+    headers: {
+      ...request.headers,
+      ...(body && { 'if-none-match': '*', 'content-md5': md5Of(body) }),
+    },
   }).sign();
   return { url, headers: Object.fromEntries(headers) };
 }

@@ -6,6 +6,7 @@ import { isObject } from '../../base/plain-object.ts';
 import { messageOf } from '../../base/thrown.ts';
 import type {
   BackupAccess,
+  BackupOptions,
   BackupStore,
   ListCall,
   ListedPage,
@@ -13,9 +14,11 @@ import type {
 } from '../../ports/backup-store.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { piecesOf } from './pieces.ts';
+import type { Probing } from './probing.ts';
 import { addressOf, type Environment, type S3Address } from './s3-address.ts';
 import { codeOf, parseListing, type S3Answer } from './s3-answers.ts';
 import { ask, attemptsMax, failed, type S3Link, type S3Request } from './s3-requests.ts';
+import { type Role, roleOf } from './s3-roles.ts';
 import type { Dialect } from './s3-signing.ts';
 
 /**
@@ -29,12 +32,27 @@ export const pagesMax = 100;
 export interface S3Opening {
   readonly location: string;
   readonly option: string;
-  readonly access: BackupAccess;
+  readonly access: BackupAccess & Pick<BackupOptions, 'sse' | 'sseKmsKeyId'>;
   readonly clock: Clock;
+  /** Used if there is no function `credentials`. */
+  readonly role?: Role | undefined;
+}
+
+/** As `s3Store`, with the role that the variables name. @throws also MISSING_DEPENDENCY */
+export async function openS3(
+  opening: S3Opening,
+  environment: Environment,
+): Promise<BackupStore & Probing> {
+  const { region } = addressOf(opening, opening.access, environment);
+  const role =
+    opening.access.credentials === undefined
+      ? await roleOf({ ...opening, region }, environment)
+      : undefined;
+  return s3Store({ ...opening, role }, environment);
 }
 
 /** Makes the store without a request. @throws INVALID_OPTION */
-export function s3Store(opening: S3Opening, environment: Environment): BackupStore {
+export function s3Store(opening: S3Opening, environment: Environment): BackupStore & Probing {
   const { access, clock } = opening;
   const address = addressOf(opening, access, environment);
   const link: S3Link = {
@@ -44,12 +62,23 @@ export function s3Store(opening: S3Opening, environment: Environment): BackupSto
     credentials: credentialsOf(opening, address, environment),
   };
   const targetOf = (name: string): string => encoded(address.path + name).replaceAll('%2F', '/');
+  const { sse, sseKmsKeyId } = access;
+  const headers = {
+    ...(sse && { 'x-amz-server-side-encryption': sse }),
+    ...(sseKmsKeyId && { 'x-amz-server-side-encryption-aws-kms-key-id': sseKmsKeyId }),
+  };
   let dialect: Dialect | undefined;
   return {
     async putIfAbsent(name, body, { signal }) {
-      const probe = { target: targetOf(probeName), body: Uint8Array.of(0x0a), signal };
+      const probe = { target: targetOf(probeName), body: Uint8Array.of(0x0a), headers, signal };
       dialect ??= await probedDialect(link, probe);
-      return put(link, { target: targetOf(name), body, dialect, signal });
+      if (dialect === 'google' && sse !== undefined)
+        throw failed(
+          address,
+          "it has Google's API, which encrypts every object and takes no sse (--backup-sse); omit that",
+          200,
+        );
+      return put(link, { target: targetOf(name), body, headers, dialect, signal });
     },
     async get(name, { signal }) {
       // The object is read whole, so that a connection that breaks is one more attempt.
@@ -64,6 +93,19 @@ export function s3Store(opening: S3Opening, environment: Environment): BackupSto
       });
       return body === false ? undefined : piecesOf([body]);
     },
+    // Not HEAD, which succeeds for an archived object.
+    probe: (name, { signal }) =>
+      ask(link, {
+        method: 'GET',
+        target: targetOf(name),
+        headers: { range: 'bytes=0-0' },
+        signal,
+        read(answer) {
+          // An empty object has no first byte, and gives 416.
+          if ([200, 206, 416].includes(answer.status)) return true;
+          return codeOf(answer) === 'NoSuchKey' ? false : undefined;
+        },
+      }),
     list: (prefix, call) => list(link, prefix, call),
     async delete(name, { signal }) {
       await ask(link, {
@@ -76,7 +118,10 @@ export function s3Store(opening: S3Opening, environment: Environment): BackupSto
   };
 }
 
-type Write = Pick<Required<S3Request<boolean>>, 'target' | 'body' | 'dialect' | 'signal'>;
+type Write = Pick<
+  Required<S3Request<boolean>>,
+  'target' | 'body' | 'headers' | 'dialect' | 'signal'
+>;
 
 /** @returns false if the name is taken */
 function put(link: S3Link, write: Write): Promise<boolean> {
@@ -149,24 +194,26 @@ async function list(link: S3Link, prefix: string, call: ListCall): Promise<Liste
   );
 }
 
-/** A given function is called for every request: AWS's providers cache keys and renew them. */
+/** A function is called for every request, and may keep its keys in between. */
 function credentialsOf(
-  { access: { credentials }, option }: S3Opening,
+  { access, role, option }: S3Opening,
   address: S3Address,
   environment: Environment,
 ): S3Link['credentials'] {
+  const credentials = access.credentials ?? role;
+  const source = credentials === role ? 'the provider of the role' : 'the function credentials';
   if (credentials !== undefined)
     return async () => {
       let given: unknown;
       try {
         given = await credentials();
       } catch (cause) {
-        throw failed(address, `the function credentials has failed: ${messageOf(cause)}`);
+        throw failed(address, `${source} has failed: ${messageOf(cause)}`);
       }
       if (isCredentials(given)) return given;
       throw failed(
         address,
-        'the function credentials must return { accessKeyId, secretAccessKey, sessionToken? }, as texts without spaces',
+        `${source} must return { accessKeyId, secretAccessKey, sessionToken? }, as texts without spaces`,
       );
     };
   // Files of secrets often end with a newline.
@@ -178,7 +225,7 @@ function credentialsOf(
   if (isCredentials(given)) return async () => given;
   throw invalidOption(
     option,
-    'is in S3, but the keys are missing or not valid; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or in a program give the option credentials. Profiles and instance roles are not looked up',
+    'is in S3, but the keys are missing or not valid; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or leave both out and give the pod or task a role of EKS or ECS, or in a program give the option credentials. Profiles and instance roles are not looked up',
   );
 }
 

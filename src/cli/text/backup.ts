@@ -11,6 +11,7 @@ export interface ListingJson {
   readonly clusterId: string;
   readonly periods: readonly { readonly from: string; readonly until: string }[];
   readonly damage?: string;
+  readonly loss?: string;
 }
 
 export interface CheckJson extends ListingJson {
@@ -19,7 +20,7 @@ export interface CheckJson extends ListingJson {
   readonly problems: readonly string[];
 }
 
-export function listingText({ clusterId, periods, damage }: ListingJson): string {
+export function listingText({ clusterId, periods, damage, loss }: ListingJson): string {
   const lines = periods.flatMap(({ from, until }, at) => {
     const gapMs = Date.parse(from) - Date.parse(periods[at - 1]?.until ?? '');
     const gap = gapMs >= 0 ? `  a gap of ${durationText(gapMs)}` : '  the clock was set back';
@@ -29,6 +30,7 @@ export function listingText({ clusterId, periods, damage }: ListingJson): string
   return linesText([
     `the backup of cluster ${clusterId} can be restored to ${times}`,
     ...lines,
+    ...(loss ? [`other times are lost: ${loss}`] : []),
     ...(damage ? [`later cuts are lost: ${damage}`] : []),
   ]);
 }

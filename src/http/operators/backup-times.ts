@@ -1,6 +1,7 @@
 // `GET /v1/backup/times`: the times to which the continuous backup can be restored. They are read
 // from the store as this node sees it, and not from what the cluster believes it has written.
 
+import type { BackupSettings, Findings } from '../../backup/loaded.ts';
 import { assert } from '../../base/assert.ts';
 import { type Answer, jsonAnswer, parseQuery } from '../../net/index.ts';
 import type { HttpContext, Served } from '../group.ts';
@@ -20,7 +21,13 @@ export interface BackupTimesJson {
  */
 export const backupTimesKeptMs = 5_000;
 
+/** How long a reading relies on what earlier ones have read, unless an object has vanished. */
+const findingsKeptMs = 600_000;
+
 export interface KeepsBackupTimes extends Served {
+  /** The store stays open, because it may have fetched the keys of a role. */
+  backupSettings?: BackupSettings;
+  backupFindings?: { readonly findings: Findings; readonly keptUntilMs: number };
   /** The last reading. It is kept while it is under way, and then until `keptUntilMs`. */
   backupTimes?: { readonly reading: Promise<BackupTimesJson>; keptUntilMs: number };
 }
@@ -42,18 +49,26 @@ export async function getBackupTimes(
   return jsonAnswer(200, await served.backupTimes.reading);
 }
 
-async function timesInStore({ node, backup, clock, closing }: Served): Promise<BackupTimesJson> {
+async function timesInStore(served: KeepsBackupTimes): Promise<BackupTimesJson> {
+  const { node, backup, clock, closing, backupFindings: earlier } = served;
   if (backup === undefined) return { periods: [], isDamaged: false };
   const status = node.status().backup;
   assert(status !== undefined, 'a node with the option backup has its status');
-  const { backupSettings, newestSound, periodsOf } = await import('../../backup/loaded.ts');
+  const code = await import('../../backup/loaded.ts');
   // The absolute path of the status is used, because the process may have changed its working
   // directory.
   const to = typeof backup.to === 'string' ? status.to : backup.to;
-  const settings = await backupSettings({ ...backup, to }, clock);
-  const newest = await newestSound({ ...settings, clock, signal: closing, mayRepeat: () => false });
+  served.backupSettings ??= await code.backupSettings({ ...backup, to }, clock);
+  const objects = { ...served.backupSettings, clock, signal: closing, mayRepeat: () => false };
+  const newest = await code.newestSound(objects);
   // The store may have another cluster's backup, which this cluster refuses to continue.
   if (newest === undefined || newest.record.clusterId !== node.status().clusterId)
     return { periods: [], isDamaged: false };
-  return { periods: periodsOf(newest.record.spans), isDamaged: newest.damaged.length > 0 };
+  const nowMs = clock.monotonicMs();
+  const fresh = { findings: code.noFindings(), keptUntilMs: nowMs + findingsKeptMs };
+  const kept = earlier !== undefined && nowMs < earlier.keptUntilMs ? earlier : fresh;
+  delete served.backupFindings;
+  const { periods } = await code.restorableTimes(objects, newest.record, kept.findings);
+  served.backupFindings = kept;
+  return { periods, isDamaged: newest.damaged.length > 0 };
 }

@@ -1,8 +1,9 @@
-// Tells which times of a backup can be restored: either from the list in its newest record, or by
+// Tells which times of a backup can be restored: either from listings of its objects, or by
 // reading every object that any of its cuts needs, each once. Records, spans and bases are
 // explained with the shipper (docs/internals/backups.md#the-shipper).
 
-import { type Base, type Layout, layoutCodec, type Span } from '../../backup/format.ts';
+import { type Base, type Layout, layoutCodec, recordName, type Span } from '../../backup/format.ts';
+import { restorableTimes } from '../../backup/listing.ts';
 import { getObject, isDamage, type Objects, unlessDamaged } from '../../backup/objects.ts';
 import { RecordReader } from '../../backup/record-reader.ts';
 import { type Period, periodsOf } from '../../backup/spans.ts';
@@ -23,6 +24,8 @@ export interface Listing {
   readonly periods: readonly Period[];
   /** Present if the newest records are damaged, so that their cuts are not listed. */
   readonly damage?: string;
+  /** Present if other times are left out, because an object that they need is gone. */
+  readonly loss?: string;
 }
 
 /** The periods are those whose cuts were found sound. */
@@ -36,7 +39,7 @@ export interface Check extends Listing {
 const problemsMax = 20;
 
 /**
- * The times that the newest record lists.
+ * The times that the newest record lists, and whose objects are there.
  * @throws INVALID_OPTION, BACKUP_CORRUPT, BACKUP_STORE_FAILED
  */
 export function listBackup(place: Place): Promise<Listing> {
@@ -45,8 +48,10 @@ export function listBackup(place: Place): Promise<Listing> {
 
 async function listingOf(backup: OpenedBackup): Promise<Listing> {
   if (backup.kind === 'continuous') {
-    const { head, damage } = backup;
-    return { clusterId: head.clusterId, periods: periodsOf(head.spans), ...(damage && { damage }) };
+    const { objects, head, damage } = backup;
+    const { periods, loss } = await restorableTimes(objects, head);
+    const troubles = { ...(damage && { damage }), ...(loss && { loss: problemOf(loss) }) };
+    return { clusterId: head.clusterId, periods, ...troubles };
   }
   const { clusterId, timestamp } = (await openBackup(backup.directory)).manifest;
   const timeMs = timestampWallMs(timestamp);
@@ -57,12 +62,14 @@ async function listingOf(backup: OpenedBackup): Promise<Listing> {
 export function checkBackup(place: Place, onProgress?: (share: number) => void): Promise<Check> {
   return keptAlive(async () => {
     const backup = await openPlace(place);
-    const listing = await listingOf(backup);
     if (backup.kind === 'continuous') {
-      const check = await checkSpans(backup.objects, backup.head.spans, onProgress);
-      const problems = [listing.damage ?? [], check.problems].flat();
-      return { clusterId: listing.clusterId, ...check, problems };
+      const { head, damage } = backup;
+      const objects = { ...backup.objects, newestName: () => recordName(head.sequence) };
+      const check = await checkSpans(objects, head.spans, onProgress);
+      const problems = [damage ?? [], check.problems].flat();
+      return { clusterId: head.clusterId, ...check, problems };
     }
+    const listing = await listingOf(backup);
     await checkSource(await singleSource(await openBackup(backup.directory)));
     return { ...listing, cutCount: 1, damagedCount: 0, problems: [] };
   });

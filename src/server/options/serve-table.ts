@@ -188,6 +188,16 @@ export const serveOptionTable = {
     help: 'log that this node holds while the store of the backup is away',
     otherwise: '1 GiB',
   },
+  backupSse: {
+    value: choice('KIND', ['AES256', 'aws:kms', 'aws:kms:dsse']),
+    help: 'the server-side encryption that an s3:// backup asks for',
+    otherwise: 'that of the bucket',
+  },
+  backupSseKmsKeyId: {
+    value: { ...file, placeholder: 'KEY' },
+    help: 'the KMS key for --backup-sse aws:kms',
+    otherwise: 'the key that S3 manages',
+  },
   ...backupAccessTable,
   partitions: {
     value: integer('N', node.partitions.min, node.partitions.max),

@@ -151,7 +151,13 @@ function checkTogether(options: ServeOptions, given: ReadonlyMap<string, GivenOp
       '--partitions-min has no effect without --split-bytes or --split-writes-per-second';
     throw badOptions([{ name: 'partitionsMin', problem }], help);
   }
-  for (const name of ['backupKeep', 'backupInterval', 'backupHeldBytesMax'] as const) {
+  for (const name of [
+    'backupKeep',
+    'backupInterval',
+    'backupHeldBytesMax',
+    'backupSse',
+    'backupSseKmsKeyId',
+  ] as const) {
     if (options[name] === undefined || options.backupTo !== undefined) continue;
     const problem = `${flagOf(name)} has no effect without --backup-to`;
     throw badOptions([{ name, problem }], help);

@@ -10,5 +10,6 @@ export function backupOf(options: ServeOptions): BackupOptions | undefined {
   if (to === undefined) return undefined;
   const keep = backupKeep && 1_000 * backupKeep;
   const interval = backupInterval && 1_000 * backupInterval;
-  return { to, keep, interval, heldBytesMax, ...backupAccessOf(options) };
+  const { backupSse: sse, backupSseKmsKeyId: sseKmsKeyId } = options;
+  return { to, keep, interval, heldBytesMax, sse, sseKmsKeyId, ...backupAccessOf(options) };
 }

@@ -1,0 +1,285 @@
+// Tells which times of a backup can be restored: those that its newest record lists, less those
+// that need an object which is gone, as after a lifecycle rule of the bucket. It reads listings,
+// layouts, and little else (docs/internals/backups.md#listed-times).
+
+import { assert } from '../base/assert.ts';
+import type { KommanderError } from '../base/errors.ts';
+import { hasRecord, listBundles, type Row, singleRecordsIn } from './bundles.ts';
+import {
+  type BackupRecord,
+  type Base,
+  layoutCodec,
+  pieceCodec,
+  pieceName,
+  previousLayoutSequence,
+  recordName,
+  type Span,
+  sequenceIn,
+  statesPrefix,
+} from './format.ts';
+import {
+  damagedObject,
+  getObject,
+  isDamage,
+  namesIn,
+  type Objects,
+  probeObject,
+  unlessDamaged,
+} from './objects.ts';
+import { fetchedAhead, RecordReader } from './record-reader.ts';
+import { pieceNames, tailSequence } from './retention.ts';
+import { type Period, periodsOf } from './spans.ts';
+
+/** The times that can be restored. */
+export interface RestorableTimes {
+  readonly periods: Period[];
+  /** What is wrong with the newest object for whose sake times are left out. */
+  readonly loss: KommanderError | undefined;
+}
+
+/** What one listing has found, which saves the next one its reads while no object vanishes. */
+export interface Findings {
+  /** The layouts and pieces in the store. */
+  names: ReadonlySet<string>;
+  /** By the name of a layout or base; the result is undefined if it has all its objects. */
+  readonly losses: Map<string, Promise<KommanderError | undefined>>;
+  /** The name of a record's layout, by the record's sequence. */
+  readonly layouts: Map<number, string>;
+}
+
+/** Consecutive records that have one layout. */
+interface Stretch extends Row {
+  readonly layout: string;
+}
+
+/** Consecutive records whose cuts cannot be restored. */
+interface Loss extends Row {
+  readonly error: KommanderError;
+}
+
+interface Survey {
+  readonly objects: Objects;
+  readonly head: BackupRecord;
+  readonly reader: RecordReader;
+  readonly findings: Findings;
+  /** The records up to the head that the store lacks, in ascending order. */
+  readonly holes: readonly Row[];
+  readonly losses: Loss[];
+}
+
+/** For a first listing. */
+export function noFindings(): Findings {
+  return { names: new Set(), losses: new Map(), layouts: new Map() };
+}
+
+/**
+ * @param findings is brought up to date. After a failure, it must not be used again
+ * @throws BACKUP_STORE_FAILED, ABORTED
+ */
+export async function restorableTimes(
+  given: Objects,
+  head: BackupRecord,
+  findings: Findings = noFindings(),
+): Promise<RestorableTimes> {
+  const { spans } = head;
+  const [fromSequence, throughSequence] = [spans[0]?.fromSequence, spans.at(-1)?.throughSequence];
+  if (fromSequence === undefined || throughSequence === undefined)
+    return { periods: [], loss: undefined };
+  const objects = { ...given, newestName: () => recordName(head.sequence) };
+  const names = new Set<string>();
+  for await (const name of namesIn(objects, statesPrefix)) names.add(name);
+  if ([...findings.names].some((name) => !names.has(name))) findings.losses.clear();
+  findings.names = names;
+  const survey: Survey = {
+    objects,
+    head,
+    findings,
+    ...(await surveyRecords(objects, head)),
+    losses: [],
+  };
+  const listed = { fromSequence, throughSequence };
+  const stretches = await stretchesOf(survey, listed);
+  await findLostBases(survey, stretches);
+  await findLostEntries(survey, stretches);
+  const losses = survey.losses
+    .filter((loss) => spans.some((span) => overlap(span, loss) !== undefined))
+    .sort((a, b) => a.fromSequence - b.fromSequence);
+  const periods: Period[] = [];
+  // Each row has periods of its own, because `periodsOf` would join them across a short loss.
+  for (const row of rowsWithout(listed, losses)) {
+    const parts: Period[] = [];
+    for (const span of spans) parts.push(...(await partWithin(survey, span, row)));
+    periods.push(...periodsOf(parts));
+  }
+  return { periods, loss: losses.at(-1)?.error };
+}
+
+async function surveyRecords(
+  objects: Objects,
+  { sequence: throughSequence }: BackupRecord,
+): Promise<Pick<Survey, 'reader' | 'holes'>> {
+  const all = { fromSequence: 1, throughSequence };
+  const stored: { fromSequence: number; throughSequence: number }[] = [];
+  // Single records are listed first. One that is merged meanwhile is then in a listed bundle.
+  for await (const sequence of singleRecordsIn(objects, all)) {
+    const last = stored.at(-1);
+    if (last?.fromSequence === sequence + 1) last.fromSequence = sequence;
+    else stored.push({ fromSequence: sequence, throughSequence: sequence });
+  }
+  const bundles = await listBundles(objects);
+  const rows = [...stored, ...bundles].sort((a, b) => a.fromSequence - b.fromSequence);
+  return { reader: new RecordReader(objects, bundles), holes: rowsWithout(all, rows) };
+}
+
+/** Divides the records by their layouts, from the newest down. */
+async function stretchesOf(survey: Survey, listed: Row): Promise<Stretch[]> {
+  const { findings, holes } = survey;
+  const layouts = [...findings.names].filter((name) => name.includes('-layout-'));
+  const bySequence = Map.groupBy(layouts, sequenceIn);
+  const stretches: Stretch[] = [];
+  let previous: string | undefined;
+  for (let throughSequence = listed.throughSequence; throughSequence >= listed.fromSequence; ) {
+    const hole = holes.find((each) => hasRecord(each, throughSequence));
+    const layout = previous ?? (hole ? undefined : await layoutAt(survey, throughSequence));
+    const start = layout === undefined ? hole?.fromSequence : sequenceIn(layout);
+    const fromSequence = Math.min(start ?? Infinity, throughSequence);
+    if (layout !== undefined) stretches.push({ fromSequence, throughSequence, layout });
+    // If a deposed shipper has left a second layout with that sequence, only the record can tell.
+    const named = previousLayoutSequence(layout ?? '');
+    const candidates = named === undefined ? [] : bySequence.get(named);
+    previous = candidates?.length === 1 ? candidates[0] : undefined;
+    throughSequence = fromSequence - 1;
+  }
+  return stretches;
+}
+
+async function layoutAt(survey: Survey, sequence: number): Promise<string | undefined> {
+  const { layouts } = survey.findings;
+  const layout = layouts.get(sequence) ?? (await recordAt(survey, sequence))?.layout;
+  if (layout !== undefined) layouts.set(sequence, layout);
+  return layout;
+}
+
+/** Undefined for a record that cannot be read, which is noted as a loss. */
+async function recordAt(survey: Survey, sequence: number): Promise<BackupRecord | undefined> {
+  if (sequence === survey.head.sequence) return survey.head;
+  try {
+    return await survey.reader.get(sequence);
+  } catch (error) {
+    if (!isDamage(error)) throw error;
+    survey.losses.push({ fromSequence: sequence, throughSequence: sequence, error });
+    return undefined;
+  }
+}
+
+async function findLostBases(survey: Survey, stretches: readonly Stretch[]): Promise<void> {
+  const { losses } = survey;
+  const check = async (at: number): Promise<Loss[]> => {
+    const stretch = stretches[at];
+    const error = stretch && (await lossOfLayout(survey, stretch.layout));
+    return stretch && error ? [{ ...stretch, error }] : [];
+  };
+  const all = { fromSequence: 0, throughSequence: stretches.length - 1 };
+  for (const checked of fetchedAhead(all, check)) losses.push(...(await checked));
+}
+
+/**
+ * The first record that a cut needs never falls from one cut to the next. So the stretches are read
+ * from the oldest up, and only while a hole may still lie after that record.
+ */
+async function findLostEntries(survey: Survey, stretches: readonly Stretch[]): Promise<void> {
+  const { objects, holes, losses } = survey;
+  for (const hole of holes) losses.push({ ...hole, error: missing(objects, hole) });
+  let neededSequence = 0;
+  for (const stretch of stretches.toReversed()) {
+    const { throughSequence } = stretch;
+    const firstHole = (): Row | undefined =>
+      holes.find((hole) => overlap(hole, { fromSequence: neededSequence, throughSequence }));
+    if (firstHole() === undefined) continue;
+    // Within a stretch, a later record needs all that an earlier one needs.
+    const stored = rowsWithout(stretch, holes).at(-1);
+    const record = stored && (await recordAt(survey, stored.throughSequence));
+    if (record !== undefined) neededSequence = tailSequence(record);
+    const hole = firstHole();
+    if (hole === undefined) continue;
+    const fromSequence = Math.max(hole.fromSequence, stretch.fromSequence);
+    losses.push({ fromSequence, throughSequence, error: missing(objects, hole) });
+  }
+}
+
+function lossOfLayout(survey: Survey, name: string): Promise<KommanderError | undefined> {
+  return lossOf(survey, name, async () => {
+    for (const base of (await getObject(survey.objects, name, layoutCodec)).bases) {
+      const loss = await lossOf(survey, `${base.name} ${base.pieceCount}`, () =>
+        checkBase(survey, base),
+      );
+      if (loss !== undefined) throw loss;
+    }
+  });
+}
+
+async function checkBase({ objects, findings: { names } }: Survey, base: Base): Promise<void> {
+  const first = pieceName(base, 0);
+  const lost = [first, ...pieceNames(base)].find((name) => !names.has(name));
+  if (lost !== undefined) throw damagedObject(objects, lost, 'is missing');
+  await probeObject(objects, first);
+  if (base.pieceCount > 0) return;
+  // A layout that was written during the upload lacks the number of pieces. The last piece has it.
+  let at = 0;
+  while (names.has(pieceName(base, at + 1))) at += 1;
+  if ((await getObject(objects, pieceName(base, at), pieceCodec)).pieceCount === 0)
+    throw damagedObject(objects, pieceName(base, at + 1), 'is missing');
+}
+
+/** The damage that `check` throws. It runs once for each key. */
+function lossOf(
+  { findings: { losses } }: Survey,
+  key: string,
+  check: () => Promise<void>,
+): Promise<KommanderError | undefined> {
+  const caught = (error: unknown): KommanderError => {
+    if (!isDamage(error)) throw error;
+    return error;
+  };
+  const loss = losses.get(key) ?? check().then(() => undefined, caught);
+  losses.set(key, loss);
+  return loss;
+}
+
+/** The times of those cuts of a span that are in a row of records; at most one period. */
+async function partWithin({ reader }: Survey, span: Span, row: Row): Promise<Period[]> {
+  const part = overlap(span, row);
+  if (part === undefined) return [];
+  let fromMs = part.fromSequence === span.fromSequence ? span.fromMs : undefined;
+  for (let at = part.fromSequence; fromMs === undefined && at <= part.throughSequence; at++)
+    fromMs = (await unlessDamaged(reader.get(at)))?.cuts[0]?.timeMs;
+  let untilMs = part.throughSequence === span.throughSequence ? span.untilMs : undefined;
+  for (let at = part.throughSequence; untilMs === undefined && at >= part.fromSequence; at--)
+    untilMs = (await unlessDamaged(reader.get(at)))?.timeMs;
+  return fromMs === undefined || untilMs === undefined ? [] : [{ fromMs, untilMs }];
+}
+
+function missing(objects: Objects, { throughSequence }: Row): KommanderError {
+  return damagedObject(objects, recordName(throughSequence), 'is missing');
+}
+
+function overlap(one: Row, other: Row): Row | undefined {
+  const fromSequence = Math.max(one.fromSequence, other.fromSequence);
+  const throughSequence = Math.min(one.throughSequence, other.throughSequence);
+  return fromSequence <= throughSequence ? { fromSequence, throughSequence } : undefined;
+}
+
+/** @param others by ascending first record; they may overlap */
+function rowsWithout(all: Row, others: readonly Row[]): Row[] {
+  const rows: Row[] = [];
+  let { fromSequence } = all;
+  let lastStart = 0;
+  for (const other of [...others, { fromSequence: Infinity, throughSequence: Infinity }]) {
+    assert(other.fromSequence >= lastStart, 'the rows are in order');
+    lastStart = other.fromSequence;
+    const row = overlap(all, { fromSequence, throughSequence: other.fromSequence - 1 });
+    if (row !== undefined) rows.push(row);
+    fromSequence = Math.max(fromSequence, other.throughSequence + 1);
+  }
+  return rows;
+}

@@ -1,0 +1,124 @@
+// Gets temporary keys for the role of a pod on EKS or of a task on ECS, through Amazon's credential
+// providers. Only the provider that the variables name is used. Amazon's default chain is not,
+// because it would go on to profiles and to the computer's own role, and so write as somebody else.
+
+import { invalidOption, KommanderError } from '../../base/errors.ts';
+import type { S3Credentials } from '../../ports/backup-store.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { Environment } from './s3-address.ts';
+
+type Provider = () => Promise<S3Credentials & { readonly expiration?: Date | undefined }>;
+
+/** What is used of `@aws-sdk/credential-providers`. */
+export interface Providers {
+  fromTokenFile(options: object): Provider;
+  fromHttp(options: object): Provider;
+}
+
+/** Gives the present keys of a role. */
+export type Role = () => Promise<S3Credentials>;
+
+/** It has no literal type, so that neither the compiler nor a bundler looks for the package. */
+const packageName: string = '@aws-sdk/credential-providers';
+/** Keys are renewed this long before they expire. */
+const earlyMs = 300_000;
+/** While the old keys last, renewals are at least this far apart. */
+const renewalPauseMs = 30_000;
+const requestTimeoutMs = 5_000;
+
+/**
+ * The role that the variables name. It makes no request yet.
+ *
+ * @returns undefined if they name none, or have keys, which come first
+ * @throws MISSING_DEPENDENCY, INVALID_OPTION
+ */
+export async function roleOf(
+  { option, clock, region }: { option: string; clock: Clock; region: string },
+  environment: Environment,
+  load: () => Promise<Providers> = () => import(packageName),
+): Promise<Role | undefined> {
+  if (environment.AWS_ACCESS_KEY_ID || environment.AWS_SECRET_ACCESS_KEY) return undefined;
+  const variable = [
+    'AWS_WEB_IDENTITY_TOKEN_FILE',
+    'AWS_CONTAINER_CREDENTIALS_RELATIVE_URI',
+    'AWS_CONTAINER_CREDENTIALS_FULL_URI',
+  ].find((name) => environment[name]);
+  if (variable === undefined) return undefined;
+  const isWebIdentity = variable === 'AWS_WEB_IDENTITY_TOKEN_FILE';
+  if (isWebIdentity && !environment.AWS_ROLE_ARN)
+    throw invalidOption(option, `is in S3, and ${variable} is set without AWS_ROLE_ARN; set both`);
+  const providers = await importProviders(variable, load);
+  // A provider is made for each renewal, because only some versions of the package keep keys.
+  return renewing(clock, () =>
+    isWebIdentity
+      ? providers.fromTokenFile(webIdentityOptions(environment, region))()
+      : providers.fromHttp(containerOptions(environment))(),
+  );
+}
+
+async function importProviders(
+  variable: string,
+  load: () => Promise<Providers>,
+): Promise<Providers> {
+  const install = `npm install ${packageName}`;
+  const missing = (what: string, command: string, cause?: unknown): KommanderError =>
+    new KommanderError(
+      `the role in ${variable} needs ${what} ${packageName} beside kommander: ${command}. Or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY`,
+      { code: 'MISSING_DEPENDENCY', details: { install: command }, cause },
+    );
+  const providers = await load().catch((cause: unknown) => {
+    throw missing('the package', install, cause);
+  });
+  if (typeof providers.fromHttp !== 'function')
+    throw missing('a later version of', `${install}@latest`);
+  return providers;
+}
+
+function webIdentityOptions(environment: Environment, region: string): object {
+  return {
+    webIdentityTokenFile: environment.AWS_WEB_IDENTITY_TOKEN_FILE,
+    roleArn: environment.AWS_ROLE_ARN,
+    clientConfig: {
+      region,
+      // With AWS_DEFAULTS_MODE=auto, the client would ask the instance metadata service.
+      defaultsMode: 'standard',
+      requestHandler: { requestTimeout: requestTimeoutMs, throwOnRequestTimeout: true },
+    },
+  };
+}
+
+function containerOptions(environment: Environment): object {
+  return {
+    awsContainerCredentialsRelativeUri: environment.AWS_CONTAINER_CREDENTIALS_RELATIVE_URI,
+    awsContainerCredentialsFullUri: environment.AWS_CONTAINER_CREDENTIALS_FULL_URI,
+    awsContainerAuthorizationToken: environment.AWS_CONTAINER_AUTHORIZATION_TOKEN,
+    awsContainerAuthorizationTokenFile: environment.AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE,
+    // The backup repeats its calls itself.
+    maxRetries: 0,
+    timeout: requestTimeoutMs,
+  };
+}
+
+/** Keeps the keys until shortly before they expire. Concurrent calls share one request. */
+function renewing(clock: Clock, provider: Provider): Role {
+  let kept: { readonly keys: S3Credentials; readonly expiresMs: number } | undefined;
+  let renewal: Promise<S3Credentials> | undefined;
+  let triedMs = -Infinity;
+  const renew = (): Promise<S3Credentials> => {
+    triedMs = clock.monotonicMs();
+    renewal ??= (async () => {
+      const keys = await provider();
+      kept = { keys, expiresMs: keys.expiration?.getTime() ?? 0 };
+      return keys;
+    })().finally(() => (renewal = undefined));
+    return renewal;
+  };
+  return async () => {
+    const restMs = (kept?.expiresMs ?? 0) - clock.wallMs();
+    if (kept === undefined || restMs <= 0) return renew();
+    // The old keys still work, so a failure is reported only once they have expired.
+    if (restMs <= earlyMs && clock.monotonicMs() - triedMs >= renewalPauseMs)
+      renew().catch(() => {});
+    return kept.keys;
+  };
+}
