@@ -78,6 +78,26 @@ test('a generic function can set a timer by name, and a command still has its in
   assert.match(complaints, /'number' is not assignable to parameter of type 'string'/);
 });
 
+test('a test can call a query with a context of its own, with or without refuse (slow)', async () => {
+  const complaints = await complaintsAbout(`import { defineMachine, query } from 'kommander';
+    import type { KommanderNode, QueryContext, Service } from 'kommander';
+    export const first = defineMachine({ initial: () => ({ atMs: 0 }), commands: { touch: () => {} }, queries: {
+      age: (state, unit: number, context) => (context.timeMs - state.atMs) / unit,
+      never: (_state, _: void, context) => context.refuse('NO'),
+      made: query({}, (state, _: void, { timeMs }) => timeMs - state.atMs),
+      at: (state) => state.atMs } });
+    export const second = defineMachine({ initial: () => ({ atMs: 0 }), commands: first.commands, queries: { ...first.queries } });
+    const [state, context] = [{ atMs: 0 }, { timeMs: 1 } as QueryContext];
+    export const ages: (number | undefined)[] = [
+      first.queries.age(state, 1, context), first.definition.queries?.age(state, 1, { timeMs: 1 }),
+      second.queries.age(state, 1, context), first.queries.made(state, undefined, context), first.queries.at(state),
+      first.queries.age(state, 1, { timeMs: 1, refuse: () => { throw new Error(); } })];
+    export const part: Service<{ atMs: number }, typeof first.commands, Pick<typeof first.queries, 'at'>> = first;
+    export const asked = (node: KommanderNode): Promise<number> => node.service(second).age(1);
+    first.queries.age(state, 'day', context);`);
+  assert.deepEqual(complaints.match(/(?<=^main\.ts\()\d+/gm), ['16'], complaints);
+});
+
 test('a module can export the ready-made services among its own (slow)', async () => {
   const complaints = await complaintsAbout(`import { recipeMachine } from 'kommander/recipes';
     import { workflowMachine } from 'kommander/workflows';

@@ -170,7 +170,7 @@ export const errorDetailNames = {
   NODE_CLOSED: ['nodeId?'],
   REPLICA_STOPPED: ['partitionId', 'evidence?'],
   APPLY_FAILED: ['partitionId', 'index?', 'from=fromIndex?', 'to=toIndex?', 'version?', 'entry?'],
-  MEMORY_FULL: ['nodeId', 'reason', 'partitionId?', 'bytesMax?', 'neededBytes?'],
+  MEMORY_FULL: ['nodeId', 'reason', 'partitionId?', 'bytesMax?', 'neededBytes?', 'query?'],
   READ_ONLY: ['partitionId'],
   DISK_FULL: [
     'path?',

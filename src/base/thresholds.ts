@@ -24,6 +24,8 @@ export const thresholds = {
   bugMs: 3_600_000,
   /** A query, command or migration is slow from this time on. */
   slowMs: 250,
+  /** A query whose code keeps it from moving to a reader is reported from this time on. */
+  unmovableMs: 10,
   /** Its finding is a warning if it has held the event loop for so long. */
   heldMs: 500,
   /** For how long it is told. */

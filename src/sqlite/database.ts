@@ -124,7 +124,16 @@ export function databaseOf(current: () => Connection | undefined): Database {
 }
 
 function selectOf(sql: string, given: Given, { readsBigInts, returnsArrays }: Reading): Select {
-  return { sql, values: given.map(bound), readsBigInts, returnsArrays };
+  return { sql, values: given.map(bound).map(detached), readsBigInts, returnsArrays };
+}
+
+/** A runner may use a value later, when the query has already changed its bytes. */
+function detached(value: SQLInputValue): SQLInputValue {
+  if (typeof value !== 'object' || value === null || value === noBytes) return value;
+  if (ArrayBuffer.isView(value))
+    return new Uint8Array(value.buffer, value.byteOffset, value.byteLength).slice();
+  const fields = Object.entries<SQLInputValue>(value).map(([name, each]) => [name, detached(each)]);
+  return Object.fromEntries(fields) as never;
 }
 
 function runBy(runner: SelectRunner, method: Method, select: Select): unknown {

@@ -65,6 +65,8 @@ export class SqliteStore implements ServiceStore {
   readonly #migrator: Migrator;
   /** Made at the first query, unless the clock is that of a test. */
   #queries: Queries | undefined;
+  /** The initial state for `#queries`, whose guard needs a connection of its own. */
+  #queried: Blank | undefined;
   /** The connection on which the application's code runs. */
   #active: Connection | undefined;
   /** No entry up to this index is given to `applying` again. */
@@ -98,7 +100,9 @@ export class SqliteStore implements ServiceStore {
     };
     instance.store = this.#file;
     instance.slowStatement = () => {
-      const connection = this.#file.found()?.connection;
+      const own = this.#file.found()?.connection;
+      const isBlank = own?.slowest === undefined && this.header.version === 0;
+      const connection = isBlank ? this.#queried?.connection : own;
       return connection?.slowest && describedStatement(connection.raw, connection.slowest.sql);
     };
   }
@@ -199,19 +203,27 @@ export class SqliteStore implements ServiceStore {
   /** Under the clock of a test, a query runs to its end, so that the test stays deterministic. */
   querying<Result>(job: QueryJob<Result>): Result | Promise<Result> {
     const { home } = this.#instance;
-    const database = this.#file.found();
-    if (home?.isRealTime !== true || database === undefined || this.header.version === 0) {
+    if (home?.isRealTime !== true) {
       const run = job.prepare();
       return this.reading(run, run.read);
     }
+    const database = this.#file.found();
     this.#check();
     this.#queries ??= new Queries({
       instance: this.#instance,
       file: this.#file,
       clock: home.clock,
+      checkHeap: (byteCount) => this.#instance.checkHeap?.(byteCount),
       within: (connection, scope, read) => this.#readOn(connection, scope, read),
     });
-    return this.#queries.run(database, job);
+    if (database !== undefined && this.header.version > 0) {
+      this.#queried = undefined;
+      return this.#queries.run(database, job);
+    }
+    // A slow query must end with its node, even if there is no file yet.
+    home.stores.add(this.#file);
+    this.#queried ??= blankOf(this.#versions);
+    return this.#queries.run(this.#queried, job);
   }
 
   #readOn<Result>(connection: Connection, scope: Scope, read: () => Result): Result {
@@ -330,16 +342,8 @@ export class SqliteStore implements ServiceStore {
   }
 
   #blank(): Blank {
-    let blank = blanks.get(this.#versions);
-    if (blank === undefined) {
-      const connection = new Connection(':memory:');
-      blank = { connection, own: new OwnTables(connection, '') };
-      const sources = { key: '', timeMs: 0, random: () => 0 };
-      if (schemaOf(this.#versions.newest).isHistory)
-        connection.raw.exec('PRAGMA foreign_keys = OFF');
-      migrate(connection, this.#versions, { from: 0, to: this.#versions.newest.number, sources });
-      blanks.set(this.#versions, blank);
-    }
+    const blank = blanks.get(this.#versions) ?? blankOf(this.#versions);
+    blanks.set(this.#versions, blank);
     return blank;
   }
 
@@ -514,6 +518,15 @@ export class SqliteStore implements ServiceStore {
       ? (states.digest(described) ?? [])
       : states.outline(described, decodeFocus(focus));
   }
+}
+
+function blankOf(versions: Versions): Blank {
+  const connection = new Connection(':memory:');
+  const blank = { connection, own: new OwnTables(connection, '') };
+  const sources = { key: '', timeMs: 0, random: () => 0 };
+  if (schemaOf(versions.newest).isHistory) connection.raw.exec('PRAGMA foreign_keys = OFF');
+  migrate(connection, versions, { from: 0, to: versions.newest.number, sources });
+  return blank;
 }
 
 function lostResult(partitionId: number, index: LogIndex): Failure {

@@ -11,7 +11,13 @@ export interface SlowStatement {
   readonly plan?: string | undefined;
 }
 
-/** Work that has taken at least `thresholds.slowMs`. */
+/**
+ * Why a slow query cannot move to a reader process: its statements get other values in each run, it
+ * reads too many rows or has too many slow statements to keep them, or no reader can be started.
+ */
+export type Unmovable = 'values' | 'rows' | 'statements' | 'process';
+
+/** Work that has taken at least `thresholds.slowMs`, or `unmovableMs` if its code is at fault. */
 export interface SlowWork extends SlowStatement {
   readonly kind: 'query' | 'command' | 'migration';
   readonly partitionId: PartitionId;
@@ -23,6 +29,7 @@ export interface SlowWork extends SlowStatement {
   readonly heldMs: number;
   /** It has not ended, and will be reported again when it does. */
   readonly isRunning?: boolean;
+  readonly unmovable?: Unmovable | undefined;
 }
 
 /** A mistake in a query: an error such as a TypeError, or an answer that is not data. */

@@ -104,7 +104,7 @@ function refusedStatements(t: TestContext): Set<string> {
   const prepare = Reflect.get(DatabaseSync.prototype, 'prepare');
   function prepareFailing(this: InstanceType<typeof DatabaseSync>, sql: string): StatementSync {
     const statement = prepare.call(this, sql);
-    for (const method of ['get', 'run', 'all'] as const) {
+    for (const method of ['get', 'run', 'all', 'iterate'] as const) {
       const usual = statement[method].bind(statement) as (...given: unknown[]) => never;
       statement[method] = (...given: unknown[]): never => {
         if (![...refused].some((start) => sql.startsWith(start))) return usual(...given);

@@ -22,6 +22,7 @@ import { drizzleClient } from '../../src/sqlite/index.ts';
 import { describedLengthMax, describedStatement } from '../../src/sqlite/plans.ts';
 import { Guard, guardLimits } from '../../src/sqlite/queries/guard.ts';
 import { Trust, trustLimits } from '../../src/sqlite/queries/trust.ts';
+import { tryInTime } from '../../src/typed/commands/time-limit.ts';
 
 const connection = new Connection(':memory:');
 connection.raw.exec(`
@@ -41,7 +42,7 @@ const db = databaseOf(() => connection);
 
 let [nowMs, stepMs] = [0, 0];
 const clock = { monotonicMs: () => (nowMs += stepMs) } as Clock;
-const guard = new Guard(connection, new Trust(connection), clock);
+const guard = new Guard(connection, new Trust(connection), clock, () => {});
 
 type Read = (database: Database) => unknown;
 
@@ -229,6 +230,18 @@ test('a statement that has taken long without a tick is not begun again until it
   assert.equal(guarded(read), 'stopped');
   guard.noteTime(guard.stop?.select as never, 1);
   assert.deepEqual(guarded(read), { one: 1 });
+});
+
+test('a statement that is broken off leaves no table locked', () => {
+  connection.raw.exec('CREATE TABLE passing (id INTEGER PRIMARY KEY)');
+  const endless = `WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n)
+    SELECT i FROM n WHERE i NOT IN (SELECT id + 0 FROM passing)`;
+  for (const read of [() => db.all(endless), () => [...db.prepare(endless).iterate()]])
+    assert.equal(
+      guarded(() => tryInTime(20, read)),
+      false,
+    );
+  connection.raw.exec('DROP TABLE passing');
 });
 
 test('a keyword as a name, wrong SQL and a write do not mislead the guard', () => {

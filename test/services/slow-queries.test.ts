@@ -3,7 +3,7 @@
 // Slow: statements run in processes, in real time.
 
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, statSync } from 'node:fs';
+import { mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { after, before, type TestContext, test } from 'node:test';
@@ -12,10 +12,12 @@ import { createClient } from '../../src/client/with-recipes.ts';
 import { slowQueryLimits } from '../../src/http/services/slow-queries.ts';
 import type { ObservedEvent } from '../../src/index.ts';
 import { command, defineMachine, query, unchecked } from '../../src/index.ts';
+import { incidentLimits } from '../../src/node/api/diagnosis/incidents.ts';
 import { type Database, sqlite } from '../../src/sqlite/index.ts';
 import { readerLimits, readers } from '../../src/sqlite/processes/readers.ts';
 import { guardLimits } from '../../src/sqlite/queries/guard.ts';
-import { queryLimits } from '../../src/sqlite/queries/queries.ts';
+import { memoryLimits } from '../../src/sqlite/queries/memory.ts';
+import { queryLimits } from '../../src/sqlite/queries/moved-query.ts';
 import { walLimits } from '../../src/sqlite/write-ahead-log.ts';
 import { type PortCluster, portCluster, portTokens } from '../support/port-cluster.ts';
 import { until } from '../support/until.ts';
@@ -94,6 +96,13 @@ function run(read: typeof reading, input: number[] = []): Promise<unknown> {
   return on('a').run(input, patient);
 }
 
+/** The finding about the query `run`. */
+async function findingOfRun(): Promise<string> {
+  const { findings } = await cluster.node('b').explain();
+  const finding = findings.find(({ summary }) => summary.includes('query run of bank'));
+  return [finding?.summary, ...(finding?.evidence ?? []), finding?.nextStep].join('\n');
+}
+
 function remote(options: Partial<Parameters<typeof createClient>[0]> = {}) {
   const urls = [cluster.url('a'), cluster.url('b')];
   return createClient({ urls, token: portTokens.full, ...options }).service<typeof bank>('bank');
@@ -160,8 +169,7 @@ test('a slow query gets the rows, errors and time that it would get on the event
       } catch (error) {
         code = (error as { code: string }).code;
       }
-      const since = db.get(slow('max(i) + 0 * ? AS last'), 3_000, Date.now());
-      return [seen, statement.all(3_000), rowCount, code, since, input];
+      return [seen, statement.all(3_000), rowCount, code, input];
     },
     [1, 2],
   );
@@ -170,7 +178,7 @@ test('a slow query gets the rows, errors and time that it would get on the event
     ['bytes', Uint8Array.of(1)],
     ['empty', 'blob'],
   ];
-  assert.deepEqual(answer, [seen, [[3_000n, 0n]], 5_000, 'SQLITE_ERROR', { last: 3_000 }, [1]]);
+  assert.deepEqual(answer, [seen, [[3_000n, 0n]], 5_000, 'SQLITE_ERROR', [1]]);
 });
 
 test('a query of very many quick statements gives way between them', async () => {
@@ -185,21 +193,146 @@ test('a query of very many quick statements gives way between them', async () =>
   assert.ok(runCount > 2);
 });
 
-test('a query never gets the rows of other values, and its runs and rows are bounded', async (t) => {
-  let drawn = 400_000;
-  await assert.rejects(
-    run((db) => sumTo(db, ++drawn)),
-    /other values each time/,
+test('a statement gives the rows for its own values, also if they differ in each run', async (t) => {
+  limit(t, thresholds as { unmovableMs: number }, { unmovableMs: 0 });
+  const echo = `${numbers} SELECT ? AS value, sum(i) FROM n`;
+  const bytes = Uint8Array.of(0);
+  let timeMs = Date.now();
+  const draws = [
+    () => ++timeMs,
+    () => new Date(++timeMs).toISOString(),
+    () => bytes.fill(++timeMs % 256),
+  ];
+  for (const draw of draws) {
+    const [given, got] = (await run((db) => {
+      const value = draw();
+      return [value, db.get(echo, 400_000, value)?.value];
+    })) as unknown[];
+    assert.deepEqual(got, given);
+  }
+  assert.match(await findingOfRun(), /held its node.*a statement differs.*context\.timeMs/s);
+  let drawn = 0;
+  const [first, sum] = (await run((db) => {
+    const own = ++drawn;
+    let total = 0;
+    for (let i = 0; i < 1_000; i++) total += db.get<{ i: number }>('SELECT ? AS i', own)?.i ?? 0;
+    return [own, total];
+  })) as [number, number];
+  assert.equal(sum, 1_000 * first);
+});
+
+test('a quick statement with other values in each run does not keep a slow one from moving', async () => {
+  const stop = new AbortController();
+  let runCount = 0;
+  reading = (db) => [db.get('SELECT ?', ++runCount), sumTo(db, endless)];
+  const slow = on('a').run([], { signal: stop.signal, ...patient });
+  await until(() => runCount === 3);
+  await on('a').add('a');
+  assert.equal(readers.countOf('run'), 1);
+  stop.abort();
+  await assert.rejects(slow, { code: 'ABORTED' });
+  await until(isIdle);
+});
+
+test('a reader does not finish a statement that the query no longer wants', async (t) => {
+  limit(t, queryLimits, { recheckMs: 10 });
+  let runCount = 0;
+  assert.equal(await run((db) => sumTo(db, ++runCount <= 2 ? endless : 3_000)), 4_501_500);
+  assert.equal(runCount, 4);
+});
+
+test('a query that cannot move is not run for a caller who has given up, and ends in time', async () => {
+  const stop = new AbortController();
+  let runCount = 0;
+  reading = (db) => {
+    if (++runCount === 3) stop.abort();
+    return sumTo(db, 400_000 + runCount);
+  };
+  await assert.rejects(on('a').run([], { signal: stop.signal }), { code: 'ABORTED' });
+  await until(isIdle);
+  assert.equal(runCount, 3);
+  reading = (db) => sumTo(db, endless - ++runCount);
+  await assert.rejects(on('a').run([], { timeoutMs: 1_500 }), { code: 'READ_TIMEOUT' });
+  await until(isIdle);
+});
+
+test('a query with more slow statements or rows than are kept runs on the event loop', async (t) => {
+  limit(t, thresholds as { unmovableMs: number }, { unmovableMs: 0 });
+  limit(t, memoryLimits, { keptBytesMax: 100_000, pieceBytes: 10_000 });
+  const rows = `${numbers} SELECT i FROM n`;
+  assert.equal(await run((db) => db.all(rows, 30_000).length), 30_000);
+  assert.doesNotMatch(await findingOfRun(), /more rows/);
+  assert.equal(await run((db) => [...db.prepare(rows).iterate(30_000)].length), 30_000);
+  assert.match(await findingOfRun(), /more rows than the node can keep.*Let SQL filter/s);
+  queryLimits.runCountMax = 3;
+  t.after(() => Object.assign(queryLimits, { runCountMax: 10_000 }));
+  assert.deepEqual(
+    await run((db) => [0, 1, 2].map((more) => sumTo(db, 300_000 + more) - 45_000_150_000)),
+    [0, 300_001, 600_003],
   );
-  limit(t, queryLimits, { runCountMax: 3, bytesMax: 100_000 });
-  await assert.rejects(
-    run((db) => [1, 2, 3].map((more) => sumTo(db, 300_000 + more))),
-    { code: 'REQUEST_REFUSED', message: /more than 3 slow statements/ },
-  );
-  await assert.rejects(
-    run((db) => db.all(`${numbers} SELECT i FROM n`, endless)),
-    /run was stopped: it reads more than/,
-  );
+  assert.match(await findingOfRun(), /too many slow statements.*Join/s);
+  assert.equal(await run((db) => db.all(rows, 30_000).length + sumTo(db, 300_000)), 45_000_180_000);
+  assert.match(await findingOfRun(), /more rows than the node can keep/);
+});
+
+test('without a timeoutMs, a query has as long as it needs, on whichever node it is asked', async () => {
+  const options = { machines: { bank }, electionTicks: 30, proposalTimeoutMs: 500 };
+  await using own = await portCluster({ a: options, b: options });
+  await using apart = await portCluster({ c: { ...options, worker: true } });
+  const [a, b, c] = [own.node('a'), own.node('b'), apart.node('c')];
+  for (const node of [a, c]) await node.service(bank).add('a', { retry: true, ...patient });
+  await a.setMembers({ b: 'none' }, { partitions: [a.partitionOf('a', bank)], ...patient });
+  const stop = new AbortController();
+  const { signal } = stop;
+  const typed = () =>
+    a.partition(a.partitionOf('a', bank), bank).query('sum', endless, { signal } as never);
+  const served = [a, b, c].map((node) => () => node.service(bank).sum(endless, { signal }));
+  for (const calls of [served, [typed]]) {
+    const late = new Promise((resolve) => setTimeout(resolve, 3 * options.proposalTimeoutMs, 'on'));
+    const asking = calls.map((call) => call());
+    assert.equal(await Promise.race([late, ...asking]), 'on');
+  }
+  stop.abort();
+  await until(isIdle);
+});
+
+test('a query is reported again for as long as it runs', async (t) => {
+  limit(t, thresholds as { slowMs: number }, { slowMs: 0 });
+  limit(t, queryLimits, { runningMs: 0, reportMs: 0 });
+  limit(t, incidentLimits as { periodMs: number }, { periodMs: 0 });
+  const stop = new AbortController();
+  reading = (db) => sumTo(db, endless);
+  const slow = on('a').run([], { signal: stop.signal });
+  const beforeCount = events.length;
+  await until(() => events.slice(beforeCount).filter(({ fields }) => fields?.isRunning).length > 1);
+  stop.abort();
+  await assert.rejects(slow, { code: 'ABORTED' });
+  await until(isIdle);
+});
+
+test('a slow query moves also before the first command, and ends with its node', async (t) => {
+  const directory = mkdtempSync(path.join(stateDirectory, 'temporary-'));
+  const { TMPDIR = tmpdir() } = process.env;
+  t.after(() => Object.assign(process.env, { TMPDIR }));
+  const schema = 'CREATE TABLE rates (rate INTEGER); INSERT INTO rates (rowid, rate) VALUES (7, 2)';
+  const sql = `${numbers} SELECT sum(i) * rate + rates.rowid AS sum FROM n, rates`;
+  const fresh = defineMachine({
+    initial: sqlite({ schema }),
+    commands: { double: (db) => void db.run('UPDATE rates SET rate = 2 * rate') },
+    queries: { sum: (db, count: number) => db.get(sql, count)?.sum },
+  });
+  const own = await portCluster({ a: { machines: { fresh } } });
+  const service = own.node('a').service(fresh);
+  process.env.TMPDIR = path.join(directory, 'missing');
+  assert.equal(await service.sum(3_000, patient), 9_003_007);
+  process.env.TMPDIR = directory;
+  const slow = assert.rejects(service.sum(endless, patient), { code: 'NODE_CLOSED' });
+  await until(() => readdirSync(directory).length === 1);
+  assert.equal(await service.sum(3_000, patient), 9_003_007);
+  await own[Symbol.asyncDispose]();
+  await slow;
+  await until(isIdle);
+  assert.deepEqual(readdirSync(directory), []);
 });
 
 test('slow calls leave one reader to others, and their queue is bounded', async (t) => {

@@ -33,7 +33,8 @@ import {
   serviceNamed,
 } from './access.ts';
 import { parseGroup, writeGroup } from './command-groups.ts';
-import { answerText, givenIn, refusalIn, runCommand, runQuery, verdictOf } from './running.ts';
+import { queryText } from './query-text.ts';
+import { givenIn, refusalIn, runCommand, runQuery, verdictOf } from './running.ts';
 import { beatsUntil, isRunning, slowQueryLimits } from './slow-queries.ts';
 
 const callRules = new Map(
@@ -168,7 +169,7 @@ async function queryVerdict(
   const onBeat = alone && (() => watch(tellIfRunning(admitted, alone), () => {}));
   if (onBeat) firstBeats.add(onBeat);
   try {
-    return answerText(await answer, packValue);
+    return queryText(admitted, await answer, packValue);
   } catch (error) {
     return !alone && isOutOfTime(error) ? undefined : refusalIn(error, packValue);
   } finally {

@@ -12,7 +12,8 @@ import { parseIdempotency } from '../idempotency.ts';
 import { consistencyNames, parseConsistency } from '../parameters.ts';
 import { admitCall, type ServedServices, serviceNamed } from './access.ts';
 import { admitPlain } from './plain-input.ts';
-import { answerText, givenIn, refusalIn, runCommand, runQuery, verdictOf } from './running.ts';
+import { queryText } from './query-text.ts';
+import { givenIn, refusalIn, runCommand, runQuery, verdictOf } from './running.ts';
 import { slowQueryLimits } from './slow-queries.ts';
 
 export async function callPlainly(state: ServedServices, context: HttpContext): Promise<Answer> {
@@ -25,7 +26,7 @@ export async function callPlainly(state: ServedServices, context: HttpContext): 
     const options = parseConsistency(parseQuery(query, consistencyNames), 'linearizable');
     const limits = { signal: context.signal, _work: { timeoutMs: slowQueryLimits.aloneMs } };
     return await runQuery(admitted, { ...options, ...limits }).then(
-      (answer) => ({ status: 200, body: `${answerText(answer, plainJson)}\n` }),
+      (answer) => ({ status: 200, body: `${queryText(admitted, answer, plainJson)}\n` }),
       (error: unknown) => failureAnswer(refusalIn(error, plainJson)),
     );
   }

@@ -14,6 +14,7 @@ import type { InnerOptions } from '../../node/api/events/subscribe-options.ts';
 import { drawNonce } from '../../time/seed.ts';
 import { reasonOf } from '../../typed/commands/thrown.ts';
 import { beginnings } from '../../typed/service/pages.ts';
+import { isQueryError } from '../../typed/service/query-errors.ts';
 import type { Caller } from '../caller.ts';
 import { checkFields } from '../fields.ts';
 import type { HttpContext } from '../group.ts';
@@ -158,7 +159,9 @@ async function addAll(adding: Adding, sources: readonly Source[]): Promise<void>
 
 function tellError(stream: Stream, id: number, thrown: unknown): void {
   try {
-    const error = stream.shown(thrown);
+    // After MEMORY_FULL, a client would ask for the same large result again and again.
+    const isTooLarge = isQueryError(thrown) && thrown.code === 'MEMORY_FULL';
+    const error = stream.shown(isTooLarge ? queryFailed(thrown.message) : thrown);
     const isRefusal = error.code === 'COMMAND_REFUSED';
     stream.write(
       noticeText({ id, error: isRefusal ? refusalIn(error, packValue) : errorFields(error) }),

@@ -52,7 +52,7 @@ export const stateSql = 'SELECT json FROM _kommander_summary WHERE id = 1';
 
 /** See `Session` in `queries/session.ts`. */
 const forQueries = `
-  let opened, timeMs;
+  let opened, timeMs, selecting;
   function open({ path, temporaryDirectory }) {
     opened = new DatabaseSync(path, { readOnly: true });
     opened.exec('PRAGMA busy_timeout = 1000');
@@ -79,24 +79,33 @@ const forQueries = `
     const statement = opened.prepare(given.sql);
     statement.setReadBigInts(given.readsBigInts);
     statement.setReturnArrays(true);
+    // The statement is kept from the garbage collector.
+    selecting = { ...given, statement, found: statement.iterate(...given.values.map(bound)), count: 0 };
+    return more();
+  }
+  function more() {
+    const { found, pieceBytes, rowCountMax } = selecting;
     const rows = [];
-    let byteCount = 0;
-    for (const row of statement.iterate(...given.values.map(bound))) {
-      for (const cell of row) byteCount += 16 + (cell?.length ?? 0);
-      if (byteCount > given.bytesMax) return { isTooLong: true };
-      if (rows.push(row) === given.rowCountMax) break;
+    let [byteCount, isLast] = [0, false];
+    while (!isLast && byteCount < pieceBytes) {
+      const { done, value } = found.next();
+      isLast = done || ++selecting.count === rowCountMax;
+      if (done) break;
+      rows.push(value);
+      byteCount += 64;
+      for (const cell of value) byteCount += cell instanceof Uint8Array ? 256 + cell.length : 16 + (cell?.length ?? 0);
     }
-    // This use of the statement keeps it from the garbage collector.
-    return { rows, sql: statement.sourceSQL };
+    if (isLast) found.return();
+    return { serialized: require('node:v8').serialize(rows), byteCount, isLast };
   }
   function close() {
     opened?.close();
-    opened = undefined;
+    opened = selecting = undefined;
   }`;
 
 /** A request names its `step`. An answer has `elapsedMs`, `cpuMs`, and after a failure `thrown`. */
 export const readerProgram: string = `${forOperators}${forQueries}
-  const steps = { job, open, begin, select, close };
+  const steps = { job, open, begin, select, more, close };
   function answer(request) {
     const [beganSeconds, before] = [process.uptime(), process.cpuUsage()];
     const timed = (outcome) => {

@@ -4,11 +4,14 @@
 // stopped is not even begun, unless it is known to be quick.
 
 import type { StatementSync } from 'node:sqlite';
+import { assert, must } from '../../base/assert.ts';
+import type { KommanderError } from '../../base/errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { sqliteCodeOf } from '../../wal/directory/node-sqlite.ts';
 import type { Connection, Prepared } from '../connection.ts';
 import { planOf } from '../plans.ts';
-import { plain, rowMaker, type Select, type SelectRunner, setTo } from '../rows.ts';
+import { rowMaker, type Select, type SelectRunner, setTo } from '../rows.ts';
+import { bytesOf, type CheckHeap, memoryLimits, shortageOf } from './memory.ts';
 import { type Relation, rowFunction, rowsPerTick, tickFunction, withTicks } from './ticks.ts';
 import { type Trust, trustLimits } from './trust.ts';
 
@@ -44,8 +47,8 @@ interface Guarded {
    * parameters.
    */
   readonly gap: 'none' | 'pass' | 'search' | 'any';
-  /** Present if the ticks have changed the names of its columns. */
-  readonly rowOf: ((cells: readonly unknown[]) => object) | undefined;
+  /** Uses the names of the original, because ticks in a subquery may change that of its column. */
+  readonly rowOf: (cells: readonly unknown[]) => object;
   /** Whether its last run on the event loop was slow. */
   wasSlow?: boolean;
 }
@@ -53,10 +56,14 @@ interface Guarded {
 /** Guards the statements of queries on one connection. */
 export class Guard implements SelectRunner {
   readonly connection: Connection;
-  /** Set once the present run is stopped: at a statement, or else between two. */
-  stop: { readonly select: Select | undefined } | undefined;
+  /**
+   * Set once the present run is stopped: at a statement, or else between two. `shortage` says that
+   * it was stopped for lack of memory, and not of time.
+   */
+  stop: { readonly select: Select | undefined; readonly shortage?: KommanderError } | undefined;
   trust: Trust;
   readonly #clock: Clock;
+  readonly #checkHeap: CheckHeap;
   /** An entry goes when the connection forgets its statement. */
   readonly #guarded = new WeakMap<Prepared, Guarded>();
   #budgetMs = 0;
@@ -67,18 +74,23 @@ export class Guard implements SelectRunner {
   #lookedAtRowCount = 0;
   #beganMs = 0;
   #isOverdue = false;
+  /** The bytes of the rows since the last look at the heap. */
+  #uncheckedBytes = 0;
 
-  constructor(connection: Connection, trust: Trust, clock: Clock) {
+  constructor(connection: Connection, trust: Trust, clock: Clock, checkHeap: CheckHeap) {
     this.connection = connection;
     this.trust = trust;
     this.#clock = clock;
+    this.#checkHeap = checkHeap;
     connection.raw.function(tickFunction, () => this.#tick(rowsPerTick));
     connection.raw.function(rowFunction, () => this.#tick(1));
   }
 
   /** @param mayRefuse a reader process can take over the statements that cannot be stopped */
   beginRun(budgetMs: number, mayRefuse: boolean): void {
+    assert(!Number.isNaN(budgetMs), 'a run has a time budget');
     this.stop = undefined;
+    this.#uncheckedBytes = 0;
     this.#budgetMs = budgetMs;
     this.#mayRefuse = mayRefuse;
     this.#spentMs = 0;
@@ -89,40 +101,72 @@ export class Guard implements SelectRunner {
 
   first(select: Select): object | undefined {
     const guarded = this.#admitted(select);
-    const row = this.#timed(select, guarded, () =>
+    const cells = this.#timed(select, guarded, () =>
       statementOf(guarded, select).get(...select.values),
-    );
-    return row && rowIn(guarded, select, row);
+    ) as unknown[] | undefined;
+    if (cells === undefined) return undefined;
+    this.#noteRow(select, cells, 0);
+    return rowIn(guarded, select, cells);
   }
 
   all(select: Select): object[] {
     const guarded = this.#admitted(select);
-    const rows = this.#timed(select, guarded, () =>
-      statementOf(guarded, select).all(...select.values),
-    );
-    return rows.map((row) => rowIn(guarded, select, row));
+    return this.#timed(select, guarded, () => {
+      const rows: object[] = [];
+      let byteCount = 0;
+      const found = statementOf(guarded, select).iterate(...select.values);
+      // The scope resets the statement even if the time limit of a brief attempt ends this loop.
+      const scope = must(this.connection.scope, 'a statement runs within its query');
+      scope.iterators ??= new Set();
+      scope.iterators.add(found);
+      try {
+        for (const cells of found as Iterable<unknown> as Iterable<unknown[]>) {
+          byteCount += this.#noteRow(select, cells, byteCount);
+          rows.push(rowIn(guarded, select, cells));
+        }
+      } finally {
+        scope.iterators.delete(found);
+        found.return?.();
+      }
+      return rows;
+    });
   }
 
-  *iterate(select: Select): Generator<object> {
+  /** Not a generator, which could not be closed once a brief attempt has been ended inside it. */
+  iterate(select: Select): IterableIterator<object> {
     const kept = this.#admitted(select);
     // The same statement may be used again while this one is under way.
     const { raw } = this.connection;
     const statement = raw.prepare(kept.prepared.statement.sourceSQL);
     const prepared = { ...kept.prepared, statement, readsBigInts: false, returnsArrays: false };
+    const own = { ...kept, prepared };
     const rows = this.#timed(select, kept, () =>
-      statementOf({ ...kept, prepared }, select).iterate(...select.values),
+      statementOf(own, select).iterate(...select.values),
     );
-    try {
-      for (;;) {
-        if (this.stop !== undefined) throw stopped;
-        const next = this.#timed(select, kept, () => rows.next());
-        // This use of the statement keeps it from the garbage collector.
-        if (next.done === true) return statement;
-        yield rowIn(kept, select, next.value);
-      }
-    } finally {
+    let isDone = false;
+    const end = (): IteratorResult<object> => {
+      isDone = true;
       rows.return?.();
-    }
+      return { done: true, value: undefined };
+    };
+    const iterator: IterableIterator<object> = {
+      [Symbol.iterator]: () => iterator,
+      next: () => {
+        if (this.stop !== undefined) throw stopped;
+        if (isDone) return end();
+        // A statement that has failed or ended would begin again.
+        isDone = true;
+        const next = this.#timed(select, kept, () => rows.next());
+        if (next.done === true) return end();
+        isDone = false;
+        const cells = next.value as unknown as unknown[];
+        this.#noteRow(select, cells, 0);
+        // This use of `own` keeps its statement from the garbage collector.
+        return { value: rowIn(own, select, cells) };
+      },
+      return: end,
+    };
+    return iterator;
   }
 
   /** Grants or withdraws a statement's trust, by the CPU time that it has needed in a reader. */
@@ -133,6 +177,22 @@ export class Guard implements SelectRunner {
     if (guarded.gap === 'none') return;
     if (isQuick) this.trust.grant(keyOf(guarded, select));
     else this.trust.withdraw(keyOf(guarded, select));
+  }
+
+  /**
+   * Stops the run unless the heap has room for a second copy of the statement's rows.
+   * @param heldBytes its earlier rows, if the query gets them all at once
+   * @returns the bytes of this row
+   */
+  #noteRow(select: Select, cells: readonly unknown[], heldBytes: number): number {
+    const byteCount = bytesOf(cells);
+    this.#uncheckedBytes += byteCount;
+    if (this.#uncheckedBytes < memoryLimits.pieceBytes) return byteCount;
+    this.#uncheckedBytes = 0;
+    const shortage = shortageOf(this.#checkHeap, heldBytes + byteCount);
+    if (shortage === undefined) return byteCount;
+    this.stop ??= { select, shortage };
+    throw stopped;
   }
 
   #admitted(select: Select): Guarded {
@@ -155,6 +215,7 @@ export class Guard implements SelectRunner {
   }
 
   #timed<Result>(select: Select, guarded: Guarded, step: () => Result): Result {
+    assert(this.stop === undefined, 'a run that is stopped reads no further row');
     this.#beganMs = this.#clock.monotonicMs();
     try {
       return this.connection.attempt(select.sql, step);
@@ -210,7 +271,8 @@ function guardedOf(connection: Connection, original: Prepared): Guarded {
   const { raw } = connection;
   const relations = new Map<string, Relation | undefined>();
   const { sourceSQL } = original.statement;
-  const asItIs: Guarded = { prepared: original, gap: 'any', rowOf: undefined };
+  const names = original.statement.columns().map(({ name }) => name);
+  const asItIs: Guarded = { prepared: original, gap: 'any', rowOf: rowMaker(names) };
   const plan = planOf(raw, sourceSQL);
   if (plan.length === 1 && plan[0]?.endsWith('(rowid=?)')) return { ...asItIs, gap: 'none' };
   const ticked = withTicks(sourceSQL, (name) => {
@@ -230,14 +292,11 @@ function guardedOf(connection: Connection, original: Prepared): Guarded {
   if (shapeOf(planOf(raw, ticked.sql)) !== shapeOf(plan)) return asItIs;
   const hasPass = ticked.hasShortcut || plan.some((step) => /AUTOMATIC|BLOOM FILTER ON/.test(step));
   const ownGap = hasPass ? 'pass' : 'none';
-  // A column without an alias is named by the text of its expression. If that has a subquery, the
-  // ticks have changed the name.
-  const names = original.statement.columns().map(({ name }) => name);
-  const isRenamed = statement.columns().some(({ name }, at) => name !== names[at]);
+  assert(statement.columns().length === names.length, 'ticks add no column');
   return {
     prepared: { ...original, statement, readsBigInts: false, returnsArrays: false },
     gap: ticked.hasSearch ? 'search' : ownGap,
-    rowOf: isRenamed ? rowMaker(names) : undefined,
+    rowOf: asItIs.rowOf,
   };
 }
 
@@ -264,12 +323,12 @@ function relationOf(connection: Connection, name: string): Relation | undefined 
   return { kind: 'tableWithoutRowid', keyColumn };
 }
 
-function statementOf({ prepared, rowOf }: Guarded, select: Select): StatementSync {
-  return setTo(prepared, rowOf === undefined ? select : { ...select, returnsArrays: true });
+function statementOf({ prepared }: Guarded, { readsBigInts }: Select): StatementSync {
+  return setTo(prepared, { readsBigInts, returnsArrays: true });
 }
 
-function rowIn({ rowOf }: Guarded, { returnsArrays }: Select, row: object): object {
-  return rowOf === undefined || returnsArrays ? plain(row) : rowOf(row as unknown[]);
+function rowIn({ rowOf }: Guarded, { returnsArrays }: Select, cells: unknown[]): object {
+  return returnsArrays ? cells : rowOf(cells);
 }
 
 /**

@@ -1,20 +1,22 @@
 // Runs the queries of one replica so that a slow one delays only its caller. Each is first tried on
 // the event loop. If its guard stops it, it begins again on a later state, with a reader process
-// for its slow statements (docs/internals/state-machines.md#slow-queries).
+// for its slow statements. If it cannot move there, it runs to its end on the event loop after all
+// (docs/internals/state-machines.md#slow-queries).
 
+import { mkdtempSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { assert } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
-import { sleep } from '../../base/sleep.ts';
-import { thresholds } from '../../base/thresholds.ts';
-import { sizeText } from '../../base/wording.ts';
-import type { Clock } from '../../ports/clock.ts';
 import { reasonOf } from '../../typed/commands/thrown.ts';
-import type { Instance } from '../../typed/instance.ts';
 import {
   briefMs,
   queryGivenUp,
   queryNotBrief,
   queryQueueFull,
   queryTimedOut,
+  queryTooLarge,
 } from '../../typed/service/query-errors.ts';
 import type { QueryJob, QueryRun } from '../../typed/service/store.ts';
 import { sqliteCodeOf } from '../../wal/directory/node-sqlite.ts';
@@ -22,55 +24,33 @@ import type { Connection, Scope } from '../connection.ts';
 import type { DatabaseFile } from '../database-file.ts';
 import { isDamage, isFull } from '../health.ts';
 import type { OpenDatabase } from '../open-database.ts';
-import { describedStatement } from '../plans.ts';
 import { readers, watched } from '../processes/readers.ts';
 import { ProcessFailure, processObstacle, type SqlProcess } from '../processes/sql-process.ts';
 import { Guard, guardLimits } from './guard.ts';
-import { Replay, type Wanted } from './replay.ts';
+import { CannotMove, MovedQuery, type Runner, type Start } from './moved-query.ts';
 import { awaitGap, Session } from './session.ts';
 import { Trust } from './trust.ts';
 
-export const queryLimits = {
-  /**
-   * How often one call may run its query. It needs one more run for each slow statement, and for
-   * each slice of quick ones.
-   */
-  runCountMax: 10_000,
-  /** The rows that one call keeps for its later runs. */
-  bytesMax: 268_435_456,
-  /** How many slow statements may run in vain, because the next run gives them other values. */
-  wastedCountMax: 2,
-  /** After this time, a query is reported as slow although it has not ended. */
-  runningMs: 1_000,
-};
-
 /** What the queries need of their store. */
-export interface Host {
-  readonly instance: Instance<object>;
+export interface Host extends Runner {
   readonly file: DatabaseFile;
-  readonly clock: Clock;
-  /** Runs the application's code on a connection. */
-  readonly within: <Result>(connection: Connection, scope: Scope, run: () => Result) => Result;
 }
+
+/** The replica's database, or until its first command the initial state in memory. */
+type Source = Pick<OpenDatabase, 'connection' | 'own'>;
 
 /** One call that has left the event loop. */
-interface Call<Result> {
-  readonly job: QueryJob<Result>;
-  /** The statement at which it was stopped on the event loop. */
-  readonly slowSql: string | undefined;
-  /** Present while it has a reader. */
-  progress?: Progress | undefined;
+interface Call<Result> extends Pick<Start<Result>, 'job' | 'slowSql'> {
+  readonly source: Source;
+  /** The replica's database, once the call reads it. */
+  database?: OpenDatabase;
+  /** Present while it has a session. */
+  moved?: MovedQuery<Result> | undefined;
 }
 
-interface Progress {
-  readonly session: Session;
-  readonly guard: Guard;
-  readonly replay: Replay;
-  readonly beganMs: number;
-  /** The statement that the reader runs, and since when. */
-  running: { readonly sql: string; readonly sinceMs: number } | undefined;
-  heldMs: number;
-  isNamed: boolean;
+interface Lent {
+  readonly reader: SqlProcess;
+  readonly signal: AbortSignal;
 }
 
 /** The queries of one replica, under a real clock and not that of a test. */
@@ -80,6 +60,7 @@ export class Queries {
   #guard: Guard | undefined;
   /** The version of the service for which the guard's `Trust` holds. */
   #version = 0;
+  /** The sessions on the replica's database. */
   #sessionCount = 0;
 
   constructor(host: Host) {
@@ -87,37 +68,41 @@ export class Queries {
   }
 
   /** As `ServiceStore.querying`. */
-  run<Result>(database: OpenDatabase, job: QueryJob<Result>): Result | Promise<Result> {
-    if (!this.#hasProcesses) return this.#runToTheEnd(database, job);
+  run<Result>(source: Source, job: QueryJob<Result>): Result | Promise<Result> {
+    if (!this.#hasProcesses) job.unmovable = 'process';
+    const guard = this.#guardOf(source);
+    if (job.unmovable !== undefined) return this.#runToTheEnd(guard, job);
     // The more calls of this query are in reader processes, the sooner the next one joins them.
-    const budgetMs = guardLimits.sliceMs / (1 + readers.countOf(job.name));
-    const guard = this.#guardOf(database);
-    guard.beginRun(budgetMs, true);
-    const result = this.#runOn(guard, job.prepare());
+    guard.beginRun(guardLimits.sliceMs / (1 + readers.countOf(job.name)), true);
+    const result = this.#runOn(guard, job);
     if (guard.stop === undefined) return result;
-    return this.#runApart({ job, slowSql: guard.stop.select?.sql });
+    return this.#runApart({ job, source, slowSql: guard.stop.select?.sql });
   }
 
-  /** Without a process, the guard can only end the query when its caller's time is over. */
-  #runToTheEnd<Result>(database: OpenDatabase, job: QueryJob<Result>): Result {
+  /** On the event loop, the guard can only end the query when its caller's time is over. */
+  #runToTheEnd<Result>(guard: Guard, job: QueryJob<Result>): Result {
     const { deadlineMs, isBrief = false } = job.limits;
     const restMs = deadlineMs - this.#host.clock.monotonicMs();
-    const guard = this.#guardOf(database);
     guard.beginRun(isBrief ? Math.min(restMs, briefMs) : restMs, false);
-    const result = this.#runOn(guard, job.prepare());
+    const result = this.#runOn(guard, job);
     if (guard.stop === undefined) return result;
     throw isBrief && restMs > briefMs ? queryNotBrief(job) : queryTimedOut(job);
   }
 
-  #runOn<Result>(guard: Guard, { timeMs, read }: QueryRun<Result>): Result {
+  /** @throws MEMORY_FULL */
+  #runOn<Result>(guard: Guard, job: QueryJob<Result>): Result {
+    const { timeMs, read } = job.prepare();
     const scope: Scope = { role: 'query', sources: { timeMs }, runner: guard };
-    return this.#host.within(guard.connection, scope, read);
+    const result = this.#host.within(guard.connection, scope, read);
+    if (guard.stop?.shortage !== undefined) throw queryTooLarge(job, guard.stop.shortage);
+    return result;
   }
 
-  #guardOf({ connection, own }: OpenDatabase): Guard {
+  #guardOf({ connection, own }: Source): Guard {
+    const { clock, checkHeap } = this.#host;
     const { version } = own.summary.header;
     if (this.#guard?.connection !== connection)
-      this.#guard = new Guard(connection, new Trust(connection), this.#host.clock);
+      this.#guard = new Guard(connection, new Trust(connection), clock, checkHeap);
     else if (version !== this.#version) this.#guard.trust = new Trust(connection);
     this.#version = version;
     return this.#guard;
@@ -125,26 +110,24 @@ export class Queries {
 
   async #runApart<Result>(call: Call<Result>): Promise<Result> {
     const { job } = call;
+    assert(job.unmovable === undefined, 'a query that cannot move is not moved again');
     const { clock, file } = this.#host;
-    let database: OpenDatabase | undefined;
     let lent: SqlProcess | undefined;
     const checkedRestMs = (): number => {
       file.check();
       // A database that is being closed refuses its connection, and then waits for its readers.
-      database?.connection.check();
-      if (call.progress !== undefined) this.#nameIfRunning(job, call.progress);
+      call.database?.connection.check();
+      call.moved?.reportIfDue();
       const restMs = job.limits.deadlineMs - clock.monotonicMs();
       if (restMs <= 0) throw queryTimedOut(job);
       return restMs;
     };
-    const withReader = async (reader: SqlProcess, signal: AbortSignal): Promise<Result> => {
+    const withReader = (reader: SqlProcess, signal: AbortSignal): Promise<Result> => {
       lent = reader;
-      const attached = await file.attached();
-      if (attached === undefined) throw new Replaced();
-      database = attached;
-      const others = { isRead: () => this.#sessionCount > 0, isSlow: readers.isSlow(job.name) };
-      await awaitGap(attached, others, signal);
-      return await this.#inSession(attached, call, { reader, signal });
+      const isInitial = call.source.own.summary.header.version === 0;
+      return isInitial
+        ? this.#inInitialState(call, { reader, signal })
+        : this.#inDatabase(call, { reader, signal });
     };
     try {
       return await watched(
@@ -153,116 +136,87 @@ export class Queries {
         job.limits.signal,
       );
     } catch (error) {
+      const { database } = call;
       const isReplaced = database !== undefined && database.connection !== file.found()?.connection;
-      if (error instanceof Replaced || isReplaced) return await job.again();
-      const present = file.found();
-      if (error instanceof ProcessFailure && lent?.hasAnswered !== true && present !== undefined)
-        return this.#runToTheEnd(present, job);
-      throw this.#errorFor(job, error);
+      if (error instanceof CannotMove) job.unmovable = error.reason;
+      else if (error instanceof ProcessFailure && lent?.hasAnswered !== true)
+        job.unmovable = 'process';
+      else if (!(error instanceof Replaced || isReplaced)) throw this.#errorFor(job, error);
+      // On the event loop, the query would not notice that its caller has given up.
+      job.limits.signal?.throwIfAborted();
+      return await job.again();
     }
   }
 
-  async #inSession<Result>(
-    database: OpenDatabase,
-    call: Call<Result>,
-    { reader, signal }: { readonly reader: SqlProcess; readonly signal: AbortSignal },
-  ): Promise<Result> {
-    const { clock, instance } = this.#host;
+  async #inDatabase<Result>(call: Call<Result>, { reader, signal }: Lent): Promise<Result> {
+    const { file, instance } = this.#host;
     const { job } = call;
+    const database = await file.attached();
+    if (database === undefined) throw new Replaced();
+    call.database = database;
+    const others = { isRead: () => this.#sessionCount > 0, isSlow: readers.isSlow(job.name) };
+    await awaitGap(database, others, signal);
     if (!database.log.isAttached()) throw new Replaced();
     return await database.log.reading(async () => {
-      const session = new Session(database, reader, signal);
+      const session = new Session(database.files.path, reader, signal);
       this.#sessionCount += 1;
       try {
-        const [run, { trust }] = await session.begin(() =>
+        const [run, { trust }] = await session.begin(database, () =>
           instance.restoring ? undefined : ([job.prepare(), this.#guardOf(database)] as const),
         );
-        const guard = new Guard(session.connection, trust, clock);
-        const replay = new Replay(guard, clock, call.slowSql);
-        const beganMs = clock.monotonicMs();
-        const start = { beganMs, running: undefined, heldMs: 0, isNamed: false };
-        call.progress = { session, guard, replay, ...start };
-        return await this.#runUntilDone(job, run, { progress: call.progress, signal });
+        return await this.#answer(call, { run, session, trust }, signal);
       } finally {
-        if (call.progress !== undefined) this.#name(job, call.progress, false);
-        call.progress = undefined;
         await session.end();
         this.#sessionCount -= 1;
+        assert(this.#sessionCount >= 0, 'a session ends once');
       }
     });
   }
 
-  async #runUntilDone<Result>(
-    job: QueryJob<Result>,
-    run: QueryRun<Result>,
-    { progress, signal }: { readonly progress: Progress; readonly signal: AbortSignal },
-  ): Promise<Result> {
-    const { clock, within } = this.#host;
-    const { session, replay } = progress;
-    const { timeMs, read } = run;
-    for (let count = 0; count < queryLimits.runCountMax; count++) {
-      const beganMs = clock.monotonicMs();
-      replay.beginRun();
-      const scope: Scope = { role: 'query', sources: { timeMs }, runner: replay };
-      const result = within(session.connection, scope, read);
-      const heldMs = clock.monotonicMs() - beganMs;
-      progress.heldMs = Math.max(progress.heldMs, heldMs);
-      if (replay.stop === undefined) return result;
-      if (replay.byteCount > queryLimits.bytesMax) throw tooManyRows(job);
-      if (replay.wastedCount >= queryLimits.wastedCountMax)
-        throw queryGivenUp(
-          job,
-          'runs',
-          'a slow statement gets other values each time that the query runs; take random values from the input, or from random() in SQL',
-        );
-      // All slow queries together get at most half of the event loop's time.
-      const pausing =
-        heldMs < 1 ? undefined : sleep(clock, heldMs * (2 * readers.runningCount - 1));
-      const { wanted } = replay.stop;
-      if (wanted !== undefined) await this.#fetch(job, progress, { wanted, timeMs });
-      await (pausing ?? (wanted === undefined ? sleep(clock, 0) : undefined));
-      signal.throwIfAborted();
+  /** The initial state is only in memory, so the reader gets a copy in a file. */
+  async #inInitialState<Result>(call: Call<Result>, { reader, signal }: Lent): Promise<Result> {
+    const { file, instance } = this.#host;
+    const { job, source } = call;
+    if (instance.restoring || file.found()?.own.summary.header.version) throw new Replaced();
+    const run: QueryRun<Result> = job.prepare();
+    const { trust } = this.#guardOf(source);
+    let directory: string | undefined;
+    let session: Session | undefined;
+    try {
+      try {
+        directory = mkdtempSync(join(tmpdir(), 'kommander-initial-'));
+        session = new Session(copied(source.connection, directory), reader, signal);
+      } catch (error) {
+        // The errors of the file system and of SQLite have a code.
+        throw 'code' in Object(error) ? new CannotMove('process') : error;
+      }
+      await session.open();
+      return await this.#answer(call, { run, session, trust }, signal);
+    } finally {
+      await session?.end();
+      if (directory !== undefined) await rm(directory, { recursive: true, force: true });
     }
-    throw queryGivenUp(
-      job,
-      'runs',
-      `it has more than ${queryLimits.runCountMax} slow statements; join them, or add an index`,
-    );
   }
 
-  async #fetch(
-    job: QueryJob<unknown>,
-    progress: Progress,
-    { wanted, timeMs }: { readonly wanted: Wanted; readonly timeMs: number },
-  ): Promise<void> {
-    const { session, replay } = progress;
-    progress.running = { sql: wanted.sql, sinceMs: this.#host.clock.monotonicMs() };
-    const fetched = await session.select(wanted, timeMs, queryLimits.bytesMax - replay.byteCount);
-    if (fetched === undefined) throw tooManyRows(job);
-    progress.running = undefined;
-    replay.add(wanted, fetched);
-    if ('rows' in fetched) progress.guard.noteTime(wanted, fetched.cpuMs);
-  }
-
-  #nameIfRunning(job: QueryJob<unknown>, progress: Progress): void {
-    const elapsedMs = this.#host.clock.monotonicMs() - progress.beganMs;
-    if (!progress.isNamed && elapsedMs >= queryLimits.runningMs) this.#name(job, progress, true);
-  }
-
-  #name({ partitionId, name }: QueryJob<unknown>, progress: Progress, isRunning: boolean): void {
-    const { clock, instance } = this.#host;
-    const { session, replay, running, heldMs } = progress;
-    const nowMs = clock.monotonicMs();
-    const elapsedMs = nowMs - progress.beganMs;
-    if (elapsedMs < thresholds.slowMs) return;
-    progress.isNamed = true;
-    const unfinished = running && { sql: running.sql, elapsedMs: nowMs - running.sinceMs };
-    const [slowest] = [unfinished, replay.slowest, session.connection.slowest]
-      .filter((each) => each !== undefined)
-      .sort((one, other) => other.elapsedMs - one.elapsedMs);
-    const described = slowest && describedStatement(session.connection.raw, slowest.sql);
-    const work = { partitionId, name, elapsedMs, heldMs, isRunning, ...described };
-    instance.onIncident?.({ kind: 'query', ...work });
+  async #answer<Result>(
+    call: Call<Result>,
+    start: Pick<Start<Result>, 'run' | 'session' | 'trust'>,
+    signal: AbortSignal,
+  ): Promise<Result> {
+    assert(call.moved === undefined, 'a call has one session at a time');
+    const moved = new MovedQuery(this.#host, { ...start, job: call.job, slowSql: call.slowSql });
+    call.moved = moved;
+    let isMovable = true;
+    try {
+      return await moved.answer(signal);
+    } catch (error) {
+      isMovable = !(error instanceof CannotMove);
+      throw error;
+    } finally {
+      call.moved = undefined;
+      // Otherwise its run on the event loop is reported.
+      if (isMovable) moved.report(false);
+    }
   }
 
   /** Damage fails the replica, as it would have on its own connection. */
@@ -270,24 +224,22 @@ export class Queries {
     const { file } = this.#host;
     const database = file.found();
     if (isKommanderError(error, 'QUEUE_FULL')) return queryQueueFull(job, error);
-    if (error instanceof ProcessFailure) return queryGivenUp(job, 'reader', error.message);
+    if (error instanceof ProcessFailure) return queryGivenUp(job, error.message);
     if (database === undefined || database.connection.failure !== undefined) return error;
     const cause = isKommanderError(error, 'APPLY_FAILED') ? error.cause : error;
     if (sqliteCodeOf(cause) === undefined) return error;
     if (isDamage(cause) && !isFull(cause, database.files))
       return file.noted(database.connection, cause);
-    return queryGivenUp(job, 'reader', reasonOf(cause));
+    return queryGivenUp(job, reasonOf(cause));
   }
 }
 
-/** The database was closed to be restored or mended. */
+/** The database was closed to be restored or mended, or has replaced the initial state. */
 class Replaced extends Error {}
 
-function tooManyRows(job: QueryJob<unknown>): Error {
-  const advice = 'select fewer columns, use LIMIT, or let SQL do the sums';
-  return queryGivenUp(
-    job,
-    'rows',
-    `it reads more than ${sizeText(queryLimits.bytesMax)}; ${advice}`,
-  );
+/** Writes a database to a file in the directory. @returns its path */
+function copied({ raw }: Connection, directory: string): string {
+  const path = join(directory, 'initial.sqlite');
+  raw.prepare('VACUUM INTO ?').run(path);
+  return path;
 }

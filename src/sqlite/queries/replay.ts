@@ -1,12 +1,15 @@
 // Lets a query use the rows from a reader process. A query is synchronous, and so cannot wait for
 // them. Instead it is run again on the same state, and then gets the rows of its earlier runs at
-// once. So each run gets further than the last.
+// once, but only for the very same statement and values. So each run gets further than the last, or
+// else shows that the query cannot move to a reader.
 
 import { isDeepStrictEqual } from 'node:util';
+import { assert, must } from '../../base/assert.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { errorOf, type Thrown } from '../processes/prelude.ts';
 import { rowMaker, type Select, type SelectRunner } from '../rows.ts';
 import { type Guard, guardLimits, stopped } from './guard.ts';
+import { bytesOf } from './memory.ts';
 import { trustLimits } from './trust.ts';
 
 /** `iterate` reads so many rows ahead, and this many times more whenever they are used up. */
@@ -27,31 +30,38 @@ export type Fetched = { readonly elapsedMs: number; readonly cpuMs: number } & (
   | { readonly thrown: Thrown }
 );
 
+/** Where a run has stopped. */
+export interface Stop {
+  /** The position of the statement among those of the run. */
+  readonly at: number;
+  /** The statement that a process has to run. Without it, the run has only given way. */
+  readonly wanted: Wanted | undefined;
+  /** An earlier run had another statement there, or other values. A further run would not help. */
+  readonly isInVain: boolean;
+}
+
 interface Known {
   readonly wanted: Wanted;
-  /** Throws what the statement has thrown. */
-  readonly rows: () => readonly (readonly unknown[])[];
+  /** Throws what the statement has thrown. Absent while a process runs the statement. */
+  readonly rows?: () => readonly (readonly unknown[])[];
   /** Absent if the rows are wanted as arrays. */
-  readonly rowOf: ((cells: readonly unknown[]) => object) | undefined;
-  /** Present if it ran in a process. */
-  readonly cpuMs?: number;
+  readonly rowOf?: ((cells: readonly unknown[]) => object) | undefined;
   readonly byteCount: number;
 }
 
+type Answered = Known & Required<Pick<Known, 'rows'>>;
+
 /** The statements of one call of a query, on a connection that stays in one state. */
 export class Replay implements SelectRunner {
-  /** Set once the present run is stopped, with the statement that a process has to run, if any. */
-  stop: { readonly wanted: Wanted | undefined } | undefined;
-  /** An estimate for all rows that are kept. */
+  /** Set once the present run is stopped. */
+  stop: Stop | undefined;
+  /** An estimate for all rows that are kept. Invariant: the sum over `#known`. */
   byteCount = 0;
-  /** Statements that a process has run in vain, because the next run had other values. */
-  wastedCount = 0;
   /** The statement that has taken longest in a process. */
   slowest: { readonly sql: string; readonly elapsedMs: number } | undefined;
   readonly #guard: Guard;
   readonly #clock: Clock;
-  readonly #beganMs: number;
-  /** By the order in which the query makes its statements. */
+  /** By the order in which the query makes its statements. Invariant: it has no gap. */
   readonly #known: Known[] = [];
   /** In the same order, the number of rows to read ahead where `aheadCount` was too few. */
   readonly #aheadCounts = new Map<number, number>();
@@ -60,20 +70,11 @@ export class Replay implements SelectRunner {
   #at = 0;
   #runBeganMs = 0;
   #isReplaying = true;
-  #mayLeave = true;
-  /** The furthest statement before which a run has used up its time. */
-  #furthestAt = 0;
-  /**
-   * The time that a run has for new statements. It doubles when a run gets no further than the last
-   * one, as happens if their statements differ.
-   */
-  #sliceMs = guardLimits.sliceMs;
 
   /** @param slowSql the statement at which the query was stopped before */
   constructor(guard: Guard, clock: Clock, slowSql: string | undefined) {
     this.#guard = guard;
     this.#clock = clock;
-    this.#beganMs = clock.monotonicMs();
     if (slowSql !== undefined) this.#slowTexts.add(slowSql);
   }
 
@@ -84,8 +85,9 @@ export class Replay implements SelectRunner {
     this.#runBeganMs = this.#clock.monotonicMs();
   }
 
-  /** Takes the outcome of the statement at which the last run has stopped. */
-  add(wanted: Wanted, fetched: Fetched): void {
+  /** Takes the outcome of the statement at which a run has stopped. */
+  add(stop: Stop, fetched: Fetched): void {
+    const wanted = must(stop.wanted, 'only a wanted statement is fetched');
     const { elapsedMs, cpuMs } = fetched;
     const { sql } = wanted;
     if (cpuMs > trustLimits.quickMs) this.#slowTexts.add(sql);
@@ -100,7 +102,7 @@ export class Replay implements SelectRunner {
       'rows' in fetched
         ? this.#knownOf(wanted, fetched.rows)
         : failure(wanted, fail(fetched.thrown));
-    this.#keep(this.#at - 1, { ...known, cpuMs });
+    this.#keep(stop.at, known);
   }
 
   first(select: Select): object | undefined {
@@ -114,87 +116,93 @@ export class Replay implements SelectRunner {
     return known.rows().map((cells) => rowIn(known, cells));
   }
 
-  *iterate(select: Select): Generator<object> {
+  /** Not a generator, for the same reason as `Guard.iterate`. */
+  iterate(select: Select): Iterator<object> {
     const at = this.#at;
     const rowCountMax = this.#aheadCounts.get(at) ?? aheadCount;
     const known = this.#next(select, rowCountMax);
-    const rows = known.rows();
-    for (const cells of rows) yield rowIn(known, cells);
-    if (rows.length < rowCountMax) return;
-    this.#aheadCounts.set(at, rowCountMax * aheadFactor);
-    this.stop ??= { wanted: undefined };
-    throw stopped;
+    let givenCount = 0;
+    const end = (): IteratorResult<object> => {
+      givenCount = Infinity;
+      return { done: true, value: undefined };
+    };
+    const next = (): IteratorResult<object> => {
+      if (givenCount === rowCountMax) {
+        this.#aheadCounts.set(at, rowCountMax * aheadFactor);
+        this.stop ??= { at, wanted: undefined, isInVain: false };
+        throw stopped;
+      }
+      const cells = known.rows()[givenCount++];
+      return cells === undefined ? end() : { value: rowIn(known, cells) };
+    };
+    return { next, return: end };
   }
 
-  #next(select: Select, rowCountMax: number): Known {
+  #next(select: Select, rowCountMax: number): Answered {
     if (this.stop !== undefined) throw stopped;
     const at = this.#at++;
     const wanted = { ...select, rowCountMax };
     const known = this.#known[at];
-    if (known !== undefined) {
-      const isSame = isSameSelect(known.wanted, wanted, this.#clock.monotonicMs() - this.#beganMs);
-      if (isSame && known.wanted.rowCountMax === rowCountMax) return known;
-      if (!isSame) this.#noteLoss(known);
+    const isSame = known !== undefined && isSameSelect(known.wanted, wanted);
+    if (isSame && known.wanted.rowCountMax === rowCountMax) {
+      if (known.rows !== undefined) return known as Answered;
+      throw this.#stopAt({ at, wanted, isInVain: false });
     }
-    return this.#keep(at, this.#tried(wanted));
+    const tried = this.#tried(wanted);
+    if (typeof tried === 'object') return this.#keep(at, tried);
+    const isInVain = known !== undefined && !isSame;
+    throw this.#stopAt({ at, wanted: tried === 'slow' ? wanted : undefined, isInVain });
   }
 
-  /**
-   * Notes that the rows from a process were of no use, as happens if the query draws random numbers
-   * or keeps state of its own.
-   */
-  #noteLoss({ cpuMs }: Known): void {
-    if (cpuMs === undefined) return;
-    // A quick statement may as well run on the event loop, even if it cannot be stopped.
-    if (cpuMs <= trustLimits.quickMs) this.#mayLeave = false;
-    else this.wastedCount += 1;
+  #stopAt(stop: Stop): Error {
+    const { at, wanted } = stop;
+    this.stop = stop;
+    if (wanted !== undefined) this.#keep(at, { wanted, byteCount: statementBytes });
+    return stopped;
   }
 
-  #tried(wanted: Wanted): Known {
+  /** Runs a statement here, unless it is slow, or the run is late before it begins. */
+  #tried(wanted: Wanted): Answered | 'slow' | 'late' {
     const guard = this.#guard;
     if (this.#isReplaying) {
       // A run does at least as much new work as it has repeated, which bounds the total time of the
       // repetitions.
       const replayedMs = this.#clock.monotonicMs() - this.#runBeganMs;
-      guard.beginRun(Math.max(this.#sliceMs, replayedMs), this.#mayLeave);
+      guard.beginRun(Math.max(guardLimits.sliceMs, replayedMs), true);
       this.#isReplaying = false;
     }
-    if (this.#slowTexts.has(wanted.sql)) {
-      this.stop = { wanted };
-      throw stopped;
-    }
+    if (this.#slowTexts.has(wanted.sql)) return 'slow';
     try {
       return this.#knownOf(wanted, cellsOf(guard, { ...wanted, returnsArrays: true }));
     } catch (error) {
-      if (guard.stop === undefined)
-        return failure(wanted, () => {
-          throw error;
-        });
-      this.stop = { wanted: guard.stop.select && wanted };
-      if (this.stop.wanted === undefined && this.#at <= this.#furthestAt) this.#sliceMs *= 2;
-      this.#furthestAt = Math.max(this.#furthestAt, this.#at);
-      throw stopped;
+      if (guard.stop !== undefined) return guard.stop.select === undefined ? 'late' : 'slow';
+      return failure(wanted, () => {
+        throw error;
+      });
     }
   }
 
-  #knownOf(wanted: Wanted, rows: readonly (readonly unknown[])[]): Known {
+  #knownOf(wanted: Wanted, rows: readonly (readonly unknown[])[]): Answered {
+    assert(rows.length <= wanted.rowCountMax, 'a statement gives no more rows than are wanted');
     const { statement } = this.#guard.connection.prepared(wanted.sql, 'query');
     const isNamed = !wanted.returnsArrays && rows.length > 0;
     const rowOf = isNamed ? rowMaker(statement.columns().map(({ name }) => name)) : undefined;
     let byteCount = statementBytes;
-    for (const cells of rows) for (const cell of cells) byteCount += bytesOf(cell);
+    for (const cells of rows) byteCount += bytesOf(cells);
     return { wanted, rows: () => rows, rowOf, byteCount };
   }
 
-  #keep(at: number, known: Known): Known {
+  #keep<Kept extends Known>(at: number, known: Kept): Kept {
+    assert(at <= this.#known.length, 'the statements before a kept one are kept');
     this.byteCount += known.byteCount - (this.#known[at]?.byteCount ?? 0);
+    assert(this.byteCount >= known.byteCount, 'the bytes of all kept rows are counted');
     this.#known[at] = known;
     return known;
   }
 }
 
-function failure(wanted: Wanted, fail: () => never): Known {
-  return { wanted, rows: fail, rowOf: undefined, byteCount: statementBytes };
+function failure(wanted: Wanted, fail: () => never): Answered {
+  return { wanted, rows: fail, byteCount: statementBytes };
 }
 
 function cellsOf(guard: Guard, wanted: Wanted): unknown[][] {
@@ -215,45 +223,11 @@ function rowIn({ rowOf }: Known, cells: readonly unknown[]): object {
   return rowOf === undefined ? copy : rowOf(copy);
 }
 
-/** As the reader's program estimates it. */
-function bytesOf(cell: unknown): number {
-  return 16 + ((cell as { readonly length?: number } | null)?.length ?? 0);
-}
-
-/**
- * Two statements count as the same even if a time among their values has advanced. A query may take
- * a value from the clock, as in `Date.now() - dayMs`. The rows for the earlier value are right too,
- * since that value was read during the same call.
- */
-function isSameSelect(before: Select, now: Select, elapsedMs: number): boolean {
-  if (before.sql !== now.sql || before.readsBigInts !== now.readsBigInts) return false;
-  if (before.returnsArrays !== now.returnsArrays) return false;
-  const [old, given] = [flatValues(before), flatValues(now)];
-  // A time in whole seconds may have gone on by one.
-  const isLater = (value: unknown, at: number): boolean => {
-    const driftMs = timeMsIn(value) - timeMsIn(old[at]);
-    return driftMs > 0 && driftMs <= elapsedMs + 1_000;
-  };
+function isSameSelect(before: Select, now: Select): boolean {
   return (
-    old.length === given.length &&
-    given.every((value, at) => isDeepStrictEqual(value, old[at]) || isLater(value, at))
+    before.sql === now.sql &&
+    before.readsBigInts === now.readsBigInts &&
+    before.returnsArrays === now.returnsArrays &&
+    isDeepStrictEqual(before.values, now.values)
   );
-}
-
-function flatValues({ values }: Select): readonly unknown[] {
-  const [first, ...rest] = values;
-  const isNamed = typeof first === 'object' && first !== null && !ArrayBuffer.isView(first);
-  return isNamed ? [...Object.entries(first).flat(), ...rest] : values;
-}
-
-/**
- * The time in a text in ISO 8601, or in seconds or milliseconds since 1970; NaN for any other
- * value.
- */
-function timeMsIn(value: unknown): number {
-  if (typeof value === 'string')
-    return /^\d{4}-\d\d-\d\d[T ]\d\d:/.test(value) ? Date.parse(value) : Number.NaN;
-  const number = typeof value === 'number' || typeof value === 'bigint' ? Number(value) : 0;
-  if (number >= 1e12 && number < 1e13) return number;
-  return number >= 1e9 && number < 1e10 ? 1_000 * number : Number.NaN;
 }

@@ -4,6 +4,8 @@
 
 import { statSync } from 'node:fs';
 import process from 'node:process';
+import { deserialize } from 'node:v8';
+import { assert } from '../../base/assert.ts';
 import { sleep } from '../../base/sleep.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { Connection } from '../connection.ts';
@@ -13,6 +15,7 @@ import { stateSql } from '../processes/reader-program.ts';
 import type { SqlProcess } from '../processes/sql-process.ts';
 import { temporaryDirectoryOf } from '../temporary-files.ts';
 import { walLimits } from '../write-ahead-log.ts';
+import { memoryLimits } from './memory.ts';
 import type { Fetched, Wanted } from './replay.ts';
 
 const sessionLimits = {
@@ -29,38 +32,52 @@ const sessionLimits = {
 /** The interval for polling a condition that has no event. */
 const pauseMs = 5;
 
+/** Some rows of a statement. They stay outside the heap until it is known to have room. */
+type Piece = Pick<Fetched, 'elapsedMs' | 'cpuMs'> &
+  (
+    | { readonly serialized: Uint8Array; readonly byteCount: number; readonly isLast: boolean }
+    | { readonly thrown: Thrown }
+  );
+
 /** Keeps the files of a database open while it lives, and so must end before they are closed. */
 export class Session {
   readonly connection: Connection;
-  readonly #database: OpenDatabase;
   readonly #reader: SqlProcess;
   readonly #signal: AbortSignal;
+  #isSelecting = false;
 
-  constructor(database: OpenDatabase, reader: SqlProcess, signal: AbortSignal) {
-    this.#database = database;
+  constructor(path: string, reader: SqlProcess, signal: AbortSignal) {
     this.#reader = reader;
     this.#signal = signal;
-    this.connection = new Connection(database.files.path);
+    this.connection = new Connection(path);
     this.connection.raw.exec('PRAGMA busy_timeout = 1000; PRAGMA query_only = ON');
   }
 
+  /** Opens the file in the reader. @returns the state that the reader sees */
+  open(): Promise<unknown> {
+    const { path } = this.connection;
+    const temporaryDirectory = temporaryDirectoryOf(path) ?? process.env.SQLITE_TMPDIR;
+    return this.#stateAfter({ step: 'open', path, temporaryDirectory });
+  }
+
   /**
-   * Begins both transactions at the same commit. The signal bounds the attempts.
+   * As `open`, for a database that is being written: begins both transactions at the same commit.
+   * The signal bounds the attempts.
    * @param choose is called while the replica is in the state of that commit. It returns undefined
    *   if that state must not be read
    */
-  async begin<Chosen>(choose: () => Chosen | undefined): Promise<Chosen> {
-    const { connection: writer, files, log } = this.#database;
-    const { path } = files;
-    const temporaryDirectory = temporaryDirectoryOf(path) ?? process.env.SQLITE_TMPDIR;
-    let state = await this.#stateAfter({ step: 'open', path, temporaryDirectory });
+  async begin<Chosen>(database: OpenDatabase, choose: () => Chosen | undefined): Promise<Chosen> {
+    const { connection: writer, files, log } = database;
+    assert(files.path === this.connection.path, 'a session reads one file');
+    let state = await this.open();
     for (;;) {
       log.commitEntries();
       // Outside a transaction, what the replica keeps in memory is what the file has.
       const chosen = writer.raw.isTransaction ? undefined : choose();
       if (chosen !== undefined) {
         const own = this.#beginHere();
-        if (own !== state) state = await this.#beginThere();
+        assert(typeof own === 'string', 'every commit has a summary');
+        if (own !== state) state = await this.#beginThere(database);
         if (own === state) return chosen;
       }
       await sleep(systemClock, pauseMs);
@@ -68,17 +85,42 @@ export class Session {
     }
   }
 
-  /** @returns undefined if the rows have more than `bytesMax` */
-  async select(wanted: Wanted, timeMs: number, bytesMax: number): Promise<Fetched | undefined> {
-    const request = { ...wanted, step: 'select', timeMs, bytesMax };
-    const answer = await this.#reader.ask<Fetched | { isTooLong: true }>(request, this.#signal);
-    return 'isTooLong' in answer ? undefined : answer;
+  /**
+   * Runs a statement in the reader.
+   * @param admit is called before each piece of the rows enters the heap, with the bytes of that
+   *   piece and of those before it. It may throw
+   */
+  async select(
+    wanted: Wanted,
+    timeMs: number,
+    admit: (pieceBytes: number, earlierBytes: number) => void,
+  ): Promise<Fetched> {
+    assert(!this.#isSelecting, 'a session runs one statement at a time');
+    const { pieceBytes } = memoryLimits;
+    const rows: unknown[][] = [];
+    const times = { elapsedMs: 0, cpuMs: 0 };
+    let request: object = { ...wanted, step: 'select', timeMs, pieceBytes };
+    for (let byteCount = 0; ; request = { step: 'more' }) {
+      this.#isSelecting = true;
+      const piece = await this.#reader.ask<Piece>(request, this.#signal);
+      this.#isSelecting = false;
+      times.elapsedMs += piece.elapsedMs;
+      times.cpuMs += piece.cpuMs;
+      if ('thrown' in piece) return { thrown: piece.thrown, ...times };
+      admit(piece.byteCount, byteCount);
+      byteCount += piece.byteCount;
+      for (const cells of deserialize(piece.serialized) as unknown[][]) rows.push(cells);
+      if (piece.isLast) return { rows, ...times };
+      assert(piece.byteCount >= pieceBytes, 'only the last piece is short');
+    }
   }
 
   /** Never rejects. */
   async end(): Promise<void> {
     this.connection.close();
     const reader = this.#reader;
+    // Nothing else interrupts a statement.
+    if (this.#isSelecting) return await reader.end();
     const timer = systemClock.setTimer(sessionLimits.closeMs, () => void reader.end());
     await reader.ask({ step: 'close' }).catch(() => reader.end());
     timer.cancel();
@@ -91,8 +133,7 @@ export class Session {
     return connection.own(stateSql).get()?.json;
   }
 
-  async #beginThere(): Promise<unknown> {
-    const { log } = this.#database;
+  async #beginThere({ log }: OpenDatabase): Promise<unknown> {
     const { promise, resolve } = Promise.withResolvers<void>();
     // Makes the entries wait, unless they already do: overlapping holds might never end.
     if (log.hold === undefined) log.holdUntil(promise);

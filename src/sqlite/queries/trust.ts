@@ -1,6 +1,7 @@
 // Remembers which statements may run on the event loop although they cannot be stopped: those that
 // were quick the last time, while the tables have hardly changed since.
 
+import { assert } from '../../base/assert.ts';
 import type { Connection } from '../connection.ts';
 
 export const trustLimits = {
@@ -47,6 +48,7 @@ export class Trust {
     const known = this.#quick.get(key);
     if (known === undefined) return false;
     const changeCount = this.#changeCount();
+    assert(known <= changeCount, 'trust is measured on one connection');
     const { changeCountMax, blindChangeCountMax } = trustLimits;
     if (changeCount - known > (isBlind ? blindChangeCountMax : changeCountMax)) return false;
     this.#quick.set(key, changeCount);

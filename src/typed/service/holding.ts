@@ -4,13 +4,16 @@ import { thresholds } from '../../base/thresholds.ts';
 import type { SlowWork } from '../incidents.ts';
 import type { Instance } from '../instance.ts';
 
-type Named = Pick<SlowWork, 'kind' | 'name'>;
+type Named = Pick<SlowWork, 'kind' | 'name' | 'unmovable'>;
 
 /** Reports work that has just ended, if it was slow. */
-export function noteHeld(instance: Instance<unknown>, { kind, name }: Named, heldMs: number): void {
-  if (heldMs < thresholds.slowMs) return;
+export function noteHeld(instance: Instance<unknown>, what: Named, heldMs: number): void {
+  const { kind, name, unmovable } = what;
+  const isAvoidable = unmovable !== undefined && unmovable !== 'process';
+  if (heldMs < (isAvoidable ? thresholds.unmovableMs : thresholds.slowMs)) return;
   const { partitionId = 0, onIncident, slowStatement } = instance;
-  onIncident?.({ kind, name, partitionId, elapsedMs: heldMs, heldMs, ...slowStatement?.() });
+  const work = { kind, name, partitionId, elapsedMs: heldMs, heldMs };
+  onIncident?.({ ...work, ...(unmovable && { unmovable }), ...slowStatement?.() });
 }
 
 /** Runs work on the event loop, and reports it if it was slow, even if it has thrown. */

@@ -76,16 +76,23 @@ export function queryNotBrief({ partitionId, name }: NamedQuery): KommanderError
   );
 }
 
-/** The query has reached a limit, at which it would fail again. */
-export function queryGivenUp(
-  { name }: NamedQuery,
-  stoppedBy: 'runs' | 'rows' | 'reader',
-  reason: string,
-): KommanderError {
+/** The query's reader has failed, as it would again. */
+export function queryGivenUp({ name }: NamedQuery, reason: string): KommanderError {
   return new KommanderError(`the query ${name} was stopped: ${reason}`, {
     code: 'REQUEST_REFUSED',
-    details: { reason, query: name, stoppedBy },
+    details: { reason, query: name, stoppedBy: 'reader' },
   });
+}
+
+/** The node has no room for the rows of the query, or for the text of its answer. */
+export function queryTooLarge(
+  { name }: Pick<NamedQuery, 'name'>,
+  { details }: KommanderError,
+): KommanderError {
+  return new FreeKommanderError(
+    `the result of the query ${name} does not fit into the memory of node ${details.nodeId}; select fewer columns, read it in pages with LIMIT, or give the node more memory`,
+    { code: 'MEMORY_FULL', details: { ...details, query: name } },
+  );
 }
 
 /** Too many calls of the query wait for a reader. */

@@ -6,6 +6,7 @@ import { systemClock } from '../../time/system-clock.ts';
 import type { Operation } from '../commands/operations.ts';
 import { tryInTime } from '../commands/time-limit.ts';
 import { NotDataError } from '../data/rows.ts';
+import type { Unmovable } from '../incidents.ts';
 import type { Answer, QueryLimits } from '../instance.ts';
 import type { Replica } from './applying.ts';
 import { isBug, reportable, unfinishedStatementIn } from './commands.ts';
@@ -65,6 +66,7 @@ class Job<Result> implements QueryJob<Outcome> {
   readonly partitionId: number;
   readonly name: string;
   readonly limits: QueryLimits;
+  unmovable: Unmovable | undefined;
   readonly #replica: Replica;
   readonly #question: Question<Result>;
 

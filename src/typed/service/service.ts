@@ -24,6 +24,17 @@ export type ServiceQueries<State> = Readonly<
   Record<string, (state: State, input: never, context: GivenToQuery) => unknown>
 >;
 
+/** Lets a test call a plain query function with a context of its own, without `refuse`. */
+type Testable<Queries> = Queries & {
+  readonly [Name in keyof Queries]: Queries[Name] extends QueryWith<QueryContext>
+    ? unknown
+    : Queries[Name] extends (state: infer State, input: infer Input, context: never) => infer Part
+      ? (state: State, input: Input, context: QueryContext & Partial<GivenToQuery>) => Part
+      : unknown;
+};
+
+type QueryWith<Context> = (state: never, input: never, context: Context) => unknown;
+
 /** The argument of `defineMachine` for a service. */
 export interface ServiceDefinition<
   State,
@@ -102,9 +113,10 @@ export interface Service<
   readonly definition: TypedMachine<State, Command, Result, Queries>['definition'] & {
     readonly name?: string;
     readonly publicEvents?: readonly Public[];
+    readonly queries?: Testable<Queries>;
   };
   /** These three are for the next version's definition; commands also for `send` and timers. */
   readonly commands: Commands;
-  readonly queries: Queries;
+  readonly queries: Testable<Queries>;
   readonly events: Events;
 }

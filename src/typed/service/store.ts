@@ -5,6 +5,7 @@
 import type { MigrationKind } from '../../ports/service-steps.ts';
 import type { CommittedEntry, StateMachine } from '../../ports/state-machine.ts';
 import type { CommandContext, QueryContext } from '../commands/operations.ts';
+import type { Unmovable } from '../incidents.ts';
 import type { Instance, QueryLimits } from '../instance.ts';
 import type { Header } from './header.ts';
 import type { JournalTally, RecordKind } from './journal-tally.ts';
@@ -84,6 +85,8 @@ export interface QueryRun<Result> extends QueryContext {
 /** One call of a query, as its store sees it. */
 export interface QueryJob<Result> extends NamedQuery {
   readonly limits: QueryLimits;
+  /** Set by the store once it knows that the query must stay on the event loop. */
+  unmovable: Unmovable | undefined;
   prepare(): QueryRun<Result>;
   /** Begins anew, once the replica has a state again. */
   again(): Promise<Result>;

@@ -54,6 +54,7 @@ export interface IncidentReport extends SlowStatement {
   readonly elapsedMs: number;
   readonly heldMs: number;
   readonly isRunning: boolean;
+  /** The bug, or why a slow query cannot move to a reader. */
   readonly error: string | undefined;
 }
 

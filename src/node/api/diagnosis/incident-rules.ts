@@ -3,11 +3,35 @@
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText, listed } from '../../../base/wording.ts';
+import type { Unmovable } from '../../../typed/incidents.ts';
 import type { Finding } from '../../shared/index.ts';
 import type { Facts, IncidentReport } from './facts.ts';
 import { about } from './partition-rules.ts';
 
 type Verdict = Pick<Finding, 'cause' | 'severity' | 'summary' | 'nextStep'>;
+
+/** A peer's report has only the text of `error`, by which its advice is found. */
+export const unmovableTexts: Readonly<Record<Unmovable, Record<'error' | 'advice', string>>> = {
+  values: {
+    error: 'it cannot move to a reader: a statement differs each time that the query runs',
+    advice:
+      'Use `context.timeMs` instead of `Date.now`, and take random numbers from the input or from `random()` in SQL. Then the query can move to a reader.',
+  },
+  rows: {
+    error: 'it cannot move to a reader: it reads more rows than the node can keep',
+    advice:
+      'Let SQL filter and sum the rows, or read one page in each call. Then the query can move to a reader.',
+  },
+  statements: {
+    error: 'it cannot move to a reader: it has too many slow statements',
+    advice: 'Join the statements into one. Then the query can move to a reader.',
+  },
+  process: {
+    error: 'it cannot move to a reader: the node cannot start one',
+    advice:
+      'A reader needs the program `node`, the permission to start a child process, and until the first command a writable temporary directory.',
+  },
+};
 
 export function incidentFindings({ incidents = [] }: Facts): Finding[] {
   const byName = Map.groupBy(incidents, ({ kind, machine, name }) =>
@@ -50,14 +74,16 @@ function verdictOn(report: IncidentReport): Verdict {
   const indexing = `If the plan has a SCAN of a large table, add an index in a new version; \`kommander sql ${machine} "EXPLAIN QUERY PLAN …"\` shows the plan of any statement.`;
   const advice = (inCode: string): string =>
     statement === undefined ? inCode : `${indexing} ${inCode}`;
+  const unmovable = Object.values(unmovableTexts).find(({ error }) => error === report.error);
   switch (kind) {
     case 'query':
       return {
         cause: 'slow-query',
         severity,
-        summary: `the query ${name} of ${machine} ${heldMs >= thresholds.slowMs ? holding : `${time}, which delays only its callers`}`,
+        summary: `the query ${name} of ${machine} ${unmovable || heldMs >= thresholds.slowMs ? holding : `${time}, which delays only its callers`}`,
         nextStep: advice(
-          'Let the query read less, and leave long computations to its caller: they hold the node.',
+          unmovable?.advice ??
+            'Let the query read less, and leave long computations to its caller: they hold the node.',
         ),
       };
     case 'command':

@@ -10,6 +10,7 @@ import type { Topic } from '../../peers/index.ts';
 import { messageText, nowMs } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 import type { IncidentReport } from './facts.ts';
+import { unmovableTexts } from './incident-rules.ts';
 
 export const incidentLimits = {
   /**
@@ -44,12 +45,13 @@ export function noteIncident(api: Api, incident: Incident): void {
     const fields = { query: name, ...place, error, stack: error.stack };
     return observe({ level: 'error', name: 'query-bug', fields });
   }
-  const { elapsedMs, heldMs, statement, plan } = incident;
+  const { elapsedMs, heldMs, statement, plan, unmovable } = incident;
   const fields = {
     ...place,
     elapsedMs: Math.round(elapsedMs),
     heldMs: Math.round(heldMs),
     ...(isRunning && { isRunning }),
+    ...(unmovable !== undefined && { unmovable }),
     ...(statement !== undefined && { statement }),
     ...(plan !== undefined && { plan }),
   };
@@ -67,6 +69,7 @@ export function incidentReports(api: Api): IncidentReport[] {
     const agoMs = Math.round(nowMs(api) - atMs);
     if (agoMs >= (kind === 'query-bug' ? thresholds.bugMs : thresholds.slowToldMs)) return [];
     const slow = kind === 'query-bug' ? undefined : last;
+    const obstacle = slow?.unmovable && unmovableTexts[slow.unmovable].error;
     return {
       nodeId: api.settings.nodeId,
       kind,
@@ -80,7 +83,7 @@ export function incidentReports(api: Api): IncidentReport[] {
       isRunning: slow?.isRunning ?? false,
       statement: slow?.statement,
       plan: slow?.plan,
-      error: kind === 'query-bug' ? errorText(last.error) : undefined,
+      error: kind === 'query-bug' ? errorText(last.error) : obstacle,
     };
   });
 }

@@ -11,6 +11,7 @@ import type { Call } from '../../../typed/call.ts';
 import { resultOf } from '../../../typed/commands/outcome.ts';
 import { type ConsumerStep, consumerCall } from '../../../typed/service/consumers.ts';
 import { callType, encodeCall } from '../../../typed/service/formats.ts';
+import { isQueryError } from '../../../typed/service/query-errors.ts';
 import type { WaitOptions } from '../../shared/index.ts';
 import { isCutOff, waited } from '../../shared/index.ts';
 import { ask, versionAt } from '../routing/asking.ts';
@@ -169,8 +170,9 @@ export class Journals {
         return await attempt({ ...this.#limits, timeoutMs: Math.min(attemptMs, restMs) });
       } catch (error) {
         const mayPass = isKommanderError(error) && (error.retryable || error.mayHaveCommitted);
-        if (!mayPass || signal?.aborted || clock.monotonicMs() + retryPauseMs >= deadlineMs)
-          throw error;
+        // A result that is too large would fill the heap again and again.
+        if (!mayPass || (isQueryError(error) && error.code === 'MEMORY_FULL')) throw error;
+        if (signal?.aborted || clock.monotonicMs() + retryPauseMs >= deadlineMs) throw error;
       }
       await this.pause(retryPauseMs);
     }

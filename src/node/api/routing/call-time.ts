@@ -6,8 +6,14 @@ import { KommanderError } from '../../../base/errors.ts';
 import { timerMsMax } from '../../../base/option-table.ts';
 import { watch } from '../../../base/thenables.ts';
 import type { Clock } from '../../../ports/clock.ts';
-import type { HandleOptions, WaitOptions } from '../../shared/index.ts';
-import { badArgument, retryingMsOf, waited } from '../../shared/index.ts';
+import type { HandleOptions, WaitOptions, WorkOptions } from '../../shared/index.ts';
+import {
+  badArgument,
+  checkedOptions,
+  noOptions,
+  retryingMsOf,
+  waited,
+} from '../../shared/index.ts';
 
 export interface Timing {
   readonly clock: Clock;
@@ -88,6 +94,18 @@ export class CallTime<Options extends WaitOptions | undefined> {
     if (this.restMs <= 0) throw slowSchema(timeoutMs);
     return value;
   }
+}
+
+const untimed: WorkOptions = Object.freeze({ _work: { timeoutMs: Infinity } });
+
+/**
+ * The options for a query on a state in SQLite. The default timeout covers the wait for the
+ * cluster, so only a `timeoutMs` of the caller limits the query itself.
+ */
+export function withWorkTime(options: WorkOptions | undefined): WorkOptions {
+  const given = checkedOptions(options);
+  if (given === noOptions) return untimed;
+  return (given.timeoutMs ?? given._work) === undefined ? { ...given, ...untimed } : given;
 }
 
 function slowSchema(timeoutMs: number): KommanderError {

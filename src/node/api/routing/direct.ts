@@ -67,7 +67,15 @@ export function directOf(api: Api): Direct {
       return new Promise((resolve, reject) => {
         const fail = (error?: Error): void => {
           const isMisrouted = isKommanderError(error) && whenMisrouted.mayRetry(error, false);
-          if (error === undefined || (isMisrouted && nowMs(api) < read.deadlineMs))
+          const isInTime = nowMs(api) < read.deadlineMs;
+          // A slow query without a time limit has not used up the time for waiting.
+          if (
+            !isInTime &&
+            read.work?.timeoutMs === Infinity &&
+            (error === undefined || isMisrouted)
+          )
+            resolve(send(options));
+          else if (error === undefined || (isMisrouted && isInTime))
             resolve(send({ ...options, timeoutMs: restMs(api, read) }));
           else reject(error);
         };

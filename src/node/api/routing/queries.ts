@@ -12,7 +12,7 @@ import { decodeCall, encodeBinaryCall, encodeCall } from '../../../typed/service
 import type { ReadOptions, Route } from '../../shared/index.ts';
 import { checkedOptions } from '../../shared/index.ts';
 import { ask } from './asking.ts';
-import { CallTime } from './call-time.ts';
+import { CallTime, withWorkTime } from './call-time.ts';
 import { mixedCall, type Pending } from './mixed-calls.ts';
 import {
   directDestination,
@@ -35,7 +35,7 @@ export function read(
 ): Promise<unknown> {
   const { access, operation } = method;
   try {
-    const options = checkedOptions<ReadOptions>(readOptions);
+    const options = access.hasStorage ? withWorkTime(readOptions) : checkedOptions(readOptions);
     const parsing = checked ?? parsedInput(operation, given);
     if (isThenable(parsing)) return readOnceParsed(method, given, parsing, options);
     const input = parsing.value;

@@ -12,6 +12,7 @@ import type { AnyDefinition } from '../../../typed/definition.ts';
 import { instanceOf } from '../../../typed/machine.ts';
 import { keyOf, refusedArgument, sameSince } from '../../../typed/service/calls.ts';
 import { encodeBinaryCall, encodeCall } from '../../../typed/service/formats.ts';
+import { storageOf } from '../../../typed/service/store.ts';
 import { type Versions, versionsOf } from '../../../typed/service/versions.ts';
 import type { CallOptions, Route, WaitOptions } from '../../shared/index.ts';
 import { CallCounter } from '../../shared/index.ts';
@@ -28,6 +29,8 @@ export interface ServiceAccess {
   readonly machine: object;
   readonly keys: MachineKeys;
   readonly versions: Versions;
+  /** Whether the state is in SQLite, where a query may take long without blocking its node. */
+  readonly hasStorage: boolean;
   /** The version that each partition was last seen in. No partition goes back. */
   readonly reached: Map<PartitionId, number>;
   readonly firstCalls: FirstCalls;
@@ -68,6 +71,7 @@ export function accessTo(owner: Owner, machine: unknown): ServiceAccess {
     machine: machine as object,
     keys,
     versions,
+    hasStorage: storageOf(definition) !== undefined,
     firstCalls: new FirstCalls(owner, keys, versions),
     reached: new Map(),
     parts: new Map(),

@@ -11,10 +11,12 @@ import { resultOf } from '../../../typed/commands/outcome.ts';
 import { copyOf } from '../../../typed/data/copy.ts';
 import { jsonCodec } from '../../../typed/data/json-codec.ts';
 import { NotDataError } from '../../../typed/data/rows.ts';
+import type { AnyDefinition } from '../../../typed/definition.ts';
 import type { Instance } from '../../../typed/instance.ts';
 import { instanceOf, sharedEntryOf, type TypedMachine } from '../../../typed/machine.ts';
 import { refusedArgument } from '../../../typed/service/calls.ts';
 import { throwUnpacked } from '../../../typed/service/query-errors.ts';
+import { storageOf } from '../../../typed/service/store.ts';
 import { dataCodec, tableIn } from '../../../typed/table/data-codec.ts';
 import { TableReader } from '../../../typed/table/reader.ts';
 import type { EarlyCall } from '../../replica/index.ts';
@@ -33,7 +35,7 @@ import type {
 } from '../../shared/index.ts';
 import { badArgument } from '../../shared/index.ts';
 import type { SendingCommand } from '../state/messages.ts';
-import type { Timing } from './call-time.ts';
+import { type Timing, withWorkTime } from './call-time.ts';
 import type { Direct } from './direct.ts';
 import type { MachineKeys } from './machine-keys.ts';
 import { outcomeFinder } from './outcomes.ts';
@@ -219,7 +221,12 @@ export function typedRoute<State, Command, Result, Queries>(
       }
     },
     async query(name: string, ...[argument, options]: readonly unknown[]) {
-      const asking = target.query(requestOf(name, argument), options as ReadOptions);
+      const given = options as ReadOptions;
+      const hasStorage = storageOf(machine.definition as unknown as AnyDefinition) !== undefined;
+      const asking = target.query(
+        requestOf(name, argument),
+        hasStorage ? withWorkTime(given) : given,
+      );
       const { answer } = await asking.catch(throwUnpacked);
       return (await answerIn(answer, (first ?? instanceNow())?.checkHeap)) as never;
     },

@@ -14,6 +14,7 @@ import {
   whole,
 } from '../../../base/codec.ts';
 import { isKommanderError, withoutEffect } from '../../../base/errors.ts';
+import { timerMsMax } from '../../../base/option-table.ts';
 import { isEverywhere } from '../../../cluster/partition-map.ts';
 import { consistencies, type ReadAnswer } from '../../../ports/calls.ts';
 import type { ProposalInput } from '../../../ports/state-machine.ts';
@@ -21,10 +22,12 @@ import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { Role } from '../../../raft/types.ts';
 import { instanceOf } from '../../../typed/machine.ts';
+import { isQueryError } from '../../../typed/service/query-errors.ts';
 import type { PeerCall, Topic } from '../../peers/index.ts';
 import { earlierMember, peerHas, peerLacks } from '../../peers/index.ts';
 import type { CommitResult, KeptResult, WaitLimits } from '../../shared/index.ts';
 import {
+  limitsIn,
   limitsOf,
   packedResult,
   packResult,
@@ -171,9 +174,35 @@ export async function queryThere(
   read: RoutedRead,
   query: Uint8Array,
 ): Promise<ReadAnswer> {
+  if (read.work?.timeoutMs !== Infinity) return await askLeader(replicas, partition, read, query);
+  // A call without a deadline would wait for ever if a message were lost. So the leader first has
+  // to say, within the usual time, that the query is slow.
+  try {
+    const timeoutMs = Math.ceil(firstShare * restMs(replicas, read));
+    return await askLeader(replicas, partition, { ...read, work: undefined }, query, timeoutMs);
+  } catch (error) {
+    if (!isQueryError(error) || error.code !== 'READ_TIMEOUT') throw error;
+    const { deadlineMs } = limitsIn(replicas);
+    const patient = { ...read, deadlineMs, work: { timeoutMs: timerMsMax } };
+    return await askLeader(replicas, partition, patient, query);
+  }
+}
+
+/** The share of a call's time after which the leader reports a slow query. */
+const firstShare = 0.8;
+
+/** @param timeoutMs the time for the leader, if it is not all that is left */
+async function askLeader(
+  replicas: Replicas,
+  partition: Partition,
+  read: RoutedRead,
+  query: Uint8Array,
+  timeoutMs?: number,
+): Promise<ReadAnswer> {
   const { rangeVersion, consistency, maxStalenessMs } = read;
   const request = {
     ...addressOf(replicas, partition, rangeVersion, read),
+    ...(timeoutMs !== undefined && { timeoutMs }),
     isLocal: consistency === 'local',
     consistency,
     maxStalenessMs: maxStalenessMs === undefined ? undefined : Math.floor(maxStalenessMs),

@@ -88,7 +88,7 @@ export interface HandleOptions extends WriteOptions {
 
 /** The limits of a query once its replica is ready, where they differ from those of the wait. */
 export interface QueryWork {
-  /** Default: what is left of the call's `timeoutMs`. */
+  /** Default: what is left of the call's `timeoutMs`. Infinity if the caller has given none. */
   readonly timeoutMs?: number | undefined;
   /** The query may hold another node already, so it must hold this one only briefly. */
   readonly isBrief?: boolean | undefined;

@@ -48,6 +48,8 @@ interface Collection {
   readonly survivingShare: number;
   /** It blocked, outside a snapshot. Other collections may keep what died while they ran. */
   readonly isExact: boolean;
+  /** It found more than the one before it, such as a large result that may be gone by now. */
+  readonly hasGrown: boolean;
   readonly endedAtMs: number;
   /** The duration of the last requested collection. */
   readonly durationMs: number;
@@ -167,6 +169,10 @@ class ProcessGauge implements MemoryGauge {
     if (isDue && (phase === 'restoring' || exhaustedLimit(worst(), 0) !== undefined))
       return this.#collectNow();
     const nowMs = systemClock.monotonicMs();
+    // A result that was refused is garbage by now, and must not have the next one refused too.
+    const isOutdated = this.#last?.hasGrown || nowMs - endedAtMs >= pauseFactor * durationMs;
+    if (phase === 'restoring' && isOutdated && exhaustedLimit(reading, imminentBytes) !== undefined)
+      return this.#collectNow();
     if (this.#askedAtMs !== undefined)
       return nowMs - this.#askedAtMs >= collectionMsMax && this.#collectNow();
     const isWanted = phase === 'refusing' || (phase === 'writing' && fullness() >= 1);
@@ -199,6 +205,7 @@ class ProcessGauge implements MemoryGauge {
       heapBytes,
       survivingShare: Math.max(0, Math.min(1, (heapBytes - beforeBytes) / grownBytes)),
       isExact: isAtOnce && !isSpareHeld,
+      hasGrown: heapBytes - beforeBytes >= growthShareMin * beforeBytes,
       endedAtMs,
       durationMs: this.#askedAtMs === undefined ? durationMs : endedAtMs - this.#askedAtMs,
     };

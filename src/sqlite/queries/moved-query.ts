@@ -1,0 +1,201 @@
+// Drives the runs of one call that has a reader process, until the query has its answer or shows
+// that it cannot move. Meanwhile it tells the node how long the query takes.
+
+import { assert, must } from '../../base/assert.ts';
+import { sleep } from '../../base/sleep.ts';
+import { thresholds } from '../../base/thresholds.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { Unmovable } from '../../typed/incidents.ts';
+import type { Instance } from '../../typed/instance.ts';
+import { queryTooLarge } from '../../typed/service/query-errors.ts';
+import type { QueryJob, QueryRun } from '../../typed/service/store.ts';
+import type { Connection, Scope } from '../connection.ts';
+import { describedStatement } from '../plans.ts';
+import { readers } from '../processes/readers.ts';
+import { Guard } from './guard.ts';
+import { type CheckHeap, memoryLimits, shortageOf } from './memory.ts';
+import { type Fetched, Replay, type Stop, type Wanted } from './replay.ts';
+import type { Session } from './session.ts';
+import type { Trust } from './trust.ts';
+
+export const queryLimits = {
+  /**
+   * How often one call may run its query. It needs one more run for each slow statement, and for
+   * each slice of quick ones.
+   */
+  runCountMax: 10_000,
+  /**
+   * When a statement has taken this long, the query runs once more, to see whether it still wants
+   * those rows. By then even a time in whole seconds has changed.
+   */
+  recheckMs: 1_000,
+  /** After this time, a query is reported as slow although it has not ended. */
+  runningMs: 1_000,
+  /** The time between its further reports, which keep its finding alive. */
+  reportMs: 60_000,
+};
+
+/** What a moved query needs of its store. */
+export interface Runner {
+  readonly instance: Instance<object>;
+  readonly clock: Clock;
+  readonly checkHeap: CheckHeap;
+  /** Runs the application's code on a connection. */
+  readonly within: <Result>(connection: Connection, scope: Scope, run: () => Result) => Result;
+}
+
+/** A call, in the state that its session keeps. */
+export interface Start<Result> {
+  readonly job: QueryJob<Result>;
+  readonly run: QueryRun<Result>;
+  readonly session: Session;
+  readonly trust: Trust;
+  /** The statement at which the query was stopped on the event loop. */
+  readonly slowSql: string | undefined;
+}
+
+/** Ends the runs of a query that has to stay on the event loop. */
+export class CannotMove extends Error {
+  readonly reason: Unmovable;
+
+  constructor(reason: Unmovable) {
+    super('the query cannot move to a reader');
+    this.reason = reason;
+    // Until a stack is read or replaced, it holds the objects of its calls, and so the kept rows.
+    this.stack = this.message;
+  }
+}
+
+export class MovedQuery<Result> {
+  readonly #runner: Runner;
+  readonly #start: Start<Result>;
+  readonly #guard: Guard;
+  readonly #replay: Replay;
+  readonly #beganMs: number;
+  #reportAtMs: number;
+  /** The statement that the reader runs, and since when. */
+  #running: { readonly sql: string; readonly sinceMs: number } | undefined;
+  /** The time of the longest run. */
+  #heldMs = 0;
+
+  constructor(runner: Runner, start: Start<Result>) {
+    const { clock, checkHeap } = runner;
+    this.#runner = runner;
+    this.#start = start;
+    this.#guard = new Guard(start.session.connection, start.trust, clock, checkHeap);
+    this.#replay = new Replay(this.#guard, clock, start.slowSql);
+    this.#beganMs = clock.monotonicMs();
+    this.#reportAtMs = this.#beganMs + queryLimits.runningMs;
+  }
+
+  /** @throws CannotMove, MEMORY_FULL, what the session throws, and the reason of the signal */
+  async answer(signal: AbortSignal): Promise<Result> {
+    const { clock } = this.#runner;
+    for (let count = 0; count < queryLimits.runCountMax; count++) {
+      const beganMs = clock.monotonicMs();
+      const { result, stop } = this.#runOnce();
+      if (stop === undefined) return result;
+      const heldMs = clock.monotonicMs() - beganMs;
+      // All slow queries together get at most half of the event loop's time.
+      assert(readers.runningCount > 0, 'a moved query has a reader');
+      const pausing =
+        heldMs < 1 ? undefined : sleep(clock, heldMs * (2 * readers.runningCount - 1));
+      if (stop.wanted === undefined) await (pausing ?? sleep(clock, 0));
+      else {
+        const fetching = this.#fetch(stop.wanted);
+        const again = (await this.#endsSoon(fetching)) ? undefined : this.#runOnce();
+        if (again !== undefined && again.stop === undefined) return again.result;
+        this.#take(stop, await fetching);
+        await pausing;
+      }
+      signal.throwIfAborted();
+    }
+    throw new CannotMove('statements');
+  }
+
+  /** The result counts only without a stop. @throws CannotMove */
+  #runOnce(): { readonly result: Result; readonly stop: Stop | undefined } {
+    const { clock, within } = this.#runner;
+    const { session, run } = this.#start;
+    const replay = this.#replay;
+    const beganMs = clock.monotonicMs();
+    replay.beginRun();
+    const scope: Scope = { role: 'query', sources: { timeMs: run.timeMs }, runner: replay };
+    const result = within(session.connection, scope, run.read);
+    this.#heldMs = Math.max(this.#heldMs, clock.monotonicMs() - beganMs);
+    const { stop } = replay;
+    if (stop?.isInVain === true) throw new CannotMove('values');
+    if (stop !== undefined && !this.#mayKeep(replay.byteCount)) throw new CannotMove('rows');
+    return { result, stop };
+  }
+
+  #mayKeep(byteCount: number): boolean {
+    if (byteCount > memoryLimits.keptBytesMax) return false;
+    if (byteCount < memoryLimits.pieceBytes) return true;
+    return shortageOf(this.#runner.checkHeap, byteCount) === undefined;
+  }
+
+  #fetch(wanted: Wanted): Promise<Fetched> {
+    const { clock, checkHeap } = this.#runner;
+    const { job, session, run } = this.#start;
+    this.#running = { sql: wanted.sql, sinceMs: clock.monotonicMs() };
+    return session.select(wanted, run.timeMs, (pieceBytes, earlierBytes) => {
+      const keptBytes = this.#replay.byteCount;
+      const ownBytes = earlierBytes + pieceBytes;
+      // On the event loop, an iterator would hold one row at a time.
+      const isIterated = wanted.rowCountMax > 1 && wanted.rowCountMax < Infinity;
+      if (isIterated && !this.#mayKeep(keptBytes + ownBytes + pieceBytes))
+        throw new CannotMove('rows');
+      if (isIterated || ownBytes < memoryLimits.pieceBytes) return;
+      // The event loop would need the rows of this statement too, but not those that are kept.
+      const shortage = shortageOf(checkHeap, Math.max(0, pieceBytes + ownBytes - keptBytes));
+      if (shortage !== undefined) throw queryTooLarge(job, shortage);
+      if (keptBytes < memoryLimits.pieceBytes) return;
+      if (shortageOf(checkHeap, pieceBytes + ownBytes + keptBytes)) throw new CannotMove('rows');
+    });
+  }
+
+  /** Whether the statement ends within `recheckMs`. @throws what it throws */
+  async #endsSoon(fetching: Promise<Fetched>): Promise<boolean> {
+    const late = Promise.withResolvers<undefined>();
+    const timer = this.#runner.clock.setTimer(queryLimits.recheckMs, () => late.resolve(undefined));
+    try {
+      return (await Promise.race([fetching, late.promise])) !== undefined;
+    } finally {
+      timer.cancel();
+    }
+  }
+
+  #take(stop: Stop, fetched: Fetched): void {
+    this.#running = undefined;
+    this.#replay.add(stop, fetched);
+    if ('rows' in fetched)
+      this.#guard.noteTime(must(stop.wanted, 'rows belong to a statement'), fetched.cpuMs);
+  }
+
+  /** Called now and then while the query runs. */
+  reportIfDue(): void {
+    const nowMs = this.#runner.clock.monotonicMs();
+    if (nowMs < this.#reportAtMs) return;
+    this.#reportAtMs = nowMs + queryLimits.reportMs;
+    this.report(true);
+  }
+
+  /** Names the query and its slowest statement, if it is slow. */
+  report(isRunning: boolean): void {
+    const { clock, instance } = this.#runner;
+    const { job, session } = this.#start;
+    const nowMs = clock.monotonicMs();
+    const elapsedMs = nowMs - this.#beganMs;
+    if (elapsedMs < thresholds.slowMs) return;
+    const running = this.#running;
+    const unfinished = running && { sql: running.sql, elapsedMs: nowMs - running.sinceMs };
+    const [slowest] = [unfinished, this.#replay.slowest, session.connection.slowest]
+      .filter((each) => each !== undefined)
+      .sort((one, other) => other.elapsedMs - one.elapsedMs);
+    const described = slowest && describedStatement(session.connection.raw, slowest.sql);
+    const { partitionId, name } = job;
+    const work = { partitionId, name, elapsedMs, heldMs: this.#heldMs, isRunning, ...described };
+    instance.onIncident?.({ kind: 'query', ...work });
+  }
+}
