@@ -21,6 +21,7 @@ import { metricsPage, metricsReference } from './metrics-reference.ts';
 import { namesReference } from './names-reference/pages.ts';
 import { optionTableFiles } from './option-tables.ts';
 import { optionsPage, optionsReference } from './options-reference.ts';
+import { programsFile, programTexts } from './sqlite-programs.ts';
 
 const args = process.argv.slice(2);
 const isCheck = args.includes('--check');
@@ -54,6 +55,7 @@ function generatedFiles(): Map<string, string> {
     ['docs/reference/errors.md', errorsReference()],
     [metricsPage, metricsReference()],
     [optionsPage, optionsReference()],
+    [programsFile, programTexts(root)],
     ...optionTableFiles(),
   ]);
   if ('src/transport/generated'.startsWith(prefix) || prefix.startsWith('src/')) {

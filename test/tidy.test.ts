@@ -209,7 +209,7 @@ interface SourceFile {
 
 const files = ['src', 'test', 'scripts', 'benchmarks', 'examples']
   .flatMap(sourceFiles)
-  .filter((file) => !/^src\/transport\/generated\/|\.versions\//.test(file.path));
+  .filter((file) => !/^src\/(?:sqlite|transport)\/generated\/|\.versions\//.test(file.path));
 const sources = files.filter((file) => file.path.startsWith('src/'));
 const code = sources.filter((file) => !isTest(file));
 

@@ -7,6 +7,7 @@ import * as fs from 'node:fs';
 import { promisify } from 'node:util';
 import { Worker } from 'node:worker_threads';
 import { loadSqlite } from '../wal/directory/node-sqlite.ts';
+import { diskProgram } from './generated/programs.ts';
 
 type Row = Readonly<Record<string, unknown>> | undefined;
 
@@ -64,29 +65,6 @@ export const backgroundDisk: Disk = {
   remove: (path) => fs.promises.rm(path, { force: true }),
 };
 
-/** The program is a text, so that it needs no file of its own in a bundle. */
-const program = `
-  process.emitWarning = () => {};
-  const { statSync } = require('node:fs');
-  const { parentPort } = require('node:worker_threads');
-  const { DatabaseSync } = require('node:sqlite');
-  parentPort.on('message', ({ path, statements, logInode }) => {
-    const run = (sql) => {
-      if (logInode !== undefined && statSync(path + '-wal', { bigint: true }).ino !== logInode)
-        throw new Error('its write-ahead log was deleted');
-      return database.prepare(sql).get();
-    };
-    let database, answer;
-    try {
-      database = new DatabaseSync(path);
-      answer = { rows: statements.map(run) };
-    } catch (error) {
-      answer = { error, errcode: error.errcode };
-    }
-    database?.close();
-    parentPort.postMessage(answer);
-  });`;
-
 interface Answer {
   readonly rows?: Row[];
   readonly error: Error;
@@ -101,7 +79,7 @@ function inWorker(): Run {
   const runNow: Run = async (path, statements, { onTurn, logInode } = {}) => {
     onTurn?.();
     // Some flags of this process, such as `--input-type`, would prevent the worker from starting.
-    worker ??= new Worker(program, { eval: true, execArgv: [], name: 'kommander sqlite' });
+    worker ??= new Worker(diskProgram, { eval: true, execArgv: [], name: 'kommander sqlite' });
     const own = worker;
     own.ref();
     own.postMessage({ path, statements, logInode });

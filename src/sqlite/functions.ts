@@ -3,7 +3,6 @@
 
 import { createHash } from 'node:crypto';
 import type { DatabaseSync, SQLOutputValue, StatementSync } from 'node:sqlite';
-import { loadSqlite } from '../wal/directory/node-sqlite.ts';
 
 /** Without `random`, the numbers need not be equal on all replicas. */
 export interface SqlSources {
@@ -25,7 +24,7 @@ const keywords = { current_date: 'date', current_time: 'time', current_timestamp
 export const randomBytesMax = 1_048_576;
 
 /** A connection with SQLite's own functions, and its statements by function and arity. */
-let plain: DatabaseSync | undefined;
+let plain: DatabaseSync;
 const calls = new Map<string, StatementSync>();
 
 /**
@@ -33,6 +32,8 @@ const calls = new Map<string, StatementSync>();
  * columns. There a stored `'now'` would damage the index.
  */
 export function replaceFunctions(database: DatabaseSync, sources: () => SqlSources): void {
+  // The programs of child processes include this file, so it does not load the module itself.
+  plain ??= new (database.constructor as typeof DatabaseSync)(':memory:');
   const options = { varargs: true, useBigIntArguments: true };
   for (const name of Object.keys(timeArguments))
     database.function(name, options, (...given) => timeCall(name, given, sources().timeMs));
@@ -77,60 +78,9 @@ function builtIn(name: string, values: readonly SQLOutputValue[]): SQLOutputValu
   const sql = `SELECT ${name}(${values.map(() => '?').join()}) AS value`;
   let statement = calls.get(sql);
   if (statement === undefined) {
-    plain ??= new (loadSqlite().DatabaseSync)(':memory:');
     statement = plain.prepare(sql);
     statement.setReadBigInts(true);
     calls.set(sql, statement);
   }
   return statement.get(...values)?.value ?? null;
 }
-
-/**
- * The same `replaceFunctions` for a child process, as a text: a bundler may rewrite the functions
- * above so that they need its helpers. `functions.test.ts` checks that both give the same values.
- */
-export const functionsProgram: string = `
-  function replaceFunctions(database, sources) {
-    const timeArguments = ${JSON.stringify(timeArguments)};
-    const plain = new DatabaseSync(':memory:');
-    const calls = new Map();
-    function builtIn(name, values) {
-      const sql = 'SELECT ' + name + '(' + values.map(() => '?').join() + ') AS value';
-      if (!calls.has(sql)) calls.set(sql, plain.prepare(sql));
-      calls.get(sql).setReadBigInts(true);
-      return calls.get(sql).get(...values).value;
-    }
-    function wordIn(value) {
-      const text = ArrayBuffer.isView(value) ? String.fromCharCode(...value.subarray(0, 10)) : value;
-      return typeof text === 'string' ? text.slice(0, 10).split('\\0')[0].toLowerCase() : undefined;
-    }
-    function timeCall(name, given) {
-      const positions = timeArguments[name];
-      const values = given.length === positions[0] ? [...given, 'now'] : given;
-      for (const [at, value] of [...values].entries()) {
-        const word = wordIn(value);
-        if (!positions.includes(at)) {
-          if (word === 'localtime' || word === 'utc')
-            throw new TypeError(name + "(): '" + word + "' depends on the time zone of each node");
-        } else if (word === 'now' || word === 'subsec' || word === 'subsecond') {
-          values[at] = new Date(sources().timeMs).toISOString();
-          if (word !== 'now' && name !== 'timediff') values.push('subsec');
-        }
-      }
-      return builtIn(name, values);
-    }
-    function randomBytes(wanted) {
-      if (wanted > ${randomBytesMax}) throw new RangeError('randomblob() gives at most ${randomBytesMax} bytes');
-      const outputLength = Math.max(1, Math.trunc(wanted) || 1);
-      const { random } = sources();
-      if (random === undefined) return Buffer.from(builtIn('randomblob', [outputLength]));
-      const hash = require('node:crypto').createHash('shake256', { outputLength });
-      return hash.update(random() + ',' + random()).digest();
-    }
-    for (const name of Object.keys(timeArguments))
-      database.function(name, { varargs: true, useBigIntArguments: true }, (...given) => timeCall(name, given));
-    for (const [keyword, name] of Object.entries(${JSON.stringify(keywords)}))
-      database.function(keyword, () => timeCall(name, []));
-    database.function('random', () => randomBytes(8).readBigInt64BE());
-    database.function('randomblob', (length) => randomBytes(Number(length)));
-  }`;

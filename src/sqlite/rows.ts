@@ -49,3 +49,13 @@ export function rowMaker(names: readonly string[]): (cells: readonly unknown[]) 
     return row;
   };
 }
+
+/** About the memory that a row takes. */
+export function bytesOf(cells: readonly unknown[]): number {
+  let byteCount = 64;
+  for (const cell of cells) {
+    if (typeof cell === 'string') byteCount += 16 + cell.length;
+    else byteCount += cell instanceof Uint8Array ? 256 + cell.length : 16;
+  }
+  return byteCount;
+}

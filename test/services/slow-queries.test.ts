@@ -351,6 +351,8 @@ test('once the write-ahead log is long, a slow query waits until the others have
   const file = `partition-${cluster.node('a').partitionOf('a', bank)}.sqlite-wal`;
   const stop = new AbortController();
   t.after(() => stop.abort());
+  // A further run of the first call would run the code of the second.
+  limit(t, queryLimits, { recheckMs: 600_000 });
   let firstRunCount = 0;
   reading = (db) => [++firstRunCount, sumTo(db, endless)];
   const first = on('a').run([], { signal: stop.signal, ...patient });

@@ -5,8 +5,9 @@ import type { Timer } from '../../ports/clock.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import type { CommandEntry } from '../../typed/definition.ts';
 import { sqliteCodeOf } from '../../wal/directory/node-sqlite.ts';
+import { migrationProgram } from '../generated/programs.ts';
 import { type Check, type CheckedRow, type Stage, statementFailed } from '../migration-stages.ts';
-import { errorOf, type Thrown } from '../processes/prelude.ts';
+import { errorOf, type Thrown } from '../processes/protocol.ts';
 import { ProcessFailure, SqlProcess } from '../processes/sql-process.ts';
 import { corruptVirtualTableCode } from '../result-codes.ts';
 import { checkAllowed, lastRowid, shownSql, statementsOf } from '../sql.ts';
@@ -32,35 +33,6 @@ export interface Moment {
 }
 
 export type Values = readonly (string | number)[];
-
-/** `random` draws the numbers that the `Context` of the entry would give. */
-const program = `
-  const { createHash } = require('node:crypto');
-  let database;
-  const requests = {
-    open({ path, readOnly, timeMs, seed }) {
-      let drawCount = 0;
-      const draw = () => createHash('sha256').update([...seed, drawCount++].join()).digest();
-      const random = () => Number(draw().readBigUInt64BE() >> 11n) / 2 ** 53;
-      database = new DatabaseSync(path, { readOnly });
-      replaceFunctions(database, () => ({ timeMs, random }));
-    },
-    close: () => database.close(),
-    exec: ({ sql }) => database.exec(sql),
-    all: ({ sql }) => database.prepare(sql).all(),
-    run({ sql, runs }) {
-      const statement = database.prepare(sql);
-      statement.setReadBigInts(true);
-      for (const values of runs) statement.run(...values);
-    },
-  };
-  function answer(request) {
-    try {
-      return { rows: requests[request.kind](request) };
-    } catch (error) {
-      return { thrown: thrownOf(error) };
-    }
-  }`;
 
 /** A connection in a process. Its methods throw what SQLite throws, or a `ProcessFailure`. */
 export class RemoteConnection {
@@ -237,7 +209,7 @@ function takeProcess(): SqlProcess {
   pool.idle = undefined;
   idle?.timer.cancel();
   if (idle?.process.isAlive) return idle.process;
-  return new SqlProcess(program, remoteLimits.residentBytesMax);
+  return new SqlProcess(migrationProgram, remoteLimits.residentBytesMax);
 }
 
 function keepProcess(process: SqlProcess): void {

@@ -8,11 +8,11 @@ import { drawNonce } from '../../time/seed.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import type { ExportScope, ExportStep, SqlPage, SqlPartition } from '../../typed/service/tables.ts';
 import type { Version } from '../../typed/service/versions.ts';
+import { exportProgram } from '../generated/programs.ts';
 import type { OpenDatabase } from '../open-database.ts';
-import type { Thrown } from '../processes/prelude.ts';
+import type { Thrown } from '../processes/protocol.ts';
 import { ProcessFailure, SqlProcess } from '../processes/sql-process.ts';
 import { schemaOf } from '../schema.ts';
-import { exportProgram } from './export-program.ts';
 import { refusal } from './statements.ts';
 
 export const exportLimits = {

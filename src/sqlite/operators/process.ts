@@ -3,7 +3,7 @@
 import { isKommanderError } from '../../base/errors.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import type { Selection, SqlRows } from '../../typed/service/tables.ts';
-import type { Thrown } from '../processes/prelude.ts';
+import type { Thrown } from '../processes/protocol.ts';
 import { readers, watched } from '../processes/readers.ts';
 import { ProcessFailure } from '../processes/sql-process.ts';
 import { refusal, tooLate } from './statements.ts';

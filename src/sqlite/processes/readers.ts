@@ -4,7 +4,7 @@
 import { KommanderError } from '../../base/errors.ts';
 import type { Timer } from '../../ports/clock.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import { readerProgram } from './reader-program.ts';
+import { readerProgram } from '../generated/programs.ts';
 import { SqlProcess } from './sql-process.ts';
 
 export const readerLimits = {

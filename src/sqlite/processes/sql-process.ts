@@ -6,7 +6,6 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { assert } from '../../base/assert.ts';
 import { sizeText } from '../../base/wording.ts';
 import { reasonOf } from '../../typed/commands/thrown.ts';
-import { prelude } from './prelude.ts';
 
 /** Why a process has given no answer. */
 export class ProcessFailure extends Error {
@@ -42,8 +41,8 @@ export class SqlProcess {
   #asking: PromiseWithResolvers<unknown> | undefined;
 
   /**
-   * @param program JavaScript that declares `function answer(request)`, and may use what
-   *   `prelude.ts` declares. It is a text, so that it needs no file of its own in a bundle.
+   * @param program one of `../generated/programs.ts`. It is a text, so that it needs no file of its
+   *   own in a bundle.
    * @param residentBytesMax with more memory, the process ends
    * @throws ProcessFailure
    */
@@ -78,7 +77,7 @@ export class SqlProcess {
   }
 
   /**
-   * Gives what `answer(request)` returns in the process. Both are copied as by `structuredClone`.
+   * Gives what the program answers to a request. Both are copied as by `structuredClone`.
    * @param signal ends the process, even within a statement
    * @throws ProcessFailure, or the reason of the signal
    */
@@ -131,7 +130,7 @@ function started(program: string, residentBytesMax: number): ChildProcess {
   if (obstacle !== undefined) throw notStarted(obstacle);
   const limits = [process.pid, residentBytesMax].map(String);
   try {
-    return spawn(process.execPath, ['--eval', `${prelude}\n${program}`, ...limits], {
+    return spawn(process.execPath, ['--eval', program, ...limits], {
       // It gets neither the secrets of the node, nor the options that load its tools.
       env: { LD_LIBRARY_PATH: process.env.LD_LIBRARY_PATH, ELECTRON_RUN_AS_NODE: '1' },
       stdio: ['ignore', 'ignore', 'ignore', 'ipc'],

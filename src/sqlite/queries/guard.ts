@@ -10,8 +10,8 @@ import type { Clock } from '../../ports/clock.ts';
 import { sqliteCodeOf } from '../../wal/directory/node-sqlite.ts';
 import type { Connection, Prepared } from '../connection.ts';
 import { planOf } from '../plans.ts';
-import { rowMaker, type Select, type SelectRunner, setTo } from '../rows.ts';
-import { bytesOf, type CheckHeap, memoryLimits, shortageOf } from './memory.ts';
+import { bytesOf, rowMaker, type Select, type SelectRunner, setTo } from '../rows.ts';
+import { type CheckHeap, memoryLimits, shortageOf } from './memory.ts';
 import { type Relation, rowFunction, rowsPerTick, tickFunction, withTicks } from './ticks.ts';
 import { type Trust, trustLimits } from './trust.ts';
 

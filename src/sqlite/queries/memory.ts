@@ -26,13 +26,3 @@ export function shortageOf(checkHeap: CheckHeap, byteCount: number): KommanderEr
     throw error;
   }
 }
-
-/** About the memory that a row takes. The reader's program counts alike. */
-export function bytesOf(cells: readonly unknown[]): number {
-  let byteCount = 64;
-  for (const cell of cells) {
-    if (typeof cell === 'string') byteCount += 16 + cell.length;
-    else byteCount += cell instanceof Uint8Array ? 256 + cell.length : 16;
-  }
-  return byteCount;
-}

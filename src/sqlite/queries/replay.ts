@@ -6,10 +6,9 @@
 import { isDeepStrictEqual } from 'node:util';
 import { assert, must } from '../../base/assert.ts';
 import type { Clock } from '../../ports/clock.ts';
-import { errorOf, type Thrown } from '../processes/prelude.ts';
-import { rowMaker, type Select, type SelectRunner } from '../rows.ts';
+import { errorOf, type Thrown } from '../processes/protocol.ts';
+import { bytesOf, rowMaker, type Select, type SelectRunner } from '../rows.ts';
 import { type Guard, guardLimits, stopped } from './guard.ts';
-import { bytesOf } from './memory.ts';
 import { trustLimits } from './trust.ts';
 
 /** `iterate` reads so many rows ahead, and this many times more whenever they are used up. */

@@ -1,0 +1,47 @@
+// The program of the process that runs the statements of a migration (see `RemoteConnection` in
+// `migrations/remote.ts`).
+
+import { createHash } from 'node:crypto';
+import { DatabaseSync } from 'node:sqlite';
+import { replaceFunctions } from '../functions.ts';
+import type { Values } from '../migrations/remote.ts';
+import { thrownOf } from '../processes/protocol.ts';
+import { serve } from './serve.ts';
+
+interface Opening {
+  readonly path: string;
+  readonly readOnly: boolean;
+  readonly timeMs: number;
+  readonly seed: readonly number[];
+}
+
+let database: DatabaseSync;
+
+const requests = {
+  open({ path, readOnly, timeMs, seed }: Opening): void {
+    // These are the numbers that the `Context` of the entry would draw.
+    let drawCount = 0;
+    const random = (): number => {
+      const hash = createHash('sha256').update([...seed, drawCount++].join());
+      return Number(hash.digest().readBigUInt64BE() >> 11n) / 2 ** 53;
+    };
+    database = new DatabaseSync(path, { readOnly });
+    replaceFunctions(database, () => ({ timeMs, random }));
+  },
+  close: (): void => database.close(),
+  exec: ({ sql }: { readonly sql: string }): void => database.exec(sql),
+  all: ({ sql }: { readonly sql: string }): object[] => database.prepare(sql).all(),
+  run({ sql, runs }: { readonly sql: string; readonly runs: readonly Values[] }): void {
+    const statement = database.prepare(sql);
+    statement.setReadBigInts(true);
+    for (const values of runs) statement.run(...values);
+  },
+};
+
+serve((request: { readonly kind: keyof typeof requests }) => {
+  try {
+    return { rows: requests[request.kind](request as never) };
+  } catch (error) {
+    return { thrown: thrownOf(error) };
+  }
+});
