@@ -384,7 +384,9 @@ function tryTakeSlowness<Result>(
 ): boolean {
   const error = isKommanderError(outcome) ? outcome : undefined;
   if (error?.code !== 'OUTCOME_UNKNOWN') holding.noteFree(attempt.server);
-  else if (mayBeHeld(attempt)) holding.silent ??= attempt.server;
+  // The signs of life also end when the node finds that the query must run on its event loop.
+  else if (mayBeHeld(attempt) || (attempt.isWorking && !attempt.isBrief))
+    holding.silent ??= attempt.server;
   if (error === undefined && attempt.isBrief) holding.noteQuick();
   if (error?.code !== 'READ_TIMEOUT' || error.details.query === undefined) return false;
   call.open = call.open.filter((each) => each !== attempt);

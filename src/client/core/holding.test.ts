@@ -127,9 +127,9 @@ test('a server that says that it works keeps the query for all of its time', asy
   assert.equal(await drive(report()), 7);
   await assert.rejects(drive(report()), { code: 'READ_TIMEOUT', message: /query report/ });
   assert.deepEqual(asked(), ['a', 'a']);
-  // This one falls silent.
+  // This one falls silent, as a node does when the query runs on its event loop after all.
   assert.equal(await drive(report()), 7);
-  assert.deepEqual(asked().slice(2), ['a', 'b']);
+  assert.deepEqual(asked().slice(2), ['a', 'b briefly']);
 });
 
 test('an error after the signs of life is tried at the next server', async (t) => {
