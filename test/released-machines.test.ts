@@ -2,7 +2,7 @@
 // upgraded nodes have a thread of their own, so this is also the switch with the option `worker`.
 
 import assert from 'node:assert/strict';
-import { mkdirSync, symlinkSync } from 'node:fs';
+import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { pathToFileURL } from 'node:url';
@@ -13,7 +13,7 @@ import type * as transports from '../src/transport/grpc.ts';
 import type * as stores from '../src/wal/segment.ts';
 import { root } from './support/pages.ts';
 import { freePorts } from './support/ports.ts';
-import { unpackCommit } from './support/release-files.ts';
+import { linkPackages, unpackCommit } from './support/release-files.ts';
 import { temporaryDirectory } from './support/temporary-directory.ts';
 import { sized } from './support/test-size.ts';
 
@@ -46,7 +46,7 @@ test(
     const released = join(directory, 'released');
     mkdirSync(released);
     unpackCommit(lastWithoutVersions, released);
-    symlinkSync(join(root, 'node_modules'), join(released, 'node_modules'));
+    linkPackages(lastWithoutVersions, released);
     const [portA, portB] = await freePorts(2);
     const members: Record<string, string> = { a: `127.0.0.1:${portA}`, b: `127.0.0.1:${portB}` };
     const wait = { timeoutMs: 60_000 };

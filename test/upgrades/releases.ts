@@ -1,13 +1,11 @@
 // The releases from which a cluster can be upgraded, taken from the history of the repository.
-// Node.js runs their sources with the installed packages: none of them names another version of a
-// dependency.
+// Node.js runs the sources of each with the packages that it names.
 
-import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { cpSync, existsSync, mkdirSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { must } from '../../src/base/assert.ts';
-import { dependenciesIn, releaseParts, unpackCommit } from '../support/release-files.ts';
+import { linkPackages, releaseParts, unpackCommit } from '../support/release-files.ts';
 
 /** The generation of each release, by its commit. */
 export const releases: ReadonlyMap<string, number> = new Map([
@@ -32,13 +30,11 @@ export function checkOut(parent: string, commit?: string): string {
   if (commit === undefined) {
     for (const part of releaseParts)
       cpSync(join(root, part), join(directory, part), { recursive: true });
+    symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'));
   } else {
     unpackCommit(commit, directory);
+    linkPackages(commit, directory);
   }
-  const installed = dependenciesIn(root);
-  for (const [name, version] of Object.entries(dependenciesIn(directory)))
-    assert.equal(installed[name], version, `${commit} needs ${name} ${version}`);
-  symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'));
   // Fills the cache of compiled modules once, for all nodes.
   const serve = servePaths.map((path) => join(directory, path)).find(existsSync);
   execFileSync(process.execPath, [must(serve, 'every release has a server')]);
