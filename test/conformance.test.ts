@@ -23,9 +23,15 @@ import { openQuorumDriver } from './conformance/quorum-driver.ts';
 import { replayFolder, summaryOf } from './conformance/runner.ts';
 
 const project = join(import.meta.dirname, '..');
-const shared = join(project, '..', 'shared', 'conformance', 'etcd-raft');
-/** The data is not part of the project: whoever has it puts it beside. */
-const withData = { skip: !existsSync(shared) && `the data of etcd/raft is not in ${shared}` };
+/** The data is not part of the project. If this variable names it, its tests are never skipped. */
+const named = process.env.ETCD_RAFT_DATA;
+const shared = named ?? join(project, '..', 'shared', 'conformance', 'etcd-raft');
+const withData = {
+  skip:
+    named === undefined &&
+    !existsSync(shared) &&
+    'ETCD_RAFT_DATA does not name the data of etcd/raft; CONTRIBUTING.md says how to get it',
+};
 
 function runMain(...args: readonly string[]): { status: number | null; lines: readonly string[] } {
   const main = join(project, 'test', 'conformance', 'main.ts');
