@@ -65,6 +65,15 @@ export function hasSlowTests(file) {
 }
 
 /**
+ * The tests and suites of a file that are marked as slow. One in a loop counts once.
+ *
+ * @param {string} file
+ */
+export function slowTestCount(file) {
+  return sourceOf(file).split(slowMark).length - 1;
+}
+
+/**
  * What the runner starts: the files that have a process for themselves, and one file for each
  * process that others share, which imports them.
  *

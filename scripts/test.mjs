@@ -5,7 +5,13 @@
 
 import process from 'node:process';
 import { become, build, note } from './bootstrap.mjs';
-import { isSlowFile, slowMark, testFiles, testProcesses } from './test-processes.mjs';
+import {
+  isSlowFile,
+  slowMark,
+  slowTestCount,
+  testFiles,
+  testProcesses,
+} from './test-processes.mjs';
 import { prepareRunner, watchdogOption } from './test-runner.mjs';
 
 const isSoak = process.argv[2] === 'soak';
@@ -35,5 +41,8 @@ function selection() {
   if (isSoak || options.some((option) => option.startsWith('--test-name-pattern')))
     return testProcesses(testFiles(), 'all');
   const files = testFiles().filter((file) => !isSlowFile(file));
+  const testCount = files.reduce((sum, file) => sum + slowTestCount(file), 0);
+  const fileCount = testFiles().length - files.length;
+  note(`left out: ${testCount} slow tests and ${fileCount} slow files; npm run test:all runs them`);
   return [`--test-skip-pattern=${slowMark.source}`, ...testProcesses(files, 'quick')];
 }

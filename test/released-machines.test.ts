@@ -1,5 +1,6 @@
 // A machine with `apply` that nodes of release 0.2.0 run becomes version 1 of a service. The
 // upgraded nodes have a thread of their own, so this is also the switch with the option `worker`.
+// Slow: it loads a second release.
 
 import assert from 'node:assert/strict';
 import { mkdirSync } from 'node:fs';

@@ -208,7 +208,7 @@ test('a silent store is given up, and so is a call whose caller has left', async
   assert.equal(requests.length, 1);
 });
 
-test('an answer has a bound', onlyInSoak, async (t) => {
+test('an answer has a bound (slow)', onlyInSoak, async (t) => {
   const { store, play } = await scripted(t);
   play([200, Buffer.alloc(67_109_889)]);
   await assert.rejects(store.get('a', call), /has more than 67109888 bytes/);

@@ -258,7 +258,7 @@ async function meet(first: string, second: string, pauseMs: number): Promise<voi
 for (const first of Object.keys(changes)) {
   for (const second of Object.keys(changes)) {
     if (first === second || isImpossible([first, second])) continue;
-    test(`${second} during ${first} ends, and costs no voter`, onlyInSoak, async () => {
+    test(`${second} during ${first} ends, and costs no voter (slow)`, onlyInSoak, async () => {
       for (const pauseMs of [0, 3 * electionMs]) await meet(first, second, pauseMs);
     });
   }

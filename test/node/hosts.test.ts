@@ -162,7 +162,7 @@ test('nodes that all name one host keep three copies, and the report says so (sl
   assert.match(later, /partitions 0, 1: host x has 2 of 3 voters/);
 });
 
-test('the replicas of a lost node go to another node of its host', onlyInSoak, async () => {
+test('the replicas of a lost node go to another node of its host (slow)', onlyInSoak, async () => {
   const hosts = { a: 'x', b: 'y', c: 'z', d: 'z' };
   await using cluster = await hosted(hosts, { partitions: 2, settings: { ...hasty, tickMs: 50 } });
   await cluster.join('d');

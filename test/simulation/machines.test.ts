@@ -192,20 +192,24 @@ test('logs without a machine are compacted as their option says, and all members
   }
 });
 
-test('a machine whose store does not get all of its state is found', onlyInSoak, async () => {
-  const forgetful = (): ReturnType<typeof keyValueMachine> => {
-    const machine = keyValueMachine();
-    return {
-      ...machine,
-      snapshot: () => {
-        const rows = JSON.parse(utf8Text(machine.snapshot() as Uint8Array)) as unknown[];
-        return utf8Bytes(JSON.stringify(rows.slice(0, 2)));
-      },
+test(
+  'a machine whose store does not get all of its state is found (slow)',
+  onlyInSoak,
+  async () => {
+    const forgetful = (): ReturnType<typeof keyValueMachine> => {
+      const machine = keyValueMachine();
+      return {
+        ...machine,
+        snapshot: () => {
+          const rows = JSON.parse(utf8Text(machine.snapshot() as Uint8Array)) as unknown[];
+          return utf8Bytes(JSON.stringify(rows.slice(0, 2)));
+        },
+      };
     };
-  };
-  const results = await runsOf('onDisk', ['violation'], { stateMachine: forgetful });
-  assert.ok(results.some(({ violation }) => violation !== undefined));
-});
+    const results = await runsOf('onDisk', ['violation'], { stateMachine: forgetful });
+    assert.ok(results.some(({ violation }) => violation !== undefined));
+  },
+);
 
 test('machines of a kind that cannot be are refused', async () => {
   const refused = async (over: Parameters<typeof keyValueProof>[2], message: RegExp) => {
