@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { isIPv6 } from 'node:net';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import '../../test/support/property-seed.ts';
 import { formatEndpoint, isLoopbackHost, isNodeId, parseEndpoint } from './endpoint.ts';
 
 const option = 'listen';

@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
+import '../../test/support/property-seed.ts';
 import { seededRandom } from './random.ts';
 
 function take(seed: number, count: number, bound = 0x1_0000_0000): number[] {

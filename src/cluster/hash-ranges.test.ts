@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import '../../test/support/property-seed.ts';
 import { utf8Bytes } from '../base/bytes.ts';
 import { keyRoutings } from '../base/node-limits.ts';
 import {

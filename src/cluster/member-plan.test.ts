@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import '../../test/support/property-seed.ts';
 import { isKommanderError } from '../base/errors.ts';
 import type { MembershipChange } from '../ports/calls.ts';
 import { ConfChangeKind, Transition } from '../raft/conf-change.ts';

@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
+import '../../test/support/property-seed.ts';
 import {
   appendToLog,
   checkLog,

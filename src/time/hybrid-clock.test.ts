@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import '../../test/support/property-seed.ts';
 import type { Clock, HybridClock, Timestamp } from '../ports/clock.ts';
 import { hybridClock } from './hybrid-clock.ts';
 import { systemClock } from './system-clock.ts';

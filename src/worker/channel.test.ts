@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import fc from 'fast-check';
+import '../../test/support/property-seed.ts';
 import { KommanderError } from '../base/errors.ts';
 import { systemClock } from '../time/system-clock.ts';
 import { Channel, channelEnds } from './channel.ts';

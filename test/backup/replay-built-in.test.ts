@@ -7,11 +7,12 @@ import { allHashes } from '../../src/base/hash-spans.ts';
 import { type CommandContext, defineMachine } from '../../src/index.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
 import { hashOf } from '../../src/sqlite/operators/changing.ts';
-import { checkDeployment, testCluster } from '../../src/testing/index.ts';
+import { checkDeployment } from '../../src/testing/index.ts';
 import { callType, encodeCall, encodeValue } from '../../src/typed/service/formats.ts';
 import { encodeMessageStep, messagesType } from '../../src/typed/service/messages/formats.ts';
 import { sqlCall } from '../../src/typed/service/tables.ts';
 import { memoryStore } from '../support/memory-store.ts';
+import { testCluster } from '../support/seeded-cluster.ts';
 
 test("an operator's change of rows reaches the new code, also if its table has changed", async () => {
   const from = defineMachine({

@@ -8,8 +8,9 @@ import * as v from 'valibot';
 import { type CommandContext, command, defineMachine, saveBackup } from '../../src/index.ts';
 import { listBackup } from '../../src/offline/backup/checking.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
-import { checkDeployment, testCluster } from '../../src/testing/index.ts';
+import { checkDeployment } from '../../src/testing/index.ts';
 import { type MemoryStore, memoryStore } from '../support/memory-store.ts';
+import { testCluster } from '../support/seeded-cluster.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 type Sold = Map<string, number>;

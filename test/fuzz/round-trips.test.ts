@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import '../support/property-seed.ts';
 import { formatEndpoint, parseEndpoint } from '../../src/base/endpoint.ts';
 import {
   decodeMembershipChanges,

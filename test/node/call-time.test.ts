@@ -10,10 +10,10 @@ import { command, defineMachine, type NodeOptions, query } from '../../src/index
 import { drawnForRepetition } from '../../src/node/api/routing/drawn-keys.ts';
 import type { MachineKeys } from '../../src/node/api/routing/machine-keys.ts';
 import { openRecipes, type Queue, recipeMachine } from '../../src/recipes/index.ts';
-import { testCluster } from '../../src/testing/index.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
 import type { Schema } from '../../src/typed/commands/schema.ts';
 import { codeOf, type NodeCluster, nodeCluster } from '../support/node-cluster.ts';
+import { testCluster } from '../support/seeded-cluster.ts';
 
 const sessionMs = 1_000;
 

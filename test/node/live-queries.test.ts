@@ -6,10 +6,10 @@ import { type CommandContext, command, defineMachine, query } from '../../src/in
 import { liveLimits } from '../../src/node/api/events/live.ts';
 import { watchTimes } from '../../src/node/api/events/watches.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
-import { testCluster } from '../../src/testing/cluster/test-cluster.ts';
 import { keptLength } from '../../src/typed/service/changes.ts';
 import { follow, keys } from '../support/counters.ts';
 import { electionMs, type NodeClusterOptions, nodeCluster } from '../support/node-cluster.ts';
+import { testCluster } from '../support/seeded-cluster.ts';
 
 type Counts = Map<string, number>;
 const byKey = { key: (key: string) => key };

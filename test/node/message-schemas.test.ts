@@ -6,11 +6,11 @@ import { setImmediate } from 'node:timers/promises';
 import * as v from 'valibot';
 import { z } from 'zod';
 import { command, defineMachine, query, type Schema, type StateMachine } from '../../src/index.ts';
-import { testCluster } from '../../src/testing/index.ts';
 import { JournalList } from '../../src/typed/memory/journal-list.ts';
 import { messageLimits } from '../../src/typed/service/messages/formats.ts';
 import { Origins, originLimits } from '../../src/typed/service/messages/origins.ts';
 import { versionsOf } from '../../src/typed/service/versions.ts';
+import { testCluster } from '../support/seeded-cluster.ts';
 
 type Run = (state: { notes: unknown[] }, input: unknown) => void;
 

@@ -6,8 +6,9 @@ import * as v from 'valibot';
 import { thresholds } from '../../src/base/thresholds.ts';
 import { command, defineMachine, type KommanderNode, query } from '../../src/index.ts';
 import { openRecipes, recipeMachine } from '../../src/recipes/index.ts';
-import { checkDeployment, testCluster } from '../../src/testing/index.ts';
+import { checkDeployment } from '../../src/testing/index.ts';
 import { audit, bankIn } from '../support/bank.ts';
+import { testCluster } from '../support/seeded-cluster.ts';
 
 const exact = { surplus: 0, faults: [] };
 

@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { defineMachine, guardCommands } from '../../src/index.ts';
-import { testCluster } from '../../src/testing/index.ts';
 import { checkedHealth } from '../../src/typed/health.ts';
+import { testCluster } from '../support/seeded-cluster.ts';
 
 const finding = {
   severity: 'warning',

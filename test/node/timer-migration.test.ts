@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { z } from 'zod';
 import { type CommandContext, command, defineMachine } from '../../src/index.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
-import { testCluster } from '../../src/testing/index.ts';
+import { testCluster } from '../support/seeded-cluster.ts';
 
 /** More than SQLite reads at a time. */
 const timerCount = 300;

@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import '../../../test/support/property-seed.ts';
 import { testSeed } from '../../../test/support/test-size.ts';
 import {
   type Announcement,

@@ -5,6 +5,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import fc from 'fast-check';
+import '../../../test/support/property-seed.ts';
 import { entries, frame, items, messages } from '../../../test/support/arbitrary-frames.ts';
 import { testSeed } from '../../../test/support/test-size.ts';
 import { isKommanderError } from '../../base/errors.ts';

@@ -5,6 +5,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import fc from 'fast-check';
+import '../../../test/support/property-seed.ts';
 import { testSeed } from '../../../test/support/test-size.ts';
 import type { Frame, FrameItem } from '../../ports/transport.ts';
 import type { PeerMessage } from '../../raft/types.ts';

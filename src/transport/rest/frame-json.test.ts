@@ -6,6 +6,7 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import '../../../test/support/property-seed.ts';
 import { testSeed } from '../../../test/support/test-size.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import { protocolVersionMax } from '../../base/release.ts';

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { deserialize, serialize } from 'node:v8';
 import fc from 'fast-check';
+import '../../../test/support/property-seed.ts';
 import { MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
 import type { StateMachine } from '../../ports/state-machine.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../../testing/snapshot-bytes.ts';

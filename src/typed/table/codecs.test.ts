@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { runInNewContext } from 'node:vm';
 import fc from 'fast-check';
+import '../../../test/support/property-seed.ts';
 import { MalformedBytesError, utf8Bytes, utf8Text } from '../../base/bytes.ts';
 import { failureOf, outcomeCodec } from '../commands/outcome.ts';
 import { copyOf } from '../data/copy.ts';

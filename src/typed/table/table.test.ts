@@ -5,6 +5,7 @@ import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import '../../../test/support/property-seed.ts';
 import { MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
 import { copyOf } from '../data/copy.ts';
 import { ObjectTable } from '../data/long-lists.ts';

@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import '../../../test/support/property-seed.ts';
 import { MalformedBytesError } from '../../base/bytes.ts';
 import type { LogBase } from '../../ports/wal.ts';
 import {
