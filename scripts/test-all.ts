@@ -22,9 +22,10 @@ interface Part {
 /** The oldest Node.js that the package admits, and the newest. */
 const [oldestNode, newestNode] = ['22.18.0', '26.15.1'];
 
-/** The tests of services, SQLite and the log engines, which rely most on what Node.js does. */
+/** The tests of services, SQLite, workflows and logs, which rely most on what Node.js does. */
 const runtimeFiles = [
-  /^src\/(?:sqlite|typed|wal)\//,
+  /^src\/(?:sqlite|typed|wal|workflows)\//,
+  /^test\/workflows\//,
   /^test\/node\/.*(?:consumer|mistakes|refusals|service|sqlite|subscription|timer|typed|version)/,
   /^test\/(?:user-paths|wal-processes)\./,
 ];

@@ -8,7 +8,7 @@ export const releaseVersion = '0.6.0';
  * Counts the releases that have brought features. Raise it with a new row in
  * `node/peers/features.ts`.
  */
-export const ownGeneration = 8;
+export const ownGeneration = 9;
 
 /** Versions of the protocol between nodes that this release supports, inclusive. */
 export const protocolVersionMin = 1;

@@ -46,7 +46,7 @@ const retry: Verb<RunSummary> = {
   participle: 'retried',
   effects: [
     'The step that has failed, and those that were undone, run again. If an undo has failed, only that is repeated.',
-    'A retry that could move a wrong amount is refused, and so is that of a child.',
+    'A retry that could leave wrong effects is refused, and so is that of a child.',
     'A run that is unsettled because of a recovery is only marked as right to wait.',
   ],
   suits: (run) =>

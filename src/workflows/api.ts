@@ -100,8 +100,9 @@ export interface Workflows extends AsyncDisposable {
     options?: WaitOptions,
   ): Promise<Result>;
   /**
-   * Gives data to one `waitFor`. A run gets its signals in the order in which they were accepted. A
-   * signal with the name and `idempotencyKey` of one of the run's last 10,000 is ignored.
+   * Gives data to one `waitFor` or `waitForAny`. A run gets its signals in the order in which they
+   * were accepted. A signal with the name and `idempotencyKey` of one of the run's last 10,000 is
+   * ignored.
    *
    * @throws COMMAND_REFUSED with RUN_ENDED or TOO_MANY_SIGNALS
    */
@@ -123,8 +124,8 @@ export interface Workflows extends AsyncDisposable {
    * recovery may have lost, it only clears `isUnsettled`. Resolves with true in these cases, and
    * with false for any other run.
    *
-   * @throws COMMAND_REFUSED with RETRY_UNSAFE: the retry could forget or repeat an effect. `force`
-   * retries all the same
+   * @throws COMMAND_REFUSED with RETRY_UNSAFE: the retry could forget or repeat an effect, or would
+   * keep something that came after an undone step. `force` retries all the same
    */
   retry(workflow: Named, id: string, options?: { readonly force?: boolean }): Promise<boolean>;
   /** Deletes a run, and frees its id. Resolves with false if it has not ended. */

@@ -55,7 +55,9 @@ async function replayOf(link: Link, workflow: Workflow, run: RunName): Promise<R
 
 function problemIn(replay: Replay): string | undefined {
   const mistake = replay.records.stop === undefined ? replay.mistake : undefined;
-  return replay.mismatch() ?? mistake?.error.message ?? changedInputOf(replay);
+  return (
+    replay.mismatch() ?? replay.waits.unclear() ?? mistake?.error.message ?? changedInputOf(replay)
+  );
 }
 
 /**

@@ -53,6 +53,11 @@ type AnyCommand<Input = never> = (state: never, input: Input, context: never) =>
 type GivenOf<Command> = CallOf<{ only: Command }>['input'];
 type ResultOf<Command extends AnyCommand> = Exclude<ReturnType<Command>, Refusal>;
 
+/** One of the signals that `Signals` names, with its data. */
+type Received<Signals> = {
+  [Name in keyof Signals]: { readonly signal: Name; readonly data: Signals[Name] };
+}[keyof Signals];
+
 /**
  * What the body of a workflow gets, to run steps and to wait. Each call needs a name of its own
  * within the run, of up to 200 characters.
@@ -75,8 +80,8 @@ export interface Flow {
   sleep(this: void, name: string, until: Duration | Date): Promise<void>;
   /**
    * Resolves with the data of the next signal that has this name, or the name in the option
-   * `signal`. The signal may have come before the wait began. A wait that has lost a race takes no
-   * signal, unless it is awaited again.
+   * `signal`. The signal may have come before the wait began. To wait for one of several signals,
+   * use `waitForAny` and not `Promise.race`.
    *
    * @throws WAIT_TIMEOUT
    */
@@ -85,6 +90,17 @@ export interface Flow {
     name: string,
     options?: { readonly timeout?: Duration; readonly signal?: string },
   ): Promise<Data>;
+  /**
+   * Takes the oldest signal that has one of these names (at most 100), and leaves all others
+   * unread. The signal may have come before the wait began. Resolves with undefined if none has
+   * come within `timeout`, or by that `Date`. `Signals` gives each name the type of its data.
+   */
+  waitForAny<Signals extends object = Record<string, unknown>>(
+    this: void,
+    name: string,
+    signals: readonly (keyof NoInfer<Signals> & string)[],
+    options?: { readonly timeout?: Duration | Date },
+  ): Promise<Received<Signals> | undefined>;
   /**
    * Runs a command such as `wallet.commands.withdraw` exactly once, and gives its result. The
    * service needs a `name`. `undo` is a command that gets the input with which `command` has run.

@@ -7,12 +7,12 @@ import { isKommanderError, KommanderError, type KommanderNode } from '../index.t
 import type { Workflows } from './api.ts';
 import { check } from './check.ts';
 import { byName, type Workflow } from './definition.ts';
-import { Link } from './link.ts';
+import { type Calls, Link } from './link.ts';
 import { aFlag, checkOptions, msOf, type Rule, whole } from './options.ts';
 import { Results } from './results.ts';
 import type { Start } from './service/inputs.ts';
 import type { Started } from './service/operating.ts';
-import { keyOf, type RunName } from './service/state.ts';
+import { keyOf, nameOf, type RunName } from './service/state.ts';
 import { invalid, stored } from './values.ts';
 import { RunWorker } from './worker/worker.ts';
 
@@ -112,7 +112,10 @@ export function openWorkflows(source: KommanderNode | Client): Workflows {
     },
     async retry(workflow, id, given = {}) {
       checkOptions('retry', given, { force: aFlag });
-      return await explained({ id }, service.retry({ ...named(workflow, id), force: given.force }));
+      const name = named(workflow, id);
+      const isAlone = !given.force && (await hasCompletedParents(service, name));
+      const how = { force: given.force, ...(isAlone && { hasParentCompleted: true }) };
+      return await explained({ id }, service.retry({ ...name, ...how }));
     },
     remove: async (workflow, id) => explained({ id }, service.remove(named(workflow, id))),
     inspect: async (workflow, id) => service.inspect(named(workflow, id)),
@@ -123,6 +126,24 @@ export function openWorkflows(source: KommanderNode | Client): Workflows {
     [Symbol.asyncDispose]: () => close(),
   };
   return workflows;
+}
+
+/** How many runs above a child are looked at. A child that lies deeper needs `force`. */
+const parentsMax = 100;
+
+/**
+ * Whether a run is a child, and every run above it has completed. None of them can then undo
+ * anything, or ask for the child again. They lie in other shards, so the service cannot tell.
+ */
+async function hasCompletedParents(service: Calls, name: RunName): Promise<boolean> {
+  let { parent } = (await service.progress(name)) ?? {};
+  for (let count = 0; parent !== undefined && count < parentsMax; count++) {
+    const above = await service.progress(nameOf(parent));
+    if (above?.ending?.status !== 'completed') return false;
+    if (above.parent === undefined) return true;
+    parent = above.parent;
+  }
+  return false;
 }
 
 const explanations: Readonly<Record<string, string>> = {
@@ -140,7 +161,7 @@ async function explained<Result>({ id }: { id: string }, call: Promise<Result>):
     const { code, details, cause } = error;
     const explanation =
       details.refusal === 'RETRY_UNSAFE'
-        ? `is not retried, because ${String(cause)}. If you are sure, retry it with force`
+        ? `is not retried, because ${String(cause)}. If you are sure that this does no harm, retry it with force`
         : explanations[details.refusal];
     throw new KommanderError(`the run "${id}" ${explanation}`, { code, details });
   }

@@ -100,6 +100,7 @@ test('the status names the generation of each node, and who holds each feature b
       'slowQueries bcde',
       'backups bcde',
       'trials bcde',
+      'workflows3 bcde',
     ],
   );
 });
@@ -121,6 +122,7 @@ test('the status names every feature whose first use would end the way back', as
       'messages',
       'imports',
       'workflows',
+      'workflows3',
     ],
   );
 });
@@ -247,6 +249,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'imports c:hold',
     'workflows c:hold',
     'backups c:hold',
+    'workflows3 c:hold',
   ]);
   assert.deepEqual([status.wayBack.generation, status.nodes[2]?.holdGeneration], [1, 1]);
 
@@ -269,6 +272,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'imports c:hold',
     'workflows c:hold',
     'backups c:hold',
+    'workflows3 c:hold',
   ]);
 });
 

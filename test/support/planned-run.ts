@@ -6,7 +6,7 @@ import { defineMachine } from '../../src/typed/machine.ts';
 import { defineWorkflow, type Flow, type Workflow } from '../../src/workflows/definition.ts';
 import type { Late } from '../../src/workflows/service/inputs.ts';
 import { serviceVersion } from '../../src/workflows/service/state.ts';
-import type { Claim } from '../../src/workflows/service/views.ts';
+import { type Claim, versionsOf } from '../../src/workflows/service/views.ts';
 import type { Hold } from '../../src/workflows/worker/hold.ts';
 import { Planner } from '../../src/workflows/worker/planner.ts';
 import type { Noted } from '../../src/workflows/worker/records.ts';
@@ -18,7 +18,7 @@ type Body = (flow: Flow) => Promise<unknown>;
 
 export class PlannedRun {
   readonly clock = virtualClock();
-  readonly claim = { run: 'w/1', uid: 'uid', version: serviceVersion } as Claim;
+  readonly claim = { run: 'w/1', uid: 'uid', ...versionsOf(serviceVersion) } as Claim;
   /** The results that it has handed in late. */
   readonly handedIn: Late[] = [];
   readonly workflow: Workflow;
@@ -32,7 +32,8 @@ export class PlannedRun {
     const workflow = defineWorkflow({ name: 'w', removed }, body);
     const service = { late: async (given: Late) => void this.handedIn.push(given) };
     const host = { link: { clock: this.clock, service }, reporter: { ofRun() {} } };
-    const hold = { host, claim: this.claim, isFirstVersion, wake() {} } as unknown as Hold;
+    const version = isFirstVersion ? 1 : serviceVersion;
+    const hold = { host, claim: this.claim, version, wake() {} } as unknown as Hold;
     const replay = new Replay(workflow, this.claim);
     const [unsaved, steps] = [new Unsaved(hold, replay), new Steps(hold, replay)];
     this.planner = new Planner({ hold, workflow, replay, unsaved, steps });

@@ -40,7 +40,6 @@ type Handler = ((state: State, input: unknown, context: object) => unknown) & {
   readonly options: { key(input: unknown): string };
 };
 
-const handlers = workflowMachine.commands as unknown as Record<string, Handler>;
 const messageLengthMax = 65_536;
 export const leaseMs = 2_000;
 
@@ -56,7 +55,13 @@ export class WorkflowService {
   readonly underWay: Sent[] = [];
   isDelayed = false;
   readonly timers = new Map<string, Timer>();
+  readonly #handlers: Record<string, Handler>;
   #idCount = 0;
+
+  constructor({ isSecondVersion = false } = {}) {
+    const { previous } = workflowMachine.definition as { previous?: { commands: object } };
+    this.#handlers = (isSecondVersion ? previous : workflowMachine)?.commands as never;
+  }
 
   /** Runs a command about a run. @returns its result, or the code and the details of its refusal */
   command(command: string, workflow: string, more: object = {}): unknown {
@@ -65,7 +70,7 @@ export class WorkflowService {
 
   /** As `command`, with the whole input. */
   send(command: string, input: unknown, context: object = {}): unknown {
-    const key = handlers[command]?.options.key(input) ?? '';
+    const key = this.#handlers[command]?.options.key(input) ?? '';
     const result = this.#apply({ command, key, input }, context);
     if (!this.isDelayed) this.deliver();
     return result;
@@ -133,12 +138,14 @@ export class WorkflowService {
     return detailsOf(this.run(workflow), this.shardOf(workflow));
   }
 
-  /** Its status and history, such as `failed: a done, lost b, failure`. */
+  /** Its status and history without the notes `reached`: `failed: a done, lost b, failure`. */
   story(workflow: string): string {
     const { status, history } = this.run(workflow);
-    const entries = history.map(({ name, kind, state, target }) =>
-      name === '' ? `${kind} ${target ?? ''}`.trim() : `${name} ${state}`,
-    );
+    const entries = history
+      .filter(({ kind }) => kind !== 'reached')
+      .map(({ name, kind, state, target }) =>
+        name === '' ? `${kind} ${target ?? ''}`.trim() : `${name} ${state}`,
+      );
     return `${status}: ${entries.join(', ')}`.trim();
   }
 
@@ -148,7 +155,7 @@ export class WorkflowService {
   }
 
   #apply({ command, key, input }: Omit<Timer, 'dueMs'>, more: object): unknown {
-    const handler = handlers[command] ?? assert.fail(`there is no command ${command}`);
+    const handler = this.#handlers[command] ?? assert.fail(`there is no command ${command}`);
     assert.equal(handler.options.key(input), key, 'a message goes to the key of its input');
     try {
       return handler(this.state, input, { ...this.#contextOf(key), ...more });

@@ -2,8 +2,14 @@
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { defineWorkflow, openWorkflows, type Workflow } from '../../src/workflows/index.ts';
-import { triedGuardsMax } from '../../src/workflows/worker/lost-steps.ts';
+import { testCluster } from '../../src/testing/index.ts';
+import {
+  defineWorkflow,
+  openWorkflows,
+  type Workflow,
+  workflowMachine,
+} from '../../src/workflows/index.ts';
+import { triedGuardsMax } from '../../src/workflows/worker/replay.ts';
 import { reached, until, workflowCluster } from './support.ts';
 
 /** @returns what remains of the run, which is cancelled unless it `goesOn` */
@@ -41,25 +47,34 @@ test('a run that goes on does the new steps and the lost one, and nothing remain
   assert.deepEqual(await remainingBehind(t, 2, true), []);
 });
 
-test('a lost guarded step is named if a parallel branch makes it look passed (slow)', async (t) => {
-  const cluster = await workflowCluster(1);
-  t.after(() => cluster.close());
-  const order = defineWorkflow('order', async (flow) => {
-    const screening = flow.hasPassed('screen') || flow.step('screen', () => new Promise(() => {}));
-    await Promise.all([screening, flow.step('quick', () => {})]);
+for (const [holdGeneration, outcome, expected] of [
+  [9, 'runs again', [2, []]],
+  [8, 'is named under version 2', [1, [{ name: 'screen', reason: 'unknown' }]]],
+] as const)
+  test(`a lost guarded step ${outcome}, although a parallel branch has gone on (slow)`, async () => {
+    await using cluster = await testCluster({
+      nodes: 1,
+      machines: { workflows: workflowMachine },
+      holdGeneration,
+    });
+    let beginCount = 0;
+    const screen = (): unknown => ++beginCount > 1 || new Promise(() => {});
+    const order = defineWorkflow('order', async (flow) => {
+      const screening = flow.hasPassed('screen') || flow.step('screen', screen);
+      await Promise.all([screening, flow.step('quick', () => {})]);
+    });
+    const flows = openWorkflows(cluster.node());
+    const first = flows.work([order], { leaseMs: 2_000 });
+    const id = await flows.start(order);
+    await until(cluster, async () =>
+      (await flows.inspect(order, id))?.steps.some(({ status }) => status === 'done'),
+    );
+    await first.stop({ timeoutMs: 0 });
+    flows.work([order]);
+    await cluster.advance(4_000);
+    const { remaining } = await reached({ cluster, flows }, [order, id], 'completed');
+    assert.deepEqual([beginCount, remaining], expected);
   });
-  const flows = openWorkflows(cluster.node());
-  const first = flows.work([order], { leaseMs: 2_000 });
-  const id = await flows.start(order);
-  await until(cluster, async () =>
-    (await flows.inspect(order, id))?.steps.some(({ status }) => status === 'done'),
-  );
-  await first.stop({ timeoutMs: 0 });
-  flows.work([order]);
-  await cluster.advance(4_000);
-  const { remaining } = await reached({ cluster, flows }, [order, id], 'completed');
-  assert.deepEqual(remaining, [{ name: 'screen', reason: 'unknown' }]);
-});
 
 test('a lost step is named although a deployment has removed it, and no other is (slow)', async (t) => {
   const cluster = await workflowCluster(1);

@@ -105,7 +105,11 @@ test('a trip that fails undoes its completed children, and a retry books them ag
   ]);
 
   trip.isSoldOut = false;
-  await stage.flows.retry(holiday, 'may');
+  await assert.rejects(
+    stage.flows.retry(holiday, 'may'),
+    /keep the result of "mail", which came after/,
+  );
+  await stage.flows.retry(holiday, 'may', { force: true });
   await stage.flows.result(holiday, 'may');
   assert.deepEqual([log, await stage.balanceOf('ada')], [['book flight', 'book hotel'], -200]);
 });

@@ -13,13 +13,17 @@ const stage = sharedStage();
 const hourMs = 3_600_000;
 let count = 0;
 
-/** Gives a function these outcomes. A name tells its kind, and is a signal's by default. */
+/**
+ * Gives a function these outcomes. A name tells its kind, and is a signal's by default. It runs
+ * beside version 2 of the service, which lends no signals, so a wait that has lost is simply deaf.
+ */
 async function listeningAfter(
   body: (flow: Flow) => Promise<unknown>,
   outcomes: readonly string[],
 ): Promise<unknown> {
   const script = { run: 'w/a', uid: '', stamp: '', length: 0, entries: [] };
   const replay = new Replay(defineWorkflow('w', body), script);
+  replay.version = 2;
   replay.records.hasSignalWaits = true;
   await replay.advance();
   for (const name of outcomes) {
@@ -27,7 +31,8 @@ async function listeningAfter(
     replay.note({ name, kind, state: 'done', size: 1 });
     await replay.advance();
   }
-  assert.deepEqual([replay.mistake, replay.thrown, replay.mismatch()], Array(3).fill(undefined));
+  const problems = [replay.mistake, replay.thrown, replay.mismatch(), replay.waits.unclear()];
+  assert.deepEqual(problems, Array(4).fill(undefined));
   return replay.listening();
 }
 

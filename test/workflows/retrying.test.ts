@@ -175,8 +175,7 @@ test('a child whose input has changed starts anew only if it has left nothing', 
   await stage.flows.retry(seating, 'true');
   await stage.flows.result(seating, 'true');
   assert.deepEqual(inputs, [3]);
-  await stage.flows.retry(seating, 'false');
-  await assert.rejects(stage.flows.result(seating, 'false'), /its input has changed/);
+  await assert.rejects(stage.flows.retry(seating, 'false'), /"mail" in the child "ticket"/);
 });
 
 test('a parent is not retried if its child has compensated in a catch', async () => {

@@ -166,7 +166,8 @@ test('a failure undoes the steps, last first, and a retry runs those again with 
   broken.clear();
   await flows.retry(workflow, 'x');
   await assert.rejects(flows.result(workflow, 'x'), { message: /ship is down$/ });
-  await flows.retry(workflow, 'x');
+  await assert.rejects(flows.retry(workflow, 'x'), { details: { refusal: 'RETRY_UNSAFE' } });
+  await flows.retry(workflow, 'x', { force: true });
   await flows.result(workflow, 'x');
   assert.deepEqual(log, ['reserve', 'mail', 'release', 'refund', 'reserve', 'ship']);
   assert.equal(new Set(keys).size, 2);

@@ -19,7 +19,7 @@ const long = defineWorkflow('long', async (flow) => {
   });
 });
 
-for (const holdGeneration of [7, 8])
+for (const holdGeneration of [7, 8, 9])
   test(`a timeline has pages, and values only for the opened step, in generation ${holdGeneration} (slow)`, async () => {
     const machines = { workflows: workflowMachine };
     await using cluster = await testCluster({ nodes: 1, machines, holdGeneration });

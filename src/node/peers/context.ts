@@ -37,8 +37,8 @@ export interface Releases {
   hasSkips: boolean;
   /** Whether a replica on this node has the marks of an import. */
   hasImports: boolean;
-  /** Whether a replica on this node has version 2 of the workflows. */
-  hasLaterWorkflows: boolean;
+  /** The latest version of the workflows that a replica on this node has had; 0 without any. */
+  workflowsVersion: number;
   /** Where this node had moved before its upgrade. */
   readonly inheritedEndpoint: Endpoint | undefined;
 }

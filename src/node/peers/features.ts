@@ -124,13 +124,27 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
   workflows: {
     generation: 8,
     title: 'version 2 of the workflows',
-    stored: { isUsed: ({ releases }) => releases.hasLaterWorkflows },
+    stored: { isUsed: ({ releases }) => releases.workflowsVersion >= 2 },
   },
   slowQueries: { generation: 8, title: 'slow queries that end with their callers on other nodes' },
   // An earlier release cannot read merged records. What the nodes remember of a backup, it ignores.
   backups: { generation: 8, title: 'merged records in continuous backups', stored: {} },
   trials: { generation: 8, title: 'taking turns in the trials of migrations' },
+  workflows3: {
+    generation: 9,
+    title: 'version 3 of the workflows',
+    stored: { isUsed: ({ releases }) => releases.workflowsVersion >= 3 },
+  },
 };
+
+/** The features that bring the versions of the workflows, from version 2 on. */
+const workflowFeatures: readonly FeatureName[] = ['workflows', 'workflows3'];
+
+/** The latest version of the workflows for which `allows` holds, and for all earlier ones too. */
+export function workflowsVersionIf(allows: (name: FeatureName) => boolean): number {
+  const lacking = workflowFeatures.findIndex((name) => !allows(name));
+  return 1 + (lacking === -1 ? workflowFeatures.length : lacking);
+}
 
 export const featureNames: readonly FeatureName[] = Object.keys(features) as FeatureName[];
 

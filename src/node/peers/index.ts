@@ -44,6 +44,7 @@ export {
   releaseOf,
   releaseRefusal,
   usedFeatures,
+  workflowsVersionIf,
 } from './features.ts';
 export { inquiryObstacle, tryInquire } from './inquiries.ts';
 export { isGettingReplicas, nodesOf, ownReplicaId } from './members.ts';
@@ -53,10 +54,10 @@ export {
   noteGatedVersion,
   noteImportsUsed,
   noteJournalUpgraded,
-  noteLaterWorkflows,
   noteLedgerUsed,
   noteServicesUsed,
   noteSkipsUsed,
+  noteWorkflowsVersion,
   releasesMetadata,
   storedReleases,
   toldRelease,

@@ -33,7 +33,7 @@ export function storedReleases(opening: Opening, meta: Metadata): Releases {
     hasGatedVersion: false,
     hasSkips: false,
     hasImports: false,
-    hasLaterWorkflows: false,
+    workflowsVersion: 0,
     inheritedEndpoint: inheritedEndpointOf(opening, meta),
   };
 }
@@ -141,9 +141,9 @@ export function noteImportsUsed({ releases }: Peers): void {
   releases.hasImports = true;
 }
 
-/** A replica on this node has a version of the workflows that generation 7 lacks. */
-export function noteLaterWorkflows({ releases }: Peers): void {
-  releases.hasLaterWorkflows = true;
+/** A replica on this node has this version of the workflows, which earlier releases may lack. */
+export function noteWorkflowsVersion({ releases }: Peers, version: number): void {
+  releases.workflowsVersion = Math.max(releases.workflowsVersion, version);
 }
 
 /** This node has a skipped entry, which an earlier release would apply. */

@@ -3,6 +3,7 @@
 
 import { ownProblem } from '../problems.ts';
 import { isSameValue } from '../values.ts';
+import { keyBaseFrom } from './key-base.ts';
 import {
   answerParent,
   type ChildCall,
@@ -29,6 +30,7 @@ export function startChild(turn: Turn, given: ChildStart): void {
   if (known !== undefined) remove(turn, known);
   const run = newRun(turn, given);
   run.parent = given.parent;
+  if (turn.version > 2) run.keyBase = keyBaseFrom(`${run.key} ${given.retryCount ?? 0}`);
   if (given.hasUndo) run.isPinned = true;
   setStatus(turn, run, 'ready');
 }
@@ -54,17 +56,20 @@ function obstacleToNewRun(
 }
 
 function resumeChild(turn: Turn, run: Run, given: ChildStart): void {
-  const { parent, hasUndo = false, force = false } = given;
+  const { parent, hasUndo = false, force = false, followsUndone } = given;
+  const how = { version: turn.version, isForced: force, followsUndone };
   const hasStopped = run.status === 'failed' || run.status === 'cancelled';
-  const obstacle = hasStopped && !force ? obstacleToRetry(run) : undefined;
+  const isChecked = !force && (hasStopped || (run.status === 'completed' && followsUndone));
+  const obstacle = isChecked ? obstacleToRetry(run, how) : undefined;
   if (obstacle !== undefined) return refuse(turn, given, `cannot be retried: ${obstacle}`);
   run.parent = parent;
-  if (hasStopped) resume(turn, run, force);
+  if (hasStopped) resume(turn, run, how);
   setPinned(turn, run, hasUndo);
   if (run.status === 'completed') answerParent(turn, run);
   if (!run.isStopping) return;
   run.isToGoOn = true;
   run.isRetryForced = force;
+  if (turn.version > 2) run.followsUndone = followsUndone;
 }
 
 /**
@@ -73,13 +78,14 @@ function resumeChild(turn: Turn, run: Run, given: ChildStart): void {
  * fail the parent's retry.
  */
 export function endOrGoOn(turn: Turn, run: Run, end: End, resultSize: number): void {
-  const { isToGoOn, isPinned = false, isRetryForced = false } = run;
+  const { isToGoOn, isPinned = false, isRetryForced = false, followsUndone } = run;
   if (!isToGoOn) return endRun(turn, run, end, resultSize);
   run.isToGoOn = false;
-  const goesOn = !hasFailedUndos(run) && (isRetryForced || obstacleToRetry(run) === undefined);
+  const how = { version: turn.version, isForced: isRetryForced, followsUndone };
+  const goesOn = !hasFailedUndos(run) && (isRetryForced || obstacleToRetry(run, how) === undefined);
   endRun(turn, run, { ...end, isKeptFromParent: goesOn }, resultSize);
   if (!goesOn) return;
-  resume(turn, run, isRetryForced);
+  resume(turn, run, how);
   setPinned(turn, run, isPinned);
 }
 
@@ -92,7 +98,7 @@ export function undoChild(turn: Turn, given: ChildCall): void {
   run.parent = given.parent;
   if (run.status === 'completed') reopen(turn, run);
   if (!isEnd(run.status)) cancel(turn, run, {});
-  else if (hasFailedUndos(run)) resume(turn, run, false);
+  else if (hasFailedUndos(run)) resume(turn, run, {});
   else answerParent(turn, run);
 }
 

@@ -82,6 +82,12 @@ export interface Forcible extends RunName {
   readonly force?: boolean | undefined;
 }
 
+/** Retries a run. */
+export interface Retry extends Forcible {
+  /** The run is a child, and the caller has seen that every run above it has completed. */
+  readonly hasParentCompleted?: boolean | undefined;
+}
+
 /** Claims up to `count` ready runs of these workflows. */
 export interface Take {
   readonly shard: string;
@@ -182,6 +188,14 @@ const change = v.object({
   size: count(limits.runSizeMax),
 });
 
+/** Only version 3 has these kinds and fields. */
+const laterChange = v.object({
+  ...change.entries,
+  kind: v.picklist([...change.entries.kind.options, 'reached', 'unread']),
+  signals: v.optional(v.pipe(v.array(stepName), v.maxLength(limits.waitSignalsMax))),
+  since: v.optional(count()),
+});
+
 const running = v.pipe(
   v.array(v.tuple([entryName, count(), v.boolean()])),
   v.maxLength(limits.shownStepsMax),
@@ -223,7 +237,30 @@ const byName = (name: RunName): string => shardOf(keyOf(name));
 const byRun = (input: { readonly run: string }): string => shardOf(input.run);
 const byShard = (input: { readonly shard: string }): string => input.shard;
 
-/** The options of the public commands and queries. */
+function saveWith(each: v.GenericSchema): Options<Save> {
+  return forWorkers<Save>(
+    withValues({
+      run,
+      token: count(),
+      changes: v.pipe(v.array(each), v.maxLength(limits.batchSize / limits.entrySize + 2)),
+      status: v.picklist(runStatuses),
+      result: data,
+      error: v.optional(longText),
+      running: v.optional(running),
+      listening: v.optional(
+        v.object({ waits: v.array(entryName), yielding: v.optional(v.array(entryName)) }),
+      ),
+      progress: v.optional(v.object({ value: data })),
+      next: v.optional(
+        v.object({ input: data, unread: v.optional(v.array(v.object({ name: stepName, data }))) }),
+      ),
+      hasLostWork: v.optional(v.boolean()),
+    }),
+    byRun,
+  );
+}
+
+/** The options of the public commands and queries, as version 2 has them. */
 export const inputs = {
   start: options<Start>(
     withValues({
@@ -253,26 +290,8 @@ export const inputs = {
     }),
     byShard,
   ),
-  save: forWorkers<Save>(
-    withValues({
-      run,
-      token: count(),
-      changes: v.pipe(v.array(change), v.maxLength(limits.batchSize / limits.entrySize + 2)),
-      status: v.picklist(runStatuses),
-      result: data,
-      error: v.optional(longText),
-      running: v.optional(running),
-      listening: v.optional(
-        v.object({ waits: v.array(entryName), yielding: v.optional(v.array(entryName)) }),
-      ),
-      progress: v.optional(v.object({ value: data })),
-      next: v.optional(
-        v.object({ input: data, unread: v.optional(v.array(v.object({ name: stepName, data }))) }),
-      ),
-      hasLostWork: v.optional(v.boolean()),
-    }),
-    byRun,
-  ),
+  save: saveWith(change),
+  retry: options<Retry>(v.object({ ...named, force: v.optional(v.boolean()) }), byName),
   late: forWorkers<Late>(
     withValues({ run, uid: text('the uid', 64), repeat: count(), change }),
     byRun,
@@ -285,6 +304,20 @@ export const inputs = {
   history: options<{ readonly run: string; readonly from: number }>(
     v.object({ run, from: count() }),
     byRun,
+  ),
+};
+
+/** As `inputs`, for version 3. */
+export const laterInputs: typeof inputs = {
+  ...inputs,
+  save: saveWith(laterChange),
+  retry: options<Retry>(
+    v.object({
+      ...named,
+      force: v.optional(v.boolean()),
+      hasParentCompleted: v.optional(v.boolean()),
+    }),
+    byName,
   ),
 };
 

@@ -5,11 +5,11 @@ import { command, defineMachine, query, type Refusal } from '../../index.ts';
 import { markBuffers } from '../buffers.ts';
 import { abandon, release, startChild, undoChild } from './children.ts';
 import { healthOf } from './health.ts';
-import { type Forcible, inputs } from './inputs.ts';
+import { type Forcible, inputs, laterInputs, type Retry } from './inputs.ts';
 import type { Entering, Leaving } from './messages.ts';
 import { cancel, free, retry, start } from './operating.ts';
 import { enter, leave } from './places.ts';
-import { ofRun, queries } from './queries.ts';
+import { ofRun, queries, timelineQuery } from './queries.ts';
 import { confirmPlace, type Recovered, recovered } from './recovery.ts';
 import { runAt, sweep, withOpenRuns } from './shard-runs.ts';
 import { signal, signalOnce } from './signals.ts';
@@ -33,31 +33,6 @@ import { check, late, renew, review, save, take } from './working.ts';
 
 type Handler<Input, Result> = (state: State, input: Input, context: Context) => Result;
 
-function inShard<Input, Result>(
-  work: (turn: Turn, input: Input) => Result,
-): Handler<Input, Result> {
-  return (state, input, context) => {
-    const turn = { shard: shardIn(state, context.key), context };
-    return withOpenRuns(turn, () => work(turn, input));
-  };
-}
-
-/** For a command whose answer has values of the application. */
-function withValues<Input, Result>(
-  work: (turn: Turn, input: Input) => Result,
-): Handler<Input, Result> {
-  return inShard((turn, input: Input) => markBuffers(work(turn, input)));
-}
-
-function withRun<Input extends RunName, Result>(
-  work: (turn: Turn, run: Run, input: Input) => Result,
-): Handler<Input, Result | Refusal<'NO_SUCH_RUN', undefined>> {
-  return inShard((turn, input: Input) => {
-    const run = runAt(turn.shard, keyOf(input));
-    return run === undefined ? turn.context.refuse('NO_SUCH_RUN') : work(turn, run, input);
-  });
-}
-
 const byName = { key: (name: RunName): string => shardOf(keyOf(name)) };
 const byRun = { key: ({ run }: { readonly run: string }): string => shardOf(run) };
 const byShard = { key: ({ shard }: { readonly shard: string }): string => shard };
@@ -70,32 +45,44 @@ const releaseMark: object = { [Symbol.for('kommander.workflows')]: true };
 /** After a recovery, the lost messages run again, and then this command runs in every shard. */
 const recoveryMark: object = { [Symbol.for('kommander.afterRecovery')]: 'recovered' };
 
-const machine = defineMachine({
-  ...releaseMark,
-  ...recoveryMark,
-  name: serviceName,
-  version: serviceVersion,
-  previous: firstVersion,
-  initial: (): State => new Map(),
-  keyed: true,
-  events,
-  publicEvents: ['ready', 'arrived', 'ended'],
-  // Events need not be kept for long: a listener that falls behind begins again with the query
-  // `backlogs`.
-  journal: { keptMs: 5_000 },
-  health: healthOf,
-  commands: {
+function commandsOf(version: number, own: typeof inputs) {
+  function inShard<Input, Result>(
+    work: (turn: Turn, input: Input) => Result,
+  ): Handler<Input, Result> {
+    return (state, input, context) => {
+      const turn = { shard: shardIn(state, context.key), context, version };
+      return withOpenRuns(turn, () => work(turn, input));
+    };
+  }
+
+  /** For a command whose answer has values of the application. */
+  function withValues<Input, Result>(
+    work: (turn: Turn, input: Input) => Result,
+  ): Handler<Input, Result> {
+    return inShard((turn, input: Input) => markBuffers(work(turn, input)));
+  }
+
+  function withRun<Input extends RunName, Result>(
+    work: (turn: Turn, run: Run, input: Input) => Result,
+  ): Handler<Input, Result | Refusal<'NO_SUCH_RUN', undefined>> {
+    return inShard((turn, input: Input) => {
+      const run = runAt(turn.shard, keyOf(input));
+      return run === undefined ? turn.context.refuse('NO_SUCH_RUN') : work(turn, run, input);
+    });
+  }
+
+  return {
     start: command(inputs.start, withValues(start)),
     signal: command(inputs.signal, withRun(signal)),
     signalOnce: command(inputs.signalOnce, withRun(signalOnce)),
     cancel: command({ ...inputs.forcible, frees: true }, withRun<Forcible, boolean>(cancel)),
     retry: command(
-      inputs.forcible,
-      withRun((turn, run, given: Forcible) => retry(turn, run, given)),
+      own.retry,
+      withRun((turn, run, given: Retry) => retry(turn, run, given)),
     ),
     remove: command({ ...inputs.named, frees: true }, inShard(free)),
     take: command(inputs.take, withValues(take)),
-    save: command(inputs.save, withValues(save)),
+    save: command(own.save, withValues(save)),
     late: command(inputs.late, inShard(late)),
     renew: command({ ...inputs.renew, frees: true }, inShard(renew)),
     review: command(inputs.review, inShard(review)),
@@ -112,8 +99,37 @@ const machine = defineMachine({
     leave: command({ key: ({ place }: Leaving) => shardOf(place) }, inShard(leave)),
     recovered: command({ key: ({ key }: Recovered) => key }, inShard(recovered)),
     confirmPlace: command(byRun, inShard(confirmPlace)),
-  },
-  queries: { ...queries, published: query(inputs.published, ofRun(publishedOf)) },
+  };
+}
+
+/** Versions 2 and 3 have the same state, and differ only in their commands. */
+function definitionOf(version: number, own: typeof inputs) {
+  return {
+    ...releaseMark,
+    ...recoveryMark,
+    name: serviceName,
+    version,
+    initial: (): State => new Map(),
+    keyed: true,
+    events,
+    publicEvents: ['ready', 'arrived', 'ended'],
+    // Events need not be kept for long: a listener that falls behind begins again with the query
+    // `backlogs`.
+    journal: { keptMs: 5_000 },
+    health: healthOf,
+    commands: commandsOf(version, own),
+    queries: {
+      ...queries,
+      timeline: timelineQuery(version),
+      published: query(inputs.published, ofRun(publishedOf)),
+    },
+  } as const;
+}
+
+const secondVersion = defineMachine({ ...definitionOf(2, inputs), previous: firstVersion });
+const machine = defineMachine({
+  ...definitionOf(serviceVersion, laterInputs),
+  previous: secondVersion,
 });
 
 type Inferred = typeof machine;

@@ -3,7 +3,7 @@
 
 import { ownProblem, type Problem, problemOf } from '../problems.ts';
 import { remainingOf, worstOf } from './remaining.ts';
-import { obstacleToRetry } from './rewinding.ts';
+import { firstKeptOf, obstacleToRetry } from './rewinding.ts';
 import {
   type Address,
   type Change,
@@ -23,7 +23,8 @@ import {
 /**
  * How a wait has ended. An outcome that is `done` has an `error` if its result could not be sent.
  */
-export interface Outcome extends Pick<Change, 'value' | 'error' | 'left' | 'obstacle'> {
+export interface Outcome
+  extends Pick<Change, 'value' | 'error' | 'left' | 'obstacle' | 'kept' | 'hasUndone'> {
   readonly state: 'done' | 'failed';
 }
 
@@ -50,6 +51,10 @@ export interface ChildStart extends ChildCall {
   /** The child has run before and may have left effects, which a new run would repeat. */
   readonly hasRun?: boolean | undefined;
   readonly force?: boolean | undefined;
+  /** How often a retry has asked for the child again. A new run of it gets other keys by that. */
+  readonly retryCount?: number | undefined;
+  /** The child had begun after something that was then undone, so it must keep nothing. */
+  readonly followsUndone?: boolean | undefined;
 }
 
 /** Completed children of one workflow and shard that their parent will no longer undo. */
@@ -109,8 +114,9 @@ function sendToChild(turn: Turn, run: Run, wait: Entry, parent: Address): void {
   const child = childOf(wait);
   if (isUndo(wait.name)) return sendOwn(turn, 'undoChild', keyOf(child), { ...child, parent });
   const wasRetried = run.stamp !== (run.continuation ?? run).uid;
-  const hasRun =
-    wasRetried && run.history.some(({ kind, target }) => kind === 'lost' && target === wait.name);
+  const notes = wasRetried ? run.history.filter(({ target }) => target === wait.name) : [];
+  const hasRun = notes.some(({ kind }) => kind === 'lost');
+  const retries = notes.filter(({ kind }) => kind === 'reached');
   sendOwn(turn, 'startChild', keyOf(child), {
     ...child,
     parent,
@@ -118,6 +124,8 @@ function sendToChild(turn: Turn, run: Run, wait: Entry, parent: Address): void {
     ...(wait.hasUndo && { hasUndo: true }),
     ...(hasRun && { hasRun }),
     ...(run.isRetryForced && { force: true }),
+    ...(retries.length > 0 && { retryCount: retries.length }),
+    ...(retries.at(-1)?.followsUndone && { followsUndone: true }),
   });
 }
 
@@ -167,7 +175,7 @@ export function answerParent(turn: Turn, run: Run): void {
   if (run.parent === undefined) return;
   const address = { ...run.parent, child: run.key };
   if (run.status !== 'completed')
-    return sendAnswer(turn, { ...address, ...outcomeOfStopped(run, isUndo(address.name)) });
+    return sendAnswer(turn, { ...address, ...outcomeOfStopped(turn, run, isUndo(address.name)) });
   const done = {
     ...address,
     state: 'done',
@@ -192,9 +200,12 @@ export function keepingParentInformed(turn: Turn, run: Run, change: () => unknow
   if (hasTold && worstOf(remainingOf(run)) !== before) answerParent(turn, run);
 }
 
-function outcomeOfStopped(run: Run, wasToUndo: boolean): Outcome {
+function outcomeOfStopped({ version }: Turn, run: Run, wasToUndo: boolean): Outcome {
   const left = worstOf(remainingOf(run));
-  if (wasToUndo && run.status === 'cancelled') return { state: 'done', left };
+  const obstacle = obstacleToRetry(run, { version });
+  const hasUndone = run.history.some((entry) => isUndo(entry.name) || entry.hasUndone);
+  const forRetry = version > 2 && { obstacle, kept: firstKeptOf(run), hasUndone };
+  if (wasToUndo && run.status === 'cancelled') return { state: 'done', left, ...forRetry };
   const { workflow, id } = nameOf(run.key);
   const what = run.status === 'failed' ? `has failed: ${run.error}` : 'was cancelled';
   const error = {
@@ -202,7 +213,7 @@ function outcomeOfStopped(run: Run, wasToUndo: boolean): Outcome {
     fields: { workflow, runId: id, runStatus: run.status },
   };
   const value = run.history.find(isStop)?.error;
-  return { state: 'failed', error, value, left, obstacle: obstacleToRetry(run) };
+  return { state: 'failed', error, value, left, obstacle, ...forRetry };
 }
 
 /** Sends an outcome to its wait. */

@@ -3,9 +3,9 @@
 import type { Refusal } from '../../index.ts';
 import { isSameValue, stored } from '../values.ts';
 import { forgetId, recalledId } from './ids.ts';
-import type { Forcible, Start } from './inputs.ts';
+import type { Forcible, Retry, Start } from './inputs.ts';
 import { releaseChildren } from './messages.ts';
-import { hasFailedUndos, obstacleToRetry, rewind } from './rewinding.ts';
+import { hasFailedUndos, obstacleToRetry, type Rewinding, rewind } from './rewinding.ts';
 import { addRun, arrive, endRun, entryOf, lease, removeRun, reopen, setStatus } from './runs.ts';
 import { runAt } from './shard-runs.ts';
 import {
@@ -16,20 +16,17 @@ import {
   noteOf,
   type Run,
   type RunName,
-  serviceVersion,
   sizeOf,
   type Turn,
 } from './state.ts';
-import { endingOf, progressOfId } from './views.ts';
+import { endingOf, progressOfId, type Versions, versionsOf } from './views.ts';
 import { stopWaits } from './waits.ts';
 
 /** The answer to a start. */
-export interface Started {
+export interface Started extends Versions {
   readonly stamp: string;
   /** The token of the lease, if the start has claimed the run for the caller's worker. */
   readonly token?: number;
-  /** With `token`, the version of the service. Version 1 leaves it out. */
-  readonly version?: number;
   readonly ending?: Ending | undefined;
 }
 
@@ -48,7 +45,7 @@ export function start(turn: Turn, given: Start): Started | Refusal<'OTHER_INPUT'
   const run = newRun(turn, given);
   if (given.leaseMs !== undefined) {
     const token = lease(turn, run, given.leaseMs, given.codeMark);
-    return { stamp: run.stamp, token, version: serviceVersion };
+    return { stamp: run.stamp, token, ...versionsOf(turn.version) };
   }
   setStatus(turn, run, 'ready');
   return { stamp: run.stamp };
@@ -116,7 +113,7 @@ function noteForced(turn: Turn, run: Run): void {
 export function retry(
   turn: Turn,
   run: Run,
-  { force = false }: Pick<Forcible, 'force'> = {},
+  { force = false, hasParentCompleted }: Omit<Retry, keyof RunName> = {},
 ): boolean | Refusal<'RETRY_UNSAFE', string> {
   if (run.status === 'stuck') {
     forgiveLosses(run);
@@ -125,26 +122,30 @@ export function retry(
   }
   // After a recovery, this is how an operator says that a run is right to wait.
   if (run.status !== 'failed') return lineOf(turn.shard, run).doubted?.delete(run.key) === true;
-  const obstacle = force ? undefined : (obstacleAsChild(run) ?? obstacleToRetry(run));
+  const { version } = turn;
+  const refusalOf = hasParentCompleted ? obstacleToRetry : refusalOfRetry;
+  const obstacle = force ? undefined : refusalOf(run, { version });
   if (obstacle !== undefined) return turn.context.refuse('RETRY_UNSAFE', obstacle);
-  resume(turn, run, force);
+  if (hasParentCompleted) run.parent = undefined;
+  resume(turn, run, { isForced: force });
   return true;
 }
 
-/**
- * Why a child must not be retried by itself: its parent has seen the failure, and may have undone
- * the work that the child was a part of.
- */
-export function obstacleAsChild(run: Run): string | undefined {
-  if (run.parent === undefined || hasFailedUndos(run)) return undefined;
-  return `it is a child of the run ${run.parent.run}, which no longer waits for it; a retry of that run resumes this one`;
+/** Why an operator's retry of a failed run is refused; undefined if it is not. */
+export function refusalOfRetry(run: Run, how: Pick<Rewinding, 'version'>): string | undefined {
+  if (run.parent === undefined || hasFailedUndos(run)) return obstacleToRetry(run, how);
+  // Its parent has seen the failure, and may have undone the work that the child was a part of.
+  return how.version > 2
+    ? `it is a child of the run ${run.parent.run}, which may have undone what this run belongs to. If this run's error has failed that run, retry that run instead`
+    : `it is a child of the run ${run.parent.run}, which no longer waits for it; a retry of that run resumes this one`;
 }
 
 /** Rewinds a run that has failed or was cancelled, and makes it ready. */
-export function resume(turn: Turn, run: Run, isForced: boolean): void {
+export function resume(turn: Turn, run: Run, how: Omit<Rewinding, 'version'>): void {
+  const { isForced = false } = how;
   reopen(turn, run);
   forgiveLosses(run);
-  rewind(run, turn.context.timeMs);
+  rewind(run, { ...how, version: turn.version }, turn.context.timeMs);
   // Answers to the earlier history must not end the waits of this one.
   run.stamp = turn.context.newId();
   run.waits = undefined;

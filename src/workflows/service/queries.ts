@@ -38,10 +38,23 @@ function viewOf<Answer>(state: Shards, key: string, view: View<Answer>): Answer 
 }
 
 function progressOf(state: Shards, key: string, timeMs: number): Progress | undefined {
-  const kept = viewOf(state, key, (run) => ({ stamp: run.stamp, ending: endingOf(run) }));
+  const kept = viewOf(state, key, (run) => ({
+    stamp: run.stamp,
+    ending: endingOf(run),
+    ...(run.parent && { parent: run.parent.run }),
+  }));
   if (kept !== undefined) return kept;
   const recalled = recalledId(state.get(shardOf(key))?.ids, key, timeMs);
   return recalled && progressOfId(key, recalled.outcome);
+}
+
+/** The query `timeline`, which tells whether this version of the service would refuse a retry. */
+export function timelineQuery(version: number) {
+  return query(
+    { key: (name: RunName) => shardOf(keyOf(name)) },
+    (state: Shards, question: TimelineQuestion) =>
+      viewOf(state, keyOf(question), (run, shard) => timelineOf(run, { shard, version }, question)),
+  );
 }
 
 /** For the option `queries` of each version. */
@@ -50,11 +63,7 @@ export const queries = {
     inputs.named,
     ofRun((run, shard) => markBuffers(detailsOf(run, shard))),
   ),
-  timeline: query(
-    { key: (name: RunName) => shardOf(keyOf(name)) },
-    (state: Shards, question: TimelineQuestion) =>
-      viewOf(state, keyOf(question), (run, shard) => timelineOf(run, shard, question)),
-  ),
+  timeline: timelineQuery(1),
   script: query(
     inputs.named,
     ofRun((run) => markBuffers(scriptOf(run))),

@@ -5,8 +5,8 @@ import { isInDoubt } from '../problems.ts';
 import {
   type Change,
   hasEffect,
+  isEffectNote,
   isFinal,
-  isNote,
   isUndo,
   type RemainingEffect,
   type Run,
@@ -36,8 +36,8 @@ export interface Account {
 export function accountsOf(history: readonly Change[]): Map<string | undefined, Account> {
   const accounts = new Map<string | undefined, Account>();
   for (const entry of history) {
-    if (!hasEffect(entry) && !isNote(entry)) continue;
-    const subject = isNote(entry) ? entry.target : entry.name;
+    if (!hasEffect(entry) && !isEffectNote(entry)) continue;
+    const subject = isEffectNote(entry) ? entry.target : entry.name;
     const name = subject && stepOf(subject);
     const account = accounts.get(name) ?? newAccount();
     accounts.set(name, account);

@@ -48,7 +48,7 @@ test('a step that may have taken effect keeps its key, and stays in doubt', () =
   assert.equal(retried(flows), 'ready: lost s');
   assert.deepEqual(
     flows.run('a').history.map(({ isOptional }) => isOptional),
-    [true],
+    [true, true],
   );
   flows.save('a', 'failed', [failure()]);
   assert.deepEqual([flows.remaining('a'), flows.inspect('a').isUnsettled], [['s unknown'], true]);
@@ -76,7 +76,8 @@ test('after a worker of release 0.4.0, all effects since the failed step count a
   assert.equal(refusalFor(done('refund'), done('mail'), failure('s')), '"refund", "mail"');
   assert.equal(refusalFor(done('began'), failure('s')), 'ready');
   assert.equal(refusalFor(failed('refund'), sleep('z'), lost('other'), failure('s')), 'ready');
-  assert.equal(refusalFor(done('x', undoable), failure('s'), done('undo:x'), done('y')), 'ready');
+  const beside = done('y', { since: 0 });
+  assert.equal(refusalFor(done('x', undoable), failure('s'), done('undo:x'), beside), 'ready');
   assert.equal(refusalFor(done('refund'), failure()), 'ready', 'no step has failed the run');
 });
 
@@ -123,6 +124,43 @@ test('the function need not ask for what followed a removed entry', () => {
   retried(flows);
   assert.deepEqual(
     flows.run('a').history.map(({ isOptional }) => isOptional),
-    [undefined, true],
+    [undefined, true, true],
   );
+});
+
+const afterUndone = (...later: Change[]): Change[] => [
+  done('paid', undoable),
+  ...later,
+  failed('s'),
+  failure('s', []),
+  done('undo:paid'),
+];
+
+test('a retry is refused if a step after an undone one may have taken effect', () => {
+  const refusalAfter = (change: Change): string => retried(failedWith(...afterUndone(change)));
+  assert.match(refusalAfter(failed('capture', timedOut)), /keep whatever "capture" may have done/);
+  assert.match(refusalAfter(noteOf('lost', undefined)), /keep whatever a lost step may have done/);
+  assert.equal(refusalAfter(failed('capture')), 'ready:; paid #1');
+});
+
+test('a run that has failed under version 2 keeps its later results, but not its signals', () => {
+  const retriedLater = (...later: Change[]): string => {
+    const earlier = new WorkflowService({ isSecondVersion: true });
+    earlier.save('a', 'running', afterUndone(...later));
+    earlier.save('a', 'failed');
+    const flows = new WorkflowService();
+    for (const [key, shard] of earlier.state) flows.state.set(key, structuredClone(shard));
+    return `${retried(earlier)} / ${retried(flows)}`;
+  };
+  assert.equal(retriedLater(done('mail')), 'ready: mail done; paid #1 / ready: mail done; paid #1');
+  assert.match(retriedLater(done('ok', { kind: 'signal' })), /^ready: ok done.* \/ RETRY_UNSAFE/);
+});
+
+test('a retry notes each name that leaves the history, once', () => {
+  const flows = failedWith(...afterUndone());
+  retried(flows);
+  flows.save('a', 'failed', afterUndone());
+  retried(flows);
+  const notes = flows.run('a').history.map(({ kind, target }) => `${kind} ${target}`);
+  assert.deepEqual(notes, ['reached s', 'reached paid']);
 });

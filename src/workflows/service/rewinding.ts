@@ -1,24 +1,38 @@
 // What a retry does to the history of a run, and when that cannot be safe. If an undo has failed,
 // the retry only repeats it. Otherwise the run goes forward again: what has failed or was undone
-// leaves the history, and all other outcomes stay.
+// leaves the history, and so do the sleeps and the caught errors that followed something undone.
+// If anything else has followed it, the retry is refused. All other outcomes stay.
 
+import { assert } from '../../base/assert.ts';
+import { type Follower, followersIn } from './followers.ts';
 import { accountsOf, reasonOf } from './remaining.ts';
 import {
   type Change,
   type Entry,
   hasEffect,
+  isEffectNote,
   isFinal,
-  isNote,
   isStop,
   isUndo,
   lacksResult,
   noteOf,
   type Run,
   stepOf,
+  undoPrefix,
 } from './state.ts';
 
 /** How many names a refusal lists. */
 const namedMax = 3;
+
+/** The circumstances of a retry. */
+export interface Rewinding {
+  /** Of the service. Version 2 keeps whatever has followed an undone step. */
+  readonly version: number;
+  /** It keeps whatever has followed an undone step, and is never refused. */
+  readonly isForced?: boolean | undefined;
+  /** The run is a child, and all of it has followed something that its parent has undone. */
+  readonly followsUndone?: boolean | undefined;
+}
 
 /** Whether a retry would only repeat undos. */
 export function hasFailedUndos({ history, isForced, isStopping }: Run): boolean {
@@ -27,7 +41,7 @@ export function hasFailedUndos({ history, isForced, isStopping }: Run): boolean 
 }
 
 /** Why going forward again could repeat or forget an effect; undefined if it could not. */
-export function obstacleToRetry(run: Run): string | undefined {
+export function obstacleToRetry(run: Run, how: Rewinding): string | undefined {
   const { history } = run;
   const call = run.waits?.find(({ kind }) => kind === 'call');
   if (call !== undefined) return `its call "${call.name}" has not been answered yet`;
@@ -37,15 +51,35 @@ export function obstacleToRetry(run: Run): string | undefined {
     return `on its way to the failure it has done ${sequels.map((name) => `"${name}"`).join(', ')}, which may be a compensation, and which a retry would neither undo nor take into account`;
   const dropped = droppedIn(history);
   const child = history.find(({ name, obstacle }) => obstacle !== undefined && dropped.has(name));
-  return child && `its child "${child.name}" cannot be retried: ${child.obstacle}`;
+  if (child !== undefined)
+    return `its child "${stepOf(child.name)}" cannot be retried: ${child.obstacle}`;
+  if (how.version <= 2) return undefined;
+  const kept = followersIn(run, dropped, how).find(({ kept }) => kept !== undefined);
+  return kept && refusalFor(kept);
+}
+
+function refusalFor({ kept, after }: Follower): string {
+  const undone = after === undefined ? 'something of its parent' : `"${after}"`;
+  return `it would keep ${kept}, which came after ${undone} and may rely on it, although that was undone and runs again. To do everything again, remove the run and start it again`;
+}
+
+/** Names the first thing that a retry of a run would keep; undefined if it would keep nothing. */
+export function firstKeptOf(run: Run): string | undefined {
+  const all = followersIn(run, droppedIn(run.history), { followsUndone: true });
+  return all.find(({ kept }) => kept !== undefined)?.kept;
 }
 
 /** Removes from the history what is to run again. */
-export function rewind(run: Run, timeMs: number): void {
+export function rewind(run: Run, how: Rewinding, timeMs: number): void {
   const failedUndos = failedUndosIn(run.history);
   run.isStopping = hasFailedUndos(run);
   if (run.isStopping) return drop(run, ({ name }) => failedUndos.has(name));
   const dropped = droppedIn(run.history);
+  const followers = how.version > 2 && !how.isForced ? followersIn(run, dropped, how) : [];
+  for (const { name, kept } of followers) {
+    assert(kept === undefined, 'a retry keeps nothing that has followed an undone step');
+    dropped.add(name).add(undoPrefix + name);
+  }
   const accounts = accountsOf(run.history);
   const children = new Set(
     run.history.filter(({ kind }) => kind === 'child').map(({ name }) => name),
@@ -53,9 +87,15 @@ export function rewind(run: Run, timeMs: number): void {
   const isOfUndone = ({ target = '' }: Entry): boolean =>
     dropped.has(stepOf(target)) && accounts.get(stepOf(target))?.isUndone === true;
   drop(run, (entry) => {
-    if (isNote(entry)) return entry.kind === 'unused' || isOfUndone(entry);
+    if (isEffectNote(entry)) return entry.kind === 'unused' || isOfUndone(entry);
     return isStop(entry) || dropped.has(entry.name);
   });
+  const addNote = (note: Change): void => {
+    run.history.push({ ...note, atMs: timeMs, isOptional: true });
+    run.size += note.size;
+  };
+  if (how.version > 2)
+    for (const note of reachedNotesOf(run, { dropped, children, followers })) addNote(note);
   for (const name of dropped) {
     const account = accounts.get(name);
     if (account === undefined) continue;
@@ -67,10 +107,33 @@ export function rewind(run: Run, timeMs: number): void {
     }
     if (reasonOf(account, false) === undefined) continue;
     // The entries that have told of this effect are gone, so a note keeps it on record.
-    const note = noteOf('lost', name, account.hasUndo);
-    run.history.push({ ...note, atMs: timeMs, isOptional: true });
-    run.size += note.size;
+    // Nor can anybody tell any more when it began, so every signal may have followed it.
+    const isCause = how.version > 2 && account.hasUndo && !children.has(name);
+    addNote({ ...noteOf('lost', name, account.hasUndo), ...(isCause && { since: 0 }) });
   }
+}
+
+/**
+ * Without these notes, `flow.hasPassed` would take a name that has left the history for one that
+ * the run has skipped. A child gets one at every retry, because its notes are counted.
+ */
+function reachedNotesOf(
+  { history }: Run,
+  rewound: {
+    readonly dropped: ReadonlySet<string>;
+    readonly children: ReadonlySet<string>;
+    readonly followers: readonly Follower[];
+  },
+): Change[] {
+  const { dropped, children, followers } = rewound;
+  const noted = new Set(history.filter(({ kind }) => kind === 'reached').map((it) => it.target));
+  const following = new Set(followers.map(({ name }) => name));
+  return [...dropped]
+    .filter((name) => !isUndo(name) && (children.has(name) || !noted.has(name)))
+    .map((name) => ({
+      ...noteOf('reached', name),
+      ...(children.has(name) && following.has(name) && { followsUndone: true }),
+    }));
 }
 
 function lastEntriesIn(history: readonly Entry[]): Entry[] {
@@ -134,11 +197,20 @@ function sequelsIn(history: readonly Entry[]): string[] {
 }
 
 function drop(run: Run, isDropped: (entry: Entry) => boolean): void {
+  const history: Entry[] = [];
+  /** For each old position, the new one. */
+  const positions: number[] = [];
   let isOptional = false;
-  run.history = run.history.flatMap((entry) => {
-    if (!isDropped(entry)) return isOptional ? { ...entry, isOptional } : entry;
-    isOptional = true;
-    run.size -= entry.size;
-    return [];
-  });
+  for (const entry of run.history) {
+    positions.push(history.length);
+    if (isDropped(entry)) {
+      isOptional = true;
+      run.size -= entry.size;
+    } else if (!isOptional) history.push(entry);
+    else {
+      const since = entry.since === undefined ? undefined : { since: positions[entry.since] };
+      history.push({ ...entry, isOptional, ...since });
+    }
+  }
+  run.history = history;
 }

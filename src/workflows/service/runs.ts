@@ -123,11 +123,12 @@ export function setTimer({ context }: Turn, run: Run, name: string, atMs: number
 }
 
 /** Makes the entry for a change, and adds its size to the run's. The caller stores the entry. */
-export function entryOf({ context }: Turn, run: Run, change: Change): Entry {
+export function entryOf({ context, version }: Turn, run: Run, change: Change): Entry {
   const { afterMs, ...rest } = change;
   const entry = { ...rest, atMs: context.timeMs };
   if (afterMs !== undefined) entry.dueMs = context.timeMs + afterMs;
   if (isStop(change)) run.isStopping = true;
+  if (isStop(change) && version > 2) entry.version = version;
   run.size += change.size;
   return isNote(change) ? { ...entry, isOptional: true } : entry;
 }

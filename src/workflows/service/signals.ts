@@ -6,12 +6,13 @@ import type { Refusal } from '../../index.ts';
 import { ownProblem } from '../problems.ts';
 import { stored } from '../values.ts';
 import type { KeyedSignal, Signal } from './inputs.ts';
-import { endWait, setStatus } from './runs.ts';
+import { endWait, setStatus, setTimer } from './runs.ts';
 import {
   type Entry,
   isEnd,
   limits,
   type Run,
+  signalsOf,
   sizeOf,
   type Turn,
   type UnreadSignal,
@@ -29,15 +30,17 @@ interface Match {
 export function signal(turn: Turn, run: Run, { name, data }: Signal): undefined | Refused {
   const { context } = turn;
   if (isEnd(run.status)) return context.refuse('RUN_ENDED');
-  const accepted = unreadOf(name, data, context.timeMs);
-  const wait = takerOf(run, name);
+  const number = turn.version > 2 ? { number: (run.signalCount ?? 0) + 1 } : undefined;
+  const accepted = { ...unreadOf(name, data, context.timeMs), ...number };
+  const wait = takerOf(run, accepted);
+  const isFull = (run.signals?.length ?? 0) >= limits.signalsMax;
+  if (wait === undefined && (isFull || run.size + accepted.size > limits.runSizeMax))
+    return context.refuse('TOO_MANY_SIGNALS');
+  if (number !== undefined) run.signalCount = number.number;
   if (wait !== undefined) {
-    endWait(turn, run, wait, { state: 'done', value: accepted.value, size: accepted.size });
+    endWith(turn, run, { signal: accepted, wait });
     return undefined;
   }
-  const isFull = (run.signals?.length ?? 0) >= limits.signalsMax;
-  if (isFull || run.size + accepted.size > limits.runSizeMax)
-    return context.refuse('TOO_MANY_SIGNALS');
   run.signals ??= [];
   run.signals.push(accepted);
   run.size += accepted.size;
@@ -79,10 +82,31 @@ export function putBack(run: Run, signals: readonly UnreadSignal[]): void {
   for (const { size } of signals) run.size += size;
 }
 
+/**
+ * Follows a note `unread`: the signal returns to the queue, and its wait is open again. A copy of
+ * the note takes the place of the outcome, so that all other entries keep their positions.
+ */
+export function takeBack(turn: Turn, run: Run, note: Entry): void {
+  const { history } = run;
+  const isOwn = ({ name, kind }: Entry): boolean => kind === 'signal' && name === note.target;
+  const at = history.findLastIndex(isOwn);
+  const [wait, outcome] = [history.find(isOwn), history[at]];
+  if (wait?.state !== 'waiting' || outcome?.state !== 'done') return;
+  const name = outcome.target ?? wait.target;
+  if (name === undefined) return;
+  history[at] = { ...note };
+  run.size += note.size - outcome.size;
+  const { value, size, atMs, signalNumber: number } = outcome;
+  putBack(run, [{ name, value, size, atMs, ...(number && { number }) }]);
+  run.signals?.sort((one, other) => (one.number ?? 0) - (other.number ?? 0));
+  run.waits = [wait, ...(run.waits ?? [])];
+  if (wait.dueMs !== undefined) setTimer(turn, run, wait.name, wait.dueMs);
+}
+
 /** The wait that takes a new signal at once. */
-function takerOf(run: Run, name: string): Entry | undefined {
+function takerOf(run: Run, signal: UnreadSignal): Entry | undefined {
   if (!isAtRest(run)) return undefined;
-  return listenerOf(run, name, { isOldest: !run.signals?.length });
+  return listenerOf(run, signal, { isOldest: !run.signals?.length });
 }
 
 /** Whether the function has seen its whole history, so that the list `listening` is up to date. */
@@ -92,15 +116,17 @@ function isAtRest({ status, lossCount }: Run): boolean {
 
 function listenerOf(
   { waits, listening }: Run,
-  name: string,
+  { name, atMs = 0 }: UnreadSignal,
   { isOldest }: { readonly isOldest: boolean },
 ): Entry | undefined {
   const wait = waits?.find((each) => isFor(each, name) && listening?.waits.includes(each.name));
+  // The deadline of a wait for several signals may lie before the wait's beginning.
+  if (wait?.signals !== undefined && atMs > (wait.dueMs ?? Infinity)) return undefined;
   return isOldest || !listening?.yielding?.includes(wait?.name ?? '') ? wait : undefined;
 }
 
-function isFor({ kind, target }: Entry, name: string): boolean {
-  return kind === 'signal' && target === name;
+function isFor({ kind, target, signals }: Entry, name: string): boolean {
+  return kind === 'signal' && (target === name || signals?.includes(name) === true);
 }
 
 /** Asks the worker that holds a run to write soon. The write says which waits are listening. */
@@ -125,7 +151,7 @@ export function hasBacklog({ hasOverdue, signals, waits }: Run): boolean {
   if (hasOverdue) return true;
   if (!signals?.length) return false;
   const names = new Set(signals.map(({ name }) => name));
-  return waits?.some(({ kind, target = '' }) => kind === 'signal' && names.has(target)) === true;
+  return waits?.some((wait) => signalsOf(wait).some((name) => names.has(name))) === true;
 }
 
 /**
@@ -172,7 +198,7 @@ function nextMatch(run: Run): Match | undefined {
   const tried = new Set<string>();
   for (const signal of run.signals ?? []) {
     if (tried.has(signal.name)) continue;
-    const wait = listenerOf(run, signal.name, { isOldest: tried.size === 0 });
+    const wait = listenerOf(run, signal, { isOldest: tried.size === 0 });
     if (wait !== undefined) return { signal, wait };
     tried.add(signal.name);
   }
@@ -182,7 +208,13 @@ function nextMatch(run: Run): Match | undefined {
 function give(turn: Turn, run: Run, { signal, wait }: Match): void {
   run.signals?.splice(run.signals.indexOf(signal), 1);
   run.size -= signal.size;
-  endWait(turn, run, wait, { state: 'done', value: signal.value, size: signal.size });
+  endWith(turn, run, { signal, wait });
+}
+
+function endWith(turn: Turn, run: Run, { signal, wait }: Match): void {
+  const { name, value, size, number } = signal;
+  const more = { ...(wait.signals && { target: name }), ...(number && { signalNumber: number }) };
+  endWait(turn, run, wait, { state: 'done', value, size, ...more });
 }
 
 /** Ends the overdue timers that were due before a time. @returns whether there were any */
@@ -199,8 +231,9 @@ function endOverdue(turn: Turn, run: Run, beforeMs: number): boolean {
 }
 
 function endTimed(turn: Turn, run: Run, wait: Entry): void {
-  const { name, kind, target } = wait;
-  if (kind === 'sleep') return endWait(turn, run, wait, { state: 'done', size: sizeOf(name) });
+  const { name, kind, target, signals } = wait;
+  if (kind === 'sleep' || signals !== undefined)
+    return endWait(turn, run, wait, { state: 'done', size: sizeOf(name) });
   const error = ownProblem('WAIT_TIMEOUT', `the signal "${target}" has not come in time`);
   endWait(turn, run, wait, { state: 'failed', error, size: sizeOf(name, 0, error) });
 }

@@ -12,8 +12,12 @@ import type { Ids } from './ids.ts';
  */
 export const serviceName = 'workflows';
 
-/** The present version of the service. A worker learns from each claim which one it talks to. */
-export const serviceVersion = 2;
+/**
+ * The present version of the service. It shares its code with version 2, which must go on computing
+ * what release 0.5.0 does. So whatever is new depends on `Turn.version`, or on a field that the
+ * inputs of version 2 drop.
+ */
+export const serviceVersion = 3;
 
 /** Logs are replayed with these numbers, so they change only with a new version of the service. */
 export const limits = {
@@ -24,6 +28,8 @@ export const limits = {
   entrySize: 128,
   /** The unread signals of one run. */
   signalsMax: 1_000,
+  /** The signals that one wait can be for. */
+  waitSignalsMax: 100,
   /** The idempotency keys of signals that one run remembers. */
   signalKeysMax: 10_000,
   /**
@@ -85,8 +91,10 @@ export const stopKinds = ['failure', 'cancel'] as const;
  * - `lost`: an attempt may have taken effect, and its outcome is not in the history.
  * - `late`: an attempt has succeeded after it was given up. The note has its result.
  * - `unused`: the function has ended without its outcome.
+ * - `reached`: the function has come to this name, even if the history has no entry of it.
+ * - `unread`: the signal that this wait had taken is back in the queue, and the wait is open again.
  */
-export const noteKinds = ['lost', 'late', 'unused'] as const;
+export const noteKinds = ['lost', 'late', 'unused', 'reached', 'unread'] as const;
 /** One of `noteKinds`. */
 export type NoteKind = (typeof noteKinds)[number];
 
@@ -107,10 +115,25 @@ export interface Change {
    */
   readonly value?: unknown;
   readonly error?: Problem | undefined;
-  /** The signal, service, workflow or place that is waited for, or the step that failed the run. */
+  /**
+   * The signal, service, workflow or place that is waited for, or the step that failed the run. In
+   * the outcome of a wait with `signals`, it is the one that has come, and absent after a timeout.
+   */
   readonly target?: string | undefined;
+  /** In the place of `target`: the wait is for the first of these signals. */
+  readonly signals?: readonly string[] | undefined;
+  /** In the outcome of a wait: the `number` of its signal, by which that could return. */
+  readonly signalNumber?: number | undefined;
+  /**
+   * The length of the history that the function had seen when it asked for this step. Absent if no
+   * outcome lies between there and this entry.
+   */
+  readonly since?: number | undefined;
   readonly command?: string | undefined;
-  /** The version of the service from which the code has taken the command. Default: 1. */
+  /**
+   * The version of the service from which the code has taken the command. Default: 1. In a stop,
+   * the version of this service, from 3 on.
+   */
   readonly version?: number | undefined;
   /** The key of a call, or the id of a child. */
   readonly key?: string | undefined;
@@ -125,6 +148,12 @@ export interface Change {
   readonly left?: RemainingEffect['reason'] | 'nothing' | undefined;
   /** Why a child that has failed cannot be retried. */
   readonly obstacle?: string | undefined;
+  /** Names the first thing that a retry of such a child would keep. */
+  readonly kept?: string | undefined;
+  /** Such a child, or a run below it, has undone something. */
+  readonly hasUndone?: boolean | undefined;
+  /** In the note `reached` of a child: it had begun after something that was then undone. */
+  readonly followsUndone?: boolean | undefined;
   readonly size: number;
 }
 
@@ -171,6 +200,8 @@ export interface UnreadSignal {
   readonly value: unknown;
   readonly size: number;
   readonly atMs?: number;
+  /** Counts the signals of the run, from version 3 on. */
+  readonly number?: number | undefined;
 }
 
 /** The waits that may take a signal, as the run's worker has last reported them. */
@@ -192,6 +223,8 @@ export interface Run {
    * `uid` at first, and a retry or `continueAsNew` draws a new one.
    */
   stamp: string;
+  /** Replaces every `uid` in the idempotency keys of the present history. See `key-base.ts`. */
+  keyBase?: string;
   /** The input of the start, even after the run has continued as new. */
   readonly input: unknown;
   readonly inputSize: number;
@@ -214,6 +247,8 @@ export interface Run {
   arrived?: Entry[] | undefined;
   /** Oldest first. */
   signals?: UnreadSignal[] | undefined;
+  /** The `number` of the newest signal. */
+  signalCount?: number;
   /** Oldest first. */
   signalKeys?: Set<string>;
   /**
@@ -243,6 +278,8 @@ export interface Run {
    * goes forward again.
    */
   isToGoOn?: boolean;
+  /** With `isToGoOn`: its parent had begun it after something that was then undone. */
+  followsUndone?: boolean | undefined;
   /** For how long after its end its id prevents a start. Absent for the usual time. */
   readonly idLifetimeMs?: number;
   /** Present once the run has continued as new. */
@@ -250,7 +287,7 @@ export interface Run {
   /** What the function has last published. */
   progress?: { readonly value: unknown; readonly size: number };
   /** The wait that gets the run's outcome. */
-  parent?: Address;
+  parent?: Address | undefined;
   /**
    * Its parent may still undo it, so once it has completed, it is not among the `Kept`, and their
    * limits cannot drop it.
@@ -276,10 +313,7 @@ export type PackedRun = string;
 
 /** What takes the place of the start in a run that has continued as new. */
 export interface Continuation {
-  /**
-   * Replaces the run's `uid` in idempotency keys, because the new history uses the same names of
-   * steps again.
-   */
+  /** The first `stamp` of the present history. */
   readonly uid: string;
   readonly input: unknown;
   readonly inputSize: number;
@@ -419,6 +453,8 @@ export type Context = CommandContext<typeof events>;
 export interface Turn {
   readonly shard: Shard;
   readonly context: Context;
+  /** The version of the service that runs the command: 2 or 3. */
+  readonly version: number;
 }
 
 /** The indexes of a run's workflow. */
@@ -498,8 +534,24 @@ export function isStop({ kind }: Change): boolean {
 }
 
 /** See `noteKinds`. */
-export function isNote({ kind }: Change): boolean {
+export function isNote(change: Change): boolean {
+  return isEffectNote(change) || change.kind === 'reached' || change.kind === 'unread';
+}
+
+/** Whether an entry is a note that tells what a step, call or child has done. */
+export function isEffectNote({ kind }: Change): boolean {
   return kind === 'lost' || kind === 'late' || kind === 'unused';
+}
+
+/** Whether an entry is the outcome of a step or wait. */
+export function isOutcome(change: Change): boolean {
+  return change.name !== '' && isFinal(change);
+}
+
+/** The signals that a wait is for; none for an entry of another kind. */
+export function signalsOf({ kind, target, signals }: Change): readonly string[] {
+  if (kind !== 'signal') return [];
+  return signals ?? (target === undefined ? [] : [target]);
 }
 
 /** Whether something of this kind can change the world outside of its run. */

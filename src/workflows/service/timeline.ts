@@ -2,12 +2,11 @@
 // attempts. It is not public, and unlike `inspect` its answer does not grow with the history.
 
 import type { Problem } from '../problems.ts';
-import { obstacleAsChild } from './operating.ts';
-import { obstacleToRetry } from './rewinding.ts';
+import { refusalOfRetry } from './operating.ts';
 import {
   type AnyShard,
   type Entry,
-  isNote,
+  isEffectNote,
   isStop,
   isUndo,
   nameOf,
@@ -69,7 +68,11 @@ export interface Timeline extends RunDetails {
 }
 
 /** A position beyond the last step gives the last page. */
-export function timelineOf(run: Run, shard: AnyShard, question: TimelineQuestion): Timeline {
+export function timelineOf(
+  run: Run,
+  { shard, version }: { readonly shard: AnyShard; readonly version: number },
+  question: TimelineQuestion,
+): Timeline {
   const { stepsMax, phasesMax, namesMax } = timelineLimits;
   const details = detailsOf(run, shard);
   const narrowed = details.steps.filter(deservesLook);
@@ -98,7 +101,7 @@ export function timelineOf(run: Run, shard: AnyShard, question: TimelineQuestion
     remainingCount: details.remaining.length,
     parent: run.parent && nameOf(run.parent.run),
     problem: run.history.find(isStop)?.error,
-    obstacle: run.status === 'failed' ? (obstacleAsChild(run) ?? obstacleToRetry(run)) : undefined,
+    obstacle: run.status === 'failed' ? refusalOfRetry(run, { version }) : undefined,
     hasContinued: run.continuation !== undefined,
   };
 }
@@ -118,7 +121,7 @@ function phasesOf(
   let [earlierMs, lastMs] = [startedAtMs, startedAtMs];
   for (const entry of entries) {
     if (entry.atMs > lastMs) [earlierMs, lastMs] = [lastMs, entry.atMs];
-    const own = phases.get(isNote(entry) ? (entry.target ?? '') : entry.name);
+    const own = phases.get(isEffectNote(entry) ? (entry.target ?? '') : entry.name);
     if (own !== undefined) addEntry(own, entry, Math.min(earlierMs, entry.atMs));
   }
   return phases;

@@ -3,6 +3,7 @@
 import { must } from '../../base/assert.ts';
 import type { Outcome } from './ids.ts';
 import type { Listing } from './inputs.ts';
+import { keyBaseOf } from './key-base.ts';
 import { statusOf, uidOf } from './packed-runs.ts';
 import { remainingOf, targetOf } from './remaining.ts';
 import { indexedRun } from './shard-runs.ts';
@@ -10,6 +11,7 @@ import {
   type AnyShard,
   type Ending,
   type Entry,
+  isEffectNote,
   isEnd,
   isFinal,
   isNote,
@@ -63,7 +65,10 @@ export interface StepSummary {
   readonly sinceMs: number;
   /** When a sleep, a timeout or the wait for the next attempt ends. */
   readonly dueMs?: number | undefined;
-  /** The run of a child, as `WORKFLOW/ID`; the command of a call, as `SERVICE.NAME`. */
+  /**
+   * The run of a child, as `WORKFLOW/ID`; the command of a call, as `SERVICE.NAME`; the signal that
+   * has ended a `waitForAny`.
+   */
   readonly target?: string | undefined;
   /** The attempts of a step that have failed. */
   readonly failureCount: number;
@@ -84,7 +89,7 @@ export interface RunDetails extends RunSummary {
   readonly progress?: unknown;
   /** A step that runs is listed within about a second. */
   readonly steps: readonly StepSummary[];
-  /** The names of the signals that no `waitFor` has taken, oldest first. */
+  /** The names of the signals that no wait has taken, oldest first. */
   readonly unreadSignals: readonly string[];
   /**
    * For a run that has failed or was cancelled: all that has taken effect, or may have, and is not
@@ -98,6 +103,8 @@ export interface RunDetails extends RunSummary {
 export interface Progress {
   readonly stamp: string;
   readonly ending: Ending | undefined;
+  /** Of a child: its parent, as `WORKFLOW/ID`. */
+  readonly parent?: string | undefined;
 }
 
 /** What an access token for one run can read of it. */
@@ -126,10 +133,26 @@ export interface Script extends Tail {
   readonly repeats?: ReadonlyMap<string, number> | undefined;
 }
 
-/** A run that a worker has taken. */
-export interface Claim extends Script {
-  /** The version of the service. Version 1 leaves it out. */
+/** Tells a worker which version of the service it talks to. Version 1 leaves both fields out. */
+export interface Versions {
+  /** Always 2, because a worker of release 0.5.0 takes any other number for version 1. */
   readonly version?: number | undefined;
+  /** From version 3 on. */
+  readonly laterVersion?: number | undefined;
+}
+
+/** What a claim says of this version. */
+export function versionsOf(version: number): Versions {
+  return version === 2 ? { version } : { version: 2, laterVersion: version };
+}
+
+/** The reverse of `versionsOf`. */
+export function versionIn({ version = 1, laterVersion }: Versions): number {
+  return laterVersion ?? version;
+}
+
+/** A run that a worker has taken. */
+export interface Claim extends Script, Versions {
   readonly token: number;
   /** A step may have been running on a worker that has fallen silent. */
   readonly wasLost: boolean;
@@ -155,8 +178,8 @@ export function tailOf({ history }: Run, from = 0, sizeMax: number = tailSize): 
 /** A run with the end of its history. */
 export function scriptOf(run: Run): Script {
   const { key, stamp, repeats } = run;
-  const { uid, input } = run.continuation ?? run;
-  return { run: key, uid, stamp, input, repeats, ...tailOf(run) };
+  const { input } = run.continuation ?? run;
+  return { run: key, uid: keyBaseOf(run), stamp, input, repeats, ...tailOf(run) };
 }
 
 /** The entries from `from` on that fit into one answer. */
@@ -230,8 +253,8 @@ function stepsOf(run: Run, running: readonly RunningStep[]): StepSummary[] {
     steps.get(name) ?? { name, kind: 'step', status: 'due', sinceMs, failureCount: 0 };
   const ended = new Set<string>();
   for (const entry of [...run.history, ...(run.arrived ?? [])]) {
-    const name = isNote(entry) ? entry.target : entry.name;
-    if (name === undefined || isStop(entry)) continue;
+    const name = isEffectNote(entry) ? entry.target : entry.name;
+    if (!name) continue;
     steps.set(name, withEntry(known(name, entry.atMs), entry));
     if (!isNote(entry) && isFinal(entry)) ended.add(name);
   }
@@ -248,14 +271,16 @@ function withEntry(before: StepSummary, entry: Entry): StepSummary {
   const { kind, state, error } = entry;
   if (kind === 'lost') return { ...before, lostCount: (before.lostCount ?? 0) + 1 };
   if (kind === 'late') return { ...before, isLate: true, result: entry.value };
-  if (kind === 'unused' || kind === 'failure' || kind === 'cancel') return before;
+  if (kind === 'unused' || kind === 'reached' || kind === 'unread') return before;
+  if (kind === 'failure' || kind === 'cancel') return before;
   return {
     ...before,
     kind,
     status: state,
     sinceMs: entry.atMs,
     dueMs: entry.dueMs,
-    target: before.target ?? targetOf(entry),
+    target:
+      kind === 'signal' && state === 'done' ? entry.target : (before.target ?? targetOf(entry)),
     failureCount: before.failureCount + Number(error !== undefined),
     result: state === 'done' ? entry.value : before.result,
     error: error?.message ?? before.error,

@@ -179,8 +179,14 @@ function correctCarried(run: Run, { child, left, pinned }: Answer): void {
  * What the run can keep of an answer. A value that cannot be stored, such as an error in the
  * details of a refusal, is left out.
  */
-function keptOf({ state, value, error, left, obstacle }: Answer): Outcome & { size: number } {
-  const kept = { state, error, ...(left && { left }), ...(obstacle && { obstacle }) };
+function keptOf(given: Answer): Outcome & { size: number } {
+  const { state, value, error, left, obstacle, hasUndone } = given;
+  const forRetry = {
+    ...(obstacle && { obstacle }),
+    ...(given.kept && { kept: given.kept }),
+    ...(hasUndone && { hasUndone }),
+  };
+  const kept = { state, error, ...(left && { left }), ...forRetry };
   try {
     return { ...kept, ...stored('the result', value) };
   } catch {

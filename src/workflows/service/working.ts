@@ -6,6 +6,7 @@ import { doubled } from '../../base/backoff.ts';
 import { type Stored, stored } from '../values.ts';
 import { endOrGoOn } from './children.ts';
 import type { Late, Renew, Running, Save, Take } from './inputs.ts';
+import { keyBaseFrom, keyBaseOf } from './key-base.ts';
 import { releaseChildren } from './messages.ts';
 import { firstWaitOf } from './packed-runs.ts';
 import { accountsOf, effectsIn, usedIn } from './remaining.ts';
@@ -28,6 +29,7 @@ import {
   putBack,
   serveBacklog,
   serveOpenWaits,
+  takeBack,
   unreadOf,
 } from './signals.ts';
 import {
@@ -41,11 +43,10 @@ import {
   nameOf,
   type Run,
   type RunningStep,
-  serviceVersion,
   stepOf,
   type Turn,
 } from './state.ts';
-import { type Claim, scriptOf, type Tail, tailOf } from './views.ts';
+import { type Claim, scriptOf, type Tail, tailOf, versionsOf } from './views.ts';
 import { beginWait, endOrphans, stopWaits } from './waits.ts';
 
 /** The answer to `take`. */
@@ -75,7 +76,7 @@ export function take(turn: Turn, { workflows, codeMarks, count, leaseMs }: Take)
     const script = scriptOf(oldest);
     const { lossCount, losses } = oldest;
     const past = { wasLost: lossCount > 0, ...(losses && { losses }) };
-    claims.push({ ...script, ...backlogOf(oldest), ...past, token, version: serviceVersion });
+    claims.push({ ...script, ...backlogOf(oldest), ...past, token, ...versionsOf(turn.version) });
     size += (oldest.continuation ?? oldest).inputSize;
     for (const entry of script.entries) size += entry.size;
   }
@@ -140,6 +141,7 @@ function append(turn: Turn, run: Run, { changes, status, listening }: Save): voi
     const entry = entryOf(turn, run, change);
     run.history.push(entry);
     if (entry.state === 'waiting') beginWait(turn, run, entry);
+    else if (entry.kind === 'unread') takeBack(turn, run, entry);
   }
   if (run.isStopping) stopWaits(turn, run);
   if (run.isStopping && status === 'waiting' && !awaitsAnswer(run)) endOrphans(turn, run);
@@ -204,6 +206,7 @@ function continueAsNew(turn: Turn, run: Run, { value: input, size: inputSize }: 
   const beyondUndo = [...(before?.beyondUndo ?? []), ...(run.isPinned ? usedIn(run.history) : [])];
   for (const { size } of run.history) run.size -= size;
   run.size += inputSize - (before?.inputSize ?? 0);
+  if (turn.version > 2) run.keyBase = keyBaseFrom(keyBaseOf(run));
   run.stamp = turn.context.newId();
   run.continuation = {
     uid: run.stamp,
@@ -229,7 +232,7 @@ export function late(turn: Turn, { run: key, uid, repeat, change }: Late): void 
   const { name, value, hasUndo, size } = change;
   // If `uid` or `repeat` differs, the step has another idempotency key by now, and this result
   // belongs to the earlier key.
-  if (run === undefined || (run.continuation ?? run).uid !== uid) return;
+  if (run === undefined || keyBaseOf(run) !== uid) return;
   if ((run.repeats?.get(stepOf(name)) ?? 0) !== repeat) return;
   const account = accountsOf([...run.history, ...(run.arrived ?? [])]).get(stepOf(name));
   if (isUndo(name) ? account?.isUndone : account?.isTaken) return;

@@ -26,11 +26,11 @@ export function sequelsOf(replay: Replay): string[] {
 }
 
 function firstReplacedRound({ mistake, thrown, effects, outcomeRounds }: Replay): number {
-  if (mistake !== undefined || thrown === undefined) return Infinity;
-  if (thrown.target !== undefined) return outcomeRounds.get(thrown.target) ?? Infinity;
-  if (isBug(thrown.error)) return Infinity;
+  const { target } = mistake ?? thrown ?? {};
+  if (target !== undefined) return outcomeRounds.get(target) ?? Infinity;
+  if (mistake !== undefined || thrown === undefined || isBug(thrown.error)) return Infinity;
   // The function has decided to fail, perhaps because of the result of a step with an undo, which a
-  // retry will run again.
+  // retry will run again. From version 3 on, the service sees that by itself.
   const undone = effects.filter(({ task }) => task.undo !== undefined);
   return Math.min(...undone.map(({ task }) => outcomeRounds.get(task.name) ?? Infinity));
 }

@@ -74,8 +74,8 @@ export class StepAttempt {
     };
     const fail = (error: Error): void => this.#owner.onMistake(task, error);
     const present = { task: task as Task | undefined, fail };
-    presentStep
-      .run(present, async () => await task.work?.(context))
+    must(task.scope, 'a step has the context of its caller')
+      .runInAsyncScope(() => presentStep.run(present, async () => await task.work?.(context)))
       .then(
         (value) => {
           present.task = undefined;

@@ -9,9 +9,10 @@ import type { Workflow } from '../definition.ts';
 import { pauseMs } from '../link.ts';
 import { problemOf } from '../problems.ts';
 import type { Save } from '../service/inputs.ts';
-import { isEnd, noteOf, serviceVersion } from '../service/state.ts';
-import type { Claim, Tail } from '../service/views.ts';
+import { isEnd, noteOf } from '../service/state.ts';
+import { type Claim, type Tail, versionIn } from '../service/views.ts';
 import type { Saved } from '../service/working.ts';
+import { unreadNotesOf } from './borrowed-signals.ts';
 import type { Hold, Host } from './hold.ts';
 import { lostStepsOf, otherLostStepsOf } from './lost-steps.ts';
 import { type Next, Planner } from './planner.ts';
@@ -66,8 +67,8 @@ export class Execution implements Hold {
     this.#planner = new Planner({ hold: this, workflow, replay, steps, unsaved: this.#unsaved });
   }
 
-  get isFirstVersion(): boolean {
-    return this.claim.version !== serviceVersion;
+  get version(): number {
+    return versionIn(this.claim);
   }
 
   get isLost(): boolean {
@@ -176,7 +177,7 @@ export class Execution implements Hold {
       const outcome = this.steps.takeOutcome();
       if (outcome === undefined) return;
       this.#unsaved.record(outcome);
-      await this.replay.advance();
+      await this.#advance();
       this.#planner.plan();
     }
   }
@@ -184,7 +185,7 @@ export class Execution implements Hold {
   /** Whether there is something to tell or to fetch, or a step that begins only after a write. */
   #mustWrite(): boolean {
     const { fresh, progress } = this.replay;
-    const hasProgress = progress !== undefined && !this.isFirstVersion;
+    const hasProgress = progress !== undefined && this.version > 1;
     const hasFreshSteps = fresh.size > 0 && !this.host.isStopping;
     return this.#unsaved.changes.length > 0 || this.#hasNews || hasProgress || hasFreshSteps;
   }
@@ -207,7 +208,20 @@ export class Execution implements Hold {
       // What the function now waits for may be among the unread signals.
       if (tail.hasBacklog) this.#hasNews = true;
     }
+    await this.#advance();
+  }
+
+  /** Lets the function go on, and returns the signals that it has borrowed and not used. */
+  async #advance(): Promise<void> {
+    const { replay } = this;
+    replay.version = this.version;
     await replay.advance();
+    while (replay.version > 2 && !replay.waits.loans.isEmpty && this.#unsaved.hasRoom) {
+      const notes = await unreadNotesOf(replay);
+      if (notes.length === 0) return;
+      for (const note of notes) this.#unsaved.record(note);
+      await replay.advance();
+    }
   }
 
   /**
@@ -218,7 +232,7 @@ export class Execution implements Hold {
     const { replay } = this;
     if (replay.mismatch() !== undefined) return;
     for (const { name, undo } of await lostStepsOf(this.#workflow, this.claim, replay)) {
-      if (this.isFirstVersion) replay.records.lost.add(name);
+      if (this.version === 1) replay.records.lost.add(name);
       else this.#unsaved.record(noteOf('lost', name, undo !== undefined));
     }
     const { losses } = this.claim;
@@ -268,7 +282,7 @@ export class Execution implements Hold {
     if (next.status !== 'running') this.steps.forgetShown();
     const running = next.status === 'running' ? this.steps.showInWrite() : [];
     const listening = replay.listening();
-    const progress = this.isFirstVersion ? undefined : replay.progress;
+    const progress = this.version === 1 ? undefined : replay.progress;
     if (progress !== undefined) replay.progress = undefined;
     this.#hasNews = false;
     return {

@@ -18,8 +18,8 @@ export interface Hold {
   readonly host: Host;
   /** The newest claim. A run that has waited goes on with a new one. */
   readonly claim: Claim;
-  /** Version 1 of the service keeps no notes, and lacks some features. */
-  readonly isFirstVersion: boolean;
+  /** The version of the service. Earlier ones lack some notes and features. */
+  readonly version: number;
   /** Nothing may be written under the lease any more. */
   readonly isLost: boolean;
   /** Makes the execution look for something to do. */

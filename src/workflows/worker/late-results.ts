@@ -4,8 +4,8 @@
 import { doubled } from '../../base/backoff.ts';
 import { isKommanderError } from '../../index.ts';
 import { type Link, pauseMs } from '../link.ts';
-import { type Change, serviceVersion, stepOf } from '../service/state.ts';
-import type { Claim } from '../service/views.ts';
+import { type Change, stepOf } from '../service/state.ts';
+import { type Claim, versionIn } from '../service/views.ts';
 
 /**
  * How often a result is sent. The pauses double, so all tries take about four minutes. After that,
@@ -18,7 +18,7 @@ export const handInsMax = 10;
  * error
  */
 export async function handIn(link: Link, claim: Claim, change: Change): Promise<void> {
-  if (claim.version !== serviceVersion) return;
+  if (versionIn(claim) === 1) return;
   const { run, uid, repeats } = claim;
   const repeat = repeats?.get(stepOf(change.name)) ?? 0;
   for (let count = 1; ; count++) {

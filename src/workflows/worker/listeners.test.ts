@@ -108,12 +108,12 @@ test('a signal is not given again if the function may have seen it', () => {
   }
 });
 
-test('a new wait is told whether it follows one that has lost', () => {
+test('only the waits of earlier rounds stand in the way of a new one', () => {
   const scene = new Scene();
-  assert.equal(scene.listeners.checkNew('a1', 'a'), false);
-  scene.loser('a1');
+  const first = scene.loser('a1');
+  assert.deepEqual(scene.listeners.earlierFor(['a']), []);
   scene.pass('step', 1);
-  assert.equal(scene.listeners.checkNew('a2', 'a'), true);
+  assert.deepEqual(scene.listeners.earlierFor(['b', 'a']), [first]);
 });
 
 test('a wait that has lost listens only if it has a callback, and no later wait has begun', () => {

@@ -1,12 +1,12 @@
-// Decides which of a function's open waits may take a signal. A wait that has lost a race takes
-// none until it is awaited again, so a loop may keep its waits or begin new ones, and loses no
-// signal. The service only follows this decision, so the rules may change between releases. A round
-// is the stretch in which the function reacts to one outcome (`tracer.ts`).
+// Decides which of a function's open waits may take a signal. `waitForAny` simply takes it. All
+// else here serves functions that put `waitFor` into a race: a wait that has lost takes no signal
+// until it is awaited again, or only borrows it (`loans.ts`). The service only follows this
+// decision, so the rules may change between releases. A round is the stretch in which the function
+// reacts to one outcome (`tracer.ts`).
 
 import { LazyMap } from '../../base/lazy-collections.ts';
 import type { Change, Listening } from '../service/state.ts';
-import { invalid } from '../values.ts';
-import type { Asked } from './tasks.ts';
+import { type Asked, signalsOf } from './tasks.ts';
 import type { Tracer } from './tracer.ts';
 import { hasCodeBehind, lastUseOf, standingOf, type Trace } from './traces.ts';
 
@@ -33,6 +33,8 @@ export interface Activity {
   readonly busyRound: number | undefined;
   /** Whether all open steps and waits have lost a race. */
   readonly isIdle: boolean;
+  /** Whether the service can take a signal back from this wait, which may then borrow one. */
+  readonly mayBorrow?: (name: string) => boolean;
 }
 
 /** A signal that has gone to a wait which had lost, and that has had no visible effect. */
@@ -49,6 +51,8 @@ interface Listener {
   sleepCount: number;
   /** A later wait for its signal has begun. */
   isReplaced: boolean;
+  /** The function has begun no earlier wait for its signal. */
+  readonly isFirst: boolean;
 }
 
 /** The open signal waits of one function. */
@@ -73,28 +77,22 @@ export class Listeners {
     this.#tracer = tracer;
   }
 
-  /**
-   * Refuses a new wait if an earlier one for its signal is still wanted, because it is unclear
-   * which of them should get the signal.
-   *
-   * @returns whether it follows waits that have lost
-   * @throws INVALID_ARGUMENT
-   */
-  checkNew(name: string, signal: string): boolean {
-    const { round, caller } = this.#tracer;
-    const earlier = [...(this.#waits.get(signal)?.keys() ?? [])].filter((it) => it.round < round);
-    const wanted = earlier.find((each) => !hasLost(each));
-    if (wanted === undefined || isLost(caller)) return earlier.length > 0;
-    throw invalid(
-      `"${name}" waits for the signal "${signal}", which the earlier wait "${wanted.task.name}" could still take. Await that one instead, or give parallel branches signals of their own`,
-    );
+  /** The open waits of earlier rounds for one of these signals. */
+  earlierFor(signals: readonly string[]): Asked[] {
+    const all = signals.flatMap((signal) => [...(this.#waits.get(signal)?.keys() ?? [])]);
+    return all.filter(({ round }) => round < this.#tracer.round);
+  }
+
+  /** Whether a wait has lost a race, and no later one has begun for its signal. */
+  isLeftBehind(asked: Asked): boolean {
+    return hasLost(asked) && this.#waits.get(signalOf(asked))?.get(asked)?.isReplaced === false;
   }
 
   /**
    * The function has asked for a step or wait of any kind.
    *
    * @returns for a signal wait, the outcome of an earlier wait for the same signal that the
-   * function has left unheeded
+   * function has left unheeded. Only version 2 of the service needs that, for lack of loans.
    */
   add(asked: Asked): Change | undefined {
     if (this.#last?.round === asked.round) {
@@ -102,15 +100,15 @@ export class Listeners {
       this.#unheeded.delete(signalOf(this.#last.asked));
     }
     if (asked.task.kind !== 'signal') return undefined;
+    for (const signal of signalsOf(asked.task)) {
+      const before = this.#newest.get(signal);
+      const listener = { sleepCount: this.#sleepCount, isReplaced: false, isFirst: !before };
+      if (before !== undefined) before.isReplaced = true;
+      this.#newest.set(signal, listener);
+      const own = this.#waits.get(signal) ?? new Map<Asked, Listener>();
+      this.#waits.set(signal, own.set(asked, listener));
+    }
     const signal = signalOf(asked);
-    const listener = { sleepCount: this.#sleepCount, isReplaced: false };
-    const before = this.#newest.get(signal);
-    if (before !== undefined) before.isReplaced = true;
-    this.#newest.set(signal, listener);
-    this.#waits.set(
-      signal,
-      (this.#waits.get(signal) ?? new Map<Asked, Listener>()).set(asked, listener),
-    );
     const unheeded = this.#unheeded.get(signal);
     this.#unheeded.delete(signal);
     return unheeded && isDropped(unheeded) ? unheeded.outcome : undefined;
@@ -132,7 +130,7 @@ export class Listeners {
     if (asked.task.kind !== 'signal') return;
     const { round } = this.#tracer;
     const { attention, traces } = standingOf(asked.answer.trace);
-    this.#waits.get(signalOf(asked))?.delete(asked);
+    for (const signal of signalsOf(asked.task)) this.#waits.get(signal)?.delete(asked);
     this.#last = { round, asked };
     if (attention === 'lost' && outcome.state === 'done')
       this.#unheeded.set(signalOf(asked), { outcome, round, traces });
@@ -140,8 +138,8 @@ export class Listeners {
 
   /** For each signal, the wait that is to get it. */
   listening(activity: Activity): Listening {
-    const waits: string[] = [];
-    const yielding: string[] = [];
+    const waits = new Set<string>();
+    const yielding = new Set<string>();
     for (const own of this.#waits.values()) {
       const stances = Array.from(own, ([asked, listener]) => ({
         asked,
@@ -149,10 +147,10 @@ export class Listeners {
       }));
       // A wait that has lost is deaf unless it is the newest, so one that has not lost comes first.
       const chosen = stances.find(({ stance }) => stance !== 'deaf');
-      if (chosen !== undefined) waits.push(chosen.asked.task.name);
-      if (chosen?.stance === 'yields') yielding.push(chosen.asked.task.name);
+      if (chosen !== undefined) waits.add(chosen.asked.task.name);
+      if (chosen?.stance === 'yields') yielding.add(chosen.asked.task.name);
     }
-    return yielding.length === 0 ? { waits } : { waits, yielding };
+    return { waits: [...waits], ...(yielding.size > 0 && { yielding: [...yielding] }) };
   }
 
   #stanceOf(asked: Asked, listener: Listener, activity: Activity): Stance {
@@ -160,6 +158,7 @@ export class Listeners {
     const { attention, traces } = standingOf(answer.trace);
     if (attention === 'lost') return this.#stanceOfLoser(asked, listener, activity);
     listener.sleepCount = this.#sleepCount;
+    if (task.wait?.signals !== undefined) return 'listens';
     // Nothing uses this wait yet, so older signals go first. Not so if it has a timeout, which it
     // might then reach although its signal has come.
     if (answer.trace.lastRound === undefined && task.wait?.afterMs === undefined) return 'yields';
@@ -178,12 +177,13 @@ export class Listeners {
    * The stance of a wait that has lost a race. A callback on it may set a flag, which the function
    * reads without awaiting the wait again.
    */
-  #stanceOfLoser(asked: Asked, { isReplaced, sleepCount }: Listener, { isIdle }: Activity): Stance {
+  #stanceOfLoser(asked: Asked, listener: Listener, { isIdle, mayBorrow }: Activity): Stance {
+    const { isReplaced, isFirst, sleepCount } = listener;
     if (isReplaced || !hasCodeBehind(asked.answer.trace)) return 'deaf';
     if (isIdle || this.#sleepCount - sleepCount >= holdLimits.sleepsMax) return 'listens';
-    // A wait whose name differs from its signal's is one of several for that signal, as in a loop.
-    // It leaves the signal to a later one.
-    return asked.task.name === signalOf(asked) ? 'yields' : 'deaf';
+    const { name } = asked.task;
+    // A function that has waited for a signal twice, as in a loop, leaves it to its next wait.
+    return name === signalOf(asked) || (isFirst && mayBorrow?.(name)) ? 'yields' : 'deaf';
   }
 }
 
@@ -197,10 +197,11 @@ export function hasLost({ answer }: Asked): boolean {
   return isLost(answer.trace);
 }
 
-function isLost(trace: Trace | undefined): boolean {
+/** As `hasLost`, for any promise of the function. */
+export function isLost(trace: Trace | undefined): boolean {
   return trace !== undefined && standingOf(trace).attention === 'lost';
 }
 
 function signalOf({ task }: Asked): string {
-  return task.wait?.target ?? task.name;
+  return signalsOf(task)[0] ?? task.name;
 }

@@ -10,14 +10,8 @@ import { crc32 } from 'node:zlib';
 import type { Workflow } from '../definition.ts';
 import { isUndo, type Losses } from '../service/state.ts';
 import type { Script } from '../service/views.ts';
-import { Replay } from './replay.ts';
+import { Replay, triedGuardsMax } from './replay.ts';
 import type { Task } from './tasks.ts';
-
-/**
- * How many guards that have answered false are tried with true, and how many the other way round.
- * Each costs a replay.
- */
-export const triedGuardsMax = 16;
 
 /** @param replay has had the whole history */
 export async function lostStepsOf(

@@ -25,7 +25,7 @@ import {
   undoable,
 } from '../../../test/support/workflow-service.ts';
 import { defineWorkflow, type Flow, type StepContext, type StepOptions } from '../definition.ts';
-import { type Change, limits, sizeOf } from '../service/state.ts';
+import { type Change, limits, noteOf, sizeOf } from '../service/state.ts';
 import { stopLimits } from './planner.ts';
 
 const cancel: Change = { name: '', kind: 'cancel', state: 'done', size: 0 };
@@ -384,4 +384,15 @@ test('under version 1 of the service, the function gets an error as it will be s
     const { message, fields } = run.unsaved.changes[0]?.error ?? {};
     assert.deepEqual([message, fields?.status], ['no', isFirstVersion ? undefined : 404]);
   }
+});
+
+test('a guarded step that was reached is skipped only if older code has gone past it', async () => {
+  const guarded = async (flow: Flow, name: string): Promise<void> => {
+    if (!flow.hasPassed(`screen ${name}`)) await flow.step(`screen ${name}`, hang);
+    await flow.step(`pay ${name}`, hang);
+  };
+  const run = new PlannedRun((flow) => Promise.all([guarded(flow, 'a'), guarded(flow, 'b')]));
+  const paid = { name: 'pay b', kind: 'step', state: 'done', size: 1 } as const;
+  await run.hear(noteOf('reached', 'screen a'), noteOf('reached', 'screen b'), paid);
+  assert.deepEqual([[...run.replay.open.keys()], run.replay.mismatch()], [['screen a'], undefined]);
 });

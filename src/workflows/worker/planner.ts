@@ -5,7 +5,7 @@ import { KommanderError } from '../../index.ts';
 import type { Workflow } from '../definition.ts';
 import { problemLimits } from '../problems.ts';
 import type { Save } from '../service/inputs.ts';
-import { isUndo, noteOf, serviceVersion, sizeOf } from '../service/state.ts';
+import { isUndo, noteOf, sizeOf } from '../service/state.ts';
 import { sequelsOf, untriedUndosOf, unusedOf } from './accounting.ts';
 import type { StepAttempt } from './attempt.ts';
 import type { Hold } from './hold.ts';
@@ -55,6 +55,7 @@ export class Planner {
   plan(): void {
     const { replay } = this.#parts;
     if (this.#obstacle() !== undefined) return replay.fresh.clear();
+    if (replay.unnotedGuards.length > 0) this.#recordGuards();
     if (replay.records.stop === undefined) this.#recordFailure();
     if (replay.records.stop !== undefined) this.#planUndo();
     else if (replay.isOver) this.#planReturn();
@@ -83,10 +84,21 @@ export class Planner {
   #obstacle(): string | undefined {
     const { hold, replay } = this.#parts;
     const { newFeature, records } = replay;
-    const mismatch = replay.mismatch();
+    const mismatch = replay.mismatch() ?? replay.waits.unclear();
     if (mismatch !== undefined || newFeature === undefined) return mismatch;
-    if (!hold.isFirstVersion || records.stop !== undefined) return undefined;
-    return `${newFeature} needs version ${serviceVersion} of the service "workflows", which comes when all nodes run this release. A new worker or a retry then lets the run go on`;
+    if (hold.version >= newFeature.version || records.stop !== undefined) return undefined;
+    return `${newFeature.title} needs version ${newFeature.version} of the service "workflows", which comes when all nodes run this release, and none has holdGeneration. A new worker or a retry then lets the run go on`;
+  }
+
+  /**
+   * A replay takes a name without an entry for one that the run has skipped, if anything follows in
+   * the history. So each `false` of `flow.hasPassed` is noted before anything else is written.
+   */
+  #recordGuards(): void {
+    const { hold, replay, unsaved } = this.#parts;
+    if (hold.version <= 2) return;
+    while (replay.unnotedGuards.length > 0 && unsaved.hasRoom)
+      unsaved.record(noteOf('reached', replay.unnotedGuards.pop()));
   }
 
   #recordFailure(): void {
@@ -117,10 +129,10 @@ export class Planner {
     for (const attempt of steps.running) {
       if (!unsaved.hasRoom) return;
       // The note keeps a retry from mistaking the abort for a failure of the step itself.
-      if (!hold.isFirstVersion) unsaved.record(noteOf('unused', attempt.task.name));
+      if (hold.version > 1) unsaved.record(noteOf('unused', attempt.task.name));
       attempt.giveUp(aborted('the run has ended without this step'));
     }
-    if (!steps.isAtRest || hold.isFirstVersion) return;
+    if (!steps.isAtRest || hold.version === 1) return;
     this.#unnoted ??= unusedOf(replay, workflow.removed);
     while (this.#unnoted.length > 0 && unsaved.hasRoom)
       unsaved.record(noteOf('unused', this.#unnoted.pop()));
@@ -139,7 +151,7 @@ export class Planner {
     // Only its answer tells whether a call or child must be undone. Under version 1 the run does
     // not wait for children, because that version stops no child before its parent has ended.
     for (const { kind } of records.unanswered.values())
-      if (kind === 'call' || !hold.isFirstVersion) return;
+      if (kind === 'call' || hold.version > 1) return;
     this.undos.advance();
   }
 
@@ -160,7 +172,7 @@ export class Planner {
     // The notes that had no room need a further write.
     if (this.#unnoted?.length) return { status: 'running' };
     if (nextInput !== undefined)
-      return { status: 'ready', next: { input: nextInput.value, unread: replay.droppedSignals() } };
+      return { status: 'ready', next: { input: nextInput.value, unread: replay.waits.dropped() } };
     return result && { status: 'completed', result: result.value };
   }
 

@@ -32,6 +32,15 @@ export class Records {
   readonly late = new LazyMap<string, Pick<Recorded, 'entry' | 'position'>>();
   /** The calls and children that have not answered, without the undos. */
   readonly unanswered = new LazyMap<string, Change>();
+  /** The names that have a note `reached`. */
+  readonly reached = new LazySet<string>();
+  /**
+   * The waits that have returned a signal because their code would have begun something, each with
+   * the position at which it had come.
+   */
+  readonly declined = new LazyMap<string, number>();
+  /** The position of the latest outcome. */
+  lastOutcomeAt = -1;
   hasSignalWaits = false;
   readonly #byName = new Map<string, Recorded>();
 
@@ -58,12 +67,28 @@ export class Records {
     else this.#addNamed(entry, position);
   }
 
-  #addNote({ kind, target: name, value, hasUndo, size }: Noted, position: number): void {
+  #addNote(note: Noted, position: number): void {
+    const { kind, target: name, value, hasUndo, size } = note;
     if (name === undefined) return;
     if (kind === 'lost') this.lost.add(name);
+    if (kind === 'reached') this.reached.add(name);
+    if (kind === 'unread') this.#reopen(name, note, position);
     if (kind !== 'late') return;
     const entry: Change = { name, kind: 'step', state: 'done', value, hasUndo, size };
     this.late.set(name, { entry, position });
+  }
+
+  /** Puts the note in the place of the wait's outcome, as the service does (`takeBack`). */
+  #reopen(name: string, note: Noted, notePosition: number): void {
+    const recorded = this.#byName.get(name);
+    const hasOutcome = recorded?.entry.state === 'done';
+    if (note.value === true && !this.declined.has(name))
+      this.declined.set(name, hasOutcome ? recorded.position : notePosition);
+    if (!hasOutcome) return;
+    const { first, entry, position } = recorded;
+    this.entries[position] = note;
+    this.size += note.size - entry.size;
+    this.#byName.set(name, { ...recorded, entry: first });
   }
 
   #addNamed(entry: Noted, position: number): void {
@@ -71,6 +96,7 @@ export class Records {
     const { first = entry, failureCount: before = 0 } = this.#byName.get(name) ?? {};
     const failureCount = error === undefined ? before : before + 1;
     this.#byName.set(name, { first, entry, position, failureCount });
+    if (isFinal(entry)) this.lastOutcomeAt = position;
     if (kind === 'signal') this.hasSignalWaits = true;
     else if (kind === 'step') {
       if (state !== 'due') this.lost.delete(name);

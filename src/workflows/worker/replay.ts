@@ -3,10 +3,12 @@
 // runs a step or writes.
 
 import { types } from 'node:util';
+import * as v from 'valibot';
 import { must } from '../../base/assert.ts';
 import { LazyMap, LazySet } from '../../base/lazy-collections.ts';
 import type { Workflow } from '../definition.ts';
 import { errorOf, type Problem, problemOf } from '../problems.ts';
+import { stepName } from '../service/inputs.ts';
 import {
   type Change,
   hasEffect,
@@ -17,14 +19,15 @@ import {
   type Listening,
   lacksResult,
   limits,
-  sizeOf,
+  serviceVersion,
 } from '../service/state.ts';
 import type { Script } from '../service/views.ts';
 import { invalid, type Stored, stored } from '../values.ts';
 import type { FanOut } from './fan-out.ts';
-import { hasLost, Listeners } from './listeners.ts';
+import { hasLost } from './listeners.ts';
 import { type Noted, Records } from './records.ts';
 import { catchUnhandled } from './rounds.ts';
+import { SignalWaits } from './signal-waits.ts';
 import {
   type Asked,
   checkName,
@@ -44,6 +47,12 @@ export const taskLimits = {
   openMax: 2_000,
 } as const;
 
+/**
+ * How many guards that have answered false are tried with true, and how many the other way round.
+ * Each costs a replay.
+ */
+export const triedGuardsMax = 16;
+
 /** Why a run fails. */
 export interface Failure {
   readonly error: Problem;
@@ -55,7 +64,11 @@ export interface Failure {
 
 /** One run's function, and how far it has come. */
 export class Replay {
+  readonly workflow: Workflow;
+  readonly script: Script;
   readonly records = new Records();
+  /** The version of the service that has the run. */
+  version = serviceVersion;
   /** What has been asked for, and has had no outcome. */
   readonly open = new Map<string, Asked>();
   /** The open tasks that have to begin, or to be tried again. Whoever begins one deletes it. */
@@ -77,18 +90,20 @@ export class Replay {
   mistake: Failure | undefined;
   /** What has been published, until the execution takes it. */
   progress: Stored | undefined;
-  /** Something that the function has done, and that version 1 of the service cannot serve. */
-  newFeature: string | undefined;
+  /** Something that the function has done, and the version of the service that it needs. */
+  newFeature: { readonly title: string; readonly version: number } | undefined;
   /** What `hasPassed` has answered for names that the history lacks, in the order of the calls. */
   readonly guards = new LazyMap<string, boolean>();
+  /** Those with the answer false that lack their note `reached`. The planner takes them. */
+  readonly unnotedGuards: string[] = [];
   /** Called when a running step has made a mistake, or has published. */
   onNews: (() => void) | undefined;
 
-  readonly #workflow: Workflow;
   readonly #assumed: ReadonlyMap<string, boolean> | undefined;
-  #script: Script | undefined;
-  readonly #tracer = new Tracer();
-  readonly #listeners = new Listeners(this.#tracer);
+  /** `outdated`: the function has got an outcome that has since left the history. */
+  #stage: 'new' | 'begun' | 'outdated' = 'new';
+  #tracer = this.#newTracer();
+  #waits = new SignalWaits(this, this.#tracer);
   readonly #fanOuts: Pick<FanOut<never, unknown>, 'tryBegin'>[] = [];
   readonly #names = new Set<string>();
   /** The names in the history that the function has yet to ask for. */
@@ -100,12 +115,23 @@ export class Replay {
   readonly #unawaited: Asked[] = [];
   #lastFailed: string | undefined;
   #otherKind: string | undefined;
+  /** The guards that answer false only for their note `reached`. */
+  readonly #reachedGuards = new Set<string>();
+  /** Those of them that have been tried with true, and whether that has fitted the history. */
+  readonly #skipped = new LazyMap<string, boolean>();
+  /** See `Asked.since`. */
+  #seenLength = 0;
 
   /** @param assumed answers of `hasPassed` that replace those which follow from the history */
   constructor(workflow: Workflow, script: Script, assumed?: ReadonlyMap<string, boolean>) {
     this.#assumed = assumed;
-    this.#workflow = workflow;
-    this.#script = script;
+    this.workflow = workflow;
+    this.script = script;
+  }
+
+  /** What the function does with signals. */
+  get waits(): SignalWaits {
+    return this.#waits;
   }
 
   /** Whether the function has ended, in whatever way. */
@@ -121,26 +147,40 @@ export class Replay {
 
   /** Takes the next entry of the history. */
   note(entry: Noted): void {
-    const { name, state } = entry;
+    const { kind, target = '' } = entry;
+    if (kind === 'unread') this.#undelivered.delete(target);
+    if (kind === 'unread' && this.outcomeRounds.has(target)) this.#stage = 'outdated';
     this.records.add(entry);
-    if (isStop(entry) || isNote(entry)) return;
-    const task = this.open.get(name)?.task;
-    if (task !== undefined && state === 'due') this.fresh.add(task);
-    else if (task !== undefined) this.fresh.delete(task);
-    if (isUndo(name)) return;
-    const isOptional =
-      entry.isOptional || name === placeName || this.#workflow.removed?.includes(name);
-    if (!isOptional && !this.#names.has(name)) this.#unasked.add(name);
-    if (isFinal(entry) && this.records.stop === undefined) this.#undelivered.set(name, entry);
+    this.#expect(entry, this.records.stop !== undefined);
   }
 
   /** Gives the function all the outcomes that it waits for. */
   async advance(): Promise<void> {
-    const script = this.#script;
-    this.#script = undefined;
+    await this.#giveOutcomes();
+    // Code that lacks a guarded step may have taken the run past it, although newer code had
+    // reached it before. That shows in entries for which the function asks only if it skips it.
+    for (const name of this.#reachedGuards) {
+      const unaskedCount = this.#unasked.size;
+      if (unaskedCount === 0 || this.#skipped.size >= triedGuardsMax) return;
+      if (this.#skipped.has(name)) continue;
+      await this.#replayWith(name, true);
+      if (this.#unasked.size >= unaskedCount) await this.#replayWith(name, false);
+    }
+  }
+
+  #replayWith(guard: string, isSkipped: boolean): Promise<void> {
+    this.#skipped.set(guard, isSkipped);
+    this.#stage = 'outdated';
+    return this.#giveOutcomes();
+  }
+
+  async #giveOutcomes(): Promise<void> {
+    const begun = this.#stage === 'outdated' ? this.#beginAgain() : undefined;
     const tracer = this.#tracer;
-    if (script !== undefined)
-      await tracer.runRound(() => tracer.awaits(tracer.enter(() => this.#run(script))));
+    if (this.#stage !== 'begun') {
+      this.#stage = 'begun';
+      await tracer.runRound(() => tracer.start(() => this.#run()));
+    }
     while (!this.isOver) {
       const entry = this.#nextOutcome();
       if (entry === undefined) {
@@ -151,6 +191,9 @@ export class Replay {
         this.fail(`the result of the step "${entry.name}" could not be stored`, entry.name);
       else await this.#deliver(entry);
     }
+    if (begun !== undefined)
+      for (const task of this.fresh) if (begun.has(task.name)) this.fresh.delete(task);
+    this.#checkHandled();
     if (this.open.size === 0 && !this.isOver)
       this.fail('the function awaits something other than a step or wait; put that into flow.step');
   }
@@ -168,17 +211,7 @@ export class Replay {
   listening(): Listening | undefined {
     const { hasSignalWaits, stop } = this.records;
     if (!hasSignalWaits) return undefined;
-    if (this.isOver || stop !== undefined) return { waits: [] };
-    const open = [...this.open.values()];
-    const isBusy = (asked: Asked): boolean =>
-      (asked.task.kind === 'step' || asked.task.kind === 'call') && !hasLost(asked);
-    const isIdle = open.findLast((asked) => !hasLost(asked)) === undefined;
-    return this.#listeners.listening({ busyRound: open.findLast(isBusy)?.round, isIdle });
-  }
-
-  /** The signals that have gone to waits which had lost, and that the function has not seen. */
-  droppedSignals(): ReturnType<Listeners['dropped']> {
-    return this.#listeners.dropped();
+    return this.isOver || stop !== undefined ? { waits: [] } : this.#waits.listening();
   }
 
   /** Fails the run for a mistake, unless it has made one before. */
@@ -190,13 +223,76 @@ export class Replay {
 
   /** Opens a task. The execution does so for undos. */
   add(task: Task): Asked {
-    const asked = { task, answer: this.#tracer.answer(), round: this.#tracer.round };
-    const entry = this.records.get(task.name)?.entry;
+    const { round } = this.#tracer;
+    const asked = { task, answer: this.#tracer.answer(), round, since: this.#seenLength };
+    const { first, entry } = this.records.get(task.name) ?? {};
     this.open.set(task.name, asked);
     if (entry === undefined || entry.state === 'due') this.fresh.add(task);
     else if (entry.kind !== task.kind)
       this.#otherKind = `"${task.name}" is a ${entry.kind} in the history, but a ${task.kind} in the code`;
+    else if ((first?.signals === undefined) !== (task.wait?.signals === undefined))
+      this.#otherKind = `"${task.name}" has changed between flow.waitFor and flow.waitForAny, and needs a new name`;
     return asked;
+  }
+
+  /** The function has yet to ask for an entry's name, or to get its outcome. */
+  #expect(entry: Noted, hasStopped: boolean): void {
+    const { name, state } = entry;
+    if (isStop(entry) || isNote(entry)) return;
+    const task = this.open.get(name)?.task;
+    if (task !== undefined && state === 'due') this.fresh.add(task);
+    else if (task !== undefined) this.fresh.delete(task);
+    if (isUndo(name)) return;
+    const isOptional =
+      entry.isOptional || name === placeName || this.workflow.removed?.includes(name);
+    if (!isOptional && !this.#names.has(name)) this.#unasked.add(name);
+    if (isFinal(entry) && !hasStopped) this.#undelivered.set(name, entry);
+  }
+
+  /**
+   * Drops the function, so that it is called again with the history as it is now.
+   *
+   * @returns the names of the steps that are running, and so must not begin again
+   */
+  #beginAgain(): Set<string> {
+    const { open, fresh, records } = this;
+    const isRunning = (task: Task): boolean =>
+      !fresh.has(task) && (records.get(task.name)?.entry.state ?? 'due') === 'due';
+    const begun = [...open.values()].filter(({ task }) => isRunning(task));
+    const byName = [this.#names, this.#unasked, this.#undelivered, this.outcomeRounds, this.guards];
+    for (const each of [open, fresh, this.inherited, this.#errors, ...byName]) each.clear();
+    for (const each of [this.effects, this.unnotedGuards, this.#fanOuts, this.#unawaited])
+      each.length = 0;
+    this.result = this.nextInput = this.thrown = this.newFeature = undefined;
+    this.#lastFailed = this.#otherKind = undefined;
+    this.#seenLength = 0;
+    this.#tracer = this.#newTracer();
+    this.#waits = new SignalWaits(this, this.#tracer);
+    const stopAt = records.entries.findIndex(isStop);
+    for (const [at, entry] of records.entries.entries())
+      this.#expect(entry, stopAt !== -1 && at > stopAt);
+    return new Set(begun.map(({ task }) => task.name));
+  }
+
+  #newTracer(): Tracer {
+    return new Tracer(() => this.#checkHandled());
+  }
+
+  /** Fails the run if a branch of its function has thrown, and nothing awaits that branch. */
+  #checkHandled(): void {
+    const unhandled = this.#tracer.unhandled();
+    if (unhandled === undefined || this.thrown !== undefined) return;
+    const { error } = unhandled;
+    const name = this.#errors.get(error) ?? this.#errors.get((error as Error | undefined)?.cause);
+    if (name === undefined) this.fail(error instanceof Error ? error : new Error(String(error)));
+    else this.#failUnawaited(name, error);
+  }
+
+  #failUnawaited(name: string, error: unknown): void {
+    this.fail(
+      `"${name}" has failed (${problemOf(error).message}) while nothing awaited it; await parallel work with Promise.all`,
+      name,
+    );
   }
 
   #instead(): string {
@@ -206,8 +302,8 @@ export class Replay {
     return asked === undefined ? 'does without' : `asks for "${asked}"`;
   }
 
-  async #run(script: Script): Promise<void> {
-    const workflow = this.#workflow;
+  async #run(): Promise<void> {
+    const { workflow, script } = this;
     const flow = flowOf({
       script,
       ask: (name, make) => this.#guarded(name, () => this.#ask(name, make)),
@@ -269,20 +365,21 @@ export class Replay {
     this.#unasked.delete(name);
     const asked = this.add(task);
     if (hasEffect(task)) this.effects.push(asked);
-    const unheeded = this.#listeners.add(asked);
-    if (unheeded !== undefined && !this.records.has(name)) this.#inherit(task, unheeded);
+    const inherited = this.#waits.noteAsked(asked);
+    if (inherited !== undefined) this.inherited.set(task, inherited);
     return asked.answer.promise;
   }
 
-  #inherit(task: Task, { value }: Change): void {
-    const { name, kind } = task;
-    const size = sizeOf(name, stored('the data of the signal', value).size);
-    this.inherited.set(task, { name, kind, state: 'done', value, size });
-  }
-
   #hasPassed(name: string): boolean {
-    if (this.records.has(name)) return false;
-    const hasPassed = this.#assumed?.get(name) ?? this.#unasked.size > 0;
+    const { records } = this;
+    if (records.has(name)) return false;
+    const isReached = records.reached.has(name);
+    const looksPassed = this.#unasked.size > 0;
+    if (isReached && looksPassed) this.#reachedGuards.add(name);
+    const hasPassed =
+      this.#assumed?.get(name) ?? (isReached ? this.#skipped.get(name) === true : looksPassed);
+    const isNew = !hasPassed && !isReached && !this.guards.has(name);
+    if (isNew && name !== placeName && v.is(stepName, name)) this.unnotedGuards.push(name);
     this.guards.set(name, hasPassed);
     return hasPassed;
   }
@@ -313,17 +410,24 @@ export class Replay {
     return [...this.open.values()].filter(isWanted).length;
   }
 
-  #checkNew({ name, kind, wait, undo }: Task): void {
-    if (kind === 'child' && undo !== undefined) this.newFeature = `the undo of the child "${name}"`;
-    if (kind === 'signal' && this.#listeners.checkNew(name, wait?.target ?? name))
-      this.newFeature = `the wait "${name}", which follows one that has lost a race,`;
+  #checkNew(task: Task): void {
+    const { name, kind, wait, undo } = task;
+    if (kind === 'child' && undo !== undefined) this.#needs(2, `the undo of the child "${name}"`);
+    if (kind !== 'signal') return;
+    if (wait?.signals !== undefined) this.#needs(3, 'flow.waitForAny');
+    if (this.#waits.checkNew(task))
+      this.#needs(2, `the wait "${name}", which follows one that has lost a race,`);
+  }
+
+  #needs(version: number, title: string): void {
+    if (version >= (this.newFeature?.version ?? 0)) this.newFeature = { title, version };
   }
 
   #continueAsNew(input: unknown): Promise<unknown> {
     const nextInput = stored('the input of continueAsNew', input);
     this.#checkAwaited();
     this.nextInput ??= nextInput;
-    this.newFeature = 'flow.continueAsNew';
+    this.#needs(2, 'flow.continueAsNew');
     return this.#tracer.answer().promise;
   }
 
@@ -370,17 +474,19 @@ export class Replay {
   }
 
   #deliver(outcome: Change, error?: Error): Promise<void> {
-    const { name, value } = outcome;
+    const { name } = outcome;
     const asked = must(this.open.get(name), 'only what is open gets an outcome');
     const { answer } = asked;
+    const { position } = must(this.records.get(name), 'an outcome is in the history');
+    this.#seenLength = Math.max(this.#seenLength, position + 1);
     this.open.delete(name);
     this.#undelivered.delete(name);
     this.#lastFailed = error === undefined ? undefined : name;
     if (answer.trace.lastRound === undefined && !hasLost(asked)) this.#unawaited.push(asked);
     return this.#tracer.runRound(() => {
-      this.#listeners.noteOutcome(asked, outcome);
+      const value = this.#waits.noteOutcome(asked, outcome);
       this.outcomeRounds.set(name, this.#tracer.round);
-      if (error === undefined) answer.fulfil(stored('the result', value).value);
+      if (error === undefined) answer.fulfil(value);
       else answer.fail(error);
     });
   }
@@ -394,12 +500,7 @@ export class Replay {
     const cause = kind === 'child' && value !== undefined ? errorOf(value as Problem) : value;
     const error = errorOf(entry.error ?? problemOf(undefined), cause);
     this.#errors.set(error, name);
-    const release = catchUnhandled(error, () =>
-      this.fail(
-        `"${name}" has failed (${error.message}) while nothing awaited it; await parallel work with Promise.all`,
-        name,
-      ),
-    );
+    const release = catchUnhandled(error, () => this.#failUnawaited(name, error));
     await this.#deliver(entry, error);
     await release();
   }

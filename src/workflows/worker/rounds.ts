@@ -1,6 +1,7 @@
 // Lets a function run until it waits again, and keeps a rejection that it leaves unhandled from
 // ending the process.
 
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { systemClock } from '../../index.ts';
 
 const resolved = Promise.resolve();
@@ -16,26 +17,39 @@ export function drained(): Promise<void> {
 /**
  * One listener serves all runs of the process, because Node.js warns of more than ten listeners.
  */
-const caught = new Map<unknown, () => void>();
+const caught = new Map<unknown, (reason: unknown) => void>();
+const presentOwner = new AsyncLocalStorage<object>();
+
+/** Runs `call` so that `catchUnhandled` can tell its rejections by `owner`. */
+export function owning<Result>(owner: object, call: () => Result): Result {
+  return presentOwner.run(owner, call);
+}
 
 /**
- * Calls `onCaught` if this error, or one that it has caused, is left unhandled.
+ * Calls `onCaught` for a rejection that is left unhandled.
  *
+ * @param source its error, the cause of that error, or the owner of the code that has thrown it
  * @returns the function that stops watching, after the turn of the event loop in which Node.js
  * reports such rejections
  */
-export function catchUnhandled(error: Error, onCaught: () => void): () => Promise<void> {
+export function catchUnhandled(
+  source: object,
+  onCaught: (reason: unknown) => void,
+): () => Promise<void> {
   if (caught.size === 0) process.on('unhandledRejection', onUnhandled);
-  caught.set(error, onCaught);
+  caught.set(source, onCaught);
   return async () => {
     await new Promise<void>((resolve) => systemClock.defer(resolve));
-    caught.delete(error);
+    caught.delete(source);
     if (caught.size === 0) process.off('unhandledRejection', onUnhandled);
   };
 }
 
 function onUnhandled(reason: unknown): void {
-  const own = caught.get(reason) ?? caught.get((reason as Error | undefined)?.cause);
-  if (own !== undefined) own();
+  const own =
+    caught.get(reason) ??
+    caught.get((reason as Error | undefined)?.cause) ??
+    caught.get(presentOwner.getStore());
+  if (own !== undefined) own(reason);
   else if (process.listenerCount('unhandledRejection') === 1) throw reason;
 }

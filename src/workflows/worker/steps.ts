@@ -140,7 +140,7 @@ export class Steps {
    */
   #freshGuarded(): Task[] {
     const { fresh, guards } = this.#replay;
-    if (guards.size === 0 || this.#hold.isFirstVersion) return [];
+    if (guards.size === 0 || this.#hold.version === 1) return [];
     return [...fresh].filter(({ name }) => guards.has(name));
   }
 

@@ -1,7 +1,7 @@
 // What a function asks for through its `flow`: the checks of the arguments, and the tasks that come
 // of them.
 
-import { AsyncLocalStorage } from 'node:async_hooks';
+import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks';
 import { createHash } from 'node:crypto';
 import * as v from 'valibot';
 import { addressOf } from '../../index.ts';
@@ -9,7 +9,15 @@ import type { Flow, StepContext, StepOptions, Workflow } from '../definition.ts'
 import { aDuration, aFlag, aFunction, checkOptions, msOf, type Rule, whole } from '../options.ts';
 import { problemOf } from '../problems.ts';
 import { stepName } from '../service/inputs.ts';
-import { type Change, type Kind, nameOf, sizeOf, stepOf, undoPrefix } from '../service/state.ts';
+import {
+  type Change,
+  type Kind,
+  limits,
+  nameOf,
+  sizeOf,
+  stepOf,
+  undoPrefix,
+} from '../service/state.ts';
 import type { Script } from '../service/views.ts';
 import { invalid, stored } from '../values.ts';
 import { FanOut } from './fan-out.ts';
@@ -21,9 +29,11 @@ export interface Task {
   readonly kind: Kind;
   readonly work?: (context: StepContext) => unknown;
   readonly options?: StepOptions<never>;
+  /** The async context in which the function has asked for the step. Its work runs in it. */
+  readonly scope?: AsyncResource;
   readonly wait?: Pick<
     Change,
-    'target' | 'command' | 'version' | 'key' | 'value' | 'afterMs' | 'dueMs' | 'size'
+    'target' | 'signals' | 'command' | 'version' | 'key' | 'value' | 'afterMs' | 'dueMs' | 'size'
   >;
   /** Makes the task that undoes this one. Throws if this code cannot undo what was done. */
   readonly undo?: ((done: Done) => Task) | undefined;
@@ -43,6 +53,13 @@ export interface Asked {
   readonly answer: Answer;
   /** The round in which the function has asked for it (`Tracer.round`). */
   readonly round: number;
+  /** The length of the history up to the last outcome that the function had got by then. */
+  readonly since: number;
+}
+
+/** The signals that a task waits for. */
+export function signalsOf({ kind, name, wait }: Task): readonly string[] {
+  return kind === 'signal' ? (wait?.signals ?? [wait?.target ?? name]) : [];
 }
 
 /** The step within which the present code runs. Code that outlasts its attempt finds no `task`. */
@@ -83,6 +100,8 @@ const stepRules: Record<keyof StepOptions, Rule> = {
   idempotent: aFlag,
 };
 const waitRules: Record<string, Rule> = { timeout: aDuration, signal: [stepName, 'a name'] };
+const signalNames = v.pipe(v.array(stepName), v.minLength(1), v.maxLength(limits.waitSignalsMax));
+const anEnd: Rule = [v.custom((given) => endOf(given) !== undefined), `a Date, or ${aDuration[1]}`];
 
 /** The items of a `flow.map` that are under way at one time. */
 const fanOutLimits = { byDefault: 10, max: 1_000 } as const;
@@ -101,6 +120,8 @@ export function flowOf(asker: Asker): Flow {
         const afterMs = timeout === undefined ? undefined : msOf(timeout);
         return { name, kind: 'signal', wait: { target, afterMs, size: sizeOf(name) } };
       }),
+    waitForAny: (name, signals, options = {}) =>
+      asker.ask(name, () => waitForAnyOf(name, signals, options)),
     call: (name, command, input, options = {}) =>
       asker.ask(name, () => {
         checkOptions(`the call "${name}"`, options, { undo: aFunction });
@@ -200,11 +221,13 @@ function stepTaskOf(
     throw invalid(`the step "${name}" needs a function; write () => work(), and not work()`);
   checkOptions(`the step "${name}"`, options, stepRules);
   const { undo } = options;
-  if (undo === undefined) return { name, kind: 'step', work, options };
+  const scope = new AsyncResource('kommander.step');
+  if (undo === undefined) return { name, kind: 'step', work, options, scope };
   const undoOf = ({ result }: Done): Task => ({
     name: undoPrefix + name,
     kind: 'step',
     options,
+    scope,
     async work(context) {
       // If the result was not stored, the step runs again with its own idempotency key, and so
       // gives the result of its first effect.
@@ -212,14 +235,31 @@ function stepTaskOf(
       await undo((result === undefined ? await again() : result.value) as never, context);
     },
   });
-  return { name, kind: 'step', work, options, undo: undoOf };
+  return { name, kind: 'step', work, options, scope, undo: undoOf };
 }
 
 function sleepOf(name: string, until: unknown): Task {
+  const end = endOf(until);
+  if (end === undefined) throw invalid(`the sleep "${name}" needs a Date, or ${aDuration[1]}`);
+  return { name, kind: 'sleep', wait: { ...end, size: sizeOf(name) } };
+}
+
+function waitForAnyOf(name: string, given: unknown, options: { readonly timeout?: unknown }): Task {
+  if (!v.is(signalNames, given))
+    throw invalid(
+      `the wait "${name}" needs a list of 1 to ${limits.waitSignalsMax} names of signals as its second argument`,
+    );
+  checkOptions(`the wait "${name}"`, options, { timeout: anEnd });
+  const signals = [...new Set(given)];
+  const size = sizeOf(name, signals.join().length);
+  return { name, kind: 'signal', wait: { signals, ...endOf(options.timeout), size } };
+}
+
+/** When a wait ends; undefined for what is neither a duration nor a valid `Date`. */
+function endOf(until: unknown): Pick<Change, 'dueMs' | 'afterMs'> | undefined {
   const isDate = typeof (until as Date | undefined)?.getTime === 'function';
   const ms = isDate ? Math.min(Math.max(0, Number(until)), 2 ** 50) : msOf(until);
-  if (Number.isNaN(ms)) throw invalid(`the sleep "${name}" needs a Date, or ${aDuration[1]}`);
-  return { name, kind: 'sleep', wait: { [isDate ? 'dueMs' : 'afterMs']: ms, size: sizeOf(name) } };
+  return Number.isNaN(ms) ? undefined : { [isDate ? 'dueMs' : 'afterMs']: ms };
 }
 
 /**

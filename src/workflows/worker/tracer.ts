@@ -10,8 +10,8 @@
 import { must } from '../../base/assert.ts';
 import { Microtask } from './microtask.ts';
 import { type Caller, callerOf, PromiseHooks } from './promise-hooks.ts';
-import { drained } from './rounds.ts';
-import { newTrace, type Trace } from './traces.ts';
+import { catchUnhandled, drained, owning } from './rounds.ts';
+import { isUnused, newTrace, standingOf, type Trace } from './traces.ts';
 
 /** The promise of a step or wait, and what settles it. */
 export interface Answer {
@@ -69,6 +69,19 @@ export class Tracer {
    */
   called: WeakSet<object> | undefined;
 
+  /** The runtime lacks the hooks, so a race of `async` functions goes unseen. */
+  #isBlind = false;
+  /** The promises that have been rejected while nothing used them, oldest first. */
+  readonly #rejected: { readonly trace: Trace; readonly error: unknown }[] = [];
+  /** The promises that the function has made in this round, without those of steps and waits. */
+  #made: { readonly promise: Promise<unknown>; readonly trace: Trace }[] = [];
+  readonly #onRejected: (() => void) | undefined;
+
+  /** @param onRejected is called for a rejection between two rounds that nothing has used */
+  constructor(onRejected?: () => void) {
+    this.#onRejected = onRejected;
+  }
+
   /** The function whose code is running, if that is known. */
   get caller(): Trace | undefined {
     return microtaskOf(this)?.running();
@@ -80,16 +93,33 @@ export class Tracer {
     await drained();
     this.round += 1;
     this.isInRound = true;
+    this.#isBlind = !hooks.hold();
+    // Without the hooks, most promises are not traced, so the runtime must report their rejections.
+    const release = this.#isBlind
+      ? catchUnhandled(this, (error) => this.#rejected.push({ trace: newTrace('other'), error }))
+      : undefined;
     try {
-      if (hooks.hold()) now.work = { tracer: this, microtask: new Microtask(this.root) };
+      if (!this.#isBlind) now.work = { tracer: this, microtask: new Microtask(this.root) };
       begin();
       now.work = undefined;
       await drained();
+      if (this.#tryWatchingUnused()) await drained();
     } finally {
       now.work = undefined;
       this.isInRound = false;
       hooks.release();
+      if (release !== undefined) await release();
     }
+  }
+
+  /** Whether the function is known to wait for a promise that has not settled. */
+  isSurelyAwaited(trace: Trace): boolean {
+    return !this.#isBlind && standingOf(trace).attention === 'awaited';
+  }
+
+  /** The oldest error with which a promise was rejected that nothing has used since. */
+  unhandled(): { readonly error: unknown } | undefined {
+    return this.#rejected.find(({ trace }) => isUnused(trace));
   }
 
   /** Runs `call`, which only calls an `async` function. That spares reading the stack. */
@@ -98,9 +128,10 @@ export class Tracer {
     return microtask === undefined ? call() : microtask.enter(call);
   }
 
-  /** Notes that the worker itself waits for a promise. */
-  awaits(promise: Promise<unknown>): void {
-    (promise as Marked)[markKey]?.trace.uses.push({ kind: 'await', by: this.root });
+  /** Calls the `async` function that runs the workflow, and for which the worker itself waits. */
+  start(call: () => Promise<unknown>): void {
+    const promise: Marked = this.#isBlind ? owning(this, call) : this.enter(call);
+    promise[markKey]?.trace.uses.push({ kind: 'await', by: this.root });
   }
 
   /** Makes the promise of a step or wait. */
@@ -120,7 +151,24 @@ export class Tracer {
     if (Object.getPrototypeOf(promise) !== Promise.prototype) return trace;
     promise[markKey] = { tracer: this, trace };
     Object.setPrototypeOf(promise, tracedPrototype);
+    if (trace.kind !== 'answer') this.#made.push({ promise, trace });
     return trace;
+  }
+
+  /**
+   * Handles the rejections of the promises that nothing uses, such as that of a branch which the
+   * function awaits only later. Node.js would end the process for them, with all its runs. It looks
+   * for them only after the microtasks and ticks, so the end of a round is in time.
+   */
+  #tryWatchingUnused(): boolean {
+    const unused = this.#made.filter(({ trace }) => isUnused(trace));
+    this.#made = [];
+    for (const { promise, trace } of unused)
+      void plainThen(promise, undefined, (error) => {
+        this.#rejected.push({ trace, error });
+        if (!this.isInRound) this.#onRejected?.();
+      });
+    return unused.length > 0;
   }
 }
 
@@ -161,8 +209,15 @@ function tracedThen(this: Marked, onValue: Callback, onError: Callback): Promise
   now.read = undefined;
   now.work?.microtask.noteThen(trace);
   trace.lastRound = tracer.round;
-  if (onValue && onError && wasRead) return enterContest(this, mark, [onValue, onError]);
-  const derived = plainThen(this, onValue, onError);
+  const isResolvedFirst = typeof onValue === 'function' && typeof onError === 'function' && wasRead;
+  // In release 0.4.0, the promise of a step or wait took two more microtasks than others. That
+  // decides a race of settled promises, and stored runs must decide their races as they first did.
+  // So the delay is kept.
+  const source = isResolvedFirst && trace.kind === 'answer' ? plainThen(plainThen(this)) : this;
+  // A compiler turns `await` into the same calls as those of a contest, but with its own callbacks.
+  if (isResolvedFirst && (isBuiltIn(onError) || isBuiltIn(onValue)))
+    return enterContest(source, mark, [onValue, onError]);
+  const derived = plainThen(source, onValue, onError);
   if (microtask?.hasReadThen === false) {
     // The microtask's `base` was resolved with this promise, as by `return`, and now begins to
     // follow it.
@@ -198,11 +253,13 @@ function enterContest(
     called.add(callback);
     return callback(given);
   });
-  // In release 0.4.0, the promise of a step or wait took two more microtasks than others. That
-  // decides a race of settled promises, and stored runs must decide their races as they first did.
-  // So the delay is kept.
-  const delayed = trace.kind === 'answer' ? plainThen(plainThen(promise)) : promise;
-  return plainThen(delayed, onValue, onError);
+  return plainThen(promise, onValue, onError);
+}
+
+function isBuiltIn(callback: NonNullable<Callback>): boolean {
+  return /^function\s*\w*\(\)\s*\{\s*\[native code\]/.test(
+    Function.prototype.toString.call(callback),
+  );
 }
 
 function onInit(promise: Marked, parent: Marked | undefined): void {

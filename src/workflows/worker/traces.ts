@@ -69,6 +69,11 @@ export function newTrace(kind: Trace['kind'], maker?: Trace, host?: Trace): Trac
   return { kind, maker, host, uses: [], lastRound: undefined, isSettled: false, hasLost: false };
 }
 
+/** Whether nothing waits for a promise, or has ever done so. */
+export function isUnused({ uses, hasLost }: Trace): boolean {
+  return uses.length === 0 && !hasLost;
+}
+
 /** Follows all paths from a promise that has not settled. */
 export function standingOf(start: Trace): Standing {
   const known = new Map<Trace, Attention>();
@@ -112,7 +117,7 @@ export function isUnheard(start: Trace): boolean {
 
 function attentionOf(trace: Trace, visit: (next: Trace) => Attention): Attention {
   dropLostUses(trace);
-  if (trace.uses.length === 0 && !trace.hasLost) return attentionOfUnused(trace, visit);
+  if (isUnused(trace)) return attentionOfUnused(trace, visit);
   let strongest: Attention = trace.hasLost ? 'lost' : 'unused';
   for (const { kind, by } of trace.uses) {
     const above = visit(by);

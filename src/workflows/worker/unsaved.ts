@@ -1,7 +1,7 @@
 // The changes of a run that its function knows of, and the service does not. They make up the next
 // write, so their size is bounded.
 
-import { type Change, limits } from '../service/state.ts';
+import { type Change, isUndo, limits } from '../service/state.ts';
 import type { Hold } from './hold.ts';
 import type { Replay } from './replay.ts';
 
@@ -29,13 +29,7 @@ export class Unsaved {
 
   /** Adds a change to the history that the function sees, and to the next write. */
   record(given: Change): void {
-    // The function must get now what it will get in a replay, and version 1 does not store an
-    // error's `fields` and `causes`. So they are dropped here too.
-    const { error } = given;
-    const change =
-      this.#hold.isFirstVersion && error !== undefined
-        ? { ...given, error: { ...error, fields: undefined, causes: undefined } }
-        : given;
+    const change = this.#asStored(given);
     this.#replay.note(change);
     this.#changes.push(change);
     this.#size += change.size;
@@ -45,5 +39,19 @@ export class Unsaved {
   clear(): void {
     this.#changes = [];
     this.#size = 0;
+  }
+
+  #asStored(change: Change): Change {
+    const { name, kind, error } = change;
+    const { version } = this.#hold;
+    // The function must get now what it will get in a replay, and version 1 does not store an
+    // error's `fields` and `causes`. So they are dropped here too.
+    if (version === 1 && error !== undefined)
+      return { ...change, error: { ...error, fields: undefined, causes: undefined } };
+    if (version <= 2 || kind !== 'step' || isUndo(name)) return change;
+    // A step begins without an entry, and a retry must know what it has followed.
+    const { open, records } = this.#replay;
+    const { since = Infinity } = open.get(name) ?? {};
+    return since <= records.lastOutcomeAt ? { ...change, since } : change;
   }
 }

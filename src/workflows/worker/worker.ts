@@ -1,6 +1,7 @@
 // A worker: takes ready runs when it hears of them, and renews their leases. Every write of a run
 // renews its lease, and the leases of runs in long steps are renewed together, by shard.
 
+import { AsyncResource } from 'node:async_hooks';
 import { must } from '../../base/assert.ts';
 import { waitUnless } from '../../base/wait-unless.ts';
 import { guardCommands } from '../../index.ts';
@@ -46,6 +47,11 @@ export class RunWorker implements Host {
   readonly #reviewed = new Set<string>();
   readonly #concurrency: number;
   /**
+   * The async context in which the worker was started. Every function begins in it, and never in
+   * that of the request or step that has started its run, which a later worker would not have.
+   */
+  readonly #scope = presentStep.run(undefined, () => new AsyncResource('kommander.worker'));
+  /**
    * How much of the worker's `concurrency` is in use, by its runs and by claims that are under way.
    */
   #usedCount = 0;
@@ -73,7 +79,9 @@ export class RunWorker implements Host {
     this.reporter = new Reporter(link.clock, options.onError);
     this.#concurrency = options.concurrency ?? 100;
     const life = link.clock.keepAlive?.();
-    const stopListening = link.listen((news) => presentStep.run(undefined, () => this.#hear(news)));
+    const stopListening = link.listen((news) =>
+      this.#scope.runInAsyncScope(() => this.#hear(news)),
+    );
     const unguard = guardCommands((command) => refuseInStep(command));
     link.beginAnew();
     this.#onStopped = () => {
@@ -101,18 +109,16 @@ export class RunWorker implements Host {
       const codeMark = this.#codeMarks.get(name.workflow);
       const claiming = { leaseMs: this.leaseMs, ...(codeMark !== undefined && { codeMark }) };
       const started = await this.link.service.start({ ...name, input, ...claiming });
-      const { stamp, token, version } = started;
+      const { stamp, token, version, laterVersion } = started;
       const script = { run: keyOf(name), uid: stamp, stamp, input, length: 0, entries: [] };
-      // A step of another run may be the caller, and the new run must not count as inside that
-      // step.
-      if (token !== undefined)
-        presentStep.run(
-          undefined,
-          () => void this.#drive({ ...script, token, version, wasLost: false }, sentMs),
+      const claim = token === undefined ? undefined : { ...script, token, wasLost: false };
+      if (claim !== undefined)
+        void this.#scope.runInAsyncScope(() =>
+          this.#drive({ ...claim, version, laterVersion }, sentMs),
         );
       return started;
     } finally {
-      presentStep.run(undefined, () => this.#free(1));
+      this.#scope.runInAsyncScope(() => this.#free(1));
     }
   }
 

@@ -1,6 +1,7 @@
-// Generated workflows, among faults of their workers, cancellations, retries and deployments. Their
-// effects go into a ledger outside the cluster. A completed run has each effect once, and a failed
-// or cancelled one has none, or names those that remain.
+// Generated workflows, among faults of their workers, cancellations, retries, deployments and
+// restores. Their effects go into a ledger outside the cluster. A completed run has each effect
+// once, and relies on none that was undone. A failed or cancelled one has none, or names those that
+// remain.
 //
 // Here the service runs on a single copy, so that the time goes to the runs, and the nodes only
 // host the workers. `workflows-replicated.ts` runs it in the cluster.
@@ -24,8 +25,9 @@ export const model: Model<StateMachine, Counter | CopyCounter> = {
     settings: { tickMs: 200, electionTicks: 6, heartbeatTicks: 2 },
   }),
   begin: (run) =>
-    workflowParts(run, 2, (service) => {
+    workflowParts(run, 2, (service, onRestore) => {
       const copy = new SingleCopy(run, service);
-      return () => copy;
+      if (run.random.below(3) === 0) void copy.backUpAndRestore(onRestore);
+      return () => copy.access();
     }),
 };

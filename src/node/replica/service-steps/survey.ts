@@ -9,7 +9,14 @@ import { codeIdsMax } from '../../../ports/service-steps.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/index.ts';
-import { callPeer, hasContact, isAvailable, obstaclesOf, peerLacks } from '../../peers/index.ts';
+import {
+  callPeer,
+  hasContact,
+  isAvailable,
+  obstaclesOf,
+  peerLacks,
+  workflowsVersionIf,
+} from '../../peers/index.ts';
 import type { WaitLimits } from '../../shared/index.ts';
 import { nowMs } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
@@ -24,8 +31,6 @@ import { busyText } from './under-way.ts';
 const askedMax = 1_024;
 /** Election timeouts of silence after which a member is taken to be down. */
 const downElections = 2;
-/** The version of the workflows that every release with the feature `workflows` has. */
-const laterWorkflowsVersion = 2;
 
 interface Question {
   readonly partitionIds: readonly PartitionId[];
@@ -164,9 +169,9 @@ function assuredVersions(
   { peers, partitions }: Replicas,
   partitionIds: readonly PartitionId[],
 ): Map<PartitionId, number> {
-  if (!isAvailable(peers, 'workflows')) return new Map();
+  const version = workflowsVersionIf((name) => isAvailable(peers, name));
   const ids = partitionIds.filter((id) => partitions.get(id)?.versioning?.facts.isWorkflows);
-  return new Map(ids.map((id) => [id, laterWorkflowsVersion]));
+  return new Map(ids.map((id) => [id, version]));
 }
 
 /**

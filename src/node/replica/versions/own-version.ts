@@ -9,9 +9,10 @@ import {
   noteGatedVersion,
   noteImportsUsed,
   noteJournalUpgraded,
-  noteLaterWorkflows,
   noteServicesUsed,
+  noteWorkflowsVersion,
   obstaclesOf,
+  workflowsVersionIf,
 } from '../../peers/index.ts';
 import { factoryOf, isBorrowed, nameOfMachine } from '../../shared/index.ts';
 import { lackedVersion } from '../machine-failed.ts';
@@ -52,7 +53,7 @@ export function noteVersion(replicas: Replicas, partition: Partition, agenda: Ag
   };
   partition.versioning.facts = agenda;
   if (agenda.journal === 'upgraded') noteJournalUpgraded(replicas.peers);
-  if (agenda.isWorkflows && agenda.version > 1) noteLaterWorkflows(replicas.peers);
+  if (agenda.isWorkflows) noteWorkflowsVersion(replicas.peers, agenda.version);
   if (agenda.hasImports === true) noteImportsUsed(replicas.peers);
   if (agenda.isBuiltIn && agenda.version > ungatedVersionMax) noteGatedVersion(replicas.peers);
   if (agenda.version === known) return;
@@ -101,11 +102,14 @@ export function machineNameOf(replicas: Replicas, { id }: Partition): string {
 /** The version at which this node holds a partition, if it does. */
 export function heldVersionOf(replicas: Replicas, partition: Partition): number | undefined {
   const { holdVersions, nodeId } = replicas.settings;
-  if (partition.versioning?.facts.isWorkflows) {
-    const own = obstaclesOf(replicas.peers, 'workflows').find((each) => each.nodeId === nodeId);
-    if (own?.reason === 'hold') return 1;
-  }
-  return holdVersions.size === 0 ? undefined : holdVersions.get(machineNameOf(replicas, partition));
+  const named =
+    holdVersions.size === 0 ? undefined : holdVersions.get(machineNameOf(replicas, partition));
+  const facts = partition.versioning?.facts;
+  if (!facts?.isWorkflows) return named;
+  const allowed = workflowsVersionIf((name) =>
+    obstaclesOf(replicas.peers, name).every((it) => it.nodeId !== nodeId || it.reason !== 'hold'),
+  );
+  return allowed < facts.newestVersion ? Math.min(allowed, named ?? allowed) : named;
 }
 
 /**

@@ -196,7 +196,7 @@ export interface NodeOptions {
   readonly sessionsMax?: number;
   /**
    * Refuses the features that would end the [way back](docs/operate/upgrade.md#keep-the-way-back)
-   * to this generation of releases. Range: 1 to 8. Default: 8.
+   * to this generation of releases. Range: 1 to 9. Default: 9.
    */
   readonly holdGeneration?: number;
   /**

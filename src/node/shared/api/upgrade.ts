@@ -30,6 +30,7 @@ export type FeatureName =
   | 'backups'
   | 'imports'
   | 'workflows'
+  | 'workflows3'
   | 'messages'
   | 'outcomes';
 

@@ -4,7 +4,7 @@
 
 import { must } from '../../../../src/base/assert.ts';
 import type { RunDetails } from '../../../../src/workflows/index.ts';
-import type { Result } from './functions.ts';
+import type { Outcome, Result } from './functions.ts';
 import { isSame, standing } from './ledger.ts';
 import {
   type Effect,
@@ -25,6 +25,7 @@ type Expect = (rule: string, holds: boolean, what: string) => void;
 const removableNames = new Set(removedUpTo(lastVersion));
 
 export function audit(scene: Scene, order: Order, runs: Runs): void {
+  if (order.isRestored) return;
   const check: Expect = (rule, holds, what) =>
     expect(scene, order, rule, { holds, what, runs: runs.values() });
   const root = runs.get(keyOf(order.root));
@@ -56,7 +57,11 @@ const expectedFailure = new RegExp(
   `${planted}|not ended within|cancelled|instance of Response|could not be stored|cannot be retried`,
 );
 
-function checkResult({ scene, order, runs, check }: Books, { outcomes }: Result): void {
+function checkResult(books: Books, { outcomes, seen }: Result): void {
+  const { scene, order, runs, check } = books;
+  checkReliance(books, outcomes);
+  for (const site of seen.flatMap((each) => /^skipped (.*)/.exec(each)?.[1] ?? []))
+    check('A run skips only a step that older code has passed', order.passed.has(site), site);
   for (const receipt of outcomes.filter((outcome) => typeof outcome === 'object')) {
     const effect = standing(order).find((each) => isSame(each, receipt));
     const what = `its result relies on ${JSON.stringify(receipt)}`;
@@ -77,6 +82,27 @@ function checkResult({ scene, order, runs, check }: Books, { outcomes }: Result)
   if (numbers.length > 1) scene.run.count('signalsRead');
 }
 
+/** An order that is shipped for a payment which was refunded breaks this rule. */
+function checkReliance({ scene, order, check }: Books, outcomes: readonly Outcome[]): void {
+  for (const outcome of outcomes) {
+    const effect = typeof outcome === 'object' ? order.effects[outcome.serial] : undefined;
+    // Nobody can know of an effect that its step has denied.
+    if (effect?.isDenied) continue;
+    const serials = effect?.reliesOn ?? order.subjects.get(outcome as number) ?? [];
+    for (const { site, serial, undoneBy } of serials.map((at) =>
+      must(order.effects[at], 'it was'),
+    )) {
+      check(
+        'A completed run has kept nothing that followed an undone effect',
+        undoneBy === undefined,
+        `${effect?.site ?? `the signal ${JSON.stringify(outcome)}`} relies on ${serial} of ${site}`,
+      );
+      if (order.effects.slice(0, serial).some((earlier) => earlier.site === site))
+        scene.run.count('reliedOnRepeated');
+    }
+  }
+}
+
 interface Books {
   readonly scene: Scene;
   readonly order: Order;
@@ -86,9 +112,13 @@ interface Books {
 
 /** The run of an effect that stands must account for it, and each run above for its child. */
 function checkAccounted({ scene, order, runs, check }: Books, effect: Effect): void {
+  let isAboveAlone = false;
   for (let link: Member['parent'] = effect; link !== undefined; link = link.member.parent) {
     const { member, name } = link;
     const details = must(runs.get(keyOf(member)), 'a run with an effect is kept');
+    if (isAboveAlone) return;
+    // The runs above such a child have ended, and hear no more of it.
+    isAboveAlone = order.retriedAlone.has(keyOf(member));
     const isCompleted = details.status === 'completed';
     // What an earlier lap has done is final.
     if (!isCompleted && isEarlierLap(member, details)) return;

@@ -13,7 +13,9 @@ export const counters = {
   remainsNamed: 'a run has named an effect that remains',
   retried: 'retries of a run without a parent',
   childRetried: 'retries of a child',
-  retryRefused: 'retries that were refused',
+  followerRefused: 'retries that were refused for what had followed an undone step',
+  retryRefused: 'retries that were refused for another reason',
+  reliedOnRepeated: 'completed runs with an effect that relies on one which a retry has repeated',
   completedAfterRetry: 'failed orders that the last retry has completed',
   signalsRead: 'completed runs that have got several signals',
   signalsRepeated: 'signals that were sent again with their key',
@@ -38,6 +40,7 @@ export type Counter = keyof typeof counters;
 /** Those that only `single-copy.ts` causes. */
 export const copyCounters = {
   answersLost: 'calls that the single copy has run, and not answered',
+  restored: 'restores of an earlier state',
   callsReturned: 'messages that it has returned as too early',
 } as const;
 

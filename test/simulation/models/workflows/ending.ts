@@ -8,7 +8,15 @@ import { type ModelClient, type ModelProcess, within } from '../support/model.ts
 import { answerOf } from '../support/play.ts';
 import { audit } from './audit.ts';
 import { flowsOn, retry } from './operators.ts';
-import { type Attempt, expect, keyOf, type Order, orderWith, type RunName } from './orders.ts';
+import {
+  type Attempt,
+  expect,
+  keyOf,
+  lastingRules,
+  type Order,
+  orderWith,
+  type RunName,
+} from './orders.ts';
 import { leaseMs } from './worker-process.ts';
 import type { Crew } from './workers.ts';
 
@@ -148,11 +156,11 @@ async function comeToRest(desk: Desk): Promise<boolean> {
     const runs = await inspectAll(desk, order.runs.values());
     const open = runs.find(isOpen);
     const what = `${open && keyOf(open)} is ${open?.status}`;
-    expect(scene, order, 'Liveness: every run ends', { holds: open === undefined, what, runs });
+    expect(scene, order, lastingRules.ends, { holds: open === undefined, what, runs });
   }
   const all = await desk.read((flows) => flows.list({ limit: 1_000 }));
   const left = [all.filter(isOpen), attemptsOf(desk.crew).map(({ name }) => name)];
-  run.check(false, 'Liveness: every run ends', () => `these are left: ${JSON.stringify(left)}`);
+  run.check(false, lastingRules.ends, () => `these are left: ${JSON.stringify(left)}`);
   return false;
 }
 

@@ -6,8 +6,10 @@ import { defineWorkflow, type Flow, type Workflow } from '../../../../src/workfl
 import { readInbox } from './inbox.ts';
 import { priceIn } from './ledger.ts';
 import {
+  type Basis,
   expect,
   keyOf,
+  lastingRules,
   type Member,
   type Order,
   type Receipt,
@@ -34,7 +36,10 @@ export interface Result {
   readonly path: string;
   /** All on which the result relies, also in children and in earlier laps. */
   readonly outcomes: readonly Outcome[];
-  /** The sites of the run's own steps, calls and children whose results the function has got. */
+  /**
+   * The sites of the run's own steps, calls and children whose results the function has got. One
+   * that it has skipped for `flow.hasPassed` has `skipped` before it.
+   */
   readonly seen: readonly string[];
 }
 
@@ -52,6 +57,8 @@ interface Scope extends Place {
   readonly service: Service;
   readonly child: Workflow<Input, Result>;
   readonly seen: string[];
+  /** The effects with an undo that the function, or a run above it, has got so far. */
+  readonly basis: Basis;
 }
 
 export function workflowsOf(scene: Scene, service: Service, worker: WorkerProcess): Workflow[] {
@@ -63,7 +70,9 @@ export function workflowsOf(scene: Scene, service: Service, worker: WorkerProces
       const { body, lapCount } = parent ? childIn(order.program, parent[1]) : order.program;
       const member = memberOf(scene, order, { workflow: name, id: flow.id }, input);
       const seen = [...(earlier?.seen ?? [])];
-      const scope: Scope = { scene, worker, order, member, flow, service, child, seen };
+      const given = [...(order.bases.get(parent?.join('') ?? '') ?? [])];
+      const basis: Basis = new Map(given.filter(([, at]) => !order.effects[at]?.undoneBy));
+      const scope: Scope = { scene, worker, order, member, flow, service, child, seen, basis };
       const outcomes = [...(earlier?.outcomes ?? []), ...(await perform(scope, body))];
       const result = { path: member.path, outcomes, seen: [...seen] };
       scope.returnedMs = scene.run.nowMs();
@@ -84,7 +93,7 @@ function memberOf(scene: Scene, order: Order, name: RunName, input: Input): Memb
   const { parent, lap = 0, earlier } = input;
   const path = pathOf(input);
   const known = members.get(path);
-  expect(scene, order, 'A child has one run', {
+  expect(scene, order, lastingRules.oneRun, {
     holds: known === undefined || known.id === name.id,
     what: `${path} is ${known?.id} and ${name.id}`,
   });
@@ -152,10 +161,18 @@ async function step(scope: Scope, part: StepPart): Promise<Receipt[]> {
   const { flow, worker } = scope;
   const { name, attempts, timeoutMs, addedIn, removedIn = Infinity } = part;
   if (worker.version >= removedIn) return [];
-  if (addedIn !== undefined && (worker.version < addedIn || flow.hasPassed(name))) return [];
+  if (addedIn !== undefined && worker.version < addedIn) {
+    scope.order.passed.add(scope.member.path + name);
+    return [];
+  }
+  if (addedIn !== undefined && flow.hasPassed(name)) {
+    scope.seen.push(`skipped ${scope.member.path}${name}`);
+    return [];
+  }
+  const asked = { ...part, reliesOn: [...scope.basis.values()] };
   const receipt = await flow.step<Promise<Receipt>>(
     name,
-    (context) => attemptStep(scope, part, context),
+    (context) => attemptStep(scope, asked, context),
     {
       attempts,
       backoff: 50,
@@ -164,13 +181,16 @@ async function step(scope: Scope, part: StepPart): Promise<Receipt[]> {
     },
   );
   noteSeen(scope, name, receipt.site === scope.member.path + name);
+  if (part.undo) scope.basis.set(receipt.site, receipt.serial);
   return [receipt];
 }
 
-function paymentOf({ order, member, worker }: Scope, part: Omit<CallPart, 'kind'>): Payment {
+function paymentOf(scope: Scope, part: Omit<CallPart, 'kind'>): Payment {
+  const { order, member, worker } = scope;
+  const reliesOn = [...scope.basis.values()];
   const { name, hasUndo, refusals } = part;
   const amount = priceIn(worker.version);
-  return { name, hasUndo, refusals, order: order.number, member: member.path, amount };
+  return { name, hasUndo, refusals, order: order.number, member: member.path, amount, reliesOn };
 }
 
 async function pay(scope: Scope, part: Omit<CallPart, 'kind'>): Promise<Receipt> {
@@ -178,14 +198,22 @@ async function pay(scope: Scope, part: Omit<CallPart, 'kind'>): Promise<Receipt>
   const options = part.hasUndo ? { undo: refund } : {};
   const receipt = await scope.flow.call(part.name, pay, paymentOf(scope, part), options);
   noteSeen(scope, part.name, receipt.site === scope.member.path + part.name);
+  if (part.hasUndo) scope.basis.set(receipt.site, receipt.serial);
   return receipt;
 }
 
 async function runChild(scope: Scope, { name, hasUndo, lapCount }: ChildPart): Promise<Outcome[]> {
   const { flow, order, member, child } = scope;
   const parent = [member.path, name] as const;
+  // The input stays the same in a retry, as if the child looked these effects up by itself.
+  const given = order.bases.get(parent.join('')) ?? new Map<string, number>();
+  for (const [site, serial] of scope.basis) given.set(site, Math.max(serial, given.get(site) ?? 0));
+  order.bases.set(parent.join(''), given);
   const result = await flow.child(name, child, { order: order.number, parent }, { undo: hasUndo });
   noteSeen(scope, name, result.path === pathOf({ parent, lap: lapCount - 1 }));
+  for (const each of hasUndo ? result.outcomes : [])
+    if (typeof each === 'object' && order.effects[each.serial]?.hasUndo)
+      scope.basis.set(each.site, each.serial);
   return [...result.outcomes];
 }
 

@@ -16,6 +16,7 @@ export async function readInbox(
   worker: WorkerProcess,
   { style, wrappings, reminds, pauses, isFirstPlain }: InboxPart,
 ): Promise<number[]> {
+  if (style === 'any') return await readAny(flow, worker, pauses);
   const { turnCount, waitMs } = inboxLimits;
   const options = style === 'timeout' ? { timeout: waitMs } : {};
   const remind = async (turn: number): Promise<undefined> => {
@@ -42,6 +43,25 @@ export async function readInbox(
       add = undefined;
       if (data % 2 === 0) await flow.step(`note ${turn}`, () => worker.sleep(100));
     }
+    if (pauses) await flow.sleep(`pause ${turn}`, waitMs);
+  }
+  return numbers;
+}
+
+async function readAny(flow: Flow, worker: WorkerProcess, pauses: boolean): Promise<number[]> {
+  const { turnCount, waitMs } = inboxLimits;
+  const numbers: number[] = [];
+  for (let turn = 0; turn < turnCount; turn++) {
+    const got = await flow.waitForAny<{ add: number; end: number }>(
+      `turn ${turn}`,
+      ['end', 'add'],
+      {
+        timeout: waitMs,
+      },
+    );
+    if (got?.signal === 'end') return [...numbers, -got.data - 1];
+    if (got !== undefined) numbers.push(got.data);
+    if (got && got.data % 2 === 0) await flow.step(`note ${turn}`, () => worker.sleep(100));
     if (pauses) await flow.sleep(`pause ${turn}`, waitMs);
   }
   return numbers;

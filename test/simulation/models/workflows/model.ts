@@ -10,13 +10,13 @@ import { operate } from './operators.ts';
 import type { Scene } from './orders.ts';
 import { drawFeatures } from './programs.ts';
 import { type Service, serviceOf } from './service.ts';
-import { type Crew, keepWorker } from './workers.ts';
+import { type Crew, keepWorker, restartAll } from './workers.ts';
 
 /** @param operationCount what a client does at once, each time that it acts */
 export function workflowParts(
   run: ModelRun<Counter>,
   operationCount: number,
-  reach: (service: Service) => Crew['accessOf'],
+  reach: (service: Service, onRestore: () => void) => Crew['accessOf'],
 ): ModelParts<StateMachine> {
   const features = drawFeatures(run.random);
   const scene: Scene = { run, features, orders: [], troubled: [], version: 0, isReleased: false };
@@ -24,7 +24,7 @@ export function workflowParts(
   const crew: Crew = {
     scene,
     service,
-    accessOf: reach(service),
+    accessOf: reach(service, () => restartAll(crew)),
     workers: new Map(),
     gapMs: oneOf(run.random, [700, 2_000, 6_000]),
     workerCount: 0,

@@ -7,6 +7,7 @@ import type { Workflows } from '../../../../src/workflows/index.ts';
 import type { Answer, ModelClient, ModelProcess } from '../support/model.ts';
 import { flowsWith } from './access.ts';
 import type { Input } from './functions.ts';
+import { standing } from './ledger.ts';
 import { keyOf, type Order, type RunName, tell } from './orders.ts';
 import { drawProgram, lastVersion } from './programs.ts';
 import type { Crew } from './workers.ts';
@@ -63,11 +64,17 @@ async function startOrder(crew: Crew, client: ModelClient): Promise<void> {
     members: new Map(),
     effects: [],
     abandoned: new Set(),
+    bases: new Map(),
+    subjects: new Map(),
+    keys: new Map(),
+    passed: new Set(),
+    retriedAlone: new Set(),
     events: [],
     isStarted: false,
     isRepaired: false,
     isRetried: false,
     isForced: false,
+    isRestored: false,
   };
   scene.orders.push(order);
   const start = (flows: Workflows): Promise<string> =>
@@ -89,15 +96,27 @@ async function sendSignals(crew: Crew, client: ModelClient, order: Order): Promi
   const { random } = client;
   const { workflow, id } = order.root;
   const lastNumber = 1 + random.below(5);
+  const undoable = (): number[] =>
+    standing(order)
+      .filter(({ member, hasUndo, isDenied }) => hasUndo && !isDenied && !member.parent)
+      .map(({ serial }) => serial);
+  const before: number[][] = [];
   for (let number = 0, sentCount = 0; number <= lastNumber && sentCount < 10; sentCount++) {
     if (random.below(2) === 0) await scene.run.sleep(random.below(300));
     const [name, data] = number === lastNumber ? ['end', -number - 1] : ['add', number];
+    const earlier = before[number] ?? undoable();
+    before[number] = earlier;
     const options = { idempotencyKey: `${number}` };
     const answer = await ask(crew, client, (flows) =>
       flows.signal(workflow, id, name, data, options),
     );
     tell(scene, order, `signal ${name} ${number}: ${textOf(answer)}`);
     if (answer.kind === 'failed' && answer.error.code === 'COMMAND_REFUSED') return;
+    if (answer.kind === 'done')
+      order.subjects.set(
+        number,
+        undoable().filter((serial) => earlier.includes(serial)),
+      );
     if (answer.kind === 'done' && random.below(5) > 0) number += 1;
     else scene.run.count('signalsRepeated');
   }
@@ -121,7 +140,14 @@ export async function retry(
   if (answer.kind === 'done' && answer.value)
     scene.run.count(keyOf(name) === keyOf(order.root) ? 'retried' : 'childRetried');
   if (answer.kind === 'failed' && answer.error.code === 'COMMAND_REFUSED')
-    scene.run.count('retryRefused');
+    scene.run.count(/came after/.test(answer.error.message) ? 'followerRefused' : 'retryRefused');
+  else if (haveAllAboveReturned(order, name)) order.retriedAlone.add(keyOf(name));
+}
+
+function haveAllAboveReturned({ members }: Order, name: RunName): boolean {
+  let above = [...members.values()].find((member) => keyOf(member) === keyOf(name))?.parent;
+  while (above?.member.hasReturned) above = above.member.parent;
+  return above === undefined;
 }
 
 async function cancel(crew: Crew, client: ModelClient, { order, name }: Subject): Promise<void> {

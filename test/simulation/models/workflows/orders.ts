@@ -44,6 +44,8 @@ export interface Effect extends Receipt {
   /** The idempotency key of a step; for a call, an id of its one execution. */
   readonly key: string;
   readonly hasUndo: boolean;
+  /** The effects with an undo whose receipts the function had got when it asked for this one. */
+  readonly reliesOn: readonly number[];
   /** Neither it nor its undo fails, hangs or times out, so nothing keeps a run from undoing it. */
   readonly isReliable: boolean;
   /** The attempt that had the effect has claimed to have failed. */
@@ -63,6 +65,16 @@ export interface Order {
   readonly effects: Effect[];
   /** The keys of the steps that were aborted because their function had returned without them. */
   readonly abandoned: Set<string>;
+  /** By the path of a member and the name of its child: what that child was begun on. */
+  readonly bases: Map<string, Basis>;
+  /** By the number of a signal: the effects that stood while it was sent, and that it is about. */
+  readonly subjects: Map<number, readonly number[]>;
+  /** The idempotency key with which each site has begun. */
+  readonly keys: Map<string, string>;
+  /** The sites of added steps that code without them has passed. */
+  readonly passed: Set<string>;
+  /** The children that an operator has retried after all runs above them had returned. */
+  readonly retriedAlone: Set<string>;
   /** All that has happened to it, for the report of a violation. */
   readonly events: string[];
   isStarted: boolean;
@@ -71,7 +83,19 @@ export interface Order {
   /** An operator has asked for this, whatever the answer was. */
   isRetried: boolean;
   isForced: boolean;
+  /** It is older than a restore, so its runs may have forgotten what they have done. */
+  isRestored: boolean;
 }
+
+/** The serials of effects by their sites. A later effect replaces an earlier one of its site. */
+export type Basis = Map<string, number>;
+
+/** The rules that hold even for runs that a restore has set back. */
+export const lastingRules = {
+  oneRun: 'A child has one run',
+  oneKey: 'A step has one idempotency key, unless it is retried',
+  ends: 'Liveness: every run ends',
+} as const;
 
 /** An attempt of a step that has not returned. */
 export interface Attempt {
@@ -116,6 +140,7 @@ export function expect(
   rule: string,
   finding: { readonly holds: boolean; readonly what: string; readonly runs?: Iterable<RunDetails> },
 ): void {
+  if (order.isRestored && !Object.values<string>(lastingRules).includes(rule)) return;
   run.check(finding.holds, rule, () =>
     [
       `${keyOf(order.root)}: ${finding.what}`,

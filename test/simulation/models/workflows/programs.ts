@@ -47,7 +47,7 @@ export interface ChildPart extends Program {
 }
 
 /** The ways in which people write a loop over the signals `add` and `end`. */
-const inboxStyles = ['newWaits', 'keptEnd', 'keptBoth', 'timeout'] as const;
+const inboxStyles = ['any', 'newWaits', 'keptEnd', 'keptBoth', 'timeout'] as const;
 
 /** What stands between a wait and the race. All but the first two are asynchronous functions. */
 const wrappings = ['none', 'then', 'awaited', 'returned', 'nested', 'raced', 'mapped'] as const;

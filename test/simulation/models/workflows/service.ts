@@ -14,6 +14,7 @@ export interface Payment extends Omit<CallPart, 'kind'> {
   /** The path of its member. */
   readonly member: string;
   readonly amount: number;
+  readonly reliesOn: readonly number[];
 }
 
 export type Service = ReturnType<typeof serviceOf>;
@@ -27,12 +28,14 @@ export function serviceOf(scene: Scene) {
     const order = orderOf(payment);
     const known = effectWith(order, key);
     if (known !== undefined) return receiptOf(known);
-    const { name, amount, hasUndo } = payment;
+    const { name, amount, hasUndo, reliesOn } = payment;
     const member = must(order.members.get(payment.member), 'its function has run');
     checkBeginning(scene, order, member, name);
     const isReliable = payment.refusals[1] === 0;
     scene.run.count('calls');
-    return receiptOf(enter(scene, order, { name, amount, hasUndo, isReliable, member, key }));
+    return receiptOf(
+      enter(scene, order, { name, amount, hasUndo, isReliable, member, key, reliesOn }),
+    );
   }
 
   function refund(payment: Payment, key: string): void {

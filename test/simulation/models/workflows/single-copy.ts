@@ -38,19 +38,34 @@ interface Reply {
 /** The invariants read a whole shard, so they are checked after one command in so many. */
 const checkedOneIn = 8;
 
-export class SingleCopy implements Access {
+interface Timer extends Address {
+  readonly id: string;
+  readonly dueMs: number;
+  readonly given: unknown;
+}
+
+/** A message or a reply on its way. */
+interface Transit {
+  readonly from: string;
+  readonly to: string;
+  readonly arrive: () => unknown;
+}
+
+export class SingleCopy {
   readonly #run: ModelRun<CopyCounter>;
   readonly #commands: Operations;
   readonly #queries: Operations;
-  readonly #state: State = new Map();
+  #state: State = new Map();
   /** The newest setting of each timer, by its key and id. */
-  readonly #timers = new Map<string, object>();
+  readonly #timers = new Map<string, Timer>();
+  readonly #transits = new Set<Transit>();
   /** The last message from one key to another. */
   readonly #channels = new Map<string, Promise<void>>();
   readonly #subscribers = new Set<(event: object) => void>();
   /** One call, message or timer in so many meets trouble. */
   readonly #troubleOneIn: number;
   #idCount = 0;
+  #restoreCount = 0;
 
   constructor(run: ModelRun<CopyCounter>, { commands, definition }: WorkflowMachine) {
     this.#run = run;
@@ -59,12 +74,39 @@ export class SingleCopy implements Access {
     this.#troubleOneIn = oneOf(run.random, [20, 100, 1_000]);
   }
 
-  async call(name: string, given?: unknown): Promise<unknown> {
+  /** A way to the service that ends with the next restore, as the connections to a cluster do. */
+  access(): Access {
+    const restoreCount = this.#restoreCount;
+    return {
+      call: (name, given) => this.#call(name, given, restoreCount),
+      subscribe: (options) => this.#subscribe(options),
+    };
+  }
+
+  /** Takes a backup early in the run, and goes back to it a little later. */
+  async backUpAndRestore(onRestore: () => void): Promise<void> {
+    const run = this.#run;
+    await run.sleep(run.random.below(run.settings.durationMs / 3));
+    const state = structuredClone(this.#state);
+    const [timers, transits] = [[...this.#timers.values()], [...this.#transits]];
+    await run.sleep(run.random.below(run.settings.durationMs / 5));
+    run.count('restored');
+    this.#restoreCount += 1;
+    this.#state = state;
+    this.#timers.clear();
+    this.#transits.clear();
+    for (const timer of timers) this.#setTimer({ ...timer });
+    for (const { from, to, arrive } of transits) this.#transmit(from, to, arrive);
+    onRestore();
+  }
+
+  async #call(name: string, given: unknown, restoreCount: number): Promise<unknown> {
     const operation = must(this.#commands[name] ?? this.#queries[name], `the service has ${name}`);
     const input = parsed(operation, structuredClone(given));
     const isLost = this.#hasTrouble() && this.#run.random.below(4) === 0;
     await this.#delay();
     if (isLost && this.#run.random.below(2) === 0) throw timedOut();
+    if (restoreCount !== this.#restoreCount) throw timedOut();
     const { result, refusal } =
       name in this.#queries
         ? { result: this.#query(name, input), refusal: undefined }
@@ -81,7 +123,7 @@ export class SingleCopy implements Access {
     });
   }
 
-  async *subscribe({ signal }: { readonly signal: AbortSignal }): AsyncGenerator {
+  async *#subscribe({ signal }: { readonly signal: AbortSignal }): AsyncGenerator {
     await this.#delay();
     const items: object[] = [{ state: { answer: this.#query('backlogs', undefined) } }];
     let wake = (): void => {};
@@ -151,8 +193,8 @@ export class SingleCopy implements Access {
         when: { afterMs?: number; atMs?: number },
         ...call: [string, unknown]
       ) => {
-        const ms = Math.max(0, when.afterMs ?? (when.atMs ?? 0) - timeMs);
-        effects.push(() => this.#setTimer(id, ms, { command: call[0], key, given: call[1] }));
+        const dueMs = when.atMs ?? timeMs + (when.afterMs ?? 0);
+        effects.push(() => this.#setTimer({ id, dueMs, command: call[0], key, given: call[1] }));
       },
       cancelTimer: (id: string) => effects.push(() => this.#timers.delete(`${key} ${id}`)),
     };
@@ -178,8 +220,9 @@ export class SingleCopy implements Access {
     for (const hear of this.#subscribers) hear(event);
   }
 
-  #setTimer(id: string, ms: number, timer: Address & { readonly given: unknown }): void {
-    const name = `${timer.key} ${id}`;
+  #setTimer(timer: Timer): void {
+    const name = `${timer.key} ${timer.id}`;
+    const ms = Math.max(0, timer.dueMs - this.#run.wallMs());
     this.#timers.set(name, timer);
     void this.#delay(ms).then(() => {
       if (this.#timers.get(name) !== timer) return;
@@ -191,7 +234,7 @@ export class SingleCopy implements Access {
   #send(message: Reply & { from: string; to: Address; given: unknown }): void {
     const { from, to, given, onReply, tag } = message;
     this.#transmit(from, to.key, () => {
-      const outcome = this.#receive(to, given, onReply !== undefined);
+      const outcome = this.#receive(to, structuredClone(given), onReply !== undefined);
       if (onReply === undefined) return;
       this.#transmit(to.key, from, () =>
         this.#execute({ command: onReply, key: from }, tag, outcome),
@@ -209,10 +252,12 @@ export class SingleCopy implements Access {
 
   #transmit(from: string, to: string, arrive: () => unknown): void {
     const channel = `${from} ${to}`;
+    const transit = { from, to, arrive };
+    this.#transits.add(transit);
     const arrived = Promise.all([this.#channels.get(channel), this.#delay()]);
     this.#channels.set(
       channel,
-      arrived.then(() => void arrive()),
+      arrived.then(() => void (this.#transits.delete(transit) && arrive())),
     );
   }
 }

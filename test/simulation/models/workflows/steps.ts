@@ -5,8 +5,10 @@ import { isKommanderError } from '../../../../src/index.ts';
 import type { StepContext } from '../../../../src/workflows/index.ts';
 import { checkBeginning, effectWith, enter, priceIn, receiptOf, undo } from './ledger.ts';
 import {
+  type Effect,
   expect,
   keyOf,
+  lastingRules,
   type Member,
   type Order,
   type Receipt,
@@ -25,6 +27,9 @@ export interface Place {
   returnedMs?: number;
 }
 
+/** A step, and what its function has asked for it on. */
+type Asked = StepPart & Pick<Effect, 'reliesOn'>;
+
 /** Every error that the model causes has this text. */
 export const planted = 'PLANTED';
 
@@ -36,7 +41,7 @@ class Response {}
 
 export async function attemptStep(
   place: Place,
-  part: StepPart,
+  part: Asked,
   context: StepContext,
 ): Promise<Receipt> {
   const { scene, worker, order, member } = place;
@@ -78,6 +83,12 @@ function noteBeginning(place: Place, { name, undo }: StepPart, context: StepCont
     order,
     `${member.path}${name} begins on ${worker.name}: attempt ${attempt}, key ${key.slice(0, 6)}`,
   );
+  const firstKey = order.keys.get(member.path + name) ?? key;
+  order.keys.set(member.path + name, firstKey);
+  expect(scene, order, lastingRules.oneKey, {
+    holds: firstKey === key || order.isRetried,
+    what: `${member.path}${name} has had the key ${firstKey.slice(0, 6)}`,
+  });
   if (effectWith(order, key) !== undefined) scene.run.count('repeated');
   else if (undo !== undefined && !context.signal.aborted && !worker.wasHeld)
     checkBeginning(scene, order, member, name);
@@ -92,12 +103,12 @@ function noteBeginning(place: Place, { name, undo }: StepPart, context: StepCont
 
 async function request(
   place: Place,
-  part: StepPart,
+  part: Asked,
   { key, signal }: { readonly key: string; readonly signal: AbortSignal },
 ): Promise<Receipt> {
   const { scene, worker, order, member } = place;
   const { random } = worker;
-  const { name } = part;
+  const { name, reliesOn } = part;
   const manner = order.isRepaired && part.manner !== 'slow' ? 'sound' : part.manner;
   const wait = async (ms: number): Promise<void> => {
     await worker.sleep(ms);
@@ -110,7 +121,8 @@ async function request(
   const known = effectWith(order, key);
   const [amount, hasUndo] = [priceIn(worker.version), part.undo !== undefined];
   const isReliable = part.manner === 'sound' && part.undo === 'sound' && !part.timeoutMs;
-  const effect = known ?? enter(scene, order, { name, amount, hasUndo, isReliable, member, key });
+  const effect =
+    known ?? enter(scene, order, { name, amount, hasUndo, isReliable, member, key, reliesOn });
   if (manner === 'blocks' && known === undefined && !scene.run.isOver) {
     scene.run.count('blocked');
     worker.pause(leaseMs + random.below(leaseMs));

@@ -29,6 +29,8 @@ export async function keepWorker(crew: Crew, host: ModelProcess): Promise<void> 
     await Promise.race([host.sleep(random.below(crew.gapMs)), host.over]);
     const faults = ['paused', 'suspended', 'cutOff', 'killed', 'killed', 'stopped'] as const;
     const fault = run.isOver ? 'stopped' : oneOf(random, faults);
+    // A restore replaces all workers.
+    worker = crew.workers.get(host) ?? worker;
     if (run.isOver && worker.version === scene.version) return;
     const ms = random.below(2.5 * leaseMs);
     for (const { order, name } of worker.attempts) {
@@ -46,9 +48,23 @@ export async function keepWorker(crew: Crew, host: ModelProcess): Promise<void> 
       old.kill();
     }
   }
+  worker = crew.workers.get(host) ?? worker;
   if (worker.version === scene.version) return;
   worker.kill();
   startWorker(crew, host);
+}
+
+/** After a restore: no worker outlasts it, and no run knows all that it has done. */
+export function restartAll(crew: Crew): void {
+  for (const order of crew.scene.orders) {
+    order.isRestored = true;
+    tell(crew.scene, order, 'RESTORE');
+  }
+  for (const [host, worker] of [...crew.workers]) {
+    if (worker.isDead) continue;
+    worker.kill();
+    startWorker(crew, host);
+  }
 }
 
 function startWorker(crew: Crew, host: ModelProcess): WorkerProcess {

@@ -1,0 +1,129 @@
+// Finds what has followed an undone step in a history. A retry runs that step again, so whatever
+// followed it may rely on a result that no longer holds, as a signal "paid" relies on the payment
+// that was refunded. Nothing here guesses whether it does: only the order counts.
+//
+// - A step, call or child has followed if the function asked for it after it had got the result.
+// - A wait has followed if it ended after the undone step had begun, because a signal can overtake
+//   the result of the step that caused it. So has every signal that is still unread.
+
+import { type Account, accountsOf } from './remaining.ts';
+import { type Entry, isEffectNote, isOutcome, isStop, isUndo, type Run, stepOf } from './state.ts';
+
+/** Something that has followed an undone step. */
+export interface Follower {
+  readonly name: string;
+  /** The undone step; undefined if that belongs to the run's parent. */
+  readonly after: string | undefined;
+  /** In words, what a retry would have to keep of it; undefined if it can simply run again. */
+  readonly kept: string | undefined;
+}
+
+/** The entries of one name. A round is the number of outcomes that the function had got. */
+interface Span {
+  readonly name: string;
+  readonly entries: Entry[];
+  beginRound: number;
+  /** The round before its outcome; Infinity without one. */
+  endRound: number;
+}
+
+/** The round from which on things have followed `after`. */
+interface Threshold {
+  readonly round: number;
+  readonly after: string | undefined;
+}
+
+/**
+ * In the order of the history.
+ *
+ * @param dropped the names that run again in any case
+ * @param followsUndone all of the run has followed something that its parent has undone
+ */
+export function followersIn(
+  run: Run,
+  dropped: ReadonlySet<string>,
+  { followsUndone }: { readonly followsUndone?: boolean | undefined },
+): Follower[] {
+  const accounts = accountsOf(run.history);
+  const spans = spansIn(run.history);
+  const repeated = spans.filter(({ name }) => dropped.has(name));
+  const undone = spans.filter(({ name }) => accounts.get(name)?.isUndone);
+  const results = undone.filter(({ name }) => dropped.has(name));
+  // A child that has not completed has given no result, but its steps may have caused signals.
+  const stopped = repeated.filter(({ entries }) => entries.some(({ hasUndone }) => hasUndone));
+  const all = followsUndone ? { round: 0, after: undefined } : undefined;
+  const forEffects = all ?? earliest(results, ({ endRound }) => endRound + 1);
+  const forWaits = all ?? earliest([...undone, ...stopped], ({ beginRound }) => beginRound);
+  // A run that stopped under an earlier version was promised that its retry keeps such results.
+  const mayKeepResults = run.history.some((entry) => isStop(entry) && entry.version === undefined);
+  const followers = spans.flatMap((span): Follower[] => {
+    const { name, beginRound, endRound } = span;
+    const account = accounts.get(name);
+    const { round, after } = account === undefined ? forWaits : forEffects;
+    if (round === Infinity || (account === undefined ? endRound : beginRound) < round) return [];
+    const kept = account === undefined ? signalIn(span) : resultIn(span, account);
+    return account !== undefined && kept !== undefined && mayKeepResults
+      ? []
+      : [{ name, after, kept }];
+  });
+  const [unread] = run.signals ?? [];
+  if (unread !== undefined && forWaits.round < Infinity)
+    followers.push({ name: '', after: forWaits.after, kept: `the unread signal "${unread.name}"` });
+  if (accounts.has(undefined) && forEffects.round < Infinity && !mayKeepResults)
+    followers.push({
+      name: '',
+      after: forEffects.after,
+      kept: 'whatever a lost step may have done',
+    });
+  if (followsUndone && run.continuation !== undefined)
+    followers.push({ name: '', after: undefined, kept: 'what it did before continueAsNew' });
+  return followers;
+}
+
+function spansIn(history: readonly Entry[]): Span[] {
+  const spans = new Map<string, Span>();
+  const rounds: number[] = [];
+  let round = 0;
+  for (const entry of history) {
+    rounds.push(round);
+    const subject = isEffectNote(entry) ? entry.target : entry.name;
+    if (subject) {
+      const name = stepOf(subject);
+      const span = spans.get(name) ?? { name, entries: [], beginRound: round, endRound: Infinity };
+      spans.set(name, span);
+      span.entries.push(entry);
+      if (entry.since !== undefined)
+        span.beginRound = Math.min(span.beginRound, rounds[entry.since] ?? round);
+      if (isOutcome(entry) && !isUndo(subject)) span.endRound = round;
+    }
+    if (isOutcome(entry)) round += 1;
+  }
+  return [...spans.values()];
+}
+
+function earliest(spans: readonly Span[], roundOf: (span: Span) => number): Threshold {
+  let first: Threshold = { round: Infinity, after: undefined };
+  for (const span of spans)
+    if (roundOf(span) < first.round) first = { round: roundOf(span), after: span.name };
+  return first;
+}
+
+/**
+ * What has failed runs again. But if it may have taken effect, it has its old idempotency key then,
+ * and so the other system would answer with that effect.
+ */
+function resultIn({ name, entries }: Span, account: Account): string | undefined {
+  const { isTaken, isInDoubt, isUndone } = account;
+  if (isTaken && !isUndone) return `the result of "${name}"`;
+  if (isInDoubt && !isUndone) return `whatever "${name}" may have done`;
+  const inChild = entries.findLast(({ kind }) => kind === 'child')?.kept;
+  return inChild && `${inChild} in the child "${name}"`;
+}
+
+function signalIn({ name, entries }: Span): string | undefined {
+  const [first, last] = [entries[0], entries.at(-1)];
+  if (last?.kind !== 'signal' || last.state !== 'done') return undefined;
+  // A wait for several signals that has ended without one has timed out.
+  const signal = first?.signals === undefined ? (first?.target ?? name) : last.target;
+  return signal && `the signal "${signal}"`;
+}

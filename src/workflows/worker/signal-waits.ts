@@ -1,0 +1,131 @@
+// What one call of a workflow's function does with signals: which of its waits listen
+// (`listeners.ts`), which signals it has only borrowed (`loans.ts`), and where nobody can tell
+// which wait a signal is meant for. The run must not go on then, but nothing is undone.
+
+import { type Change, type Listening, sizeOf } from '../service/state.ts';
+import { invalid, stored } from '../values.ts';
+import { hasLost, isLost, Listeners } from './listeners.ts';
+import { Loans } from './loans.ts';
+import type { Records } from './records.ts';
+import { type Asked, signalsOf, type Task } from './tasks.ts';
+import type { Tracer } from './tracer.ts';
+
+/** What the waits need to know of their replay. */
+export interface Replayed {
+  readonly version: number;
+  readonly records: Records;
+  readonly open: ReadonlyMap<string, Asked>;
+  readonly effects: readonly Asked[];
+}
+
+/** The signal waits of one call of a function. */
+export class SignalWaits {
+  readonly loans: Loans;
+  readonly #replay: Replayed;
+  readonly #tracer: Tracer;
+  readonly #listeners: Listeners;
+  #unclear: string | undefined;
+
+  constructor(replay: Replayed, tracer: Tracer) {
+    this.#replay = replay;
+    this.#tracer = tracer;
+    this.#listeners = new Listeners(tracer);
+    this.loans = new Loans(tracer, replay.records);
+  }
+
+  /** Why the run must be stuck. Call it when the function has had its history. */
+  unclear(): string | undefined {
+    const { stop, declined } = this.#replay.records;
+    if (stop !== undefined) return undefined;
+    return this.#unclear ?? (declined.size > 0 ? this.#passedOver() : undefined);
+  }
+
+  /** Sets `unclear`, unless there is an earlier reason. */
+  noteUnclear(reason: string): void {
+    this.#unclear ??= reason;
+  }
+
+  /** The waits that may take a signal now. */
+  listening(): Listening {
+    const { records, version } = this.#replay;
+    if (this.unclear() !== undefined) return { waits: [] };
+    const open = [...this.#replay.open.values()];
+    const isBusy = (asked: Asked): boolean =>
+      (asked.task.kind === 'step' || asked.task.kind === 'call') && !hasLost(asked);
+    return this.#listeners.listening({
+      busyRound: open.findLast(isBusy)?.round,
+      isIdle: open.findLast((asked) => !hasLost(asked)) === undefined,
+      mayBorrow: (name) => version > 2 && !records.declined.has(name),
+    });
+  }
+
+  /** Under version 2: the signals that waits which had lost have got, and the function has not. */
+  dropped(): ReturnType<Listeners['dropped']> {
+    return this.#replay.version > 2 ? [] : this.#listeners.dropped();
+  }
+
+  /**
+   * Checks a wait that the history lacks against the earlier ones for its signals.
+   *
+   * @returns whether there are any
+   * @throws INVALID_ARGUMENT if the function still awaits one
+   */
+  checkNew(task: Task): boolean {
+    const signals = signalsOf(task);
+    const earlier = this.#listeners.earlierFor(signals);
+    const wanted = earlier.find((each) => !hasLost(each));
+    if (wanted === undefined || isLost(this.#tracer.caller)) return earlier.length > 0;
+    const problem = `"${task.name}" waits for the signal "${signals.join('" or "')}", which the earlier wait "${wanted.task.name}" could still take. Wait with flow.waitForAny in the place of a race, or give parallel branches signals of their own`;
+    if (this.#tracer.isSurelyAwaited(wanted.answer.trace)) throw invalid(problem);
+    this.noteUnclear(problem);
+    return true;
+  }
+
+  /**
+   * The function has asked for a step or wait of any kind.
+   *
+   * @returns under version 2, the outcome of a new wait that gets the signal of an earlier one
+   */
+  noteAsked(asked: Asked): Change | undefined {
+    const { name, kind } = asked.task;
+    const unheeded = this.#listeners.add(asked);
+    if (!this.loans.isEmpty) this.loans.noteAsked(asked);
+    if (unheeded === undefined || this.#replay.version > 2 || this.#replay.records.has(name))
+      return undefined;
+    const { value, size } = stored('the data of the signal', unheeded.value);
+    return { name, kind, state: 'done', value, size: sizeOf(name, size) };
+  }
+
+  /**
+   * Call it in the round of an outcome of any kind, before the function gets it.
+   *
+   * @returns what the function gets, if it is no error
+   */
+  noteOutcome(asked: Asked, outcome: Change): unknown {
+    this.#listeners.noteOutcome(asked, outcome);
+    if (outcome.state !== 'done') return undefined;
+    const { value: data } = stored('the result', outcome.value);
+    const isOfAny = asked.task.wait?.signals !== undefined;
+    const signal = isOfAny ? outcome.target : signalsOf(asked.task)[0];
+    if (signal !== undefined) this.loans.noteSignal(asked, signal);
+    if (!isOfAny) return data;
+    return signal === undefined ? undefined : { signal, data };
+  }
+
+  /**
+   * A wait that has lost has returned its signal, because it would have begun something. If the
+   * function now goes on to another effect instead of waiting for the signal, that signal may have
+   * been meant to prevent this effect.
+   */
+  #passedOver(): string | undefined {
+    const { records, open, effects } = this.#replay;
+    for (const [name, position] of records.declined) {
+      const wait = open.get(name);
+      if (wait === undefined || !this.#listeners.isLeftBehind(wait)) continue;
+      const next = effects.findLast((it) => it.since > position && !hasLost(it))?.task.name;
+      if (next === undefined || records.has(next)) continue;
+      return `the signal "${signalsOf(wait.task).join()}" has come for the wait "${name}", which has lost a race but would act on it, and the function goes on to "${next}" without it. Await that wait again, or wait with flow.waitForAny in the place of the race`;
+    }
+    return undefined;
+  }
+}
