@@ -42,7 +42,8 @@ const db = databaseOf(() => connection);
 
 let [nowMs, stepMs] = [0, 0];
 const clock = { monotonicMs: () => (nowMs += stepMs) } as Clock;
-const guard = new Guard(connection, new Trust(connection), clock, () => {});
+let checkHeap = (): void => {};
+const guard = new Guard(connection, new Trust(connection), clock, () => checkHeap());
 
 type Read = (database: Database) => unknown;
 
@@ -232,13 +233,18 @@ test('a statement that has taken long without a tick is not begun again until it
   assert.deepEqual(guarded(read), { one: 1 });
 });
 
-test('a statement that is broken off leaves no table locked', () => {
+test('a statement that is broken off leaves no table locked', (t) => {
+  // The time limit then strikes between two rows.
+  checkHeap = () => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
+  t.after(() => {
+    checkHeap = () => {};
+  });
   connection.raw.exec('CREATE TABLE passing (id INTEGER PRIMARY KEY)');
   const endless = `WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n)
-    SELECT i FROM n WHERE i NOT IN (SELECT id + 0 FROM passing)`;
+    SELECT zeroblob(600000) FROM n WHERE i NOT IN (SELECT id + 0 FROM passing)`;
   for (const read of [() => db.all(endless), () => [...db.prepare(endless).iterate()]])
     assert.equal(
-      guarded(() => tryInTime(20, read)),
+      guarded(() => tryInTime(100, read)),
       false,
     );
   connection.raw.exec('DROP TABLE passing');
