@@ -33,6 +33,8 @@ export interface Agenda {
   readonly hasName?: boolean;
   /** Only a service of `defineMachine` has it, once rows have been imported. */
   readonly hasImports?: boolean;
+  /** Likewise, once imported rows have referred to each other. */
+  readonly hasImportCycles?: boolean;
   /** Only the service of the workflows has it. Its version 2 ends the way back to generation 7. */
   readonly isWorkflows?: boolean;
   /**

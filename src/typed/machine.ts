@@ -262,6 +262,7 @@ function agendaOf(replica: Replica): Agenda {
     ...(versions.newest.definition.name !== undefined && { hasName: true }),
     ...(workflowsKey in versions.newest.definition && { isWorkflows: true }),
     ...(header.imports !== undefined && { hasImports: true }),
+    ...(header.hasImportCycles && { hasImportCycles: true }),
     dueMs: dueMs && stampMsFor(header, dueMs),
     correctedBeforeMs: correctedBeforeMs(header),
     ...(!version.isPlain && !definition.builtIn && { journal: journalStage(replica, version) }),

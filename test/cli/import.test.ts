@@ -9,8 +9,10 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, before, beforeEach, type TestContext, test } from 'node:test';
+import { setTimeout } from 'node:timers/promises';
 import { futileRoundsMax } from '../../src/cli/commands/sql-import.ts';
 import { batchLimits } from '../../src/cli/import/batches.ts';
+import { groupLimits } from '../../src/cli/import/order.ts';
 import { command, defineMachine, query } from '../../src/index.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
 import { importsMax, marksAfter } from '../../src/typed/service/imports.ts';
@@ -47,6 +49,7 @@ const company = defineMachine({
   initial: sqlite({
     schema: `CREATE TABLE staff (id INTEGER PRIMARY KEY, code TEXT COLLATE NOCASE UNIQUE,
         manager INTEGER REFERENCES staff, mentor TEXT REFERENCES Staff (CODE));
+      CREATE INDEX mentors ON staff (mentor);
       CREATE TABLE items (id INTEGER PRIMARY KEY, note TEXT NOT NULL DEFAULT plain, tag TEXT,
         token BLOB NOT NULL UNIQUE DEFAULT (randomblob(8)), price NUMERIC, weight REAL)`,
   }),
@@ -231,13 +234,57 @@ test('a table that refers to itself is imported in any order, also across an int
   assert.deepEqual(await node().service(company).get('SELECT count(*) FROM staff'), [count]);
 });
 
-test('rows that refer to each other are named before anything is written, and so is an orphan', async (t) => {
-  const words = await companyFile(t, 'staff', ['id,manager', '-1,', '-2,-3', '-3,-4', '-4,-3']);
-  assert.match((await run(words)).stderr, /line [45]: it refers to line [45].*Nothing was written/);
-  await node().service(company).run('INSERT INTO staff (id, manager) VALUES (-3, -4), (-4, -3)');
-  assert.match((await run([...words, '--skip-existing'])).stdout, /^Imported 4 rows/);
+test('rows that refer to each other are imported together, across the ends of batches', async (t) => {
+  // A list that is linked in both directions, a row that refers to it, and couples.
+  const count = batchLimits.rowsMax + 500;
+  const ids = Array.from({ length: count }, (_, at) => 10_000 + at);
+  const list = ids.map(
+    (id, at) => `${id},l${id},${ids[at + 1] ?? ''},${at > 0 ? `l${id - 1}` : ''}`,
+  );
+  const couples = ids.map((id) => `${2 * count + id},,${2 * count + (id ^ 1)},l10007`);
+  const lines = ['id,code,manager,mentor', '9999,,10700,', ...couples, ...list];
+  const words = await companyFile(t, 'staff', lines);
+  assert.match((await run(words, await cutAt(t, 2))).stderr, /1,500 of 3,001 rows are imported/);
+  assert.equal((await run(words)).stdout, 'Imported 3,001 rows into staff.\n');
+  const sql = 'SELECT count(*), count(manager) FROM staff WHERE id >= 9999';
+  assert.deepEqual(await node().service(company).get(sql), [3_001, 3_000]);
+  assert.equal((await node().verify()).outcome, 'equal');
+  // The leader notes it at its next tick.
+  const isUsed = async (nodeId: string): Promise<boolean> =>
+    (await cluster.node(nodeId).upgradeStatus()).features.some(
+      ({ name, state }) => name === 'importCycles' && state === 'inUse',
+    );
+  while (!(await isUsed('a')) && !(await isUsed('b')))
+    await setTimeout(20, undefined, { signal: t.signal });
+});
+
+test('a cycle that is too large, a refused row of a cycle and an orphan are named', async (t) => {
+  const count = groupLimits.rowsMax + 1;
+  const ring = Array.from(
+    { length: count },
+    (_, at) => `${50_000 + at},${50_000 + ((at + 1) % count)}`,
+  );
+  const large = await companyFile(t, 'staff', ['id,manager', ...ring]);
+  assert.match(
+    (await run(large)).stderr,
+    /cycle of references with more than 1,110 rows.*Nothing was written/,
+  );
+  await node()
+    .service(company)
+    .run(`INSERT INTO staff (id) VALUES (${ring.map((line) => line.split(',')[0]).join('),(')})`);
+  assert.match((await run([...large, '--skip-existing'])).stdout, /^Imported 9,001 rows/);
+  const twice = await companyFile(t, 'staff', ['id,code,manager', '-1,,', '-2,x,-3', '-3,x,-2']);
+  assert.match((await run(twice)).stderr, /line 3: UNIQUE.*of its cycle \(4\)\. 1 of 3 rows/);
   const orphan = await companyFile(t, 'staff', ['id,manager', '-5,-6']);
   assert.match((await run(orphan)).stderr, /line 2: FOREIGN KEY.*import that table first/);
+});
+
+test('only a cycle is refused while a node keeps the way back to 0.5.0', async (t) => {
+  await using held = await portCluster({ a: { machines: { company }, holdGeneration: 8 } });
+  const chain = await companyFile(t, 'staff', ['id,manager', '2,1', '1,']);
+  assert.equal((await run(chain, held.url('a'))).code, 0);
+  const cycle = await companyFile(t, 'staff', ['id,manager', '3,4', '4,3']);
+  assert.match((await run(cycle, held.url('a'))).stderr, /each other cannot be.*UPGRADE_NEEDED/);
 });
 
 test('rows that lack different columns share a batch, and each gets its own defaults', async (t) => {

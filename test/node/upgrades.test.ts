@@ -101,6 +101,7 @@ test('the status names the generation of each node, and who holds each feature b
       'backups bcde',
       'trials bcde',
       'workflows3 bcde',
+      'importCycles bcde',
     ],
   );
 });
@@ -123,6 +124,7 @@ test('the status names every feature whose first use would end the way back', as
       'imports',
       'workflows',
       'workflows3',
+      'importCycles',
     ],
   );
 });
@@ -250,6 +252,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'workflows c:hold',
     'backups c:hold',
     'workflows3 c:hold',
+    'importCycles c:hold',
   ]);
   assert.deepEqual([status.wayBack.generation, status.nodes[2]?.holdGeneration], [1, 1]);
 
@@ -273,6 +276,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'workflows c:hold',
     'backups c:hold',
     'workflows3 c:hold',
+    'importCycles c:hold',
   ]);
 });
 

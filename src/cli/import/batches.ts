@@ -14,6 +14,7 @@ import { requestMsMax } from '../remote/requests.ts';
 import type { Target } from '../remote/target.ts';
 import { openDefaults } from './defaults.ts';
 import { invalidLine } from './fields.ts';
+import { groupCountMax } from './order.ts';
 import { addDigest, type Source, type SourceRow } from './source.ts';
 import { type Covering, isWithin, type Survey } from './survey.ts';
 
@@ -48,6 +49,7 @@ interface Lane {
   digest: number;
   pending: Pending[];
   pendingBytes: number;
+  joinedCount: number;
 }
 
 interface Run extends Writing {
@@ -62,8 +64,17 @@ export async function writeBatches(source: Source, writing: Writing): Promise<vo
   const run: Run = { ...writing, source, restCount: survey.rowCount - survey.doneCount };
   const lanes = described.ranges.map((range, at): Lane => {
     const coverings = survey.coverings[at] ?? [];
-    return { range, coverings, rowCount: 0, digest: 0, pending: [], pendingBytes: 0 };
+    return {
+      range,
+      coverings,
+      rowCount: 0,
+      digest: 0,
+      pending: [],
+      pendingBytes: 0,
+      joinedCount: 0,
+    };
   });
+  const joinedCountMax = groupCountMax(described.table, survey.rowCount);
   const defaults = openDefaults(described.table, survey.columns);
   try {
     for await (const given of source.rows(described)) {
@@ -77,7 +88,10 @@ export async function writeBatches(source: Source, writing: Writing): Promise<vo
         given.number <= lastNumber && isWithin(mark, given);
       if (lane.coverings.some(isDone)) continue;
       const row = defaults.filled(given);
-      if (!hasRoom(lane, row)) await flush(run, lane);
+      const isInGroup = lane.pending.at(-1)?.row.isJoined === true;
+      if (!isInGroup && (!hasRoom(lane, row) || lane.joinedCount >= joinedCountMax))
+        await flush(run, lane);
+      if (row.isJoined === true) lane.joinedCount += 1;
       lane.pending.push({ row, rowCount: lane.rowCount, digest: lane.digest });
       lane.pendingBytes += row.bytes;
     }
@@ -105,23 +119,31 @@ async function flush(run: Run, lane: Lane): Promise<void> {
   const batches = lane.pending.length > 0 ? [lane.pending] : [];
   lane.pending = [];
   lane.pendingBytes = 0;
+  lane.joinedCount = 0;
   for (let batch = batches.shift(); batch !== undefined; batch = batches.shift()) {
     await run.source.checkUnchanged();
     try {
       await write(run, lane, batch);
     } catch (error) {
       if (!isKommanderError(error, 'REQUEST_REFUSED')) throw error;
-      if (batch.length === 1) throw invalidLine(batch[0]?.row.line ?? 0, withAdvice(error.message));
-      const half = Math.ceil(batch.length / 2);
+      // Rows that refer to each other stay together.
+      const ends = batch.flatMap(({ row }, at) => (row.isJoined === true ? [] : [at + 1]));
+      const half = ends[Math.ceil(ends.length / 2) - 1] ?? batch.length;
+      if (half === batch.length) throw refusalOf(batch, error.message);
       batches.unshift(batch.slice(0, half), batch.slice(half));
     }
   }
 }
 
-function withAdvice(reason: string): string {
-  return reason.includes('FOREIGN KEY')
-    ? `${reason}: the row that it refers to does not exist yet. If that is in another table, import that table first`
-    : reason;
+function refusalOf([first, ...others]: readonly Pending[], reason: string): Error {
+  const lines = others.slice(0, 10).map(({ row }) => row.line);
+  const more = others.length > lines.length ? ', …' : '';
+  const group =
+    lines.length > 0 ? `, here or in a line of its cycle (${lines.join(', ')}${more})` : '';
+  const advice = reason.includes('FOREIGN KEY')
+    ? ': the row that it refers to does not exist yet. If that is in another table, import that table first'
+    : '';
+  return invalidLine(first?.row.line ?? 0, `${reason}${group}${advice}`);
 }
 
 async function write(run: Run, lane: Lane, batch: readonly Pending[]): Promise<void> {
@@ -137,11 +159,12 @@ async function write(run: Run, lane: Lane, batch: readonly Pending[]): Promise<v
   const coverings = [{ mark, lastNumber: last.number }, ...ahead];
   const marksOf = (all: readonly Covering[]): ImportMark[] => all.map((each) => each.mark);
   const rows = batch.map(({ row: { key, values } }) => ({ key, at: [], hash: '', values }));
+  const joined = batch.flatMap(({ row }, at) => (row.isJoined === true ? [at] : []));
   const body = {
     service,
     ...range,
     changes: { verb: 'insert', table: described.table.name, columns: last.columns, rows },
-    import: { before: marksOf(lane.coverings), after: marksOf(coverings), skipBy },
+    import: { before: marksOf(lane.coverings), after: marksOf(coverings), skipBy, joined },
   };
   await postOnce(target, '/v1/sql/apply', { body, timeoutMs: requestMsMax });
   lane.coverings = coverings;

@@ -1,11 +1,13 @@
 // Puts the rows of a table that refers to itself in an order in which each can be inserted: a row
-// waits for the rows of the file that it refers to, and otherwise keeps its place. The order
-// depends only on the file, so an interrupted import finds it again. The rows are kept in a
-// temporary database, because they may be more than memory holds.
+// waits for the rows of the file that it refers to, and otherwise keeps its place. Rows that refer
+// to each other become a group, which is inserted by one statement. The order depends only on the
+// file, so an interrupted import finds it again. The rows are kept in a temporary database, because
+// they may be more than memory holds.
 
-import type { DatabaseSync } from 'node:sqlite';
+import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { KommanderError } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
+import { sizeText } from '../../base/wording.ts';
 import type { TableShape } from '../../http/operators/services/imports.ts';
 import { loadSqlite, sqliteCodeOf } from '../../wal/directory/node-sqlite.ts';
 import { sqlValueOf } from '../sql-values.ts';
@@ -13,21 +15,49 @@ import type { Row } from './cells.ts';
 import { invalidLine } from './fields.ts';
 
 type References = NonNullable<TableShape['selfReferences']>;
+type SizedRow = Omit<Row, 'texts'> & { readonly bytes: number };
+
+/** A group must fit into an entry with the batch before it, and its values into a statement. */
+export const groupLimits = {
+  rowsMax: 9_000,
+  bytesMax: 614_400,
+  valuesMax: 32_766,
+  scannedRowsMax: 10_000_000,
+} as const;
 
 /**
- * @param allowsCycles whether the table may have some of the rows, so that it might take rows that
- *   refer to each other
- * @throws INVALID_LINE rows refer to each other; DISK_FULL
+ * The most rows of a group, after which a batch ends too. Without an index on the columns that
+ * refer, SQLite reads the whole table for each of them, while other commands wait.
  */
-export async function* parentsFirst<Given extends Omit<Row, 'texts'>>(
+export function groupCountMax(
+  { columns, selfReferences = [] }: TableShape,
+  rowCount: number,
+): number {
+  const { rowsMax, valuesMax, scannedRowsMax } = groupLimits;
+  const scanCount = selfReferences.filter((parts) => !parts.some((part) => part.isIndexed)).length;
+  const affordable = Math.max(2, scannedRowsMax / (scanCount * rowCount));
+  return Math.floor(Math.min(rowsMax, valuesMax / columns.length, affordable));
+}
+
+interface Ordering {
+  readonly table: TableShape;
+  /** Whether the table may have some of the rows, so that it might take any cycle row by row. */
+  readonly skipsExisting: boolean;
+}
+
+/**
+ * Gives every row of a group but the last with `isJoined`.
+ * @throws INVALID_LINE too many rows refer to each other; DISK_FULL
+ */
+export async function* parentsFirst<Given extends SizedRow>(
   rows: AsyncIterable<Given>,
-  { references, allowsCycles }: { readonly references: References; readonly allowsCycles: boolean },
-): AsyncGenerator<Given> {
+  ordering: Ordering,
+): AsyncGenerator<Given & { isJoined?: boolean }> {
   // SQLite deletes a database without a name, even if the process is killed.
   const database = new (loadSqlite().DatabaseSync)('');
   try {
-    await store(database, rows, references);
-    yield* sorted<Given>(database, allowsCycles);
+    await store(database, rows, ordering.table.selfReferences ?? []);
+    yield* sorted<Given>(database, ordering);
   } catch (cause) {
     if (sqliteCodeOf(cause) === undefined) throw cause;
     const advice = 'set SQLITE_TMPDIR to a directory with space for three times the file';
@@ -40,14 +70,18 @@ export async function* parentsFirst<Given extends Omit<Row, 'texts'>>(
   }
 }
 
-/** Fills `rows`, and `waits` with each pair of a row and another one that it refers to. */
+/**
+ * Fills `rows`, and `waits` with each pair of a row and another one that it refers to. Later, one
+ * row stands for its group: it is the `head` of the others, and has their `count` and `bytes`.
+ */
 async function store(
   database: DatabaseSync,
-  rows: AsyncIterable<Omit<Row, 'texts'>>,
+  rows: AsyncIterable<SizedRow>,
   references: References,
 ): Promise<void> {
   database.exec(`PRAGMA journal_mode = OFF; PRAGMA cache_size = -32768; BEGIN;
-    CREATE TABLE rows (id INTEGER PRIMARY KEY, line, json);
+    CREATE TABLE rows (id INTEGER PRIMARY KEY, head, count, bytes, line, json);
+    CREATE INDEX groups ON rows (head) WHERE head IS NOT NULL;
     CREATE TABLE waits (parent, child, PRIMARY KEY (parent, child)) WITHOUT ROWID`);
   const sides = references.flatMap((parts, at) =>
     (['from', 'to'] as const).map((side) => {
@@ -58,11 +92,11 @@ async function store(
       return { insert, names: parts.map((part) => part[side]) };
     }),
   );
-  const insertRow = database.prepare('INSERT INTO rows VALUES (?, ?, ?)');
+  const insertRow = database.prepare('INSERT INTO rows VALUES (?, NULL, 1, ?, ?, ?)');
   let id = 0;
   for await (const row of rows) {
     id += 1;
-    insertRow.run(id, row.line, JSON.stringify(row));
+    insertRow.run(id, row.bytes, row.line, JSON.stringify(row));
     for (const { insert, names } of sides) {
       const cells = names.map((name) => row.values[row.columns.indexOf(name)] ?? null);
       if (!cells.includes(null)) insert.run(id, ...cells.map(sqlValueOf));
@@ -80,47 +114,103 @@ async function store(
   database.exec('CREATE INDEX children ON waits (child)');
 }
 
-/** Kahn's algorithm, which always takes the first row that waits for no other. */
-function* sorted<Given>(database: DatabaseSync, allowsCycles: boolean): Generator<Given> {
+/** Kahn's algorithm, which always takes the first row or group that waits for no other. */
+function* sorted<Given>(
+  database: DatabaseSync,
+  ordering: Ordering,
+): Generator<Given & { isJoined?: boolean }> {
   database.exec(`CREATE TABLE ready (id INTEGER PRIMARY KEY);
     INSERT INTO ready SELECT id FROM rows WHERE id NOT IN (SELECT child FROM waits)`);
-  const first = database.prepare(
-    'SELECT id, json FROM ready JOIN rows USING (id) ORDER BY ready.id LIMIT 1',
-  );
-  const steps = [
-    'DELETE FROM ready WHERE id = ?',
-    `INSERT INTO ready SELECT child FROM waits own WHERE parent = ?1
-      AND NOT EXISTS (SELECT 1 FROM waits WHERE child = own.child AND parent <> ?1)`,
-    'DELETE FROM waits WHERE parent = ?',
-  ].map((sql) => database.prepare(sql));
-  for (;;) {
-    for (let row = first.get(); row !== undefined; row = first.get()) {
-      for (const step of steps) step.run(row.id as number);
-      yield JSON.parse(row.json as string) as Given;
-    }
-    const cycle = cycleIn(database);
-    if (cycle === undefined) return;
-    const [line, parentLine] = cycle.map(
-      (id) => database.prepare('SELECT line FROM rows WHERE id = ?').get(id)?.line as number,
-    );
-    if (!allowsCycles)
-      throw invalidLine(
-        line ?? 0,
-        `it refers to line ${parentLine}, which refers back to it, directly or through others, so no order of the rows would do. Leave that reference empty, and set it afterwards with --write`,
+  const statements = new Map<string, StatementSync>();
+  const query: Query = (sql, ...values) => {
+    const statement = statements.get(sql) ?? database.prepare(sql);
+    statements.set(sql, statement);
+    return statement.all(...values) as never;
+  };
+  const first = 'SELECT id, json, count FROM ready JOIN rows USING (id) ORDER BY ready.id LIMIT 1';
+  const limits = {
+    ...ordering,
+    countMax: groupCountMax(
+      ordering.table,
+      query('SELECT count(*) AS count FROM rows')[0]?.count ?? 0,
+    ),
+  };
+  let head: number | undefined;
+  do {
+    for (let [row] = query(first); row !== undefined; [row] = query(first)) {
+      query('DELETE FROM ready WHERE id = ?', row.id);
+      query(
+        `INSERT INTO ready SELECT child FROM waits own WHERE parent = ?1
+          AND NOT EXISTS (SELECT 1 FROM waits WHERE child = own.child AND parent <> ?1)`,
+        row.id,
       );
-    database.exec(
-      `DELETE FROM waits WHERE child = ${cycle[0]}; INSERT INTO ready VALUES (${cycle[0]})`,
-    );
-  }
+      query('DELETE FROM waits WHERE parent = ?', row.id);
+      const group =
+        row.count > 1
+          ? query('SELECT json FROM rows WHERE id = ?1 OR head = ?1 ORDER BY id', row.id)
+          : [row];
+      for (const [at, { json }] of group.entries())
+        yield { ...(JSON.parse(json) as Given), isJoined: at + 1 < group.length };
+    }
+    head = joinCycle(query, limits, head);
+  } while (head !== undefined);
 }
 
-/** A row of a cycle and its parent, by Floyd's algorithm. Every row that is left has a parent. */
-function cycleIn(database: DatabaseSync): [number, number] | undefined {
-  const start = database.prepare('SELECT min(child) AS id FROM waits').get()?.id;
-  if (typeof start !== 'number') return undefined;
-  const parents = database.prepare('SELECT min(parent) AS id FROM waits WHERE child = ?');
-  const parentOf = (id: number): number => parents.get(id)?.id as number;
-  let [slow, fast] = [start, parentOf(start)];
+type Query = (
+  sql: string,
+  ...values: number[]
+) => (Record<'id' | 'count' | 'bytes' | 'line', number> & { json: string })[];
+
+/**
+ * Makes one group of the rows and groups of a cycle.
+ * @param last the group that was made before. Its next cycle is near, so the search begins there.
+ * @returns the head of the group; undefined if no row is left
+ */
+function joinCycle(
+  query: Query,
+  { countMax, skipsExisting }: Ordering & { readonly countMax: number },
+  last = 0,
+): number | undefined {
+  const { bytesMax } = groupLimits;
+  const members = cycleIn(query, { last, countMax: countMax + 1 })
+    .flatMap((id) => query('SELECT id, count, bytes, line FROM rows WHERE id = ?', id))
+    .sort((one, other) => other.count - one.count);
+  const [head, ...others] = members;
+  if (head === undefined) return undefined;
+  const count = members.reduce((sum, each) => sum + each.count, 0);
+  const bytes = members.reduce((sum, each) => sum + each.bytes, 0);
+  if (count <= countMax && bytes <= bytesMax) {
+    for (const { id } of others) {
+      query('UPDATE rows SET head = ?1 WHERE id = ?2 OR head = ?2', head.id, id);
+      query('UPDATE OR REPLACE waits SET parent = ? WHERE parent = ?', head.id, id);
+      query('UPDATE OR REPLACE waits SET child = ? WHERE child = ?', head.id, id);
+    }
+    query('UPDATE rows SET count = ?, bytes = ? WHERE id = ?', count, bytes, head.id);
+    query('DELETE FROM waits WHERE parent = ?1 AND child = ?1', head.id);
+  } else if (skipsExisting) query('DELETE FROM waits WHERE child = ?', head.id);
+  else
+    throw invalidLine(
+      head.line,
+      `it is in a cycle of references with more than ${countMax.toLocaleString('en')} rows or ${sizeText(bytesMax)}, which no batch holds. If the columns that refer have no index, create one. Or leave some of these references empty, and set them afterwards with --write`,
+    );
+  query(
+    'INSERT INTO ready SELECT ?1 WHERE NOT EXISTS (SELECT 1 FROM waits WHERE child = ?1)',
+    head.id,
+  );
+  return head.id;
+}
+
+/** The first rows of a cycle, by Floyd's algorithm. Every row that is left has a parent. */
+function cycleIn(query: Query, { last, countMax }: { last: number; countMax: number }): number[] {
+  const next = 'SELECT child AS id FROM waits WHERE child >= ? ORDER BY child LIMIT 1';
+  const start = query(next, last)[0] ?? query(next, 0)[0];
+  if (start === undefined) return [];
+  const parentOf = (id: number): number =>
+    query('SELECT parent AS id FROM waits WHERE child = ? ORDER BY parent LIMIT 1', id)[0]?.id ?? 0;
+  let [slow, fast] = [start.id, parentOf(start.id)];
   while (slow !== fast) [slow, fast] = [parentOf(slow), parentOf(parentOf(fast))];
-  return [slow, parentOf(slow)];
+  const cycle = [slow];
+  for (let id = parentOf(slow); id !== slow && cycle.length < countMax; id = parentOf(id))
+    cycle.push(id);
+  return cycle;
 }

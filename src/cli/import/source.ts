@@ -28,6 +28,8 @@ export interface SourceRow extends Omit<Row, 'texts'> {
   readonly digest: number;
   /** Its size in a batch. */
   readonly bytes: number;
+  /** Whether it must be inserted in one statement with the next row (`order.ts`). */
+  readonly isJoined?: boolean;
 }
 
 /** An open file of rows. */
@@ -72,7 +74,7 @@ export async function openSource(
       Object.assign(remarks, { emptyCount: 0, unguardedCount: 0 });
       const rows = rowsIn(recordsIn(chunksOf(file), options), shape, remarks);
       const { selfReferences: references = [] } = shape.table;
-      const ordering = { references, allowsCycles: options.skipsExisting };
+      const ordering = { table: shape.table, skipsExisting: options.skipsExisting };
       let number = 0;
       for await (const row of references.length > 0 ? parentsFirst(rows, ordering) : rows)
         yield Object.assign(row, { number: ++number });

@@ -35,6 +35,8 @@ export interface Releases {
   hasGatedVersion: boolean;
   /** Whether this node has a skipped entry. */
   hasSkips: boolean;
+  /** Whether a replica on this node has imported rows that refer to each other. */
+  hasImportCycles: boolean;
   /** Whether a replica on this node has the marks of an import. */
   hasImports: boolean;
   /** The latest version of the workflows that a replica on this node has had; 0 without any. */

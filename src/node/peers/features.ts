@@ -135,6 +135,11 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
     title: 'version 3 of the workflows',
     stored: { isUsed: ({ releases }) => releases.workflowsVersion >= 3 },
   },
+  importCycles: {
+    generation: 9,
+    title: 'imports of rows that refer to each other',
+    stored: { isUsed: ({ releases }) => releases.hasImportCycles },
+  },
 };
 
 /** The features that bring the versions of the workflows, from version 2 on. */
@@ -348,6 +353,10 @@ export function checkUpgraded(
 const entryRefusals: Readonly<Record<EntryFeature, readonly [problem: string, advice: string]>> = {
   callers: ['a command cannot know its caller', 'Upgrade all nodes, or use a token without an id'],
   imports: ['rows cannot be imported', 'Upgrade all nodes, and start them without holdGeneration'],
+  importCycles: [
+    'rows that refer to each other cannot be imported',
+    'Upgrade all nodes, and start them without holdGeneration',
+  ],
 };
 
 /** Refuses an entry that some member might misread. @throws UPGRADE_NEEDED */

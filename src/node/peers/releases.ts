@@ -31,6 +31,7 @@ export function storedReleases(opening: Opening, meta: Metadata): Releases {
     hasServices: false,
     hasUpgradedJournal: false,
     hasGatedVersion: false,
+    hasImportCycles: false,
     hasSkips: false,
     hasImports: false,
     workflowsVersion: 0,
@@ -137,7 +138,8 @@ export function noteJournalUpgraded({ releases }: Peers): void {
 }
 
 /** A replica on this node has imported rows, by entries at which an earlier release would stop. */
-export function noteImportsUsed({ releases }: Peers): void {
+export function noteImportsUsed({ releases }: Peers, hasCycles: boolean): void {
+  releases.hasImportCycles ||= hasCycles;
   releases.hasImports = true;
 }
 

@@ -43,9 +43,14 @@ export function changeRows(database: OpenDatabase, changes: RowChanges, sources:
   const write = (): void => {
     const { statement } = connection.fresh(writing, 'command');
     statement.setReadBigInts(true);
-    for (const { key, at, values } of rows) {
+    const joined = new Set(changes.joined);
+    let first = 0;
+    for (const [last, { key, at, values }] of rows.entries()) {
+      if (joined.has(last) && last + 1 < rows.length) continue;
       ofRow.key = key ?? '';
-      statement.run({ ...named('v', at), ...named('new', values) });
+      if (first === last) statement.run({ ...named('v', at), ...named('new', values) });
+      else insertTogether(connection, { ...changes, rows: rows.slice(first, last + 1) });
+      first = last + 1;
     }
     const other = connection.otherKeyChange?.table;
     if (other !== undefined)
@@ -59,6 +64,14 @@ export function changeRows(database: OpenDatabase, changes: RowChanges, sources:
       connection.attempt(writing, write);
     }),
   );
+}
+
+function insertTogether(connection: OpenDatabase['connection'], changes: RowChanges): void {
+  const { columns, rows } = changes;
+  const tuples = rows.map(() => `(${columns.map(() => '?').join()})`);
+  const { statement } = connection.fresh(insertionOf(changes, tuples.join()), 'command');
+  statement.setReadBigInts(true);
+  statement.run(...rows.flatMap(({ values }) => values.map(cellValue)));
 }
 
 /**
@@ -86,13 +99,17 @@ function named(prefix: string, cells: readonly SqlCell[]): Record<string, SQLInp
   return Object.fromEntries(cells.map((cell, at) => [`:${prefix}${at}`, cellValue(cell)]));
 }
 
-function statementFor({ verb, table, columns, skipBy = [] }: RowChanges, where: string): string {
+function statementFor(changes: RowChanges, where: string): string {
+  const { verb, table, columns } = changes;
   if (verb === 'delete') return `DELETE FROM ${quoted(table)} WHERE ${where}`;
-  const names = columns.map(quoted);
-  const values = columns.map((_, at) => `:new${at}`);
+  const values = `(${columns.map((_, at) => `:new${at}`).join()})`;
+  return verb === 'insert'
+    ? insertionOf(changes, values)
+    : `UPDATE ${quoted(table)} SET (${columns.map(quoted).join()}) = ${values} WHERE ${where}`;
+}
+
+function insertionOf({ table, columns, skipBy = [] }: RowChanges, tuples: string): string {
   const skipping =
     skipBy.length > 0 ? ` ON CONFLICT (${skipBy.map(quoted).join()}) DO NOTHING` : '';
-  return verb === 'insert'
-    ? `INSERT INTO ${quoted(table)} (${names.join()}) VALUES (${values.join()})${skipping}`
-    : `UPDATE ${quoted(table)} SET (${names.join()}) = (${values.join()}) WHERE ${where}`;
+  return `INSERT INTO ${quoted(table)} (${columns.map(quoted).join()}) VALUES ${tuples}${skipping}`;
 }

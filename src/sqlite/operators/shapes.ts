@@ -2,11 +2,12 @@
 
 import type { ColumnShape, TableShape } from '../../typed/service/tables.ts';
 import type { Version } from '../../typed/service/versions.ts';
-import { rowid, schemaOf } from '../schema.ts';
-import { quoted } from '../sql.ts';
+import type { Connection } from '../connection.ts';
+import { rowid, type Schema, schemaOf, type Table } from '../schema.ts';
+import { quoted, statementsOf, wordOf } from '../sql.ts';
 import { describeColumns, lowerCase } from './columns.ts';
 import { columnsOf } from './gathering.ts';
-import { refusal } from './statements.ts';
+import { isNamed, refusal } from './statements.ts';
 
 /** Two columns of the foreign key `id`. */
 type Pair = Readonly<Record<'from' | 'to', string> & { id: number }>;
@@ -46,15 +47,32 @@ export function shapeOf(version: Version, wanted: string): TableShape {
       };
     });
     const key = columns.find(({ name }) => quoted(name) === table.key)?.name ?? null;
+    const indexed = indexedColumns(schema, table, raw);
     const pairs = raw.prepare(selfReferencesSql).all(table.name) as unknown as Pair[];
     const selfReferences = [...Map.groupBy(pairs, ({ id }) => id).values()].map((parts) =>
       parts.map(({ from, to }) => {
         const traits = columnsOf(schema, table).find(({ name }) => name === to)?.traits ?? '';
-        return { from, to, traits };
+        return { from, to, traits, isIndexed: indexed.includes(from) };
       }),
     );
     return { name: table.name, columns, key, selfReferences };
   });
+}
+
+/** The columns with which the table or one of its indexes is sorted first. */
+function indexedColumns({ definitions }: Schema, table: Table, raw: Connection['raw']): unknown[] {
+  for (const sql of definitions.values()) {
+    if (!/^CREATE (?:UNIQUE )?INDEX/i.test(sql)) continue;
+    const tokens = statementsOf(sql)[0]?.tokens ?? [];
+    const target = tokens[tokens.findIndex((token) => wordOf(token) === 'on') + 1];
+    if (target !== undefined && isNamed(target, table.name)) raw.exec(sql);
+  }
+  const sql = `SELECT part.name FROM pragma_index_list(?) list, pragma_index_info(list.name) part
+    WHERE seqno = 0 AND NOT partial`;
+  return raw
+    .prepare(sql)
+    .all(table.name)
+    .map(({ name }) => name);
 }
 
 /** Follows SQLite's rules for the affinity of a declared type, in their order. */

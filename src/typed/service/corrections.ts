@@ -50,6 +50,10 @@ function importRows(store: ServiceStore, given: unknown, sources: Sources): void
   const step = parseImportStep(batch.step);
   const marks = marksAfter(store.header.imports ?? [], step);
   if (marks === undefined) throw new Refused('ROWS_CHANGED', undefined);
-  store.changeRows?.({ ...parseRowChanges(batch.changes), skipBy: step.skipBy }, sources);
+  store.changeRows?.(
+    { ...parseRowChanges(batch.changes), skipBy: step.skipBy, joined: step.joined },
+    sources,
+  );
   store.header.imports = marks;
+  if (step.joined !== undefined) store.header.hasImportCycles = true;
 }

@@ -24,6 +24,8 @@ export interface Header extends LogTime {
   messages?: MessageMarks;
   /** Absent until rows have been imported. */
   imports?: readonly ImportMark[];
+  /** Absent until a batch of an import has had `joined` rows, which generation 8 would refuse. */
+  hasImportCycles?: true;
   /** The frozen version that has applied the last entry. A merge forgets it until the next. */
   code?: { readonly version: number; readonly id: string };
 }
@@ -70,6 +72,7 @@ export function mergedHeader(
   const messages = sides.some(Boolean) && { messages: mergedMessageMarks(sides, merge.range) };
   const imports = (target.imports ?? source.imports) && {
     imports: mergedImportMarks(target.imports, source.imports),
+    ...((target.hasImportCycles ?? source.hasImportCycles) && { hasImportCycles: true as const }),
   };
   const marks = mergedMarks(target.marks, source.marks, merge);
   return {

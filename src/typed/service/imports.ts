@@ -44,6 +44,8 @@ export interface ImportStep {
   readonly after: readonly ImportMark[];
   /** As in `RowChanges`. */
   readonly skipBy: readonly string[];
+  /** As in `RowChanges`. It needs generation 9, so it is absent rather than empty. */
+  readonly joined?: readonly number[];
 }
 
 /** All marks after a batch; undefined if its import has other marks than the batch expects. */
@@ -79,12 +81,12 @@ export function mergedImportMarks(
 
 /** Checks what an operator has sent, or what an entry contains. @throws MalformedBytesError */
 export function parseImportStep(given: unknown): ImportStep {
-  const { before, after, skipBy } = Object(given) as ImportStep;
+  const { before, after, skipBy, joined = [] } = Object(given) as ImportStep;
   if (isImportMarks(before) && isImportMarks(after) && isListOf(skipBy, isKey)) {
     const id = after[0]?.id;
     const isOfOneImport = id !== undefined && [...before, ...after].every((mark) => mark.id === id);
-    if (isOfOneImport && after.length <= marksMax)
-      return { before, after: after.map(copyOf), skipBy };
+    if (isOfOneImport && after.length <= marksMax && isListOf(joined, isWhole))
+      return { before, after: after.map(copyOf), skipBy, ...(joined.length > 0 && { joined }) };
   }
   throw new MalformedBytesError('these are not the marks of an import');
 }

@@ -63,6 +63,11 @@ export interface RowChanges {
    * one with the same values in them.
    */
   readonly skipBy?: readonly string[];
+  /**
+   * Only in an import: the indexes of the rows that are inserted in one statement with the next
+   * row. Foreign keys are checked after each statement, so such rows may refer to each other.
+   */
+  readonly joined?: readonly number[] | undefined;
 }
 
 /** What an import must know of a column. */
@@ -90,6 +95,8 @@ export interface SelfReferencePart {
   readonly to: string;
   /** The type and the collation of `to`, as SQL. They decide which values are equal. */
   readonly traits: string;
+  /** Whether an index begins with `from`. */
+  readonly isIndexed?: boolean;
 }
 
 /** What an import must know of a table. */

@@ -66,7 +66,7 @@ export async function applyRows(served: Served, context: HttpContext): Promise<A
   const options: HandleOptions = {
     ...once,
     ifRangeVersion: rangeVersion,
-    _feature: step && 'imports',
+    _feature: step && (step.joined ? 'importCycles' : 'imports'),
   };
   const { partitionId, index, result, repeated } = await access.keys
     .routeAt(fromHash)

@@ -54,7 +54,7 @@ export function noteVersion(replicas: Replicas, partition: Partition, agenda: Ag
   partition.versioning.facts = agenda;
   if (agenda.journal === 'upgraded') noteJournalUpgraded(replicas.peers);
   if (agenda.isWorkflows) noteWorkflowsVersion(replicas.peers, agenda.version);
-  if (agenda.hasImports === true) noteImportsUsed(replicas.peers);
+  if (agenda.hasImports === true) noteImportsUsed(replicas.peers, agenda.hasImportCycles === true);
   if (agenda.isBuiltIn && agenda.version > ungatedVersionMax) noteGatedVersion(replicas.peers);
   if (agenda.version === known) return;
   if (agenda.version > 0 && !agenda.isPlain) noteServicesUsed(replicas.peers);

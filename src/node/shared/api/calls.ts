@@ -71,7 +71,7 @@ export interface WriteOptions extends ReplicateOptions {
 }
 
 /** The features that only the content of an entry shows. */
-export type EntryFeature = 'callers' | 'imports';
+export type EntryFeature = 'callers' | 'imports' | 'importCycles';
 
 /** The options of a write with those that only the library's handles pass. */
 export interface HandleOptions extends WriteOptions {
