@@ -45,11 +45,16 @@ const blog = defineMachine({
   queries: { all: (db) => db.all('SELECT * FROM articles ORDER BY id').map((row) => ({ ...row })) },
 });
 
+const wholeTypes = ['SERIAL', 'smallserial', 'BIGSERIAL', 'SERIAL8', 'BIT', 'BIT(1)'];
+const exactTypes = ['money', 'SMALLMONEY', 'FIXED(9, 2)', 'FIXED UNSIGNED', 'DEC', 'NUMBER(9)'];
+const declaredTypes = [...wholeTypes, ...exactTypes, 'SERIALIZED', 'BIT(8)'];
+
 const company = defineMachine({
   initial: sqlite({
     schema: `CREATE TABLE staff (id INTEGER PRIMARY KEY, code TEXT COLLATE NOCASE UNIQUE,
         manager INTEGER REFERENCES staff, mentor TEXT REFERENCES Staff (CODE));
       CREATE INDEX mentors ON staff (mentor);
+      CREATE TABLE typed (${declaredTypes.map((type, at) => `c${at} ${type}`).join()});
       CREATE TABLE items (id INTEGER PRIMARY KEY, note TEXT NOT NULL DEFAULT plain, tag TEXT,
         token BLOB NOT NULL UNIQUE DEFAULT (randomblob(8)), price NUMERIC, weight REAL)`,
   }),
@@ -313,6 +318,22 @@ test('a REAL is rounded, a NUMERIC is not, and lines that are left out are count
     [rounded.code, rounded.stderr],
     [0, 'leaving out 1 row with only empty fields\n'],
   );
+});
+
+test('the number types of PostgreSQL, MySQL and SQL Server take only numbers', async (t) => {
+  for (const [at, type] of declaredTypes.entries()) {
+    const { stderr } = await run(await companyFile(t, 'typed', [`c${at}`, '1.5', '"1,234.50"']));
+    if (wholeTypes.includes(type)) assert.match(stderr, /line 2: .*a whole number/, type);
+    else if (exactTypes.includes(type)) assert.match(stderr, /line 3: .*a plain number/, type);
+    else assert.equal(stderr, '', type);
+  }
+});
+
+test('with --format csv, the command says that quotes have joined lines that could be rows', async (t) => {
+  const words = await companyFile(t, 'items', ['tag\tnote', 'a\t"Big drill', 'b\tdisk 5"']);
+  const { code, stderr } = await run([...words, '--format', 'csv']);
+  assert.equal(code, 0);
+  assert.match(stderr, /^in 1 row, quotes join lines that could be rows/);
 });
 
 test('the options of an import say what is missing', async (t) => {

@@ -96,8 +96,11 @@ async function importRest(
   });
 }
 
-function noteRemarks(command: Command, { remarks: { emptyCount, unguardedCount } }: Source): void {
+function noteRemarks(command: Command, { remarks }: Source): void {
+  const { emptyCount, unguardedCount, joinedCount } = remarks;
   if (emptyCount > 0) note(command, `leaving out ${rowsText(emptyCount)} with only empty fields`);
+  if (joinedCount > 0)
+    note(command, `in ${rowsText(joinedCount)}, quotes join lines that could be rows themselves`);
   if (unguardedCount > 0)
     note(
       command,

@@ -50,7 +50,7 @@ async function rowsIn(
     recordsIn(Readable.from(pieces), options),
   ).toArray()) as FileRecord[];
   return records
-    .map(rowMaker(table, { emptyCount: 0, unguardedCount: 0 }))
+    .map(rowMaker(table, { emptyCount: 0, unguardedCount: 0, joinedCount: 0 }))
     .filter((row) => row !== undefined)
     .map(({ columns, values }) =>
       Object.fromEntries(
@@ -134,6 +134,55 @@ test('a NUMERIC keeps every digit, and an integer may have zeros after its point
       { id: 1_000, amount: { real: '0.10' }, day: '2024-03-04' },
     ],
   );
+});
+
+test('a NUMERIC refuses a long number that a spreadsheet has cut short, and no other', async () => {
+  for (const file of [
+    'id,amount\n1,1.23457E+17',
+    'id,amount\n1,"-1E+11"',
+    'id;amount\n1;1,23457E+25',
+    'id,day\n1,1.23457E+17',
+  ])
+    await assert.rejects(rowsIn(file), /line 2: .*a spreadsheet has rounded it/, file);
+  const file = 'amount,price\n1.5E+10,1.23457E+17\n1.23456789010E+11,\n1.5e+21,\n1.5E-12,';
+  assert.deepEqual(await rowsIn(file), [
+    { amount: 15_000_000_000, price: { real: '1.23457E+17' } },
+    { amount: 123_456_789_010 },
+    { amount: { real: '1.5e+21' } },
+    { amount: { real: '1.5E-12' } },
+  ]);
+  assert.deepEqual(await rowsIn('{"amount":1.5E+11}'), [{ amount: 150_000_000_000 }]);
+});
+
+test('lines that quotes join, and that could be rows, are refused unless the format is given', async () => {
+  for (const lines of [
+    ['id\tname', '1\t"Big drill', '2\tsaw', '3\tdisk 5"', '4\ty'],
+    ['name\tid', '"Big drill\t1', 'saw\t2', 'disk 5"\t3', 'y\t4'],
+    ['name', '"Big, drill', 'saw, small', 'disk 5"', 'y'],
+  ])
+    for (const end of ['\n', '\r\n', '\r']) {
+      const file = lines.join(end);
+      await assert.rejects(rowsIn(file), /line 2: .*joins 3 lines.*--format csv.*--format text/);
+      assert.equal((await rowsIn(file, { format: 'csv' })).length, 2);
+      if (end !== '\r') assert.equal((await rowsIn(file, { format: 'text' })).length, 4);
+    }
+  for (const file of [
+    'id\tname\n1\t"a\n\n2\n3\tb"',
+    'id\tname\r\n1\t"a\n2\tb"\n',
+    'id\tname\n1\t"a\n2\tb"\r\n',
+  ])
+    await assert.rejects(rowsIn(file), /line 2: .*joins/, file);
+});
+
+test('a cell of several lines is imported where its lines cannot be rows', async () => {
+  for (const [file, name] of [
+    ['id\tname\n1\t"a\nb"\n', 'a\nb'],
+    ['id,name\n1,"a\n2,b"\n', 'a\n2,b'],
+    ['name\r\n"a\nb"\r\n', 'a\nb'],
+    ['id\tname\r\n1\t"a\n2\tb"\r\n', 'a\n2\tb'],
+    ['"name"\n"a\nb"\n', 'a\nb'],
+  ] as const)
+    assert.partialDeepStrictEqual(await rowsIn(file), [{ name }], file);
 });
 
 test('every line of a file of one column is a row', async () => {

@@ -26,6 +26,8 @@ export interface Remarks {
   emptyCount: number;
   /** The texts that have lost an apostrophe or an escape. */
   unguardedCount: number;
+  /** The rows whose quotes join lines that could be rows themselves. */
+  joinedCount: number;
 }
 
 /**
@@ -48,12 +50,23 @@ export function rowMaker(
       remarks.emptyCount += 1;
       return undefined;
     }
+    checkJoinedLines(record);
+    if (record.joinedLineCount !== undefined) remarks.joinedCount += 1;
     if (fields.length === 1) checkOnlyField(record, places);
     if (!record.dialect.mayBeGuarded) return rowOf(table, record, places);
     const plain = unguardedFields(fields, places);
     remarks.unguardedCount += plain.filter(({ text }, at) => text !== fields[at]?.text).length;
     return rowOf(table, { ...record, fields: plain }, places);
   };
+}
+
+/** Only the operator knows whether the quotes of such a file are those of CSV. */
+function checkJoinedLines({ line, joinedLineCount, dialect }: FileRecord): void {
+  if (joinedLineCount === undefined || !dialect.mayBeText) return;
+  throw invalidLine(
+    line,
+    `a quote joins ${joinedLineCount} lines that could also be rows. Give --format csv if they are one row. If they are several, put each field that has a quote in quotes and double that quote, or give --format text, in which quotes are ordinary characters and backslashes begin escapes`,
+  );
 }
 
 /** An empty line in a file of one column is NULL. It must not make up an id or an empty text. */

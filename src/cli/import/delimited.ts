@@ -17,7 +17,7 @@ import {
   recordLengthMax,
 } from './fields.ts';
 
-type Line = Pick<FileRecord, 'line' | 'fields'>;
+type Line = Pick<FileRecord, 'line' | 'fields' | 'joinedLineCount'>;
 
 const delimiters = [',', ';', '\t', '|'];
 const quotingAdvice = 'a field with a quote must be in quotes, and have that quote doubled';
@@ -55,7 +55,7 @@ export function csvRecords(
   return recordsOf(nullText ? withNulls(lines, nullText) : lines, {
     mayHaveDecimalComma: delimiter !== ',',
     mayHaveNullMarkers: nullText === undefined,
-    mayHaveEscapes: format === undefined && (delimiter === '\t' || isOneName(head, delimiter)),
+    mayBeText: format === undefined && (delimiter === '\t' || isOneName(head, delimiter)),
     mayBeGuarded: /^"(?:[^"]|"")*"(?:,"(?:[^"]|"")*")*\r\n/.test(head),
   });
 }
@@ -80,8 +80,9 @@ async function* recordsOf(
   dialect: Dialect,
 ): AsyncGenerator<FileRecord> {
   let header: Pick<FileRecord, 'names' | 'namesLine'> | undefined;
-  for await (const { line, fields } of lines) {
-    if (fields.length === header?.names.length) yield { line, ...header, fields, dialect };
+  for await (const { line, fields, joinedLineCount } of lines) {
+    if (fields.length === header?.names.length)
+      yield { line, ...header, fields, dialect, joinedLineCount };
     // In a file of one column, an empty line has come here only if it precedes the name.
     else if (isBlank(fields) || (fields.length === 1 && fields[0]?.text === '')) continue;
     else if (header === undefined) {
@@ -90,7 +91,7 @@ async function* recordsOf(
     } else
       throw invalidLine(
         line,
-        `it has ${fields.length} fields, and the first line ${header.names.length}; in CSV, a field with a delimiter or a line end must be in quotes${dialect.mayHaveEscapes ? '. A file of PostgreSQL or MySQL with tabs needs --format text' : ''}`,
+        `it has ${fields.length} fields, and the first line ${header.names.length}; in CSV, a field with a delimiter or a line end must be in quotes${dialect.mayBeText ? '. A file of PostgreSQL or MySQL with tabs needs --format text' : ''}`,
       );
   }
 }
@@ -102,7 +103,7 @@ async function* withNulls(lines: AsyncIterable<Line>, nullText: string): AsyncGe
     if (field.text === nullText) return { kind: 'null', text: '' };
     return field.text === '' ? { kind: 'quoted', text: '' } : field;
   };
-  for await (const { line, fields } of lines) yield { line, fields: fields.map(marked) };
+  for await (const each of lines) yield { ...each, fields: each.fields.map(marked) };
 }
 
 async function* csvLines(
@@ -112,13 +113,15 @@ async function* csvLines(
   const { head, delimiter, firstLine } = given;
   // Between tabs, few programs quote a field for the sake of a quote within it.
   const allowsQuotes = delimiter === '\t' || isOneName(head, delimiter);
+  const joinedIn = joinedLineCounter(head);
   // Lines are counted here, because the parser counts a CR LF within quotes as two line ends.
   let nextLine = firstLine;
   const numbered = (parsed: Field[] | { record: Field[]; raw: string }): Line => {
     const line = nextLine;
     const fields = 'raw' in parsed ? checkedQuotes(parsed, line) : parsed;
     nextLine += fields.reduce((sum, { text }) => sum + lineEndsIn(text), 1);
-    return { line, fields };
+    const joinedLineCount = 'raw' in parsed ? joinedIn(fields, parsed.raw) : undefined;
+    return { line, fields, joinedLineCount };
   };
   const parser = parse({
     delimiter,
@@ -155,6 +158,29 @@ function checkedQuotes({ record, raw }: { record: Field[]; raw: string }, line: 
     if (!/[\t\r\n]/.test(text) && raw.includes(text)) return { kind: 'bare', text };
     throw invalidLine(line, `it is not valid CSV; ${quotingAdvice}`);
   });
+}
+
+/**
+ * Where quotes may be ordinary characters, `"Big drill` and a later `disk 5"` look like one field.
+ * Returns a function that counts the lines of a record, if two or more of them could be rows.
+ */
+function joinedLineCounter(
+  head: string,
+): (fields: readonly Field[], raw: string) => number | undefined {
+  // A file that quotes its names, as an export does, means its quotes.
+  if (/^\s*"/.test(head)) return () => undefined;
+  const hasCrLf = /^[^\r\n]*\r\n/.test(head);
+  return (fields, raw) => {
+    if (!fields.some(({ text }) => /[\r\n]/.test(text))) return undefined;
+    const whole = fields.map(({ text }) => text).join('\t');
+    // Excel ends a row with CR LF, and a line within a cell with LF.
+    if (hasCrLf && /\r\n?$/.test(raw) && !whole.includes('\r')) return undefined;
+    const lines = whole.split(/\r\n?|\n/);
+    const rows = lines.filter(
+      (line) => fields.length === 1 || line.split('\t').length === fields.length,
+    );
+    return rows.length > 1 ? lines.length : undefined;
+  };
 }
 
 /** The lines and fields of the format `text`, which still have their backslashes. */

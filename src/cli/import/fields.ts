@@ -27,7 +27,7 @@ export interface Dialect {
   /** Nobody has said how the file writes NULL. */
   readonly mayHaveNullMarkers?: boolean;
   /** It has tabs, and nobody has said whether it is CSV or in the format `text`. */
-  readonly mayHaveEscapes?: boolean;
+  readonly mayBeText?: boolean;
   /** Its first line is as that of `kommander sql STATEMENT --format csv` (`text/rows.ts`). */
   readonly mayBeGuarded?: boolean;
 }
@@ -41,6 +41,8 @@ export interface FileRecord {
   readonly names: readonly string[];
   readonly fields: readonly Field[];
   readonly dialect: Dialect;
+  /** How many lines its quotes join, if these could also be rows with quotes in their texts. */
+  readonly joinedLineCount?: number | undefined;
 }
 
 /** Bounds a record whose quote is never closed, and a file without line ends. */

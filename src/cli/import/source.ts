@@ -67,11 +67,11 @@ export async function openSource(
 ): Promise<Source> {
   const file = await rereadable(path === '-' ? undefined : await openInput(path, 'import'));
   const opened = await file.stat();
-  const remarks = { emptyCount: 0, unguardedCount: 0 };
+  const remarks = { emptyCount: 0, unguardedCount: 0, joinedCount: 0 };
   return {
     remarks,
     async *rows(shape) {
-      Object.assign(remarks, { emptyCount: 0, unguardedCount: 0 });
+      Object.assign(remarks, { emptyCount: 0, unguardedCount: 0, joinedCount: 0 });
       const rows = rowsIn(recordsIn(chunksOf(file), options), shape, remarks);
       const { selfReferences: references = [] } = shape.table;
       const ordering = { table: shape.table, skipsExisting: options.skipsExisting };

@@ -34,6 +34,9 @@ const infinity = /^-?(?:Infinity|9(?:\.0)?e\+?999)$/;
 const lostDigits = new Misfit(
   'SQLite would drop some of its digits. Round it to 15 digits, or make the column TEXT',
 );
+const rounded = new Misfit(
+  'a spreadsheet has rounded it. Format that column as text, and save again; if the number is exact, write it with all its digits or a small e',
+);
 
 /** Whether a column holds nothing but numbers. */
 export function holdsNumbers({ kind }: ColumnShape): boolean {
@@ -57,7 +60,7 @@ export function cellOf(column: ColumnShape, field: Field, dialect: Dialect): Sql
 }
 
 function doubtAbout(text: string, dialect: Dialect): Misfit | undefined {
-  if (dialect.mayHaveEscapes && (text === '\\N' || hasEscape(text)))
+  if (dialect.mayBeText && (text === '\\N' || hasEscape(text)))
     return new Misfit(
       `its backslash may begin an escape. Give --format text for a file of PostgreSQL's COPY or of MySQL, and else --format csv`,
     );
@@ -78,7 +81,7 @@ function numberIn(column: ColumnShape, field: Field, dialect: Dialect): SqlCell 
       return new Misfit(
         'its mark may be a decimal one, or separate thousands. Save the file with commas between the fields, and without such separators',
       );
-    text = text.replace(/^([+-]?\d+),(\d+)$/, '$1.$2');
+    text = text.replace(/^([+-]?\d+),(\d+(?:E[+-]\d+)?)$/, '$1.$2');
   }
   if (column.kind === 'real' && infinity.test(text)) return { real: text };
   const decimal = decimalOf(text);
@@ -86,10 +89,11 @@ function numberIn(column: ColumnShape, field: Field, dialect: Dialect): SqlCell 
     return new Misfit(
       'it must be a plain number, or true or false. Write a time as the number that the column holds',
     );
-  if (column.kind === 'real')
-    return column.isNumeric === false ? nearestReal(text, decimal) : numericOf(text, decimal);
-  if (field.kind !== 'literal' && /^[+-]?\d[.,]?\d*E\+\d+$/.test(text))
-    return new Misfit('a spreadsheet has rounded it. Format that column as text, and save again');
+  if (column.kind === 'real') {
+    if (column.isNumeric === false) return nearestReal(text, decimal);
+    return field.kind !== 'literal' && isCutShort(text) ? rounded : numericOf(text, decimal);
+  }
+  if (field.kind !== 'literal' && /^[+-]?\d[.,]?\d*E\+\d+$/.test(text)) return rounded;
   return integerOf(decimal) ?? new Misfit('it must be a whole number of at most 64 bits');
 }
 
@@ -102,6 +106,7 @@ function anyIn({ isNumeric = true }: ColumnShape, { kind, text }: Field): SqlCel
   const number = /^[ \t-\r]*(\S+)[ \t-\r]*$/.exec(text)?.[1] ?? '';
   const decimal = decimalOf(number);
   if (other !== undefined || decimal === undefined) return other ?? text;
+  if (isNumeric && kind !== 'literal' && isCutShort(number)) return rounded;
   if (isNumeric)
     return /^[+-]?0\d/.test(number)
       ? new Misfit('SQLite would drop its leading zeros. Make the column TEXT')
@@ -109,6 +114,15 @@ function anyIn({ isNumeric = true }: ColumnShape, { kind, text }: Field): SqlCel
   const isPlain = /^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:e[+-]\d+)?$/.test(text);
   if (kind !== 'literal' && !(isUnquoted && isPlain)) return text;
   return /^-?\d+$/.test(text) ? (integerOf(decimal) ?? text) : exactReal(text, decimal);
+}
+
+/**
+ * A spreadsheet writes a number of 12 digits or more with a capital E, and without its last digits.
+ * An export writes a small e.
+ */
+function isCutShort(text: string): boolean {
+  const [, fraction = '', power = '0'] = /^[+-]?\d(?:\.(\d*))?E\+(\d+)$/.exec(text) ?? [];
+  return Number(power) >= 11 && fraction.length < Number(power);
 }
 
 /** Undefined if the text is no number. */

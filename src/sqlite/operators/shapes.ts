@@ -75,13 +75,17 @@ function indexedColumns({ definitions }: Schema, table: Table, raw: Connection['
     .map(({ name }) => name);
 }
 
-/** Follows SQLite's rules for the affinity of a declared type, in their order. */
+/**
+ * Follows SQLite's rules for the affinity of a declared type, in their order, and then knows the
+ * number types of PostgreSQL, MySQL and SQL Server (docs/operate/import.md#values).
+ */
 function kindOf(type: string): ColumnShape['kind'] {
   if (type.includes('INT')) return 'integer';
   if (/CHAR|CLOB|TEXT/.test(type)) return 'text';
   if (type.includes('BLOB')) return 'blob';
   if (/REAL|FLOA|DOUB/.test(type)) return 'real';
-  if (type.includes('BOOL')) return 'integer';
+  // A BIT of several bits is a string of them.
+  if (/BOOL|^(?:SMALL|BIG)?SERIAL[248]?\b|^BIT(?:\s*\(\s*1\s*\))?$/.test(type)) return 'integer';
   // Such types as DATE and JSON have a numeric affinity too, but hold texts.
-  return /NUM|DEC/.test(type) ? 'real' : 'any';
+  return /NUM|DEC|^(?:MONEY|SMALLMONEY|FIXED)\b/.test(type) ? 'real' : 'any';
 }
