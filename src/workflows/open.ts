@@ -112,10 +112,7 @@ export function openWorkflows(source: KommanderNode | Client): Workflows {
     },
     async retry(workflow, id, given = {}) {
       checkOptions('retry', given, { force: aFlag });
-      const name = named(workflow, id);
-      const isAlone = !given.force && (await hasCompletedParents(service, name));
-      const how = { force: given.force, ...(isAlone && { hasParentCompleted: true }) };
-      return await explained({ id }, service.retry({ ...name, ...how }));
+      return await explained({ id }, retry(service, named(workflow, id), given.force));
     },
     remove: async (workflow, id) => explained({ id }, service.remove(named(workflow, id))),
     inspect: async (workflow, id) => service.inspect(named(workflow, id)),
@@ -126,6 +123,18 @@ export function openWorkflows(source: KommanderNode | Client): Workflows {
     [Symbol.asyncDispose]: () => close(),
   };
   return workflows;
+}
+
+async function retry(service: Calls, name: RunName, force: boolean | undefined): Promise<boolean> {
+  try {
+    return await service.retry({ ...name, force });
+  } catch (error) {
+    const isUnsafe =
+      isKommanderError(error, 'COMMAND_REFUSED') && error.details.refusal === 'RETRY_UNSAFE';
+    // A caller whose token may not read runs gets the refusal, and not the error of that read.
+    if (!isUnsafe || !(await hasCompletedParents(service, name).catch(() => false))) throw error;
+    return await service.retry({ ...name, hasParentCompleted: true });
+  }
 }
 
 /** How many runs above a child are looked at. A child that lies deeper needs `force`. */

@@ -450,3 +450,14 @@ test('a child that has left nothing begins anew, whatever else its parent has le
   flows.save('p', 'waiting', [lost('s'), child('c')]);
   assert.equal(flows.story('c'), 'ready:');
 });
+
+test('a child whose parent has completed is retried alone, but not by version 2', () => {
+  for (const isSecondVersion of [false, true]) {
+    const flows = new WorkflowService({ isSecondVersion });
+    flows.save('p', 'waiting', [child('c')]);
+    flows.save('c', 'failed', [failed('t'), failure('t', [])]);
+    const answer = flows.command('retry', 'c', { hasParentCompleted: true });
+    assert.match(String(answer), isSecondVersion ? /^RETRY_UNSAFE/ : /^true$/);
+    assert.equal(flows.run('c').parent !== undefined, isSecondVersion);
+  }
+});

@@ -123,10 +123,11 @@ export function retry(
   // After a recovery, this is how an operator says that a run is right to wait.
   if (run.status !== 'failed') return lineOf(turn.shard, run).doubted?.delete(run.key) === true;
   const { version } = turn;
-  const refusalOf = hasParentCompleted ? obstacleToRetry : refusalOfRetry;
+  const isAlone = version > 2 && hasParentCompleted === true;
+  const refusalOf = isAlone ? obstacleToRetry : refusalOfRetry;
   const obstacle = force ? undefined : refusalOf(run, { version });
   if (obstacle !== undefined) return turn.context.refuse('RETRY_UNSAFE', obstacle);
-  if (hasParentCompleted) run.parent = undefined;
+  if (isAlone) run.parent = undefined;
   resume(turn, run, { isForced: force });
   return true;
 }
