@@ -41,7 +41,7 @@ export async function readInbox(
       if (data < 0) return [...numbers, -data - 1];
       numbers.push(data);
       add = undefined;
-      if (data % 2 === 0) await flow.step(`note ${turn}`, () => worker.sleep(100));
+      if (data % 2 === 0) await note(flow, worker, turn);
     }
     if (pauses) await flow.sleep(`pause ${turn}`, waitMs);
   }
@@ -61,10 +61,15 @@ async function readAny(flow: Flow, worker: WorkerProcess, pauses: boolean): Prom
     );
     if (got?.signal === 'end') return [...numbers, -got.data - 1];
     if (got !== undefined) numbers.push(got.data);
-    if (got && got.data % 2 === 0) await flow.step(`note ${turn}`, () => worker.sleep(100));
+    if (got && got.data % 2 === 0) await note(flow, worker, turn);
     if (pauses) await flow.sleep(`pause ${turn}`, waitMs);
   }
   return numbers;
+}
+
+/** It has an undo, so that only the signals themselves stand in the way of a retry. */
+function note(flow: Flow, worker: WorkerProcess, turn: number): Promise<void> {
+  return flow.step(`note ${turn}`, () => worker.sleep(100), { undo() {} });
 }
 
 function wrap<Value>(flow: Flow, wrapping: Wrapping, begin: () => Promise<Value>): Promise<Value> {

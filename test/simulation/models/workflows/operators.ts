@@ -101,6 +101,9 @@ async function sendSignals(crew: Crew, client: ModelClient, order: Order): Promi
       .filter(({ member, hasUndo, isDenied }) => hasUndo && !isDenied && !member.parent)
       .map(({ serial }) => serial);
   const before: number[][] = [];
+  // Some senders answer an effect, as the webhook of a payment does.
+  for (let count = random.below(2) * 20; count > 0 && undoable().length === 0; count--)
+    await scene.run.sleep(20);
   for (let number = 0, sentCount = 0; number <= lastNumber && sentCount < 10; sentCount++) {
     if (random.below(2) === 0) await scene.run.sleep(random.below(300));
     const [name, data] = number === lastNumber ? ['end', -number - 1] : ['add', number];

@@ -130,7 +130,7 @@ export function drawProgram(random: Random, features: Features): Program {
   const drawing = { random, features, nameCount: 0 };
   const parts = drawParts(drawing, 1);
   const insert = (part: Part): unknown => parts.splice(random.below(parts.length + 1), 0, part);
-  if (features.has('inbox') && random.below(5) === 0) insert(drawInbox(random));
+  if (features.has('inbox') && random.below(4) === 0) insert(drawInbox(random));
   if (features.has('bug') && random.below(8) === 0)
     insert({ kind: 'bug', correctedIn: 1 + random.below(lastVersion) });
   return { body: { kind: 'sequence', parts }, lapCount: drawLapCount(drawing) };
