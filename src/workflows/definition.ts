@@ -99,7 +99,12 @@ export interface Flow {
     this: void,
     name: string,
     signals: readonly (keyof NoInfer<Signals> & string)[],
-    options?: { readonly timeout?: Duration | Date },
+  ): Promise<Received<Signals>>;
+  waitForAny<Signals extends object = Record<string, unknown>>(
+    this: void,
+    name: string,
+    signals: readonly (keyof NoInfer<Signals> & string)[],
+    options: { readonly timeout?: Duration | Date },
   ): Promise<Received<Signals> | undefined>;
   /**
    * Runs a command such as `wallet.commands.withdraw` exactly once, and gives its result. The

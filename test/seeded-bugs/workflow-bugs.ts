@@ -100,7 +100,7 @@ export const workflowBugs: readonly SeededBug[] = [
     profile: 'calm',
     model: 'workflows',
     seed: 1,
-    places: [{ function: 'signalIn', change: { returns: 'undefined' } }],
+    places: [{ function: 'firstBegun', change: { returns: '{ round: Infinity }' } }],
   },
   {
     id: 'retry-keeps-result',
@@ -112,7 +112,7 @@ export const workflowBugs: readonly SeededBug[] = [
   },
   {
     id: 'guard-skips-begun-step',
-    says: 'flow.hasPassed lets a run skip a step that it has begun.',
+    says: 'A guard lets a run skip a step that it has begun.',
     profile: 'calm',
     model: 'workflows',
     seed: 1,

@@ -202,6 +202,31 @@ test('a run is stuck before it goes on without a signal that lost code would ans
   assert.deepEqual(outcome, { result: undefined, log: ['bill 0'], unreadSignals: ['add'] });
 });
 
+for (const [next, status] of [
+  ['reads its flag', 'completed'],
+  ['continues as new', 'stuck'],
+  ['waits for it again', 'stuck'],
+] as const)
+  test(`a run whose lost branch has answered a signal is ${status} if it ${next}`, async () => {
+    const { log, error = next } = await outcomeOf(
+      async (flow, work) => {
+        const state = { isCancelled: false };
+        const watch = async (): Promise<void> => {
+          await flow.waitFor('cancel');
+          state.isCancelled = true;
+          await flow.step('thank', () => {});
+        };
+        await Promise.race([watch(), flow.sleep('month', 50)]);
+        await work('charge');
+        if (next === 'waits for it again') return await flow.waitFor('next', { signal: 'cancel' });
+        return (next === 'reads its flag' && state.isCancelled) || flow.continueAsNew();
+      },
+      ['cancel'],
+      status,
+    );
+    assert.deepEqual([log, error.includes(next)], [['charge'], true]);
+  });
+
 const unraced =
   (steps: readonly string[]): Body =>
   async (flow, work, given: number | undefined) => {

@@ -27,7 +27,7 @@ const branches: Record<string, Branch> = {
   'a callback': (flow) => flow.step('charge', () => {}).then(declined),
   'a finally': (flow) => flow.step('charge', () => {}).finally(declined),
   'Promise.all': (flow) => Promise.all([flow.step('charge', () => {}).then(declined)]),
-  'Promise.reject': () => Promise.reject('the card was declined' as unknown as Error),
+  'Promise.reject': () => Promise.reject(new Error('the card was declined')),
   'flow.map': (flow) => flow.map([1], () => flow.step('charge', () => {}).then(declined)),
   'a function that throws between two rounds': async () => {
     await new Promise((resolve) => setImmediate(resolve));
@@ -78,6 +78,15 @@ test('without the hooks of V8, the error of a branch fails only its run too (slo
     program,
   ]);
   assert.equal(stdout, 'WORKFLOW_FAILED declined\n');
+});
+
+test('an async retryIf that throws fails only its run', async () => {
+  const retryIf = (async () => declined()) as never;
+  const order = defineWorkflow('unsure', (flow) =>
+    flow.step('a', () => assert.fail('no'), { retryIf }),
+  );
+  stage.work(order);
+  await assert.rejects(stage.flows.run(order), { code: 'WORKFLOW_FAILED', message: /declined/ });
 });
 
 test('an error that is caught, or has lost a race, fails nothing', async () => {

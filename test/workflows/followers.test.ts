@@ -140,7 +140,7 @@ for (const [where, wrap] of [
   ['child', inChild],
 ] as const)
   test(`the sleeps, timeouts and caught errors of a ${where} after an undone step run again`, async () => {
-    const check = () => assert.fail(log.push('check') && 'unknown');
+    const check = () => assert.fail(`attempt ${log.push('check')}`);
     const after = inTurn(
       rest,
       (flow) => flow.waitFor('objection', { timeout: 200 }).catch(() => {}),

@@ -25,7 +25,7 @@ function newTurn(): Turn {
     ...{ timeMs: 0, newId: () => 'uid', random: () => 0, refuse: assert.fail },
     ...{ emit: ignore, setTimer: ignore, cancelTimer: ignore },
   };
-  return { shard: shardIn(new Map(), ''), context: context as never };
+  return { shard: shardIn(new Map(), ''), version: 3, context: context as never };
 }
 
 function started(turn: Turn, id: string, input?: unknown): Run {

@@ -131,6 +131,45 @@ test('a deployment must not turn a waitFor into a waitForAny of the same name', 
   assert.match(misfits.find((run) => run.workflow === 'turned')?.error ?? '', /needs a new name/);
 });
 
+test('a deployment may add a signal to an open wait, but not drop one that has come', async () => {
+  const { flows } = stage;
+  const version = (...signals: string[]) =>
+    defineWorkflow('listed', async (flow) => [
+      (await flow.waitForAny('first', signals)).signal,
+      (await flow.waitForAny('second', signals)).signal,
+    ]);
+  const before = stage.work(version('approve', 'escalate'));
+  const ids = await Promise.all([1, 2, 3].map(() => flows.start('listed')));
+  for (const id of ids) await flows.signal('listed', id, 'escalate');
+  await stage.cluster.advance(100);
+  await before.stop();
+  const misfits = await flows.check([version('approve')]);
+  const errors = misfits.filter(({ workflow }) => workflow === 'listed').map(({ error }) => error);
+  assert.match(errors.join(), /"first" has got the signal "escalate", which the code no longer/);
+  stage.work(version('approve', 'escalate', 'withdraw'));
+  await stage.cluster.advance(100);
+  for (const id of ids) await flows.signal('listed', id, 'withdraw');
+  for (const id of ids)
+    assert.deepEqual((await reached(stage, ['listed', id], 'completed')).result, [
+      'escalate',
+      'withdraw',
+    ]);
+});
+
+test('a run that has thrown at a timeout waits again when it is retried', async () => {
+  const patient = defineWorkflow('patient', async (flow) => {
+    const got = await flow.waitForAny('answer', ['yes'], { timeout: '1h' });
+    return got?.signal ?? assert.fail('no answer');
+  });
+  stage.work(patient);
+  const id = await stage.flows.start(patient);
+  await stage.cluster.advance(hourMs + 1_000);
+  assert.equal(await stage.flows.retry(patient, id), true);
+  await stage.cluster.advance(1_000);
+  await stage.flows.signal(patient, id, 'yes');
+  assert.equal(await stage.flows.result(patient, id), 'yes');
+});
+
 test('it waits for version 3 of the service, which ends the downgrade to 0.5.0 (slow)', async () => {
   const machines = { workflows: workflowMachine };
   await using cluster = await testCluster({ nodes: 1, machines, holdGeneration: 8 });

@@ -53,7 +53,7 @@ export function followersIn(
   const stopped = repeated.filter(({ entries }) => entries.some(({ hasUndone }) => hasUndone));
   const all = followsUndone ? { round: 0, after: undefined } : undefined;
   const forEffects = all ?? earliest(results, ({ endRound }) => endRound + 1);
-  const forWaits = all ?? earliest([...undone, ...stopped], ({ beginRound }) => beginRound);
+  const forWaits = all ?? firstBegun([...undone, ...stopped]);
   // A run that stopped under an earlier version was promised that its retry keeps such results.
   const mayKeepResults = run.history.some((entry) => isStop(entry) && entry.version === undefined);
   const followers = spans.flatMap((span): Follower[] => {
@@ -69,7 +69,7 @@ export function followersIn(
   const [unread] = run.signals ?? [];
   if (unread !== undefined && forWaits.round < Infinity)
     followers.push({ name: '', after: forWaits.after, kept: `the unread signal "${unread.name}"` });
-  if (accounts.has(undefined) && forEffects.round < Infinity && !mayKeepResults)
+  if (hasLostUnnamed(run.history) && forEffects.round < Infinity && !mayKeepResults)
     followers.push({
       name: '',
       after: forEffects.after,
@@ -99,6 +99,16 @@ function spansIn(history: readonly Entry[]): Span[] {
     if (isOutcome(entry)) round += 1;
   }
   return [...spans.values()];
+}
+
+/** Whether a step may have begun, and nobody knows which. After a stop, only undos begin. */
+function hasLostUnnamed(history: readonly Entry[]): boolean {
+  const first = history.find((it) => isStop(it) || (it.kind === 'lost' && it.target === undefined));
+  return first?.kind === 'lost';
+}
+
+function firstBegun(spans: readonly Span[]): Threshold {
+  return earliest(spans, ({ beginRound }) => beginRound);
 }
 
 function earliest(spans: readonly Span[], roundOf: (span: Span) => number): Threshold {

@@ -41,6 +41,12 @@ export const workflowName: v.GenericSchema<string> = v.custom<string>(
 );
 /** Of a step, a wait or a signal. */
 export const stepName = text('a name', 200);
+/** Of the signals of one wait. */
+export const signalNames = v.pipe(
+  v.array(stepName),
+  v.minLength(1),
+  v.maxLength(limits.waitSignalsMax),
+);
 /** The longest lease that a worker may ask for. */
 export const leaseMsMax = 3_600_000;
 
@@ -192,7 +198,7 @@ const change = v.object({
 const laterChange = v.object({
   ...change.entries,
   kind: v.picklist([...change.entries.kind.options, 'reached', 'unread']),
-  signals: v.optional(v.pipe(v.array(stepName), v.maxLength(limits.waitSignalsMax))),
+  signals: v.optional(signalNames),
   since: v.optional(count()),
 });
 
@@ -237,7 +243,7 @@ const byName = (name: RunName): string => shardOf(keyOf(name));
 const byRun = (input: { readonly run: string }): string => shardOf(input.run);
 const byShard = (input: { readonly shard: string }): string => input.shard;
 
-function saveWith(each: v.GenericSchema): Options<Save> {
+function saveWith(each: v.GenericSchema, ofListening: v.ObjectEntries = {}): Options<Save> {
   return forWorkers<Save>(
     withValues({
       run,
@@ -248,7 +254,11 @@ function saveWith(each: v.GenericSchema): Options<Save> {
       error: v.optional(longText),
       running: v.optional(running),
       listening: v.optional(
-        v.object({ waits: v.array(entryName), yielding: v.optional(v.array(entryName)) }),
+        v.object({
+          waits: v.array(entryName),
+          yielding: v.optional(v.array(entryName)),
+          ...ofListening,
+        }),
       ),
       progress: v.optional(v.object({ value: data })),
       next: v.optional(
@@ -310,7 +320,7 @@ export const inputs = {
 /** As `inputs`, for version 3. */
 export const laterInputs: typeof inputs = {
   ...inputs,
-  save: saveWith(laterChange),
+  save: saveWith(laterChange, { changed: v.optional(v.array(v.tuple([entryName, signalNames]))) }),
   retry: options<Retry>(
     v.object({
       ...named,

@@ -33,7 +33,12 @@ function turnWith(runs: readonly Run[]): Turn & { readonly timers: string[] } {
   const shard: Shard = shardIn(new Map(), '');
   for (const run of runs) shard.runs.set(run.key, run);
   const timers: string[] = [];
-  return { shard, timers, context: { setTimer: (id: string) => timers.push(id) } as never };
+  return {
+    shard,
+    timers,
+    version: 3,
+    context: { setTimer: (id: string) => timers.push(id) } as never,
+  };
 }
 
 const packedCountOf = ({ shard }: Turn): number =>

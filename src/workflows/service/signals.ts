@@ -44,7 +44,11 @@ export function signal(turn: Turn, run: Run, { name, data }: Signal): undefined 
   run.signals ??= [];
   run.signals.push(accepted);
   run.size += accepted.size;
-  if (!run.waits?.some((each) => isFor(each, name))) return undefined;
+  if (!run.waits?.some((each) => isFor(each, name))) {
+    // A deployment may have added this signal to such a wait, which only a worker can tell.
+    if (isAtRest(run) && run.waits?.some(({ signals }) => signals)) setStatus(turn, run, 'ready');
+    return undefined;
+  }
   // A worker of release 0.4.0 has written last, so only a worker can tell whether that wait is
   // listening.
   if (run.listening === undefined && isAtRest(run)) setStatus(turn, run, 'ready');
@@ -101,6 +105,14 @@ export function takeBack(turn: Turn, run: Run, note: Entry): void {
   run.signals?.sort((one, other) => (one.number ?? 0) - (other.number ?? 0));
   run.waits = [wait, ...(run.waits ?? [])];
   if (wait.dueMs !== undefined) setTimer(turn, run, wait.name, wait.dueMs);
+}
+
+/** Gives the open waits for several signals the signals that the worker's code has for them. */
+export function followCode({ waits, listening }: Run): void {
+  for (const [name, signals] of listening?.changed ?? []) {
+    const wait = waits?.find((each) => each.name === name && each.signals !== undefined);
+    if (wait !== undefined) Object.assign(wait, { signals: [...signals] });
+  }
 }
 
 /** The wait that takes a new signal at once. */

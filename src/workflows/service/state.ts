@@ -210,6 +210,8 @@ export interface Listening {
   readonly waits: readonly string[];
   /** Those of them that must not overtake an unread signal of another name. */
   readonly yielding?: readonly string[] | undefined;
+  /** The waits for several signals to which a deployment has given other signals. */
+  readonly changed?: readonly (readonly [wait: string, signals: readonly string[]])[] | undefined;
 }
 
 /** There may be millions, so an optional field is set only in the runs that need it. */

@@ -25,6 +25,7 @@ import {
 import { indexedRun, runAt } from './shard-runs.ts';
 import {
   callWorker,
+  followCode,
   hasBacklog,
   putBack,
   serveBacklog,
@@ -147,6 +148,7 @@ function append(turn: Turn, run: Run, { changes, status, listening }: Save): voi
   if (run.isStopping && status === 'waiting' && !awaitsAnswer(run)) endOrphans(turn, run);
   // The code of a stuck run does not know which waits the run has, so the earlier list stays.
   if (status !== 'stuck' && (listening ?? run.listening) !== undefined) run.listening = listening;
+  if (listening?.changed !== undefined) followCode(run);
   if (goesOn) serveBacklog(turn, run);
 }
 

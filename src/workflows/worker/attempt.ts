@@ -1,6 +1,7 @@
 // One attempt at a step: its context, its timeout, and the entry that tells how it has ended. An
 // attempt that is given up cannot be stopped, so it may still succeed later.
 
+import { types } from 'node:util';
 import { must } from '../../base/assert.ts';
 import { pauseAfterAttempt } from '../../base/backoff.ts';
 import { type Clock, KommanderError, type Timer } from '../../index.ts';
@@ -136,7 +137,12 @@ export class StepAttempt {
   #deservesRetry(error: unknown): boolean {
     const { attempts = defaults.attempts, retryIf } = this.task.options ?? {};
     try {
-      return this.number < attempts && (retryIf === undefined || retryIf(error));
+      if (this.number >= attempts) return false;
+      const answer: unknown = retryIf === undefined || retryIf(error);
+      // An `async` function counts as true, and its error must not end the process.
+      if (types.isPromise(answer))
+        answer.catch((thrown: unknown) => this.#owner.onMistake(this.task, thrown));
+      return Boolean(answer);
     } catch (thrown) {
       this.#owner.onMistake(this.task, thrown);
       return false;

@@ -23,7 +23,8 @@ export async function unreadNotesOf(replay: Replay): Promise<Change[]> {
     const [first] = due;
     if (first === undefined) return [];
     // The later ones return too if they can, so that they do not overtake the first.
-    for (const loans of due.length === 1 ? [due] : [due, [first]])
+    const isAlone = due.length === 1 || due.some(({ answer }) => answer === 'begun');
+    for (const loans of isAlone ? [[first]] : [due, [first]])
       if (await getsAsFarWithout(replay, loans)) return notesFor(replay, loans);
     replay.waits.loans.forget([first]);
   }
@@ -31,17 +32,21 @@ export async function unreadNotesOf(replay: Replay): Promise<Change[]> {
 
 function notesFor(replay: Replay, loans: readonly Loan[]): Change[] {
   const mayBeRead = (loan: Loan): boolean =>
-    !loan.isLost && loan.dueRound === undefined && hasBegunStepSince(replay, loan);
-  const doubtful = replay.nextInput && loans.find(mayBeRead);
+    replay.nextInput !== undefined &&
+    !loan.isLost &&
+    loan.dueRound === undefined &&
+    hasBegunStepSince(replay, loan);
+  const doubtful = loans.find((loan) => loan.answer === 'begun' || mayBeRead(loan));
   if (doubtful === undefined) return loans.toReversed().map(unreadNoteOf);
+  const next = doubtful.dueRound === undefined ? 'continues as new' : 'waits for it again';
   replay.waits.noteUnclear(
-    `the wait "${doubtful.name}" has given the signal "${doubtful.signal}" to a callback, and the function continues as new without a sign that it has seen it. Act on the signal before flow.continueAsNew, or pass it on in the input`,
+    `the wait "${doubtful.name}" has given the signal "${doubtful.signal}" to a callback or a branch, and the function ${next} without a sign that it has seen it. Let the function act on the signal first, or pass it on in the input of flow.continueAsNew`,
   );
   return [];
 }
 
-function unreadNoteOf({ name, isDeclined }: Loan): Change {
-  return { ...noteOf('unread', name), ...(isDeclined && { value: true }) };
+function unreadNoteOf({ name, answer }: Loan): Change {
+  return { ...noteOf('unread', name), ...(answer === 'declined' && { value: true }) };
 }
 
 /** The work of such a step may have read what the callback has set, which no replay shows. */
@@ -50,24 +55,28 @@ function hasBegunStepSince({ effects }: Replay, loan: Loan): boolean {
 }
 
 async function getsAsFarWithout(replay: Replay, loans: readonly Loan[]): Promise<boolean> {
-  const { signal, isLost, dueRound, isDeclined } = must(loans[0], 'a signal is to return');
-  // A run that completes has used the signals of all waits that have lost no race.
-  if (replay.result !== undefined && dueRound === undefined && !isLost) return false;
+  const { signal, isLost, dueRound, answer } = must(loans[0], 'a signal is to return');
+  // A run that completes has used its signals, except those that came to nothing in a lost race.
+  const isIdle = isLost && answer !== 'begun';
+  if (replay.result !== undefined && dueRound === undefined && !isIdle) return false;
   const other = new Replay(replay.workflow, replay.script);
   other.version = replay.version;
   const names = new Set(loans.map(({ name }) => name));
   for (const entry of replay.records.entries)
     if (!names.has(entry.name) || entry.state !== 'done') other.note(entry);
   await other.advance();
-  if (other.mismatch() !== undefined || changedInputOf(other) !== changedInputOf(replay))
-    return false;
+  // What the code that had lost has begun is in the history, and is missed without the signal.
+  if (answer !== 'begun' && other.mismatch() !== undefined) return false;
+  if (changedInputOf(other) !== changedInputOf(replay)) return false;
   if (dueRound === undefined) return other.hasReturned && endsAlike(replay, other);
   // These steps may be running, although the history lacks them.
-  const earlier = [...replay.open.values()].filter(({ round }) => round < dueRound);
+  const earlier = [...replay.open.values()].filter(
+    (asked) => asked.round < dueRound && !(answer === 'begun' && hasLost(asked)),
+  );
   if (other.isOver || !earlier.every(({ task }) => other.open.has(task.name))) return false;
   const wants = (asked: Asked): boolean =>
     signalsOf(asked.task).includes(signal) && !hasLost(asked);
-  return isDeclined || [...other.open.values()].some(wants);
+  return answer === 'declined' || [...other.open.values()].some(wants);
 }
 
 function endsAlike(one: Replay, other: Replay): boolean {

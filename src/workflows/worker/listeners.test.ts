@@ -25,7 +25,7 @@ class Scene {
 
   ask(task: Task): Asked {
     const answer = { trace: newTrace('answer') } as Answer;
-    const asked = { task, answer, round: this.tracer.round };
+    const asked = { task, answer, round: this.tracer.round, since: 0 };
     const outcome = this.listeners.add(asked);
     if (outcome !== undefined) this.passedOn.push(outcome.value);
     return asked;

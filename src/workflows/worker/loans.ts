@@ -22,8 +22,11 @@ export interface Loan {
   readonly traces: readonly Trace[];
   /** The round in which the function has come back for the signal. */
   dueRound?: number;
-  /** The code that has lost the race has answered the signal by beginning something. */
-  isDeclined?: true;
+  /**
+   * The code that has lost the race has answered the signal by beginning something. That is either
+   * `declined`, so that the signal returns at once, or `begun`, so that it can never return.
+   */
+  answer?: 'declined' | 'begun';
 }
 
 /** The loans of one function. */
@@ -61,9 +64,9 @@ export class Loans {
       // A wait that is named after its signal is the only one for it, and so it may answer.
       const isOneOfSeveral = newest.name !== newest.signal;
       const mayDecline = isNew && isOneOfSeveral && !this.#records.declined.has(newest.name);
-      if (newest.isLost && isByLoser && mayDecline)
-        Object.assign(newest, { isDeclined: true, dueRound: round });
-      else this.#all.pop();
+      if (!newest.isLost || !isByLoser) this.#all.pop();
+      else if (mayDecline) Object.assign(newest, { answer: 'declined', dueRound: round });
+      else newest.answer = 'begun';
     }
     if (isByLoser) return;
     const wanted = this.#all.filter(({ signal }) => signalsOf(task).includes(signal));

@@ -6,7 +6,8 @@ import { PlannedRun } from '../../../test/support/planned-run.ts';
 import { done, lost } from '../../../test/support/workflow-service.ts';
 import type { Flow } from '../definition.ts';
 import type { Change } from '../service/state.ts';
-import { codeMarkOf, lostStepsOf, otherLostStepsOf, triedGuardsMax } from './lost-steps.ts';
+import { codeMarkOf, lostStepsOf, otherLostStepsOf } from './lost-steps.ts';
+import { triedGuardsMax } from './replay.ts';
 
 const nothing = (): void => {};
 

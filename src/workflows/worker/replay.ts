@@ -183,6 +183,7 @@ export class Replay {
     }
     while (!this.isOver) {
       const entry = this.#nextOutcome();
+      if (entry !== undefined && !this.#isListed(entry)) break;
       if (entry === undefined) {
         if (this.#unasked.size === 0 || !(await this.#tryWidening())) break;
       } else if (entry.state === 'failed') await this.#deliverError(entry);
@@ -456,6 +457,14 @@ export class Replay {
       );
   }
 
+  /** Whether the wait of an outcome still has its signal, if it is for several. */
+  #isListed({ name, kind, target }: Change): boolean {
+    const signals = kind === 'signal' ? this.open.get(name)?.task.wait?.signals : undefined;
+    if (target === undefined || signals === undefined || signals.includes(target)) return true;
+    this.#otherKind = `"${name}" has got the signal "${target}", which the code no longer lists there`;
+    return false;
+  }
+
   #nextOutcome(): Change | undefined {
     for (const entry of this.#undelivered.values()) if (this.open.has(entry.name)) return entry;
     return undefined;
@@ -481,7 +490,9 @@ export class Replay {
     this.#seenLength = Math.max(this.#seenLength, position + 1);
     this.open.delete(name);
     this.#undelivered.delete(name);
-    this.#lastFailed = error === undefined ? undefined : name;
+    // If the function throws because a wait has timed out, a retry is to wait again.
+    const hasTimedOut = asked.task.wait?.signals !== undefined && outcome.target === undefined;
+    this.#lastFailed = error !== undefined || hasTimedOut ? name : undefined;
     if (answer.trace.lastRound === undefined && !hasLost(asked)) this.#unawaited.push(asked);
     return this.#tracer.runRound(() => {
       const value = this.#waits.noteOutcome(asked, outcome);

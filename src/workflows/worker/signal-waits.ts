@@ -3,7 +3,7 @@
 // which wait a signal is meant for. The run must not go on then, but nothing is undone.
 
 import { type Change, type Listening, sizeOf } from '../service/state.ts';
-import { invalid, stored } from '../values.ts';
+import { invalid, isSameValue, stored } from '../values.ts';
 import { hasLost, isLost, Listeners } from './listeners.ts';
 import { Loans } from './loans.ts';
 import type { Records } from './records.ts';
@@ -52,11 +52,16 @@ export class SignalWaits {
     const open = [...this.#replay.open.values()];
     const isBusy = (asked: Asked): boolean =>
       (asked.task.kind === 'step' || asked.task.kind === 'call') && !hasLost(asked);
-    return this.#listeners.listening({
+    const changed = open.flatMap(({ task: { name, wait } }) => {
+      const [now, then] = [wait?.signals, records.get(name)?.first.signals];
+      return now && then && !isSameValue(now, then) ? [[name, now] as const] : [];
+    });
+    const listening = this.#listeners.listening({
       busyRound: open.findLast(isBusy)?.round,
       isIdle: open.findLast((asked) => !hasLost(asked)) === undefined,
       mayBorrow: (name) => version > 2 && !records.declined.has(name),
     });
+    return changed.length === 0 ? listening : { ...listening, changed };
   }
 
   /** Under version 2: the signals that waits which had lost have got, and the function has not. */

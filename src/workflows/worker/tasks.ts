@@ -8,7 +8,7 @@ import { addressOf } from '../../index.ts';
 import type { Flow, StepContext, StepOptions, Workflow } from '../definition.ts';
 import { aDuration, aFlag, aFunction, checkOptions, msOf, type Rule, whole } from '../options.ts';
 import { problemOf } from '../problems.ts';
-import { stepName } from '../service/inputs.ts';
+import { signalNames, stepName } from '../service/inputs.ts';
 import {
   type Change,
   type Kind,
@@ -100,7 +100,6 @@ const stepRules: Record<keyof StepOptions, Rule> = {
   idempotent: aFlag,
 };
 const waitRules: Record<string, Rule> = { timeout: aDuration, signal: [stepName, 'a name'] };
-const signalNames = v.pipe(v.array(stepName), v.minLength(1), v.maxLength(limits.waitSignalsMax));
 const anEnd: Rule = [v.custom((given) => endOf(given) !== undefined), `a Date, or ${aDuration[1]}`];
 
 /** The items of a `flow.map` that are under way at one time. */
@@ -120,7 +119,7 @@ export function flowOf(asker: Asker): Flow {
         const afterMs = timeout === undefined ? undefined : msOf(timeout);
         return { name, kind: 'signal', wait: { target, afterMs, size: sizeOf(name) } };
       }),
-    waitForAny: (name, signals, options = {}) =>
+    waitForAny: (name: string, signals: unknown, options: object = {}) =>
       asker.ask(name, () => waitForAnyOf(name, signals, options)),
     call: (name, command, input, options = {}) =>
       asker.ask(name, () => {

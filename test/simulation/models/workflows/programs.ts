@@ -178,6 +178,13 @@ function drawPart(drawing: Drawing, depth: number): Part {
     return { kind: of, name, hasUndo: random.below(5) > 0, refusals };
   };
   const anyLeaf = (): Leaf => leaf(oneOf(random, ['step', 'step', 'call', 'child'] as const));
+  // The entries of the other items make a guarded one look passed.
+  const item = (): Leaf => {
+    const part = anyLeaf();
+    const isAdded =
+      part.kind === 'step' && drawing.features.has('changes') && random.below(2) === 0;
+    return isAdded ? { ...part, addedIn: 1 } : part;
+  };
   const ms = oneOf(random, [1, 50, 300, 1_000]);
   switch (kind) {
     case 'step':
@@ -187,7 +194,7 @@ function drawPart(drawing: Drawing, depth: number): Part {
     case 'all':
       return { kind, parts: [body(), body()] };
     case 'map':
-      return { kind, parts: Array.from({ length: 4 }, anyLeaf), concurrency: 1 + random.below(2) };
+      return { kind, parts: Array.from({ length: 4 }, item), concurrency: 1 + random.below(2) };
     case 'race':
       return { kind, name: nameOf(drawing, 'deadline'), body: anyLeaf(), ms };
     case 'catch':
