@@ -79,6 +79,12 @@ function checkResult(books: Books, { outcomes, seen }: Result): void {
     numbers.every((number, at) => number === at),
     `it has got ${numbers.join(', ')}`,
   );
+  const unread = runs.get(keyOf(order.root))?.unreadSignals ?? [];
+  check(
+    'A signal that was accepted has reached the function, or is unread',
+    numbers.length + unread.length >= order.subjects.size,
+    `of ${order.subjects.size} signals, it has got ${numbers.length}, and ${unread.length} are unread`,
+  );
   if (numbers.length > 1) scene.run.count('signalsRead');
 }
 
