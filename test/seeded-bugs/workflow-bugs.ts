@@ -123,7 +123,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A wait that has lost a race keeps the signal that it has borrowed.',
     profile: 'calm',
     model: 'workflows',
-    seed: 1,
+    seed: 4,
     places: [{ function: 'unreadNotesOf', change: { returns: '[]' } }],
   },
   {
