@@ -3,11 +3,10 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { promiseHooks } from 'node:v8';
 import { defineWorkflow, type Flow, type RunStatus } from '../../src/workflows/index.ts';
 import { returnedCountMax } from '../../src/workflows/worker/borrowed-signals.ts';
 import { compiled } from './compiled.ts';
-import { reached, sharedStage, until } from './support.ts';
+import { reached, sharedStage, until, withoutHooks } from './support.ts';
 
 const stage = sharedStage();
 let count = 0;
@@ -266,14 +265,14 @@ for (const way of ['compiled', 'without hooks']) {
   const signals = ['add', 'add', 'add', 'end'];
 
   test(`a race of callbacks loses no signal ${way}`, async (t) => {
-    if (way !== 'compiled') t.mock.method(promiseHooks, 'createHook', () => assert.fail());
+    if (way !== 'compiled') withoutHooks(t);
     const next = `(signal) => flow.waitFor(signal + turn, { signal }).then((data) => { item = { signal, data }; })`;
     const { result } = await outcomeOf(await compiled(loopWith(next), target), signals);
     assert.deepEqual(result, [0, 1, 2]);
   });
 
   test(`a race of async functions ${way} is stuck, keeps its signals and undoes nothing`, async (t) => {
-    if (way !== 'compiled') t.mock.method(promiseHooks, 'createHook', () => assert.fail());
+    if (way !== 'compiled') withoutHooks(t);
     const next = `async (signal) => { item = { signal, data: await flow.waitFor(signal + turn, { signal }) }; }`;
     const body = await compiled<Body>(loopWith(next), target);
     const { error, ...outcome } = await outcomeOf(body, signals, 'stuck');

@@ -60,7 +60,7 @@ test('without the hooks of V8, the error of a branch fails only its run too (slo
     import v8 from 'node:v8';
     import { testCluster } from '${new URL('../../src/testing/index.ts', import.meta.url).href}';
     import * as all from '${new URL('../../src/workflows/index.ts', import.meta.url).href}';
-    v8.promiseHooks.createHook = undefined;
+    v8.promiseHooks = {};
     const cluster = await testCluster({ nodes: 1, machines: { workflows: all.workflowMachine } });
     const order = all.defineWorkflow('order', async (flow) => {
       const payment = (async () => { throw new Error(await flow.step('charge', () => 'declined')); })();

@@ -2,12 +2,11 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { promiseHooks } from 'node:v8';
 import { defineWorkflow, type Flow } from '../../src/workflows/index.ts';
 import { holdLimits } from '../../src/workflows/worker/listeners.ts';
 import { Replay } from '../../src/workflows/worker/replay.ts';
 import { pathLengthMax } from '../../src/workflows/worker/traces.ts';
-import { reached, sharedStage } from './support.ts';
+import { reached, sharedStage, withoutHooks } from './support.ts';
 
 const stage = sharedStage();
 const hourMs = 3_600_000;
@@ -196,7 +195,7 @@ test('a wait listens at the end of a path that is too long to follow', async () 
 });
 
 test('without the hooks of V8, a race of waits is seen, and a hidden one is refused', async (t) => {
-  t.mock.method(promiseHooks, 'createHook', () => assert.fail('not implemented'));
+  withoutHooks(t);
   const body = (name: string) => async (flow: Flow) => {
     for (let at = 0; ; at++) {
       const paid = wraps[name]?.(() => payment(flow, at), flow);

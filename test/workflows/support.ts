@@ -1,7 +1,8 @@
 // A test cluster with the service of the workflows, and waits in its time.
 
 import assert from 'node:assert/strict';
-import { after, afterEach, before, beforeEach } from 'node:test';
+import { after, afterEach, before, beforeEach, type TestContext } from 'node:test';
+import v8 from 'node:v8';
 import { command, defineMachine, type MachineFactory, query } from '../../src/index.ts';
 import { type TestCluster, testCluster } from '../../src/testing/index.ts';
 import {
@@ -99,4 +100,11 @@ export function aborted(signal: AbortSignal): Promise<never> {
   return new Promise((_, reject) =>
     signal.addEventListener('abort', () => reject(signal.reason as Error)),
   );
+}
+
+/** Hides the promise hooks, which Bun lacks. Node.js 22 itself goes on using them. */
+export function withoutHooks(t: TestContext): void {
+  const { promiseHooks } = v8;
+  Object.assign(v8, { promiseHooks: {} });
+  t.after(() => Object.assign(v8, { promiseHooks }));
 }

@@ -3,7 +3,6 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { promiseHooks } from 'node:v8';
 import { testCluster } from '../../src/testing/index.ts';
 import {
   defineWorkflow,
@@ -12,7 +11,7 @@ import {
   workflowMachine,
 } from '../../src/workflows/index.ts';
 import { compiled } from './compiled.ts';
-import { reached, sharedStage } from './support.ts';
+import { reached, sharedStage, withoutHooks } from './support.ts';
 
 const stage = sharedStage();
 const hourMs = 3_600_000;
@@ -34,7 +33,7 @@ const cartSource = `async (flow, reserve) => {
 for (const way of ['as written', 'compiled', 'without hooks'])
   for (const sent of ['before its start', 'during a step'])
     test(`a loop ${way} gets the signals that were sent ${sent}, in their order`, async (t) => {
-      if (way === 'without hooks') t.mock.method(promiseHooks, 'createHook', () => assert.fail());
+      if (way === 'without hooks') withoutHooks(t);
       const { flows } = stage;
       const body = await compiled<Cart>(cartSource, way === 'compiled' ? 'es2016' : 'esnext');
       const stock = Promise.withResolvers<void>();
