@@ -22,7 +22,13 @@ export interface Follower {
 interface Span {
   readonly name: string;
   readonly entries: Entry[];
+  /** The earliest round in which any attempt may have begun. */
   beginRound: number;
+  /**
+   * The round in which the function has asked for it, by its first entry. A note may be older, and
+   * counts only while there is no entry.
+   */
+  askedRound: number;
   /** The round before its outcome; Infinity without one. */
   endRound: number;
 }
@@ -57,10 +63,10 @@ export function followersIn(
   // A run that stopped under an earlier version was promised that its retry keeps such results.
   const mayKeepResults = run.history.some((entry) => isStop(entry) && entry.version === undefined);
   const followers = spans.flatMap((span): Follower[] => {
-    const { name, beginRound, endRound } = span;
+    const { name, askedRound, endRound } = span;
     const account = accounts.get(name);
     const { round, after } = account === undefined ? forWaits : forEffects;
-    if (round === Infinity || (account === undefined ? endRound : beginRound) < round) return [];
+    if (round === Infinity || (account === undefined ? endRound : askedRound) < round) return [];
     const kept = account === undefined ? signalIn(span) : resultIn(span, account);
     return account !== undefined && kept !== undefined && mayKeepResults
       ? []
@@ -89,16 +95,22 @@ function spansIn(history: readonly Entry[]): Span[] {
     const subject = isEffectNote(entry) ? entry.target : entry.name;
     if (subject) {
       const name = stepOf(subject);
-      const span = spans.get(name) ?? { name, entries: [], beginRound: round, endRound: Infinity };
+      const sinceRound = entry.since === undefined ? round : (rounds[entry.since] ?? round);
+      const span = spans.get(name) ?? newSpan(name);
       spans.set(name, span);
+      if (span.entries.every(isEffectNote))
+        span.askedRound = entry.name === '' ? round : sinceRound;
       span.entries.push(entry);
-      if (entry.since !== undefined)
-        span.beginRound = Math.min(span.beginRound, rounds[entry.since] ?? round);
+      span.beginRound = Math.min(span.beginRound, sinceRound);
       if (isOutcome(entry) && !isUndo(subject)) span.endRound = round;
     }
     if (isOutcome(entry)) round += 1;
   }
   return [...spans.values()];
+}
+
+function newSpan(name: string): Span {
+  return { name, entries: [], beginRound: Infinity, askedRound: Infinity, endRound: Infinity };
 }
 
 /** Whether a step may have begun, and nobody knows which. After a stop, only undos begin. */

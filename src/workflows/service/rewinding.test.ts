@@ -143,6 +143,11 @@ test('a retry is refused if a step after an undone one may have taken effect', (
   assert.equal(refusalAfter(failed('capture')), 'ready:; paid #1');
 });
 
+test('an older note does not hide that a step has followed an undone one', () => {
+  const flows = failedWith(lost('mail'), ...afterUndone(done('mail')));
+  assert.match(retried(flows), /keep the result of "mail"/);
+});
+
 test('a run that has failed under version 2 keeps its later results, but not its signals', () => {
   const retriedLater = (...later: Change[]): string => {
     const earlier = new WorkflowService({ isSecondVersion: true });
