@@ -22,7 +22,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'The answer to an earlier history of a run ends a wait of the present one.',
     profile: 'calm',
     model: 'workflows',
-    seed: 16,
+    seed: 46,
     places: [{ function: 'waitAt', change: { only: 'right', of: '&&' } }],
   },
   {
@@ -91,7 +91,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A child, or a run that has continued as new, has random idempotency keys.',
     profile: 'calm',
     model: 'workflows',
-    seed: 1,
+    seed: 3,
     places: [{ function: 'keyBaseOf', change: { returns: '(run.continuation ?? run).uid' } }],
   },
   {
