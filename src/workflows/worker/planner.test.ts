@@ -396,3 +396,13 @@ test('a guarded step that was reached is skipped only if older code has gone pas
   await run.hear(noteOf('reached', 'screen a'), noteOf('reached', 'screen b'), paid);
   assert.deepEqual([[...run.replay.open.keys()], run.replay.mismatch()], [['screen a'], undefined]);
 });
+
+test('guarded steps that older code has gone past together are all skipped', async () => {
+  const run = new PlannedRun(async (flow) => {
+    await flow.map(['a', 'b'], (name) => flow.hasPassed(name) || flow.step(name, hang));
+    await flow.step('pay', hang);
+    await flow.step('mail', hang);
+  });
+  await run.hear(noteOf('reached', 'a'), noteOf('reached', 'b'), done('pay'));
+  assert.deepEqual([[...run.replay.open.keys()], run.replay.mismatch()], [['mail'], undefined]);
+});

@@ -157,14 +157,22 @@ export class Replay {
   /** Gives the function all the outcomes that it waits for. */
   async advance(): Promise<void> {
     await this.#giveOutcomes();
-    // Code that lacks a guarded step may have taken the run past it, although newer code had
-    // reached it before. That shows in entries for which the function asks only if it skips it.
-    for (const name of this.#reachedGuards) {
-      const unaskedCount = this.#unasked.size;
-      if (unaskedCount === 0 || this.#skipped.size >= triedGuardsMax) return;
-      if (this.#skipped.has(name)) continue;
-      await this.#replayWith(name, true);
-      if (this.#unasked.size >= unaskedCount) await this.#replayWith(name, false);
+    if (this.#unasked.size > 0 && this.#skipped.size === 0) await this.#skipPassedGuards();
+  }
+
+  /**
+   * Code that lacks a guarded step may have taken the run past it, although newer code had reached
+   * it before. That shows in entries for which the function asks only if it skips the step, or
+   * several. So guards are skipped until the history fits, and each is then tried without again.
+   */
+  async #skipPassedGuards(): Promise<void> {
+    for (const name of this.#reachedGuards)
+      if (this.#unasked.size > 0 && this.#skipped.size < triedGuardsMax)
+        await this.#replayWith(name, true);
+    const unaskedCount = this.#unasked.size;
+    for (const name of [...this.#skipped.keys()]) {
+      await this.#replayWith(name, false);
+      if (this.#unasked.size > unaskedCount) await this.#replayWith(name, true);
     }
   }
 
