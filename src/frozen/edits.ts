@@ -6,7 +6,7 @@ import { basename, dirname, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { exactHash, textHash } from './hashes.ts';
 import { bundleName, type VersionsRecord } from './record.ts';
-import { migrationsIn } from './sql-folder.ts';
+import { differenceOf } from './sql-folder.ts';
 
 /**
  * The files that have changed since they were frozen, by their paths from the working directory. A
@@ -36,11 +36,11 @@ export function editedFiles(url: string | undefined, record: VersionsRecord): st
 function editedMigrations(folder: string, record: VersionsRecord): string[] {
   const { migrationsFolder } = record;
   if (migrationsFolder === undefined) return [];
-  const frozen = new Map(record.migrations.map(({ name, sql }) => [name, sql]));
-  const present = ifReadable(() => migrationsIn(resolve(folder, migrationsFolder))) ?? [];
-  return present.flatMap(({ name, sql }) =>
-    frozen.get(name) === sql ? [] : `${migrationsFolder}/${name}`,
+  const found = ifReadable(() =>
+    differenceOf(resolve(folder, migrationsFolder), record.migrations),
   );
+  if (found === undefined) return [];
+  return [...found.changed, ...found.added].map(({ name }) => `${migrationsFolder}/${name}`);
 }
 
 /** A node does not need these files, so a failure to read one must not keep it from starting. */

@@ -1,47 +1,155 @@
-// Reads a folder of SQL migrations: files such as `0001_tags.sql`, or folders with a
-// `migration.sql`. drizzle-kit writes the one or the other, depending on its release.
+// Reads a folder of SQL migrations: which files are migrations, in which order, and with which SQL.
+// Other tools write such folders, and keep in them what must never run here, such as the statements
+// that undo a migration. A file of which that cannot be told gets a `problem`.
 
+import { isUtf8 } from 'node:buffer';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { asStored } from './hashes.ts';
 import type { Migration } from './record.ts';
+import { upSectionOf } from './sql-sections.ts';
 
-interface Journal {
-  readonly entries?: readonly { readonly tag: string }[];
+/** A file of the folder. Its `sql` lacks the sections that undo it. */
+export interface SqlFile extends Migration {
+  /** The whole file. Release 0.5.0 has frozen this, and clusters have run it. */
+  readonly text: string;
+  /** Whether the whole file undoes another one. */
+  readonly isDown: boolean;
+  /** Why it cannot become a migration, and what to do. It continues the file's name. */
+  readonly problem: string | undefined;
 }
 
+/** How a folder differs from the migrations that were taken from it before. */
+export interface Difference {
+  /** In the order in which they are to run. */
+  readonly added: readonly SqlFile[];
+  readonly changed: readonly Migration[];
+  readonly missing: readonly Migration[];
+}
+
+const journalName = 'meta/_journal.json';
+/** As golang-migrate, sqlx, postgrator, yoyo and Flyway name them. */
+const downName = /(?:^|\.)(?:down|undo|rollback)\.(?:.*\.)?sql$|^U\d[\d._]*__/i;
+/** `3_scale_down.sql` may be a migration, so with these endings the other files decide. */
+const downEnding = /[-_](?:down|undo|rollback|revert)\.sql$/i;
+
 /**
- * In the order of drizzle-kit's journal, and otherwise of the names, where 9 comes before 10.
+ * Compares the folder with the migrations that are frozen. Those stay what they are, whatever the
+ * rules would say of their files today.
  *
- * @throws the errors of the file system, and of a journal that is not as drizzle-kit writes it
+ * @throws the errors of the file system, and of a journal that is damaged or lacks a file
  */
-export function migrationsIn(folder: string): Migration[] {
-  const names = readdirSync(folder).flatMap((name) => {
-    if (name.startsWith('.') || name.endsWith('.down.sql')) return [];
-    if (name.endsWith('.sql')) return name;
-    return existsSync(join(folder, name, 'migration.sql')) ? `${name}/migration.sql` : [];
+export function differenceOf(folder: string, frozen: readonly Migration[]): Difference {
+  const frozenNames = new Set(frozen.map(({ name }) => name));
+  const files = new Map(filesIn(folder, frozenNames).map((file) => [file.name, file]));
+  const changed: Migration[] = [];
+  const missing: Migration[] = [];
+  for (const migration of frozen) {
+    const isSame = ({ sql, text }: SqlFile): boolean => [sql, text].includes(migration.sql);
+    // `drizzle-kit up` moves each file into a folder with another name.
+    const isMoved = (file: SqlFile): boolean =>
+      file.name.endsWith('/migration.sql') && !frozenNames.has(file.name) && isSame(file);
+    const file = files.get(migration.name) ?? [...files.values()].find(isMoved);
+    if (file === undefined) missing.push(migration);
+    else if (!isSame(file)) changed.push(migration);
+    if (file !== undefined) files.delete(file.name);
+  }
+  return { added: [...files.values()].filter(({ isDown }) => !isDown), changed, missing };
+}
+
+/** In the order of drizzle-kit's journal, and otherwise of the names, where 9 comes before 10. */
+function filesIn(folder: string, frozenNames: ReadonlySet<string>): SqlFile[] {
+  const names = namesIn(folder).sort((one, other) => (sortKey(one) < sortKey(other) ? -1 : 1));
+  const journal = journalOf(folder);
+  const absent = journal?.find((name) => !names.includes(name) && !frozenNames.has(name));
+  if (absent !== undefined)
+    throw new Error(`${journalName} lists ${absent}, which is missing; restore that file`);
+  const hasSnapshots = names.some(
+    (name) => name.includes('/') && existsSync(join(folder, name, '../snapshot.json')),
+  );
+  const doubtOf = (name: string): string | undefined => {
+    if (journal === undefined) return doubtOfName(name, names, hasSnapshots);
+    if (journal.includes(name)) return undefined;
+    return `is not in ${journalName}, so drizzle-kit would not run it. Move it out of the folder, or put its SQL into a file from drizzle-kit generate --custom`;
+  };
+  const listed = journal?.filter((name) => names.includes(name)) ?? [];
+  return Array.from(new Set([...listed, ...names]), (name) => {
+    const bytes = readFileSync(join(folder, name));
+    const text = asStored(bytes.toString());
+    const { sql, problem } = upSectionOf(text);
+    const isDown = !listed.includes(name) && undoesAnother(name, names);
+    return { name, sql, text, isDown, problem: doubtOf(name) ?? problemOfBytes(bytes) ?? problem };
   });
-  const listed = journalOf(folder).filter((name) => names.includes(name));
-  const others = names.filter((name) => !listed.includes(name));
-  others.sort((one, other) => (sortKey(one) < sortKey(other) ? -1 : 1));
-  return [...new Set(listed), ...others].map((name) => ({
-    name,
-    sql: asStored(readFileSync(join(folder, name), 'utf8')),
-  }));
+}
+
+function namesIn(folder: string): string[] {
+  return readdirSync(folder).flatMap((name) => {
+    if (name.startsWith('.')) return [];
+    if (/\.sql$/i.test(name)) return name;
+    const has = (file: string): boolean => existsSync(join(folder, name, file));
+    const file = ['migration.sql', 'up.sql'].find(has);
+    if (file !== undefined) return `${name}/${file}`;
+    if (!has('snapshot.json') && !has('down.sql')) return [];
+    throw new Error(`${name} has neither migration.sql nor up.sql; restore that file`);
+  });
 }
 
 /**
  * With drizzle-kit's option `prefix: 'none'`, the names have no numbers, and only the journal has
  * the order.
  */
-function journalOf(folder: string): string[] {
-  const path = join(folder, 'meta', '_journal.json');
-  if (!existsSync(path)) return [];
-  const journal = JSON.parse(asStored(readFileSync(path, 'utf8'))) as Journal;
-  return journal.entries?.map(({ tag }) => `${tag}.sql`) ?? [];
+function journalOf(folder: string): string[] | undefined {
+  const restore = 'restore it from your version control';
+  if (!existsSync(join(folder, journalName))) {
+    const meta = existsSync(join(folder, 'meta')) ? readdirSync(join(folder, 'meta')) : [];
+    if (!meta.some((name) => name.endsWith('_snapshot.json'))) return undefined;
+    throw new Error(`${journalName} is missing; ${restore}`);
+  }
+  const text = asStored(readFileSync(join(folder, journalName), 'utf8'));
+  try {
+    const { entries } = JSON.parse(text) as { readonly entries: { readonly tag: string }[] };
+    return entries.map(({ tag }) => tag.concat('.sql'));
+  } catch (cause) {
+    throw new Error(`${journalName} is not as drizzle-kit writes it; ${restore}`, { cause });
+  }
+}
+
+function undoesAnother(name: string, names: readonly string[]): boolean {
+  if (name.includes('/')) return false;
+  if (downName.test(name)) return true;
+  const stem = name.replace(downEnding, '');
+  return stem !== name && ['-up.sql', '_up.sql'].some((ending) => names.includes(stem + ending));
+}
+
+/** For a folder without a journal. */
+function doubtOfName(
+  name: string,
+  names: readonly string[],
+  hasSnapshots: boolean,
+): string | undefined {
+  const numberOf = (each: string): string | undefined => /\d+/.exec(each)?.[0];
+  const advice = 'If it is a migration, rename it; otherwise move it out of the folder';
+  if (!name.endsWith('.sql')) return `does not end with .sql in lower case. ${advice}`;
+  if (hasSnapshots && !name.includes('/'))
+    return "is in none of drizzle-kit's folders, so drizzle-kit would not run it. Move it elsewhere, or put its SQL into a file from drizzle-kit generate --custom";
+  if (numberOf(name) === undefined && names.some(numberOf))
+    return `has no number, unlike the other files. ${advice}`;
+  if (!downEnding.test(name)) return undefined;
+  const twin = names.find((each) => each !== name && numberOf(each) === numberOf(name));
+  return twin && `may be meant to undo ${twin}. ${advice}`;
+}
+
+function problemOfBytes(bytes: Buffer): string | undefined {
+  if (!isUtf8(bytes) || bytes.includes(0)) return 'is not in UTF-8; save it in that encoding';
+  // For SQLite, the first comment would reach to the end of the file.
+  if (bytes.includes('\r') && !bytes.includes('\n'))
+    return 'ends its lines with CR alone; save it with LF or CRLF';
+  return undefined;
 }
 
 /** Unlike `localeCompare`, it gives the same order on every computer. */
 function sortKey(name: string): string {
-  return `${name.replace(/\d+/g, (digits) => digits.padStart(20, '0'))} ${name}`;
+  // Flyway's `V1__a.sql` comes before `V1.1__b.sql`.
+  const ended = name.replace(/^(V[\d._]*?\d)__/, '$1 ');
+  return `${ended.replace(/\d+/g, (digits) => digits.padStart(20, '0'))} ${name}`;
 }

@@ -5,7 +5,6 @@ import assert from 'node:assert/strict';
 import { existsSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { test } from 'node:test';
 import { loadEsbuild } from '../../src/frozen/freezing/esbuild.ts';
-import { migrationsIn } from '../../src/frozen/sql-folder.ts';
 import { scriptedNode } from '../cli/support.ts';
 import { startCommand } from '../support/command-line.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
@@ -241,13 +240,22 @@ test('a replaced version keeps its id whatever the layout, unless its commands d
   assert.notEqual(await replacedId(), id);
 });
 
-test('migrations are in the order of the journal, or else of their numbers', (t) => {
-  const names = ['10_c.sql', '9_b.sql', '9_b.down.sql', '11_d/migration.sql', 'meta/0.json'];
-  const project = new Project(t, Object.fromEntries(names.map((name) => [name, ''])));
-  const found = (): string[] => migrationsIn(project.folder).map(({ name }) => name);
-  assert.deepEqual(found(), ['9_b.sql', '10_c.sql', '11_d/migration.sql']);
-  project.write('meta/_journal.json', '{ "entries": [{ "tag": "10_c" }, { "tag": "9_b" }] }');
-  assert.deepEqual(found(), ['10_c.sql', '9_b.sql', '11_d/migration.sql']);
+test('freeze names the migrations that it takes, and takes no down section', async (t) => {
+  const project = new Project(t, tables);
+  assert.match(
+    (await project.run(...withSql)).stderr,
+    /^shop takes the migration 0000_first.sql\n$/,
+  );
+  project.write(
+    'sql/0001_tags.sql',
+    'CREATE TABLE tags (name);\n-- migrate:down\nDROP TABLE tags;',
+  );
+  const { services } = JSON.parse(await project.freeze('--output', 'json')) as {
+    services: unknown;
+  };
+  assert.partialDeepStrictEqual(services, [{ migrations: ['0001_tags.sql'] }]);
+  assert.equal(project.record().migrations[1]?.sql, 'CREATE TABLE tags (name);\n');
+  assert.equal((await project.run()).stderr, '');
 });
 
 test('a folder of migrations cannot be added to versions that had none', async (t) => {

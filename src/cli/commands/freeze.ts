@@ -28,6 +28,8 @@ interface ServiceJson {
   readonly isNew: boolean;
   readonly changes: readonly string[];
   readonly removed: readonly number[];
+  /** The files of SQL that are new in this version, in the order in which they run. */
+  readonly migrations: readonly string[];
 }
 
 export function addFreezeCommand(program: Command): void {
@@ -77,20 +79,30 @@ async function freeze(files: readonly string[], flags: Flags, command: Command):
   const esbuild = loadEsbuild([...files.map((file) => resolve(file)), import.meta.url]);
   const orders = ordersOf(await servicesIn(esbuild, files), flags);
   const planned = await plansFor({ esbuild, sqlite, lostTriggers }, orders);
+  const taken = planned.map(newMigrationsOf);
   const plans = flags.prune ? await withoutUnneeded(planned, command) : planned;
   if (!flags.check) for (const plan of plans) writeFolder(plan.service, plan);
   const services = plans.map(
-    ({ service, record, bundle, changes, removed }): ServiceJson => ({
+    ({ service, record, bundle, changes, removed }, at): ServiceJson => ({
       service: service.name,
       version: record.versions.at(-1)?.number ?? 0,
       isNew: bundle !== undefined,
       changes,
       removed,
+      migrations: taken[at] ?? [],
     }),
   );
+  for (const { service, migrations } of flags.check ? [] : services)
+    if (migrations.length > 0)
+      note(command, ...migrations.map((name) => `${service} takes the migration ${name}`));
   show(command, { services }, () => linesText(services.map(flags.check ? verdictOf : reportOf)));
   if (flags.check && services.some(({ changes }) => changes.length > 0))
     process.exitCode = exitCodes.failed;
+}
+
+function newMigrationsOf({ bundle, record: { versions, migrations } }: Plan): string[] {
+  if (bundle === undefined) return [];
+  return migrations.slice(versions.at(-2)?.migrationCount ?? 0).map(({ name }) => name);
 }
 
 function ordersOf(services: readonly Service[], flags: Flags): Order[] {

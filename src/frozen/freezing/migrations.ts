@@ -4,7 +4,7 @@
 import { join } from 'node:path';
 import { messageOf } from '../../base/thrown.ts';
 import { joinedSql, type Migration, type VersionsRecord } from '../record.ts';
-import { migrationsIn } from '../sql-folder.ts';
+import { type Difference, differenceOf } from '../sql-folder.ts';
 import { refusal, shown } from './refusal.ts';
 
 /**
@@ -14,18 +14,20 @@ import { refusal, shown } from './refusal.ts';
  * @throws INVALID_ARGUMENT
  */
 export function migrationsAfter(record: VersionsRecord, folder: string): Migration[] {
-  const present = presentMigrations(folder);
-  for (const [at, { name, sql }] of record.migrations.entries()) {
-    const found = present.find((each) => each.name === name);
-    if (found?.sql === sql) continue;
+  const { added, changed, missing } = differenceIn(folder, record.migrations);
+  for (const [at, migration] of record.migrations.entries()) {
+    if (!changed.includes(migration) && !missing.includes(migration)) continue;
     const first = record.versions.find(({ migrationCount }) => migrationCount > at);
-    const problem = found === undefined ? 'is missing' : 'has changed';
+    const problem = missing.includes(migration) ? 'is missing' : 'has changed';
     throw refusal(
-      `${shown(join(folder, name))} ${problem}, but version ${first?.number} has it. Put it back, and make the change in a new migration. Only if no cluster has switched to that version, freeze with --replace ${first?.number}`,
+      `${shown(join(folder, migration.name))} ${problem}, but version ${first?.number} has it. Put it back, and make the change in a new migration. Only if no cluster has switched to that version, freeze with --replace ${first?.number}`,
     );
   }
-  const frozen = new Set(record.migrations.map(({ name }) => name));
-  return [...record.migrations, ...present.filter(({ name }) => !frozen.has(name))];
+  for (const { name, problem } of added)
+    if (problem !== undefined) throw refusal(`${shown(join(folder, name))} ${problem}`);
+  const all = [...record.migrations, ...added.map(({ name, sql }) => ({ name, sql }))];
+  if (all.length > 0) return all;
+  throw refusal(`${shown(folder)} has no file *.sql; write or generate the first migration`);
 }
 
 /** The type of `lostTriggers`, which is passed in because only the command line loads SQLite. */
@@ -55,13 +57,10 @@ export function checkTriggers(
   );
 }
 
-function presentMigrations(folder: string): Migration[] {
-  let present: Migration[];
+function differenceIn(folder: string, frozen: readonly Migration[]): Difference {
   try {
-    present = migrationsIn(folder);
+    return differenceOf(folder, frozen);
   } catch (cause) {
     throw refusal(`the migrations in ${shown(folder)} cannot be read: ${messageOf(cause)}`, cause);
   }
-  if (present.length > 0) return present;
-  throw refusal(`${shown(folder)} has no file *.sql; write or generate the first migration`);
 }

@@ -1,0 +1,71 @@
+// Takes the sections that undo a migration out of its file. Many tools keep both directions in one
+// file, divided by comments, which SQLite would pass over.
+
+/** What a file leaves to run. */
+export interface UpSection {
+  /** The very text of the file, if that has no down section. */
+  readonly sql: string;
+  /** It continues the file's name. */
+  readonly problem?: string;
+}
+
+/** A comment to the end of its line, or else what hides comments, or one other character. */
+const piece = /(--[^\n]*)|\/\*.*?(?:\*\/|$)|'[^']*'|"[^"]*"|`[^`]*`|\[[^\]]*\]|\S/gs;
+
+/** dbmate, goose and sql-migrate, which allow options after the word, and then Play. */
+const toolMarker = /^(?:migrate ?: ?|\+ ?goose |\+ ?migrate |!)(up|down)s?\b/;
+/** node-sqlite and node-pg-migrate. */
+const plainMarker = /^(up|down)(?: migration)?$/;
+/** tern and MyBatis. */
+const otherDownMarkers = ['create above / drop below', '@undo'];
+/** A heading that people write above statements that undo, but also above others. */
+const doubtfulMarker =
+  /^(?:(?:down|downgrade|undo|rollback|revert)(?: migration| script| section| sql)?(?:$| ?[:(-])|\S+[:.]down$)/;
+
+export function upSectionOf(text: string): UpSection {
+  const sections: string[] = [];
+  /** Undefined within a down section. */
+  let start: number | undefined = 0;
+  let depth = 0;
+  let doubtful: string | undefined;
+  for (const { 0: found, 1: comment, index } of text.matchAll(piece)) {
+    if (comment === undefined) {
+      if (doubtful !== undefined && !found.startsWith('/*')) return doubted(text, doubtful);
+      if (found === '(') depth++;
+      if (found === ')' || found === ';') depth = found === ';' ? 0 : depth - 1;
+      continue;
+    }
+    const words = wordsOf(comment);
+    // A comment on a column, or at the end of a line of SQL, is no heading.
+    const isHeading = depth === 0 && /^\s*$/.test(text.slice(lineStart(text, index), index));
+    const direction = toolMarker.exec(words)?.[1] ?? (isHeading ? directionOf(words) : undefined);
+    if (direction !== undefined) doubtful = undefined;
+    if (direction === 'up') start ??= index;
+    else if (start === undefined) continue;
+    else if (direction === 'down') {
+      sections.push(text.slice(start, index));
+      start = undefined;
+    } else if (isHeading && doubtfulMarker.test(words)) doubtful = comment.trim();
+  }
+  if (start !== undefined) sections.push(text.slice(start));
+  return { sql: sections.join(';\n') };
+}
+
+/** In lower case, and without the signs that decorate a heading. */
+function wordsOf(comment: string): string {
+  const words = comment.toLowerCase().replace(/\s+/g, ' ');
+  return words.replace(/^[-=*#/ ]+/, '').replace(/(?<![-=*#/: ])[-=*#/: ]+$/, '');
+}
+
+function lineStart(text: string, index: number): number {
+  return text.lastIndexOf('\n', index) + 1;
+}
+
+function directionOf(words: string): string | undefined {
+  return otherDownMarkers.includes(words) ? 'down' : plainMarker.exec(words)?.[1];
+}
+
+function doubted(sql: string, comment: string): UpSection {
+  const problem = `has statements below "${comment}". If they undo the migration, make that line "-- Down"; otherwise reword it`;
+  return { sql, problem };
+}
