@@ -24,6 +24,11 @@ export interface Bundle {
   readonly inputsHash: string;
   /** The modules outside of packages, as the comments in `text` name them. */
   readonly ownFiles: readonly string[];
+  /**
+   * Why the bundle would not do what its source does. It is not thrown here, because an earlier
+   * release may have frozen the very same code, which then stays.
+   */
+  readonly refusal: Error | undefined;
 }
 
 /** The modules of Node.js that only compute. The others depend on files, processes or networks. */
@@ -39,6 +44,19 @@ const unfrozenThings: Readonly<Record<string, string>> = {
   'unsupported-require-call': 'requires a module whose name is computed',
 };
 
+/** The same for the application's own modules alone: esbuild does not warn of packages. */
+const differences: Readonly<Record<string, string>> = {
+  'direct-eval': 'calls eval, which would not find its variables in a bundle',
+  'ignored-bare-import':
+    'imports a module that a bundle would lack, because its package.json says that it has no side effects; list it there in "sideEffects"',
+};
+
+/**
+ * esbuild renames classes and functions, and prefers the export condition `module`, which Node.js
+ * does not know. These options make the bundle do what Node.js does with the source.
+ */
+const likeTheSource = { keepNames: true, conditions: ['module-sync'] };
+
 const advice = "Move what the commands and queries do not need out of the service's modules";
 const namespace = 'versions';
 
@@ -46,7 +64,7 @@ const namespace = 'versions';
 export async function bundleOf(esbuild: Esbuild, service: Service): Promise<Bundle> {
   const base = dirname(service.module);
   const folders = new Map<string, string>();
-  const built = await build(esbuild, service, folders);
+  const built = await build(esbuild, service, { folders, options: likeTheSource });
   checkImports(service, built);
   const files = Object.keys(built.metafile.inputs).filter(
     (path) => path !== '<stdin>' && !path.startsWith(`${namespace}:`),
@@ -59,14 +77,29 @@ export async function bundleOf(esbuild: Esbuild, service: Service): Promise<Bund
   const sources = hashes.flatMap(({ path, hash, isOwn }) =>
     isOwn ? [[pathFrom(service.folder, path), hash] as const] : [],
   );
-  const output = must(built.outputFiles[0], 'a build has an output');
   return {
-    text: headOf(built) + withoutPlaces(output.text, files),
+    text: textOf(built),
+    refusal: refusalOf(service, built),
     folders,
     sources: Object.fromEntries(sources.sort(([one], [other]) => (one < other ? -1 : 1))),
     ownFiles: files.filter((path) => !path.includes('node_modules/')),
     inputsHash: exactHash([...new Set(hashes.map(({ hash }) => hash))].sort().join()),
   };
+}
+
+/**
+ * The hash of the code that release 0.5.0 would make of the source. A version with this hash is
+ * unchanged. New versions never get it, because their bundles behave differently.
+ */
+export async function earlierCodeHash(
+  esbuild: Esbuild,
+  service: Service,
+): Promise<string | undefined> {
+  // With its options, the source may not be bundled at all.
+  const built = await build(esbuild, service, { folders: new Map(), options: {} }).catch(
+    () => undefined,
+  );
+  return built && exactHash(await withoutLayout(esbuild, textOf(built)));
 }
 
 /**
@@ -94,7 +127,7 @@ export function pathFrom(folder: string, path: string): string {
 async function build(
   esbuild: Esbuild,
   service: Service,
-  folders: Map<string, string>,
+  { folders, options }: { readonly folders: Map<string, string>; readonly options: object },
 ): Promise<Built> {
   const base = dirname(service.module);
   // A bundle does not include earlier versions: neither its own, nor those of a service to which it
@@ -123,6 +156,7 @@ async function build(
       supported: { 'import-meta': false, 'top-level-await': false },
       external: ['kommander', 'kommander/*'],
       legalComments: 'eof',
+      ...options,
       plugins: [{ name: namespace, setup }],
       logOverride: Object.fromEntries(Object.keys(unfrozenThings).map((id) => [id, 'error'])),
       logLevel: 'silent',
@@ -137,6 +171,18 @@ async function build(
     const problem = unfrozenThings[id] ? ` ${unfrozenThings[id]}` : `: ${text}`;
     throw refusal(`"${service.name}" cannot be frozen: ${place}${problem}. ${advice}`);
   }
+}
+
+function refusalOf({ name, module }: Service, { warnings }: Built): Error | undefined {
+  const { id = '', location } = warnings.find((each) => each.id in differences) ?? {};
+  if (!location) return undefined;
+  const place = `${shown(resolve(dirname(module), location.file))}:${location.line}`;
+  return refusal(`"${name}" cannot be frozen: ${place} ${differences[id]}`);
+}
+
+function textOf(built: Built): string {
+  const { text } = must(built.outputFiles[0], 'a build has an output');
+  return headOf(built) + withoutPlaces(text, Object.keys(built.metafile.inputs));
 }
 
 /** Looks only at what is left after unused code was dropped. */

@@ -5,7 +5,14 @@ import { resolve } from 'node:path';
 import type { Parts } from '../chain.ts';
 import { exactHash } from '../hashes.ts';
 import { type FrozenVersion, joinedSql, recordFormat, type VersionsRecord } from '../record.ts';
-import { type Bundle, bundleOf, pathFrom, withoutLayout, withSchemas } from './bundling.ts';
+import {
+  type Bundle,
+  bundleOf,
+  earlierCodeHash,
+  pathFrom,
+  withoutLayout,
+  withSchemas,
+} from './bundling.ts';
 import { checkEnvironment } from './environment.ts';
 import type { Esbuild } from './esbuild.ts';
 import { checkBundles, type FolderChange, hasIndex, recordIn } from './folder.ts';
@@ -120,11 +127,13 @@ async function planFor(
   // inputs are compared instead.
   const isSame =
     last?.hashes.code === code ||
-    (last?.esbuild !== esbuild.version && last?.hashes.inputs === bundle.inputsHash);
+    (last?.esbuild !== esbuild.version && last?.hashes.inputs === bundle.inputsHash) ||
+    (last !== undefined && last.hashes.code === (await earlierCodeHash(esbuild, service)));
   if (isSame && last?.migrationCount === base.migrations.length) {
     if (!hasIndex(service, record)) changes.push(shown(resolve(service.folder, service.index)));
     return { service, record, changes, removed: numbersAbove(last.number) };
   }
+  if (bundle.refusal !== undefined) throw bundle.refusal;
   const text = withSchemas(bundle, schemaIn);
   const next = await loaded(service, text);
   await checkEnvironment(service, bundle, text);

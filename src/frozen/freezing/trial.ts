@@ -122,8 +122,23 @@ function leftoverOf(
  */
 function wordsOf(step: unknown): string {
   return typeof step === 'function'
-    ? String(step).replace(/(?<=[\s(,[{!][a-z_$]+)\d+\b|\s/gi, '')
+    ? withoutNaming(String(step)).replace(/(?<=[\s(,[{!][a-z_$]+)\d+\b|\s/gi, '')
     : String(step);
+}
+
+/** Without the calls that keep the names of functions and classes. Bundles of 0.5.0 lack them. */
+function withoutNaming(source: string): string {
+  const statement =
+    /static \{\s*__name\d*\(this, "[^"]*"\);\s*\}|^ *__name\d*\([\w$]+, "[^"]*"\);$/gm;
+  const piece =
+    /(\/\* @__PURE__ \*\/ __name\d*\()|(?:, "[^"\\\n]*")?\)|\(|\\.|(["'`])(?:\\.|(?!\2)[^\\])*\2/gs;
+  /** For each open parenthesis, whether it is that of such a call. */
+  const open: boolean[] = [];
+  return source.replace(statement, '').replace(piece, (found, naming?: string) => {
+    if (naming !== undefined || found === '(') open.push(naming !== undefined);
+    const isEnd = /^[,)]/.test(found) && open.pop() === true;
+    return naming !== undefined || isEnd ? '' : found;
+  });
 }
 
 /**
