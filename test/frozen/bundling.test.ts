@@ -71,3 +71,28 @@ test('a version of 0.5.0, whose bundle keeps no names, is unchanged, and its mig
   upgraded.edit('shop.ts', '"x"', '"y"');
   assert.equal(await upgraded.freeze(), 'shop is frozen as version 2');
 });
+
+test('a bundle ends with the licences of its packages, which are no change of its code', async (t) => {
+  const folder = 'node_modules/@acme/steps';
+  const project = new Project(t, {
+    ...counter,
+    'step.ts': "export { step } from '@acme/steps';",
+    [`${folder}/package.json`]: '{ "name": "@acme/steps", "version": "1.2.3", "license": "MIT" }',
+    [`${folder}/index.js`]: '/*! A legal comment */ exports.step = 1;',
+    [`${folder}/LICENSE.md`]: 'Copyright Ada */\r\nprocess.env\r\n',
+    [`${folder}/NOTICE`]: 'Made by Bob',
+    [`${folder}/license.js`]: 'code',
+  });
+  assert.equal(await frozenStep(project), '1');
+  const text = project.read('shop.versions/1.mjs');
+  assert.match(text, /A legal comment/);
+  const lines = [
+    '== @acme/steps 1.2.3 (MIT) ==',
+    'Copyright Ada * /\n * process.env',
+    'Made by Bob',
+  ];
+  assert.ok(text.endsWith(` * ${lines.join('\n *\n * ')}\n */\n`), text);
+  project.edit(`${folder}/package.json`, '1.2.3', '1.2.4');
+  project.write(`${folder}/NOTICE`, 'Made by Eve');
+  await project.freeze('--check');
+});

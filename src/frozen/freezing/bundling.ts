@@ -6,6 +6,7 @@ import { dirname, relative, resolve, sep } from 'node:path';
 import { must } from '../../base/assert.ts';
 import { exactHash, textHash } from '../hashes.ts';
 import { type Built, type Esbuild, firstMessageOf, type PluginBuild } from './esbuild.ts';
+import { noticesOf } from './notices.ts';
 import { refusal, shown } from './refusal.ts';
 import { type Service, versionsImport } from './services.ts';
 
@@ -77,8 +78,10 @@ export async function bundleOf(esbuild: Esbuild, service: Service): Promise<Bund
   const sources = hashes.flatMap(({ path, hash, isOwn }) =>
     isOwn ? [[pathFrom(service.folder, path), hash] as const] : [],
   );
+  const { inputs } = must(Object.values(built.metafile.outputs)[0], 'a build has an output');
+  const bundled = files.filter((path) => inputs[path]?.bytesInOutput);
   return {
-    text: textOf(built),
+    text: textOf(built) + noticesOf(base, bundled),
     refusal: refusalOf(service, built),
     folders,
     sources: Object.fromEntries(sources.sort(([one], [other]) => (one < other ? -1 : 1))),
