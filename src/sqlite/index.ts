@@ -5,6 +5,7 @@ import { isObject } from '../base/plain-object.ts';
 import { storageKey } from '../typed/service/store.ts';
 import type { Database, SqliteOptions, SqlParameters } from './api.ts';
 import { databaseOf } from './database.ts';
+import { checkSqlCalls } from './driver/calls.ts';
 import { checkedSchema, checkMigration, type SqliteStorage } from './schema.ts';
 import { SqliteStore } from './store.ts';
 
@@ -19,6 +20,8 @@ export type {
   SqlValue,
   Statement,
 } from './api.ts';
+export { sqlCalls } from './driver/calls.ts';
+export { type SqlDriver, type SqlResult, sqlDriver } from './driver/driver.ts';
 
 const optionTable: OptionTable<SqliteOptions> = {
   schema: { expected: 'SQL', accepts: (given) => typeof given === 'string', isRequired: true },
@@ -46,7 +49,10 @@ export function sqlite(options: SqliteOptions): () => Database {
     kind: 'SQLite',
     canSplit,
     schema: checkedSchema(checked, _isHistory),
-    check: checkMigration,
+    check(versions) {
+      checkSqlCalls(versions.newest);
+      checkMigration(versions);
+    },
     tools: async () => (await import('./operators/tools.ts')).tableTools,
     open: (versions, instance) => new SqliteStore(versions, instance, canSplit),
   };

@@ -31,9 +31,22 @@ const tokenPattern =
 
 const dataVerbs = ['select', 'values', 'with', 'insert', 'replace', 'update', 'delete'];
 const schemaVerbs = ['create', 'alter', 'drop'];
-const transactionVerbs = ['begin', 'commit', 'end', 'rollback', 'savepoint', 'release'];
+export const transactionVerbs: readonly string[] = [
+  'begin',
+  'commit',
+  'end',
+  'rollback',
+  'savepoint',
+  'release',
+];
 /** These show the file, the connection or the build of SQLite, which differ between replicas. */
 const localNames = /^(?:pragma_|(?:dbstat|total_changes|load_extension|fts3_tokenizer)$)/;
+
+/**
+ * These pragmas only describe the tables, so a query may read them. A command may not, because
+ * another version of SQLite may describe them differently.
+ */
+const schemaPragmas = /^pragma_(?:table_(?:x?info|list)|index_(?:x?info|list)|foreign_key_list)$/;
 
 /** The statements of a text, in order. */
 export function statementsOf(sql: string): SqlStatement[] {
@@ -130,13 +143,15 @@ function problemOf({ tokens, effect }: SqlStatement, role: Role): string | undef
     return 'every command is a transaction already; use db.transaction() for a part of it';
   if (effect === 'define' && role !== 'migration')
     return 'only schema and migrate may create, alter or drop';
-  if (effect !== 'define' && !dataVerbs.includes(verb)) return refusedKind;
+  const pragma = verb === 'pragma' ? tokens[isSign(tokens[2], '.') ? 3 : 1]?.value : undefined;
+  const readsSchema = role === 'query' && schemaPragmas.test(`pragma_${pragma}`);
+  if (effect !== 'define' && !dataVerbs.includes(verb) && !readsSchema) return refusedKind;
   if (effect === 'write' && role === 'query') return 'a query cannot write; use a command';
   for (const [at, { kind, value }] of tokens.entries()) {
     // SQLite takes a text for a name where only a name can stand.
     if (value.toLowerCase().startsWith(ownPrefix))
       return `names that begin with ${ownPrefix} belong to the library`;
-    if (kind === 'text') continue;
+    if (kind === 'text' || (role === 'query' && schemaPragmas.test(value))) continue;
     const isCatalogue = value.startsWith('sqlite_') && value !== 'sqlite_sequence';
     if (localNames.test(value) || (isCatalogue && role !== 'query'))
       return `${value} may differ between replicas`;

@@ -158,7 +158,7 @@ export function failureAt(step: Bug, error: unknown, circumstances: Circumstance
 }
 
 /** Whether stack or memory ran out. A replica with more of them would reach another state. */
-function isExhaustion(error: unknown): boolean {
+export function isExhaustion(error: unknown): boolean {
   return (
     errorClassOf(error) === 'RangeError' &&
     /^(?:Maximum call stack|Array buffer allocation)/.test(reasonOf(error))
