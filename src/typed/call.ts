@@ -10,9 +10,11 @@ export interface Call {
   readonly lastVersion: number;
   /** One input for all these versions, or one for each. */
   readonly inputs: readonly unknown[];
-  /**
-   * Only a command has a caller. Earlier releases treat an entry with a caller as damaged: see the
-   * feature `callers`.
-   */
+  /** Earlier releases treat an entry with a caller as damaged: see the feature `callers`. */
   readonly caller?: string | undefined;
+  /**
+   * The query does not say who asks, and fails if it reads `context.caller`. So any answer that it
+   * gives is right for every caller.
+   */
+  readonly hidesCaller?: boolean | undefined;
 }

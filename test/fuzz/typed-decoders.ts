@@ -235,7 +235,7 @@ export const typedDecoders: readonly Decoder[] = [
     name: 'service-request',
     covers: ['typed/service/formats.ts#decodeRequest'],
     form: 'bytes',
-    samples: calls.map((call) => encodeRequest(call, 5)),
+    samples: calls.flatMap((call) => [encodeRequest(call, 5), encodeRequest(call, 5, true)]),
     decode: decodeRequest,
   }),
   decoderOf({

@@ -77,4 +77,16 @@ test('the queries by which operators read any data are not for programs', waitin
   await read('free');
   for (const name of [sqlCall, valueCall])
     await assert.rejects(read(name), { code: 'REQUEST_REFUSED' });
+  const call = {
+    name: 'free',
+    key: '',
+    firstVersion: 1,
+    lastVersion: 1,
+    inputs: [],
+    caller: 'ada',
+  };
+  const asAda = { partitionId: 1, query: encodeRequest(call, 0, true) };
+  await assert.rejects(called.calls.read({ ...asAda, consistency: 'linearizable' }), {
+    code: 'REQUEST_REFUSED',
+  });
 });

@@ -105,7 +105,7 @@ export function admitCall(
 ): Admitted | Promise<Admitted> {
   const method = methodNamed(service, name);
   if (caller.access !== 'full' && needsFullAccess(method)) {
-    const message = `${name} of "${service.name}" needs a token with full access, because a worker can run any command; nothing was done`;
+    const message = `${name} of "${service.name}" needs a token with full access, because it reaches all data of the service; nothing was done`;
     const details = { reason: 'keys-only' };
     throw new KommanderError(message, { code: 'PERMISSION_DENIED', details });
   }
@@ -119,7 +119,7 @@ export function admitCall(
   const admit = ({ value: input }: Parsed): Admitted | Promise<Admitted> => {
     const key = validKey(method.operation, input);
     const { id } = caller;
-    const own = id === undefined || method.kind === 'queries' ? method : { ...method, caller: id };
+    const own = id === undefined ? method : { ...method, caller: id };
     const admitted = { service, caller, method: own, given, input, key };
     return checkAdmitted(admitted)?.then(() => admitted) ?? admitted;
   };
@@ -127,7 +127,7 @@ export function admitCall(
   return isThenable(parsing) ? timeOf(service).untilParsed(parsing).then(admit) : admit(parsing);
 }
 
-/** The workflows put this symbol on the commands of their workers. */
+/** This symbol is on the commands of the workflows' workers, and on the calls of the SQL driver. */
 const fullAccessKey = Symbol.for('kommander.fullAccess');
 
 export function needsFullAccess({ operation }: Method): boolean {
@@ -152,6 +152,12 @@ function tokenKeyOf({ method, input, key }: Admitted): string | undefined {
 export function checkAdmitted(admitted: Admitted): Promise<void> | undefined {
   const { service, caller, method, input } = admitted;
   const kind = method.kind === 'commands' ? 'command' : 'query';
+  // A stream asks again who its caller is, and the same credentials may name another by then.
+  if (caller.id !== method.caller && service.access.personalQueries.has(method.name)) {
+    const message = `the answer of ${method.name} is for another caller than the credentials name now; ask again`;
+    const details = { reason: 'not-authorized' };
+    throw new KommanderError(message, { code: 'PERMISSION_DENIED', details });
+  }
   const key = tokenKeyOf(admitted);
   return checkAllowed(service, caller, { kind, name: method.name, input, key });
 }

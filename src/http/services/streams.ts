@@ -235,7 +235,10 @@ async function admitSubscription(adding: Adding, source: Source, feeder: Feeder)
       if (first !== undefined) await checkAdmitted({ ...first, caller });
     },
   };
-  const from = name === undefined ? (source.from ?? 'first') : { query: name, input: given };
+  const from =
+    name === undefined
+      ? (source.from ?? 'first')
+      : { query: name, input: given, caller: caller.id };
   let sentCursor: string | undefined;
   const _onBegun: InnerOptions['_onBegun'] = (cursorNow) => {
     feeder.onKeepAlive = () => {

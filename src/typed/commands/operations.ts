@@ -29,6 +29,11 @@ export type EventData<Events> = unknown extends Events
 export interface QueryContext {
   /** Milliseconds since 1970: the time of the asking node, or of the log if that is later. */
   readonly timeMs: number;
+  /**
+   * Who asks: the id in the token, or the option `caller` of the call. Undefined if there was none.
+   * A live answer for which it was read is not shared with other callers.
+   */
+  readonly caller?: string | undefined;
 }
 
 /** What a query is given. A caller of the function itself, such as a test, needs only the time. */

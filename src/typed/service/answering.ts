@@ -46,11 +46,14 @@ const ownQueries = new Map<string, OwnQuery>([
   [valueCall, ({ store }, key) => valueAt(store, key)],
 ]);
 
-/** Whether a request would read a service's data past its queries, which only operators may. */
+/**
+ * Whether a request would read a service's data past its queries, or in the name of a caller, which
+ * only operators may.
+ */
 export function isForOperators(bytes: Uint8Array): boolean {
   try {
-    const name = decodeRequest(bytes)?.call.name;
-    return name === sqlCall || name === valueCall || name === outboxCall;
+    const { name, caller } = decodeRequest(bytes)?.call ?? {};
+    return caller !== undefined || name === sqlCall || name === valueCall || name === outboxCall;
   } catch {
     // It is a request to a machine of bytes, or else will be refused.
     return false;
@@ -104,7 +107,8 @@ export function answerOf(
   const own = ownQueries.get(name);
   if (own === undefined) {
     const choose = (): Choice => choiceFor(replica, call, timeMs);
-    return asBytes(replica, { name, limits, choose, finish: (all) => dataCodec.encode(all) });
+    const finish = (all: Answer): Uint8Array => dataCodec.encode(all);
+    return asBytes(replica, { name, limits, asker: call, choose, finish });
   }
   const { number } = presentVersion(replica);
   const encoded = (answer: unknown): Uint8Array => dataCodec.encode([number, answer]);
@@ -121,6 +125,7 @@ export function answerTo(
   return answerQuestion(replica, {
     name: call.name,
     limits,
+    asker: call,
     choose: () => choiceFor(replica, call, timeMs),
     finish: (answer): Answer =>
       answer.length > 1 ? [answer[0], copyOf(answer[1], replica.instance.checkHeap)] : answer,
@@ -155,14 +160,16 @@ function choiceFor(replica: Replica, call: Call, timeMs: number): Choice {
 /** For a subscription: a page of the journal, and the answer of a query in the same state. */
 function stateQuestion(
   replica: Replica,
-  { call: { inputs }, timeMs }: Request,
+  { call: asker, timeMs }: Request,
   limits: QueryLimits | undefined,
 ): Question<Uint8Array> {
+  const { inputs } = asker;
   const { call } = inputs[0] as { readonly call: Call };
   let page: unknown;
   return {
     name: call.name,
     limits,
+    asker,
     choose() {
       page = pageOf(replica.store, inputs[0]);
       return choiceFor(replica, call, timeMs);
@@ -200,5 +207,6 @@ function questionInJson(
     const input = (): unknown => (unused.length > 0 ? unused.pop() : parse());
     return { version, query, input, timeMs: replica.store.header.timeMs };
   };
-  return { name: String(name), limits, choose, finish: ([, answer]) => dataCodec.encode(answer) };
+  const finish = ([, answer]: Answer): Uint8Array => dataCodec.encode(answer);
+  return { name: String(name), limits, asker: {}, choose, finish };
 }

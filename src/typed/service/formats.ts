@@ -86,9 +86,23 @@ function isVersion(value: unknown): value is number {
 const requestTag = 0x3f;
 const requestHeadBytes = 9;
 
-/** A query is `?`, the time of the asking node as a float, and a call. @throws NotDataError */
-export function encodeRequest(call: Call, timeMs: number): Uint8Array {
-  const bytes = Buffer.concat([new Uint8Array(requestHeadBytes), encodeCall(call)]);
+/**
+ * Begins the name in a request that says who asks, or that nobody known does. Earlier releases
+ * would ignore the caller, but they have no query of such a name.
+ */
+const withCallerPrefix = '_as ';
+
+/**
+ * A query is `?`, the time of the asking node as a float, and a call. Unless `tellsCaller` is set,
+ * it hides its caller, as all requests of earlier releases do.
+ *
+ * @throws NotDataError
+ */
+export function encodeRequest(call: Call, timeMs: number, tellsCaller = false): Uint8Array {
+  const sent = tellsCaller
+    ? { ...call, name: withCallerPrefix + call.name }
+    : { ...call, caller: undefined };
+  const bytes = Buffer.concat([new Uint8Array(requestHeadBytes), encodeCall(sent)]);
   bytes[0] = requestTag;
   bytes.writeDoubleBE(timeMs, 1);
   return bytes;
@@ -99,7 +113,10 @@ export function decodeRequest(
   bytes: Uint8Array,
 ): { readonly call: Call; readonly timeMs: number } | undefined {
   if (bytes[0] !== requestTag) return undefined;
-  const call = decodeCall(bytes.subarray(requestHeadBytes));
+  const sent = decodeCall(bytes.subarray(requestHeadBytes));
+  const call = sent.name.startsWith(withCallerPrefix)
+    ? { ...sent, name: sent.name.slice(withCallerPrefix.length) }
+    : { ...sent, caller: undefined, hidesCaller: true };
   const timeMs = new DataView(bytes.buffer, bytes.byteOffset).getFloat64(1);
   if (Number.isFinite(timeMs)) return { call, timeMs };
   throw new MalformedBytesError('the time of a query is not a number');

@@ -60,6 +60,23 @@ export function queryBug(
   );
 }
 
+/**
+ * The query has read a caller that its request hides. A node of this release then asks again, so
+ * only the callers of an earlier one see this error.
+ */
+export function queryNeedsCaller({ name }: NamedQuery): KommanderError {
+  const reason = 'it reads context.caller, which nodes before release 0.6.0 do not pass on';
+  return new KommanderError(`the query ${name} was stopped: ${reason}; ask an upgraded node`, {
+    code: 'REQUEST_REFUSED',
+    details: { reason, query: name, stoppedBy: 'caller' },
+  });
+}
+
+/** Whether `queryNeedsCaller` has made this error, on any node. */
+export function needsCaller(error: unknown): error is KommanderError {
+  return isQueryError(error) && error.details.stoppedBy === 'caller';
+}
+
 /** The caller's time was over before the query had its answer. */
 export function queryTimedOut({ partitionId, name }: NamedQuery): KommanderError {
   return new KommanderError(

@@ -3,7 +3,8 @@
 
 import { must } from '../../base/assert.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import type { Operation } from '../commands/operations.ts';
+import type { Call } from '../call.ts';
+import type { GivenToQuery, Operation } from '../commands/operations.ts';
 import { tryInTime } from '../commands/time-limit.ts';
 import { NotDataError } from '../data/rows.ts';
 import type { Unmovable } from '../incidents.ts';
@@ -16,6 +17,7 @@ import {
   briefMs,
   type NamedQuery,
   queryBug,
+  queryNeedsCaller,
   queryNotBrief,
   queryRefused,
   queryThrew,
@@ -36,6 +38,7 @@ export interface Choice {
 export interface Question<Result> {
   readonly name: string;
   readonly limits: QueryLimits | undefined;
+  readonly asker: Pick<Call, 'caller' | 'hidesCaller'>;
   /** Called again whenever the query begins anew in a later state. */
   readonly choose: () => Choice;
   /** Copies or encodes the answer, which may be a part of the state. */
@@ -97,11 +100,15 @@ class Job<Result> implements QueryJob<Outcome> {
     const { version, query, input, timeMs } = this.#question.choose();
     const read = (): Outcome => {
       if (query === undefined) return [version];
-      try {
-        return [version, query(this.#replica.store.state, input(), { timeMs, refuse } as never)];
-      } catch (thrown) {
-        return { thrown };
-      }
+      const { caller, hidesCaller } = this.#question.asker;
+      const run = (context: GivenToQuery): Outcome => {
+        try {
+          return [version, query(this.#replica.store.state, input(), context as never)];
+        } catch (thrown) {
+          return { thrown };
+        }
+      };
+      return hidesCaller === true ? withoutCaller(timeMs, run) : run({ timeMs, refuse, caller });
     };
     return { timeMs, read: this.limits.isBrief === true ? () => briefly(this, read) : read };
   }
@@ -109,6 +116,7 @@ class Job<Result> implements QueryJob<Outcome> {
   settle(outcome: Outcome): Result {
     if ('thrown' in outcome) {
       const { thrown } = outcome;
+      if (thrown === callerIsHidden) throw queryNeedsCaller(this);
       if (thrown instanceof Refused) throw queryRefused(this, thrown);
       throw isBug(thrown) ? this.#reported(thrown, 'query') : queryThrew(this, thrown);
     }
@@ -126,6 +134,22 @@ class Job<Result> implements QueryJob<Outcome> {
     this.#replica.instance.onIncident?.({ kind: 'query-bug', partitionId, name, error });
     return queryBug(this, error, bug);
   }
+}
+
+const callerIsHidden = new Error('the query begins again with its caller');
+
+/** The outcome of a query that reads a hidden caller is void, even if it catches the error. */
+function withoutCaller(timeMs: number, run: (context: GivenToQuery) => Outcome): Outcome {
+  let hasRead = false;
+  const outcome = run({
+    timeMs,
+    refuse,
+    get caller(): never {
+      hasRead = true;
+      throw callerIsHidden;
+    },
+  });
+  return hasRead ? { thrown: callerIsHidden } : outcome;
 }
 
 /**

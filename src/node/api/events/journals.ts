@@ -66,12 +66,12 @@ export class Journals {
    */
   async read<Value>(
     range: MachineRange,
-    query: { readonly name: string; readonly input?: unknown },
+    query: Pick<Call, 'name' | 'caller'> & { readonly input?: unknown },
     consistency: 'local' | 'linearizable',
   ): Promise<{ readonly value: Value; readonly index: LogIndex } | undefined> {
     const { access } = this;
     const route = access.keys.routeAt(range.fromHash);
-    const call = this.#callOf(query.name, query.input);
+    const call = { ...this.#callOf(query.name, query.input), caller: query.caller };
     // Only `_state` runs a query of the application, which may be slow.
     const work = query.name === '_state' && { _work: { timeoutMs: this.#limits.timeoutMs } };
     const { answer, index } = await this.patiently((limits) =>

@@ -1,8 +1,10 @@
-// Live queries. Those with the same input share one answer. The query is run again when its answer
-// may have changed and a reader (a caller that iterates over the answers) waits. The reads are
-// linearizable and follow one another, so no answer is older than the one before.
+// Live queries. Those with the same input share one answer, for which the query is not told who
+// asks. If it wants to know, only the readers of one caller share an answer from then on. The query
+// is run again when its answer may have changed and a reader (who iterates over the answers) waits.
+// The reads are linearizable and follow one another, so no answer is older than the one before.
 
 import { isDeepStrictEqual } from 'node:util';
+import { aCallerId } from '../../../base/caller-id.ts';
 import { type ConcurrencyLimit, concurrencyLimit } from '../../../base/concurrency-limit.ts';
 import { isBlockedSwitch, KommanderError } from '../../../base/errors.ts';
 import { settingsOf } from '../../../base/option-table.ts';
@@ -12,6 +14,7 @@ import { isThenable } from '../../../base/thenables.ts';
 import type { Parsed } from '../../../typed/commands/schema.ts';
 import { NotDataError } from '../../../typed/data/rows.ts';
 import { decodeValue, encodeValue } from '../../../typed/service/formats.ts';
+import { needsCaller } from '../../../typed/service/query-errors.ts';
 import type { LiveOptions, Wait, WaitOptions, WorkOptions } from '../../shared/index.ts';
 import { checkedOptions, waited } from '../../shared/index.ts';
 import { CallTime } from '../routing/call-time.ts';
@@ -41,13 +44,23 @@ export const liveLimits = {
 
 /** A query with its checked input. */
 interface Question {
-  /** Equal for equal queries and inputs. */
+  /** Equal for the questions that may share an answer. */
   readonly id: string;
   readonly name: string;
   /** Undefined if the query has no key. */
   readonly key: string | undefined;
   readonly read: (options: WorkOptions) => Promise<unknown>;
 }
+
+/** The question that hides its caller, and the one that tells it. */
+interface Questions {
+  readonly common: Question;
+  readonly personal: () => Question;
+}
+
+type Asking = WaitOptions & Pick<LiveOptions, 'caller'>;
+
+const optionTable = { ...limitsTable, caller: aCallerId };
 
 interface Asked {
   readonly given: unknown;
@@ -94,7 +107,7 @@ export function liveOf(
 ): (given: unknown, options?: LiveOptions) => AsyncGenerator<unknown, void> {
   const queries = partOf(method.access, newLiveQueries);
   return (given, options) =>
-    queries.open((limits) => questionOf(method, { given }, limits), options, valueIn);
+    queries.open((asking) => questionsOf(method, { given }, asking), options, valueIn);
 }
 
 /** As `liveOf`, but all readers get an answer as the same object, without a copy. */
@@ -103,7 +116,7 @@ export function sharedAnswersOf(
   asked: Asked,
   options: LiveOptions,
 ): AsyncGenerator<SharedAnswer, void> {
-  const ask = (limits: WaitOptions): Promise<Question> => questionOf(method, asked, limits);
+  const ask = (asking: Asking): Promise<Questions> => questionsOf(method, asked, asking);
   return partOf(method.access, newLiveQueries).open(ask, options, (answer) => answer);
 }
 
@@ -113,11 +126,11 @@ export function valueIn(answer: SharedAnswer): unknown {
 }
 
 /** The input is parsed once, because a schema may give another default each time. */
-async function questionOf(
+async function questionsOf(
   method: Method,
   { given, checked, checkAnswer }: Asked,
-  limits: WaitOptions,
-): Promise<Question> {
+  { caller = method.caller, ...limits }: Asking,
+): Promise<Questions> {
   const { access, name, operation } = method;
   const parsing = checked ?? parsedInput(operation, given);
   const { value } = isThenable(parsing)
@@ -127,14 +140,23 @@ async function questionOf(
   const text = valid(encodeValue, value);
   // A copy, because the caller may change its input afterwards.
   const input = { value: decodeValue(text) };
-  return {
-    id: `${checkAnswer ? 'checked' : 'any'} ${name} ${text}`,
+  const questionOf = (who: string, asker: Method): Question => ({
+    id: `${checkAnswer ? 'checked' : 'any'} ${who} ${name} ${text}`,
     name,
     key: operation.options?.key && key,
     async read(options) {
-      const answer = await read(method, given, options, input);
+      const answer = await read(asker, given, options, input);
       checkAnswer?.(answer);
       return answer;
+    },
+  });
+  return {
+    common: questionOf('all', { ...method, hidesCaller: true }),
+    personal() {
+      access.personalQueries.add(name);
+      return caller === undefined
+        ? questionOf('nobody', method)
+        : questionOf(JSON.stringify(caller), { ...method, caller });
     },
   };
 }
@@ -154,12 +176,12 @@ class LiveQueries {
   }
 
   open<Given>(
-    questionOf: (limits: WaitOptions) => Promise<Question>,
+    questionsOf: (asking: Asking) => Promise<Questions>,
     options: LiveOptions | undefined,
     give: (answer: SharedAnswer) => Given,
   ): AsyncGenerator<Given, void> {
     const reader: Reader = { last: undefined, neededCount: 0, wait: undefined, hasLeft: false };
-    const answers = this.#answers(reader, { questionOf, give }, options);
+    const answers = this.#answers(reader, { questionsOf, give }, options);
     const finish = answers.return.bind(answers);
     // By itself, the generator would end only after the next change, which may never come.
     answers.return = (value) => {
@@ -173,32 +195,38 @@ class LiveQueries {
   async *#answers<Given>(
     reader: Reader,
     {
-      questionOf,
+      questionsOf,
       give,
     }: {
-      readonly questionOf: (limits: WaitOptions) => Promise<Question>;
+      readonly questionsOf: (asking: Asking) => Promise<Questions>;
       readonly give: (answer: SharedAnswer) => Given;
     },
     given: LiveOptions | undefined,
   ): AsyncGenerator<Given, void> {
     const scope = { owner: 'a live query' };
-    const options = settingsOf<LiveOptions>(limitsTable as never, checkedOptions(given), scope);
-    const { timeoutMs = defaultTimeoutMs } = options;
+    const options = settingsOf<LiveOptions>(optionTable as never, checkedOptions(given), scope);
+    const { timeoutMs = defaultTimeoutMs, caller } = options;
     const signal = options.signal ?? undefined;
-    const question = await questionOf({ timeoutMs, ...(signal && { signal }) });
-    const shared = this.#join(question, timeoutMs);
+    const questions = await questionsOf({ timeoutMs, caller, ...(signal && { signal }) });
+    let shared = this.#join(questions.common, timeoutMs);
+    const next = (): Promise<SharedAnswer | undefined> =>
+      waited({ deadlineMs: Infinity, signal }, (wait) => {
+        reader.wait = wait;
+        reader.neededCount = shared.changeCount;
+        shared.waiting.add(reader);
+        offer(shared, reader);
+        this.#refresh(shared);
+      });
+    const nextPersonal = (error: unknown): ReturnType<typeof next> | undefined => {
+      if (!needsCaller(error)) throw error;
+      // The reader frees its place first, so the node has room for it.
+      this.#leave(shared, reader);
+      shared = this.#join(questions.personal(), timeoutMs);
+      return reader.hasLeft ? undefined : next();
+    };
     try {
       while (!reader.hasLeft) {
-        const answer = await waited<SharedAnswer | undefined>(
-          { deadlineMs: Infinity, signal },
-          (wait) => {
-            reader.wait = wait;
-            reader.neededCount = shared.changeCount;
-            shared.waiting.add(reader);
-            offer(shared, reader);
-            this.#refresh(shared);
-          },
-        );
+        const answer = await next().catch(nextPersonal);
         if (answer === undefined) return;
         reader.last = answer;
         yield give(answer);

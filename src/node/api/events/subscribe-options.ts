@@ -1,6 +1,7 @@
 // Checks the options of a subscription, and refuses those that exclude each other.
 
 import { type BackoffOptions, firstPauseMsOf } from '../../../base/backoff.ts';
+import { aCallerId, isCallerId } from '../../../base/caller-id.ts';
 import { invalidOption } from '../../../base/errors.ts';
 import { allHashes, piecesOf } from '../../../base/hash-spans.ts';
 import {
@@ -173,7 +174,7 @@ export async function subscriptionSettings(
 
 async function stateCall(
   versions: Versions,
-  { query: name, input }: { readonly query: string; readonly input?: unknown },
+  { query: name, input, caller }: Extract<SubscribeOptions['from'], object>,
   key: string | undefined,
 ): Promise<Call> {
   const { queries, number: lastVersion } = versions.newest;
@@ -183,11 +184,13 @@ async function stateCall(
     invalidOption('from', `must name a query of the machine that has ${wanted}`);
   if (query === undefined || (query.options?.key === undefined) !== (key === undefined))
     throw refusal();
+  if (caller !== undefined && !isCallerId(caller))
+    throw invalidOption('from', `must have as its caller ${aCallerId.expected}`);
   try {
     const { value } = await parsed(query.options?.input, input);
     const firstVersion = sameSince(versions, 'queries', name);
     if (keyOf(query, value) === (key ?? ''))
-      return { name, key: '', firstVersion, lastVersion, inputs: [value] };
+      return { name, key: '', firstVersion, lastVersion, inputs: [value], caller };
   } catch (cause) {
     throw refusedArgument('input', cause);
   }

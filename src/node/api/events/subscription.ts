@@ -181,7 +181,7 @@ export function adopt({ cursor }: Subscription, page: Page & { readonly range: S
 /** One item for each partition that has no position yet. */
 export async function* stateItems(
   subscription: Subscription,
-  call: Call,
+  { caller, ...call }: Call,
 ): AsyncGenerator<object, void> {
   const { access, journals } = subscription;
   const isUntouched = (range: SpanRange): boolean =>
@@ -194,7 +194,7 @@ export async function* stateItems(
     const input = { ...requestOf(subscription, range, true), call };
     const read = await journals.read<[Page, Answer]>(
       range,
-      { name: '_state', input },
+      { name: '_state', input, caller },
       'linearizable',
     );
     if (read === undefined) continue;

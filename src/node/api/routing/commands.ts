@@ -1,9 +1,7 @@
 // Calls a command of a service. Whatever its options, a call goes straight to the writes of its
 // partition. Only one that has to wait for something goes through `waiting-commands.ts`.
 
-import { aCallerId, isCallerId } from '../../../base/caller-id.ts';
 import { passGuards } from '../../../base/command-guards.ts';
-import { invalidArgument } from '../../../base/errors.ts';
 import { isThenable, watch } from '../../../base/thenables.ts';
 import { asError } from '../../../base/thrown.ts';
 import { resultOf } from '../../../typed/commands/outcome.ts';
@@ -15,6 +13,7 @@ import { CallTime } from './call-time.ts';
 import { withRetry, writeOptionsOf } from './command-options.ts';
 import { isGivenKey } from './drawn-keys.ts';
 import {
+  asCaller,
   directDestination,
   encodedCall,
   type Method,
@@ -101,12 +100,6 @@ async function ended(ending: Ending, writing: Promise<unknown>): Promise<unknown
     ending.noteFailure(error);
     throw error;
   }
-}
-
-/** @throws INVALID_ARGUMENT */
-function asCaller(method: Method, caller: unknown): Method {
-  if (isCallerId(caller)) return { ...method, caller };
-  throw invalidArgument('caller', `caller must be ${aCallerId.expected}`);
 }
 
 async function writeOnceParsed(

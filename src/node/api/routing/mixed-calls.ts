@@ -90,6 +90,7 @@ async function callAt(
     lastVersion: newest.number,
     inputs,
     caller: method.caller,
+    hidesCaller: method.hidesCaller,
   };
 }
 

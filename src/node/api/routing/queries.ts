@@ -9,12 +9,13 @@ import type { Call } from '../../../typed/call.ts';
 import type { Parsed } from '../../../typed/commands/schema.ts';
 import { versionFailure } from '../../../typed/service/applying.ts';
 import { decodeCall, encodeBinaryCall, encodeCall } from '../../../typed/service/formats.ts';
-import type { ReadOptions, Route } from '../../shared/index.ts';
+import type { CallOptions, ReadOptions, Route } from '../../shared/index.ts';
 import { checkedOptions } from '../../shared/index.ts';
 import { ask } from './asking.ts';
 import { CallTime, withWorkTime } from './call-time.ts';
 import { mixedCall, type Pending } from './mixed-calls.ts';
 import {
+  asCaller,
   directDestination,
   isSettled,
   type Method,
@@ -25,6 +26,23 @@ import {
   valid,
   validKey,
 } from './service-access.ts';
+
+/** As `read`, with the options of a handle. */
+export function readAsCaller(
+  method: Method,
+  given: unknown,
+  options: (ReadOptions & Pick<CallOptions, 'caller'>) | undefined,
+): Promise<unknown> {
+  if (options?.caller === undefined) return read(method, given, options);
+  try {
+    // A spread alone would miss the getters of a class.
+    const { caller, timeoutMs, signal, consistency, maxStalenessMs, ...others } = options;
+    const rest = { ...others, timeoutMs, signal, consistency, maxStalenessMs } as ReadOptions;
+    return read(asCaller(method, caller), given, rest);
+  } catch (error) {
+    return Promise.reject(asError(error));
+  }
+}
 
 /** @param checked the input, if the schema has been run already */
 export function read(
@@ -62,7 +80,8 @@ export function read(
 function detachedCall(call: Call): Call {
   const [input] = call.inputs;
   if (typeof input === 'string' || input === undefined) return call;
-  return valid(() => decodeCall(encodeBinaryCall(call) ?? encodeCall(call)));
+  const { inputs } = valid(() => decodeCall(encodeBinaryCall(call) ?? encodeCall(call)));
+  return { ...call, inputs };
 }
 
 async function readOnceParsed(

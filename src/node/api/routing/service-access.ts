@@ -1,6 +1,7 @@
 // What the commands and queries of a service on one node have in common: their input is parsed, and
 // their key finds the partition.
 
+import { aCallerId, isCallerId } from '../../../base/caller-id.ts';
 import { invalidArgument } from '../../../base/errors.ts';
 import { type Parts, partOf } from '../../../base/parts.ts';
 import { isThenable } from '../../../base/thenables.ts';
@@ -34,6 +35,8 @@ export interface ServiceAccess {
   /** The version that each partition was last seen in. No partition goes back. */
   readonly reached: Map<PartitionId, number>;
   readonly firstCalls: FirstCalls;
+  /** The names of the queries that were found to read their caller. */
+  readonly personalQueries: Set<string>;
   /** What subscriptions and live queries share. */
   readonly parts: Parts;
   /** The result of `node.service`, once it was called. */
@@ -48,8 +51,10 @@ export interface Method {
   /** The earliest version that accepts the input as the newest version has parsed it. */
   readonly sameSince: number;
   readonly counter: CallCounter;
-  /** What commands get as `context.caller`. */
+  /** What it gets as `context.caller`. */
   readonly caller?: string;
+  /** As in a `Call`, for an answer that callers share. */
+  readonly hidesCaller?: true;
   /** Checks a command again if its schema has drawn a new key (`drawn-keys.ts`). */
   readonly checkDraw?: (draw: Draw) => Promise<void> | undefined;
 }
@@ -74,6 +79,7 @@ export function accessTo(owner: Owner, machine: unknown): ServiceAccess {
     hasStorage: storageOf(definition) !== undefined,
     firstCalls: new FirstCalls(owner, keys, versions),
     reached: new Map(),
+    personalQueries: new Set(),
     parts: new Map(),
     handle: undefined,
   };
@@ -91,6 +97,12 @@ export function methodsOf(access: ServiceAccess, kind: Method['kind']): Method[]
     const counter = new CallCounter(access.owner.metering, access.machine, name);
     return { access, kind, name, operation, counter, sameSince: since };
   });
+}
+
+/** @throws INVALID_ARGUMENT */
+export function asCaller(method: Method, caller: unknown): Method {
+  if (isCallerId(caller)) return { ...method, caller };
+  throw invalidArgument('caller', `caller must be ${aCallerId.expected}`);
 }
 
 /** How often a call begins again because ranges or versions have changed. */
@@ -125,9 +137,9 @@ export function isSettled(
 }
 
 export function sameCall(method: Method, key: string, input: unknown): Call {
-  const { access, name, sameSince, caller } = method;
+  const { access, name, sameSince, caller, hidesCaller } = method;
   const lastVersion = access.versions.newest.number;
-  return { name, key, firstVersion: sameSince, lastVersion, inputs: [input], caller };
+  return { name, key, firstVersion: sameSince, lastVersion, inputs: [input], caller, hidesCaller };
 }
 
 /**

@@ -82,7 +82,11 @@ export interface SubscribeOptions<Refusals = boolean, Query = string, Input = un
    * Where to begin if there is no cursor, or the consumer is new: at the `first` event ever
    * (default), at the `oldest` that is kept, `now`, or with the answers of a query.
    */
-  readonly from?: 'first' | 'oldest' | 'now' | { readonly query: Query; readonly input?: Input };
+  readonly from?:
+    | 'first'
+    | 'oldest'
+    | 'now'
+    | { readonly query: Query; readonly input?: Input; readonly caller?: string | undefined };
   /** Also gives the commands that were refused or have thrown. Default: false. */
   readonly refusals?: Refusals;
   /**

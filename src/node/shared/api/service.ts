@@ -41,13 +41,17 @@ export interface CommandMethod<Command> {
   attempt(...given: Arguments<Command, CallOptions>): Promise<Attempt<Command>>;
 }
 
-/** When the iteration over a query's `live` answers ends. */
+/** Who asks for a query's `live` answers, and when the iteration over them ends. */
 export interface LiveOptions {
+  /** What the query gets as `context.caller`: 1 to 255 characters. */
+  readonly caller?: string | undefined;
   /** Milliseconds for an outage, or for one slow answer: 1 … 2^31 - 1. Default: 60,000. */
   readonly timeoutMs?: number;
   /** Ends the live query with ABORTED. */
   readonly signal?: AbortSignal;
 }
+
+type QueryCallOptions = Omit<ReadOptions, 'key'> & Pick<LiveOptions, 'caller'>;
 
 /**
  * @throws INVALID_ARGUMENT, MACHINE_VERSION
@@ -55,12 +59,12 @@ export interface LiveOptions {
  * @throws READ_TIMEOUT the replica was not ready in time, or the query was too slow
  */
 export type QueryMethod<Query> = (
-  ...given: Arguments<Query, Omit<ReadOptions, 'key'>>
+  ...given: Arguments<Query, QueryCallOptions>
 ) => Promise<AnswerOf<Query>>;
 
 interface QueryAttemptMethod<Query> {
   /** As the query, but a refusal is a result and not an error. */
-  attempt(...given: Arguments<Query, Omit<ReadOptions, 'key'>>): Promise<QueryAttempt<Query>>;
+  attempt(...given: Arguments<Query, QueryCallOptions>): Promise<QueryAttempt<Query>>;
 }
 
 export interface LiveMethod<Query> {
