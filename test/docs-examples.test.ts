@@ -55,6 +55,7 @@ const aroundComments = `
 import { command, defineMachine, openNode, query } from 'kommander';
 import { createClient, createServiceClient } from 'kommander/client';
 import { openRecipes, type Recipes, recipeMachine } from 'kommander/recipes';
+import { sqlCalls, sqlite } from 'kommander/sqlite';
 import { z } from 'zod';
 declare const recipes: Recipes;
 declare const token: string;

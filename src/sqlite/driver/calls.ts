@@ -56,8 +56,6 @@ const sqlCallKey = Symbol.for('kommander.sqlCall');
  * access.
  *
  * @example
- * import { sqlCalls, sqlite } from 'kommander/sqlite';
- *
  * const sql = sqlCalls();
  * const logins = defineMachine({
  *   initial: sqlite({ schema: 'CREATE TABLE users (email TEXT PRIMARY KEY)' }),
