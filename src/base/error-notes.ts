@@ -10,6 +10,8 @@ export interface ErrorNotes {
   readonly statement?: string;
   /** The statement of SQL that was refused for its kind, as the message shows it. */
   readonly ofRefusedKind?: string;
+  /** The file of the migration that has failed. */
+  readonly file?: string;
   /** A connection was closed because its PINGs got no answer. */
   readonly isUnanswered?: boolean;
 }
@@ -17,7 +19,8 @@ export interface ErrorNotes {
 const notesKey: unique symbol = Symbol('notes');
 
 export function withNotes<Noted extends Error>(error: Noted, notes: ErrorNotes): Noted {
-  return Object.defineProperty(error, notesKey, { value: notes });
+  const value = { ...notesOf(error), ...notes };
+  return Object.defineProperty(error, notesKey, { value, configurable: true });
 }
 
 export function notesOf(error: unknown): ErrorNotes {

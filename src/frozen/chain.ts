@@ -2,6 +2,7 @@
 // its number nor its predecessor, so that old bundles can be removed without changing the others.
 
 import { invalidOption } from '../base/errors.ts';
+import { sqlOfFiles } from '../base/migration-files.ts';
 import { isObject } from '../base/plain-object.ts';
 import type { Database, SqliteOptions } from '../sqlite/api.ts';
 import { copyOf } from '../typed/data/copy.ts';
@@ -9,7 +10,7 @@ import type { AnyDefinition } from '../typed/definition.ts';
 import { defineMachine } from '../typed/machine.ts';
 import { storageOf } from '../typed/service/store.ts';
 import { type AbsentField, absentFields } from '../typed/state/absent-fields.ts';
-import { bundleName, joinedSql, type VersionsRecord } from './record.ts';
+import { bundleName, type VersionsRecord } from './record.ts';
 
 /** A result of `defineMachine`. */
 export type Defined = NonNullable<AnyDefinition['previous']> & {
@@ -47,10 +48,10 @@ export function chainOf({ record, bundles, sqlite }: Parts): Defined {
   let newest = earlierChain(steps[0]?.written.previous, codecs);
   for (const [at, { number, id, migrationCount, written }] of steps.entries()) {
     const migrations = record.migrations.slice(0, migrationCount);
-    const history = { schema: joinedSql(migrations), _isHistory: true };
+    const history = { schema: sqlOfFiles(migrations), _isHistory: true };
     const initial = written.initial ?? sqlite?.(history);
     // The first version has no SQL to run: its schema is where the service begins.
-    const sql = joinedSql(migrations.slice(steps[at - 1]?.migrationCount ?? migrationCount));
+    const sql = sqlOfFiles(migrations.slice(steps[at - 1]?.migrationCount ?? migrationCount));
     const own = { ...withCodecs(written, codecs), initial, version: number, _code: { id } };
     newest = define(linked(own as AnyDefinition, { previous: newest, sql }));
   }

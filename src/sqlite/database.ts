@@ -3,6 +3,7 @@
 
 import type { SQLInputValue } from 'node:sqlite';
 import { inspect, types } from 'node:util';
+import { noteFile } from '../base/migration-files.ts';
 import { watch } from '../base/thenables.ts';
 import type { CompilableQuery, Database, SqlChanges, Statement } from './api.ts';
 import type { Connection, Prepared, Scope } from './connection.ts';
@@ -112,7 +113,14 @@ export function databaseOf(current: () => Connection | undefined): Database {
     },
     exec(sql: string): void {
       active();
-      for (const statement of statementsOf(sql)) call('run', statement.sql, []);
+      for (const statement of statementsOf(sql)) {
+        try {
+          call('run', statement.sql, []);
+        } catch (error) {
+          noteFile(error, sql, statement.tokens[0]?.end ?? 0);
+          throw error;
+        }
+      }
     },
     transaction<Result>(run: () => Result): Result {
       const connection = active();

@@ -3,6 +3,7 @@
 // in a child process.
 
 import { notesOf } from '../base/error-notes.ts';
+import { failedAfter, namingFile } from '../base/migration-files.ts';
 import { reasonOf } from '../typed/commands/thrown.ts';
 import type { Sources } from '../typed/service/store.ts';
 import type { Database } from './api.ts';
@@ -72,12 +73,12 @@ export function runStages(
       for (const check of stage.checks()) {
         const read = (): CheckedRow[] => connection.raw.prepare(check.sql).all();
         const problem = check.problemOf(connection.attempt(check.sql, read));
-        if (problem !== undefined) throw new Error(problem);
+        if (problem !== undefined) throw failedAfter(step, problem);
       }
     }
   } catch (cause) {
     const sql = notesOf(cause).statement;
-    throw sql === undefined ? cause : statementFailed(sql, cause);
+    throw namingFile(sql === undefined ? cause : statementFailed(sql, cause), cause);
   }
 }
 

@@ -3,6 +3,7 @@
 // not against a program that wants to do harm. SQLite's authorizer is missing in Node.js 22.
 
 import { withNotes } from '../base/error-notes.ts';
+import { withoutMarkers } from '../base/migration-files.ts';
 
 /** Whose SQL it is. The schema counts as a migration. */
 export type Role = 'query' | 'command' | 'migration';
@@ -93,7 +94,7 @@ export function quoted(name: string): string {
 
 /** The beginning of a statement, for a message. */
 export function shownSql(sql: string): string {
-  return sql.slice(0, 200).replace(/\s+/g, ' ');
+  return withoutMarkers(sql).slice(0, 200).replace(/\s+/g, ' ');
 }
 
 function* tokensOf(sql: string): Generator<Token> {

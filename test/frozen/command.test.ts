@@ -204,7 +204,7 @@ test('a frozen migration can neither change nor go, and a wrong one is not froze
   const project = new Project(t, tables);
   await project.freeze(...withSql);
   project.write('sql/0001_age.sql', 'ALTER TABLE user ADD age integer');
-  await project.refuses(/no such table: user/);
+  await project.refuses(/0001_age\.sql: no such table: user: ALTER TABLE/);
   project.edit('sql/0001_age.sql', 'user', 'users');
   assert.equal(await project.freeze(), 'shop is frozen as version 2');
 

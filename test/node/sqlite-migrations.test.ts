@@ -8,6 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { after, type TestContext, test } from 'node:test';
+import { sqlOfFiles } from '../../src/base/migration-files.ts';
 import { thresholds } from '../../src/base/thresholds.ts';
 import { command, defineMachine } from '../../src/index.ts';
 import { Connection } from '../../src/sqlite/connection.ts';
@@ -425,4 +426,35 @@ test('a slow migration is named with its slowest statement, and the plan of that
   const [{ kind, name, heldMs, statement = '', plan }] = incidents as [SlowWork];
   assert.deepEqual([kind, name, heldMs, plan], ['migration', '2', 0, 'SCAN posts']);
   assert.match(statement, /^INSERT INTO `__new_posts`/);
+});
+
+test('a migration that fails names its file, in a process and on the event loop', async () => {
+  const withFile = (sql: string, appended = '') =>
+    secondWith(
+      `${sqlOfFiles([
+        { name: '1_rebuild.sql', sql: `${rebuild} -- no line end` },
+        { name: '2_empty.sql', sql: '' },
+        { name: '3_rows.sql', sql },
+        { name: '4_last.sql', sql: 'SELECT 1' },
+      ])};${appended}`,
+    );
+  const tooMuch = 'UPDATE posts SET cents = 1000';
+  const cases = [
+    [withFile(tooMuch), /3_rows\.sql: CHECK constraint failed: cents < 1000: UPDATE posts/],
+    [withFile(`SELECT 1; ${tooMuch}`), /3_rows\.sql: CHECK/],
+    [withFile('DELETE FROM users'), /1_rebuild\.sql to 4_last\.sql: a row of "posts" violates/],
+    [withFile('', tooMuch), /(?<!\.sql: )CHECK constraint/],
+  ] as const;
+  for (const [definition, message] of cases) {
+    for (const isKept of [true, false]) {
+      const replica = await filled(definition, isKept);
+      await assert.rejects(async () => replica.machine.tryVersion?.(2), { message });
+      await assert.rejects(async () => replica.switchTo(2), { message });
+    }
+  }
+  const schema = sqlOfFiles([
+    { name: '1.sql', sql: users },
+    { name: '2.sql', sql: 'BEGIN' },
+  ]);
+  assert.throws(() => sqlite({ schema }), { message: /2\.sql: every command .* it: BEGIN$/ });
 });

@@ -2,6 +2,7 @@
 // for one service leaves the folders of all services unchanged.
 
 import { resolve } from 'node:path';
+import { sqlOfFiles } from '../../base/migration-files.ts';
 import type { Parts } from '../chain.ts';
 import { exactHash } from '../hashes.ts';
 import { type FrozenVersion, joinedSql, recordFormat, type VersionsRecord } from '../record.ts';
@@ -55,7 +56,7 @@ export async function plansFor(tools: Tools, orders: readonly Order[]): Promise<
   const starts = orders.map(startOf);
   const schemaIn = (folder: string): string => {
     const record = starts.find(({ order }) => order.folder === folder)?.base ?? recordIn(folder);
-    if (record?.migrationsFolder !== undefined) return joinedSql(record.migrations);
+    if (record?.migrationsFolder !== undefined) return sqlOfFiles(record.migrations);
     throw refusal(`${shown(folder)} has no schema; name a folder of SQL files with --migrations`);
   };
   const plans: Plan[] = [];

@@ -1,6 +1,7 @@
 // Runs the stages of a migration in a child process, one statement after the other. The process has
 // no logic of its own: it is a connection whose statements do not hold the event loop.
 
+import { failedAfter, namingFile, noteFile } from '../../base/migration-files.ts';
 import type { Timer } from '../../ports/clock.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import type { CommandEntry } from '../../typed/definition.ts';
@@ -98,26 +99,32 @@ export class RemoteConnection {
     for (const [at, stage] of stages.entries()) {
       for (const statement of lists[at] ?? []) {
         const { sql, tokens } = statement;
-        checkAllowed(statement, 'migration');
-        stage.changes.note(statement);
-        onStep(
-          `statement ${++number} of ${count}: ${shownSql(withoutComments(sql))}`,
-          withoutComments(sql),
-        );
-        await this.run(sql).catch(failedIn(sql));
-        if (tokens.some(({ value }) => value.toLowerCase() === 'sqlite_sequence'))
-          await this.#checkSequences();
+        try {
+          checkAllowed(statement, 'migration');
+          stage.changes.note(statement);
+          onStep(
+            `statement ${++number} of ${count}: ${shownSql(withoutComments(sql))}`,
+            withoutComments(sql),
+          );
+          await this.run(sql).catch(failedIn(sql));
+          if (tokens.some(({ value }) => value.toLowerCase() === 'sqlite_sequence'))
+            await this.#checkSequences();
+        } catch (error) {
+          // The reason of the signal belongs to its owner.
+          if (!this.#signal.aborted) noteFile(error, stage.step as string, tokens[0]?.end ?? 0);
+          throw namingFile(error);
+        }
       }
       for (const check of stage.checks()) {
         onStep(`checking ${check.subject}`, check.sql);
-        await this.#check(check);
+        await this.#check(check, stage);
       }
     }
   }
 
-  async #check({ sql, problemOf }: Omit<Check, 'subject'>): Promise<void> {
+  async #check({ sql, problemOf }: Omit<Check, 'subject'>, stage?: Stage): Promise<void> {
     const problem = problemOf(await this.#ask({ kind: 'all', sql }).catch(failedIn(sql)));
-    if (problem !== undefined) throw new Error(problem);
+    if (problem !== undefined) throw failedAfter(stage?.step, problem);
   }
 
   /**
