@@ -35,6 +35,7 @@ export class Changes {
   /** A renamed table or column counts as the same under both names, before and after. */
   readonly #aliases = new Map<string, string>();
   readonly #altered = new Set<string>();
+  readonly #removed = new Set<string>();
   /** The conflict resolution REPLACE makes an insert or update delete rows, in triggers too. */
   #isReplacing = false;
   #unread: Iterable<string>;
@@ -52,6 +53,7 @@ export class Changes {
     const name = objectOf(tokens, 'table');
     if (verb === 'create') this.#noteDefinition(tokens);
     if (name === undefined) return;
+    if (verb === 'drop') this.#removed.add(name.value);
     if (verb === 'alter') this.#noteAlteration(name.value, tokens.slice(name.end));
     else Object.assign(this.#changeOf(name.value), { isInserted: true, isDeleted: true });
   }
@@ -60,6 +62,11 @@ export class Changes {
   concerns(table: string): boolean {
     this.#followTriggers();
     return [...this.#changes.keys(), ...this.#altered].some((each) => this.#isSame(each, table));
+  }
+
+  /** Whether a table of this name was dropped or renamed. Another may have the name now. */
+  hasRemoved(table: string): boolean {
+    return this.#removed.has(plain(table));
   }
 
   /** Whether a row may violate this foreign key, which held before. */
@@ -105,6 +112,7 @@ export class Changes {
     const names = tokens.map(({ value }) => plain(value));
     const last = names.at(-1) ?? '';
     this.#altered.add(table);
+    if (words[0] === 'rename' && words[1] === 'to') this.#removed.add(table);
     if (words[0] === 'rename') this.#join(words[1] === 'to' ? table : (names.at(-3) ?? ''), last);
     // A dropped column counts as updated, because it may be added again without its values.
     else if (words[0] === 'drop') this.#changeOf(table).updatedColumns.add(last);

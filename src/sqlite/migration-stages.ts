@@ -26,6 +26,8 @@ export interface Stage {
   readonly step: string | ((database: Database) => unknown);
   /** Whoever runs the step notes its statements here, before asking for the checks. */
   readonly changes: Changes;
+  /** Reads what one of the checks needs to know of the state before the step. */
+  readonly before?: Check | undefined;
   checks(): readonly Check[];
 }
 
@@ -65,16 +67,18 @@ export function runStages(
   try {
     for (const stage of stages) {
       const { step, changes } = stage;
+      const runCheck = (check: Check): void => {
+        const read = (): CheckedRow[] => connection.raw.prepare(check.sql).all();
+        const problem = check.problemOf(connection.attempt(check.sql, read));
+        if (problem !== undefined) throw failedAfter(step, problem);
+      };
+      if (stage.before !== undefined) runCheck(stage.before);
       // A statement is noted in `changes` when it is prepared, so a cached one would be missed.
       connection.forgetStatements();
       connection.within({ role: 'migration', sources, changes }, () =>
         typeof step === 'string' ? database.exec(step) : step(database),
       );
-      for (const check of stage.checks()) {
-        const read = (): CheckedRow[] => connection.raw.prepare(check.sql).all();
-        const problem = check.problemOf(connection.attempt(check.sql, read));
-        if (problem !== undefined) throw failedAfter(step, problem);
-      }
+      stage.checks().forEach(runCheck);
     }
   } catch (cause) {
     const sql = notesOf(cause).statement;

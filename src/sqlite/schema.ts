@@ -23,6 +23,7 @@ import {
   type Stage,
   temporaryCheck,
 } from './migration-stages.ts';
+import { counterChecks } from './migrations/counters.ts';
 import { lastRowid, normalized, ownPrefix, quoted } from './sql.ts';
 
 /** A checked argument of `sqlite`. */
@@ -120,7 +121,7 @@ export function checkMigration(versions: Versions): void {
 export interface Span {
   readonly from: number;
   readonly to: number;
-  /** A trial also looks for rows at which a later insert or split would fail. */
+  /** A trial also looks for rows at which a later insert or split would fail, and for lost counters. */
   readonly isTrial?: boolean;
 }
 
@@ -143,6 +144,7 @@ export function stagesOf(versions: Versions, { from, to, isTrial }: Span): Stage
     const { tables, references } = schemaOf(version);
     const before = schemaOf(versionAt(versions, version.number - 1));
     const changes = new Changes(before.definitions.values());
+    const counters = isTrial ? counterChecks(before.definitions.values(), changes) : undefined;
     const checks = (): Check[] => {
       const broken = references.filter((each) => changes.mayBreak(each));
       const changed = (isTrial && version.number === to ? tables : []).filter(({ name }) =>
@@ -151,11 +153,12 @@ export function stagesOf(versions: Versions, { from, to, isTrial }: Span): Stage
       return [
         temporaryCheck,
         definitionsCheck(version),
+        ...(counters === undefined ? [] : [counters.after]),
         ...[...new Set(broken.map(({ child }) => child.table))].map(foreignKeyCheck),
         ...changed.flatMap(rowChecks),
       ];
     };
-    return { step: version.definition.migrate ?? '', changes, checks };
+    return { step: version.definition.migrate ?? '', changes, before: counters?.before, checks };
   });
   return stages;
 }

@@ -171,6 +171,33 @@ test('a rebuilt table does not lose a trigger unnoticed', async (t) => {
   await project.freeze();
 });
 
+test('a rebuilt table does not lose its counter unnoticed, and the advice keeps it', async (t) => {
+  const table = (name: string) => `CREATE TABLE ${name} (id INTEGER PRIMARY KEY AUTOINCREMENT);`;
+  const rebuilds = [
+    `${table('fresh')} INSERT INTO fresh (id) SELECT id FROM Tags; DROP TABLE tags; ALTER TABLE fresh RENAME TO Tags;`,
+    `ALTER TABLE Tags RENAME TO old; ${table('tags')} INSERT INTO tags SELECT * FROM old; DROP TABLE old;`,
+    `CREATE TABLE copy AS SELECT * FROM Tags; DROP TABLE Tags; ${table('Tags')} INSERT INTO Tags SELECT * FROM copy;`,
+  ];
+  const project = new Project(t, { ...tables, 'sql/0001_tags.sql': table('Tags') });
+  await project.freeze(...withSql);
+  for (const rebuild of rebuilds) {
+    const branch = project.copy();
+    branch.write('sql/0002_rebuild.sql', rebuild);
+    const { stderr } = await branch.run();
+    assert.match(stderr, /0002_rebuild\.sql: rebuilding "tags" sets its AUTOINCREMENT back/i);
+    const [, first, , last] = stderr.split('`');
+    branch.write('sql/0002_rebuild.sql', `${rebuild} ${first} ${last}`);
+    await branch.refuses(/AUTOINCREMENT/);
+    branch.write('sql/0002_rebuild.sql', `${first} ${rebuild} ${last}`);
+    await branch.freeze();
+  }
+  project.write(
+    'sql/0002_anew.sql',
+    `${rebuilds[0]} DELETE FROM sqlite_sequence WHERE name = 'Tags'`,
+  );
+  await project.freeze();
+});
+
 test('a module that is not set up for freezing is told how', async (t) => {
   const project = new Project(t, { ...counter, 'shop.ts': 'export const shop = 1;' });
   await project.refuses(/has no service to freeze/);

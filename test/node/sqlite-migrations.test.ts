@@ -458,3 +458,30 @@ test('a migration that fails names its file, in a process and on the event loop'
   ]);
   assert.throws(() => sqlite({ schema }), { message: /2\.sql: every command .* it: BEGIN$/ });
 });
+
+test('a dry run fails if a rebuild would give an id twice, but the switch does what it always did', async () => {
+  const table = (name: string) => `CREATE TABLE ${name} (id INTEGER PRIMARY KEY AUTOINCREMENT);`;
+  const initial = sqlite({ schema: table('tags') });
+  const previous = defineMachine({ initial, ...anything });
+  const copying = `${table('fresh')} INSERT INTO fresh SELECT * FROM tags; DROP TABLE tags; ALTER TABLE fresh RENAME TO tags`;
+  const opened = async (migrate: string | ((db: Database) => void)) => {
+    const definition = defineMachine({ version: 2, previous, initial, migrate, ...anything });
+    const replica = sqliteReplica(definition, mkdtempSync(join(root, 'replica-')));
+    await replica.switchTo(1);
+    await replica.write((db) => db.exec('INSERT INTO tags VALUES (1), (2), (3)'));
+    return replica;
+  };
+  for (const migrate of [copying, (db: Database) => db.exec(copying)]) {
+    await using replica = await opened(migrate);
+    await replica.machine.tryVersion(2);
+    await replica.write((db) => db.exec('DELETE FROM tags WHERE id = 3'));
+    await assert.rejects(
+      async () => replica.machine.tryVersion(2),
+      /"tags" sets its AUTOINCREMENT/,
+    );
+    await replica.switchTo(2);
+    assert.equal(await replica.read((db) => db.get('SELECT seq FROM sqlite_sequence')?.seq), 2);
+  }
+  await using reset = await opened('DELETE FROM tags; UPDATE sqlite_sequence SET seq = 0');
+  await reset.machine.tryVersion(2);
+});

@@ -76,9 +76,13 @@ async function freeze(files: readonly string[], flags: Flags, command: Command):
   const { writeFolder } = await import('../../frozen/freezing/folder.ts');
   const { sqlite } = await import('../../sqlite/index.ts');
   const { lostTriggers } = await import('../../sqlite/migrations/lost-triggers.ts');
+  const { lostCounter } = await import('../../sqlite/migrations/counters.ts');
   const esbuild = loadEsbuild([...files.map((file) => resolve(file)), import.meta.url]);
   const orders = ordersOf(await servicesIn(esbuild, files), flags);
-  const planned = await plansFor({ esbuild, sqlite, lostTriggers }, orders);
+  const planned = await plansFor(
+    { esbuild, sqlite, searches: { lostTriggers, lostCounter } },
+    orders,
+  );
   const taken = planned.map(newMigrationsOf);
   const plans = flags.prune ? await withoutUnneeded(planned, command) : planned;
   if (!flags.check) for (const plan of plans) writeFolder(plan.service, plan);

@@ -2,8 +2,9 @@
 // must be neither changed nor removed.
 
 import { join } from 'node:path';
+import { failedAfter, sqlOfFiles } from '../../base/migration-files.ts';
 import { messageOf } from '../../base/thrown.ts';
-import { joinedSql, type Migration, type VersionsRecord } from '../record.ts';
+import type { Migration, VersionsRecord } from '../record.ts';
 import { type Difference, differenceOf } from '../sql-folder.ts';
 import { refusal, shown } from './refusal.ts';
 
@@ -30,31 +31,35 @@ export function migrationsAfter(record: VersionsRecord, folder: string): Migrati
   throw refusal(`${shown(folder)} has no file *.sql; write or generate the first migration`);
 }
 
-/** The type of `lostTriggers`, which is passed in because only the command line loads SQLite. */
-export type TriggerSearch = (
-  schema: string,
-  added: string,
-) => readonly { readonly name: string; readonly table: string }[];
+/** These are passed in because only the command line loads SQLite. */
+export interface RebuildSearches {
+  readonly lostTriggers: (
+    schema: string,
+    added: string,
+  ) => readonly { readonly name: string; readonly table: string }[];
+  readonly lostCounter: (schema: string, added: string) => string | undefined;
+}
 
 /**
- * Refuses the new migrations of the last version if they lose a trigger.
+ * Refuses new migrations that rebuild a table, and lose its triggers or its counter.
  *
+ * @param frozenCount how many of the migrations were frozen before
  * @throws INVALID_ARGUMENT
  */
-export function checkTriggers(
-  { versions, migrations }: VersionsRecord,
-  lostTriggers: TriggerSearch,
+export function checkRebuilds(
+  { lostTriggers, lostCounter }: RebuildSearches,
+  migrations: readonly Migration[],
+  frozenCount: number,
 ): void {
-  const count = versions.at(-2)?.migrationCount ?? migrations.length;
-  if (count === 0 || count === migrations.length) return;
-  const [lost] = lostTriggers(
-    joinedSql(migrations.slice(0, count)),
-    joinedSql(migrations.slice(count)),
-  );
-  if (lost === undefined) return;
-  throw refusal(
-    `the new migrations rebuild the table "${lost.table}", which loses its trigger "${lost.name}". Create the trigger again at their end. If it is meant to go, add: DROP TRIGGER IF EXISTS "${lost.name}"`,
-  );
+  if (frozenCount === 0 || frozenCount === migrations.length) return;
+  const schema = sqlOfFiles(migrations.slice(0, frozenCount));
+  const added = sqlOfFiles(migrations.slice(frozenCount));
+  const [lost] = lostTriggers(schema, added);
+  const problem =
+    lost === undefined
+      ? lostCounter(schema, added)
+      : `the new migrations rebuild the table "${lost.table}", which loses its trigger "${lost.name}". Create the trigger again at their end. If it is meant to go, add: DROP TRIGGER IF EXISTS "${lost.name}"`;
+  if (problem !== undefined) throw refusal(failedAfter(added, problem).message);
 }
 
 function differenceIn(folder: string, frozen: readonly Migration[]): Difference {

@@ -17,7 +17,7 @@ import {
 import { checkEnvironment } from './environment.ts';
 import type { Esbuild } from './esbuild.ts';
 import { checkBundles, type FolderChange, hasIndex, recordIn } from './folder.ts';
-import { checkTriggers, migrationsAfter, type TriggerSearch } from './migrations.ts';
+import { checkRebuilds, migrationsAfter, type RebuildSearches } from './migrations.ts';
 import { refusal, shown } from './refusal.ts';
 import type { Service } from './services.ts';
 import { loaded, newestIn, tryVersion } from './trial.ts';
@@ -39,7 +39,7 @@ export interface Plan extends FolderChange {
 
 interface Tools extends Pick<Parts, 'sqlite'> {
   readonly esbuild: Esbuild;
-  readonly lostTriggers: TriggerSearch;
+  readonly searches: RebuildSearches;
 }
 
 /** A service before its code is looked at. */
@@ -111,7 +111,7 @@ function keptVersions(
 }
 
 async function planFor(
-  { esbuild, sqlite, lostTriggers }: Tools,
+  { esbuild, sqlite, searches }: Tools,
   start: Start,
   schemaIn: (folder: string) => string,
 ): Promise<Plan> {
@@ -152,7 +152,7 @@ async function planFor(
   };
   const grown = { ...record, versions: [...base.versions, version] };
   tryVersion(service, { record: grown, sqlite }, { next, last: await newestIn(service, base) });
-  checkTriggers(grown, lostTriggers);
+  checkRebuilds(searches, base.migrations, last?.migrationCount ?? 0);
   return {
     service,
     record: grown,

@@ -97,6 +97,7 @@ export class RemoteConnection {
     const count = lists.flat().length;
     let number = 0;
     for (const [at, stage] of stages.entries()) {
+      if (stage.before !== undefined) await this.#check(stage.before);
       for (const statement of lists[at] ?? []) {
         const { sql, tokens } = statement;
         try {

@@ -1,0 +1,99 @@
+// Finds the counters of AUTOINCREMENT that a migration sets back. A table that is rebuilt counts on
+// from its highest row, and so gives out the ids of deleted rows again. Only rehearsals look for
+// that: the switch itself must do the same as in earlier releases.
+
+import { Connection } from '../connection.ts';
+import { Changes } from '../migration-changes.ts';
+import { type Check, type CheckedRow, runStages } from '../migration-stages.ts';
+import { statementsOf, wordOf } from '../sql.ts';
+
+/** `before` notes the counters, and `after` compares them. */
+export interface CounterChecks {
+  readonly before: Check;
+  readonly after: Check;
+}
+
+const countersSql = `SELECT name, CAST(max(CAST(seq AS INTEGER)) AS TEXT) AS counter
+  FROM sqlite_sequence WHERE typeof(name) = 'text' AND seq NOT NULL GROUP BY name`;
+
+/** @param definitions the `CREATE` statements before the migration */
+export function counterChecks(
+  definitions: Iterable<string>,
+  changes: Changes,
+): CounterChecks | undefined {
+  // Without such a table, there is no `sqlite_sequence`.
+  if (![...definitions].some(hasCounter)) return undefined;
+  const reading = { sql: countersSql, subject: 'the counters of AUTOINCREMENT' };
+  const earlier = new Map<string, CheckedRow>();
+  const note = (rows: readonly CheckedRow[]): undefined => {
+    for (const row of rows) earlier.set(String(row.name).toLowerCase(), row);
+  };
+  // A copy of no rows leaves a counter too. A table without one was made anew and is empty, or the
+  // migration has deleted its counter on purpose.
+  const problemOf = ({ name, counter }: CheckedRow): string[] => {
+    const old = earlier.get(String(name).toLowerCase());
+    const isLower = old !== undefined && BigInt(String(counter)) < BigInt(String(old.counter));
+    return isLower && changes.hasRemoved(String(name))
+      ? [advice(String(name), String(old.name))]
+      : [];
+  };
+  return {
+    before: { ...reading, problemOf: note },
+    after: { ...reading, problemOf: (rows) => rows.flatMap(problemOf)[0] },
+  };
+}
+
+/**
+ * What is wrong if `added` would set a counter back in a database from which rows were deleted.
+ *
+ * @param schema the SQL before those migrations
+ */
+export function lostCounter(schema: string, added: string): string | undefined {
+  const connection = new Connection(':memory:');
+  const { raw } = connection;
+  const run = (step: string, changes: Changes): void =>
+    runStages(connection, [{ step, changes, checks: () => [] }], {
+      key: '',
+      timeMs: 0,
+      random: Math.random,
+    });
+  try {
+    raw.exec('PRAGMA foreign_keys = OFF; BEGIN');
+    run(schema, new Changes([]));
+    const tables = raw.prepare("SELECT name, sql FROM sqlite_schema WHERE type = 'table'").all();
+    const counted = tables.filter(({ sql }) => hasCounter(String(sql)));
+    const changes = new Changes([]);
+    const checks = counterChecks(
+      counted.map(({ sql }) => String(sql)),
+      changes,
+    );
+    if (checks === undefined) return undefined;
+    for (const { name } of counted)
+      raw.prepare('INSERT INTO sqlite_sequence VALUES (?, 0)').run(String(name));
+    raw.exec('UPDATE sqlite_sequence SET seq = seq + 1000000');
+    checks.before.problemOf(raw.prepare(countersSql).all());
+    run(added, changes);
+    return checks.after.problemOf(raw.prepare(countersSql).all());
+  } catch {
+    // The SQL needs tables that the definition makes in code. The dry run checks it on the nodes.
+    return undefined;
+  } finally {
+    connection.close();
+  }
+}
+
+function hasCounter(definition: string): boolean {
+  if (!/autoincrement/i.test(definition)) return false;
+  return statementsOf(definition).some(({ tokens }) =>
+    tokens.map(wordOf).includes('autoincrement'),
+  );
+}
+
+/** The statements fit every way to rebuild a table. */
+function advice(table: string, oldTable: string): string {
+  const [name, old] = [table, oldTable].map((each) => `'${each.replaceAll("'", "''")}'`);
+  const saved = `'old ${old?.slice(1)}`;
+  const first = `INSERT INTO sqlite_sequence SELECT ${saved}, seq FROM sqlite_sequence WHERE name = ${old};`;
+  const last = `UPDATE sqlite_sequence SET seq = (SELECT max(seq) FROM sqlite_sequence WHERE name IN (${name}, ${saved})) WHERE name = ${name}; DELETE FROM sqlite_sequence WHERE name = ${saved};`;
+  return `rebuilding "${table}" sets its AUTOINCREMENT back, so the ids of deleted rows would be given out again. Begin the migration with \`${first}\` and end it with \`${last}\``;
+}
