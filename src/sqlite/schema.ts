@@ -34,6 +34,8 @@ export interface Schema {
   readonly references: readonly Reference[];
   /** Whether `sql` is a series of migrations, which run with foreign keys off. */
   readonly isHistory: boolean;
+  /** Whether `sql` reads the time or draws random numbers, so that each run gives other rows. */
+  readonly isVarying: boolean;
 }
 
 export interface SqliteStorage extends Storage {
@@ -66,15 +68,33 @@ export const rowid = '_rowid_';
 /** The triggers of `digest.ts` give a row and five more values to a function, which takes 1,000. */
 export const columnCountMax = 995;
 
-const trialSources: Sources = { key: '', timeMs: 0, random: () => 0 };
+/** For a database that is not replicated. The numbers differ, as unique columns need them to. */
+export function trialSources(onUse: () => void = () => {}): Sources {
+  let drawCount = 0;
+  return {
+    key: '',
+    get timeMs() {
+      onUse();
+      return 0;
+    },
+    random() {
+      onUse();
+      return drawCount++ / 2 ** 53;
+    },
+  };
+}
 
 /** @throws INVALID_OPTION */
 export function checkedSchema({ schema: sql, keys }: SqliteOptions, isHistory = false): Schema {
   const connection = new Connection(':memory:');
+  let isVarying = false;
+  const sources = trialSources(() => {
+    isVarying = true;
+  });
   try {
     try {
       if (isHistory) connection.raw.exec('PRAGMA foreign_keys = OFF');
-      runStages(connection, [firstStage(sql)], trialSources);
+      runStages(connection, [firstStage(sql)], sources);
     } catch (error) {
       throw invalidOption('schema', `of sqlite() is not valid: ${reasonOf(error)}`);
     }
@@ -87,7 +107,14 @@ export function checkedSchema({ schema: sql, keys }: SqliteOptions, isHistory = 
         `of sqlite() is not valid: "${wide.name}" has more than ${columnCountMax} columns; divide it`,
       );
     const references = referencesIn(connection, tables);
-    return { sql, definitions: definitionsIn(connection), tables, references, isHistory };
+    return {
+      sql,
+      definitions: definitionsIn(connection),
+      tables,
+      references,
+      isHistory,
+      isVarying,
+    };
   } finally {
     connection.close();
   }
@@ -104,8 +131,9 @@ export function checkMigration(versions: Versions): void {
   const connection = new Connection(':memory:');
   try {
     connection.raw.exec('PRAGMA foreign_keys = OFF');
-    migrate(connection, versions, { from: 0, to: newest.number - 1, sources: trialSources });
-    const steps = { from: newest.number - 1, to: newest.number, sources: trialSources };
+    const sources = trialSources();
+    migrate(connection, versions, { from: 0, to: newest.number - 1, sources });
+    const steps = { from: newest.number - 1, to: newest.number, sources };
     migrate(connection, versions, steps);
   } catch (error) {
     throw invalidOption(
@@ -121,7 +149,7 @@ export function checkMigration(versions: Versions): void {
 export interface Span {
   readonly from: number;
   readonly to: number;
-  /** A trial also looks for rows at which a later insert or split would fail, and for lost counters. */
+  /** A trial also looks for lost counters, and for rows at which an insert or split would fail. */
   readonly isTrial?: boolean;
 }
 

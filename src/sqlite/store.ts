@@ -40,7 +40,7 @@ import { reportOtherKey, splitObstacleOf } from './other-keys.ts';
 import { OwnTables } from './own-tables.ts';
 import { describedStatement } from './plans.ts';
 import { Queries } from './queries/queries.ts';
-import { checkStored, migrate, schemaOf } from './schema.ts';
+import { checkStored, migrate, schemaOf, trialSources } from './schema.ts';
 import type { Run } from './transaction.ts';
 
 /** An empty database in memory, which answers queries until a partition has a version. */
@@ -126,6 +126,13 @@ export class SqliteStore implements ServiceStore {
   get splitObstacle(): string | undefined {
     const database = this.#file.found();
     return database && splitObstacleOf(database.own.summary);
+  }
+
+  get isProvisional(): boolean {
+    const { newest } = this.#versions;
+    return (
+      schemaOf(newest).isVarying && this.#instance.home !== undefined && this.header.version === 0
+    );
   }
 
   get changeSum(): number {
@@ -523,7 +530,7 @@ export class SqliteStore implements ServiceStore {
 function blankOf(versions: Versions): Blank {
   const connection = new Connection(':memory:');
   const blank = { connection, own: new OwnTables(connection, '') };
-  const sources = { key: '', timeMs: 0, random: () => 0 };
+  const sources = trialSources();
   if (schemaOf(versions.newest).isHistory) connection.raw.exec('PRAGMA foreign_keys = OFF');
   migrate(connection, versions, { from: 0, to: versions.newest.number, sources });
   return blank;

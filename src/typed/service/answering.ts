@@ -146,6 +146,8 @@ function asBytes(
 
 function choiceFor(replica: Replica, call: Call, timeMs: number): Choice {
   const { store } = replica;
+  // The answer with version 0 makes the caller wait for the first version, and ask again.
+  if (store.isProvisional) return { version: 0, query: undefined, input: () => undefined, timeMs };
   const { number: version, queries } = presentVersion(replica);
   const isMeant = call.firstVersion <= version && version <= call.lastVersion;
   const input = inputAt(call, version);
@@ -196,6 +198,7 @@ function questionInJson(
     const { number: version, queries } = presentVersion(replica);
     const query = typeof name === 'string' ? queries.get(name) : undefined;
     if (query === undefined) throw new Error(`its queries are ${[...queries.keys()].join(', ')}`);
+    if (replica.store.isProvisional) throw new Error('its tables are not made yet; try again');
     const parse = (): unknown => {
       const input = parsed(query.options?.input, decoded().argument);
       if (!types.isPromise(input)) return input.value;

@@ -119,6 +119,11 @@ export interface ServiceStore {
   readonly misfitCount?: number;
   /** What a migration in another process is doing, in a few words. */
   readonly migrationStep?: string | undefined;
+  /**
+   * Whether the store has no version yet, and its initial rows depend on the entry that gives it
+   * one. No query of the application may see them until then.
+   */
+  readonly isProvisional?: boolean;
   /** How the migration to a version runs, from the one before it. */
   migrationKindOf(version: Version): MigrationKind;
   /** Whether that migration may pass on one state and fail on another. By default it may. */

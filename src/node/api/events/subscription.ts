@@ -200,6 +200,11 @@ export async function* stateItems(
     if (read === undefined) continue;
     const [page, [version, ...answers]] = read.value;
     const { partitionId } = range;
+    if (version === 0) {
+      const early = { partitionId, version, command: call.name };
+      await journals.patiently((limits) => access.owner.awaitSwitch(early, limits));
+      continue;
+    }
     if (answers.length === 0)
       throw versionFailure({ command: call.name, partitionId, version }).toError(false);
     const state = { answer: answers[0], isFirst: isUntouched(allHashes) };

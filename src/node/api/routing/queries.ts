@@ -9,7 +9,7 @@ import type { Call } from '../../../typed/call.ts';
 import type { Parsed } from '../../../typed/commands/schema.ts';
 import { versionFailure } from '../../../typed/service/applying.ts';
 import { decodeCall, encodeBinaryCall, encodeCall } from '../../../typed/service/formats.ts';
-import type { CallOptions, ReadOptions, Route } from '../../shared/index.ts';
+import type { CallOptions, ReadOptions, Route, WaitOptions } from '../../shared/index.ts';
 import { checkedOptions } from '../../shared/index.ts';
 import { ask } from './asking.ts';
 import { CallTime, withWorkTime } from './call-time.ts';
@@ -108,8 +108,11 @@ async function readRouted(
   const time = new CallTime(access.owner.timing, pending.options);
   if (!keys.isPlaced())
     return keys.oncePlaced(time.rest(), (options) => readRouted(method, { ...pending, options }));
-  const askAt = async (route: Route): Promise<unknown> => {
-    const options = time.rest();
+  const askAt = async (route: Route, hasBegun = false): Promise<unknown> => {
+    // This node's replica may not have applied the first version yet.
+    const options: ReadOptions = hasBegun
+      ? { ...time.rest(), consistency: 'linearizable', maxStalenessMs: undefined }
+      : time.rest();
     const [call, rest] = isSettled(method, route)
       ? [sameCall(method, key, input), options]
       : await mixedCall(method, { route, key, given, input, options });
@@ -117,6 +120,12 @@ async function readRouted(
       ? access.firstCalls.afterWait(route, name, rest, (left) => ask(access, route, call, left))
       : ask(access, route, call, rest));
     if (answer.length > 1) return answer[1];
+    if (answer[0] === 0 && !hasBegun) {
+      const { timeoutMs, signal } = time.rest();
+      const early = { partitionId, version: 0, command: name };
+      await access.owner.awaitSwitch(early, { timeoutMs, signal } as WaitOptions);
+      return askAt(route, true);
+    }
     throw versionFailure({ command: name, partitionId, version: answer[0] }).toError(false);
   };
   const combine = operation.options?.combine;

@@ -112,6 +112,8 @@ function hasMoved(replicas: Replicas, partition: Partition, query: ReadableQuery
 
 function giveAnswer({ id: partitionId }: Partition, caller: QueryCaller, answer: Answer): void {
   if (answer.length > 1) return caller.resolve(answer[1]);
+  // The ordinary way waits for the partition's first version.
+  if (answer[0] === 0) return caller.fail();
   const refusal = { command: caller.query.call.name, partitionId, version: answer[0] };
   caller.fail(versionFailure(refusal).toError(false));
 }
