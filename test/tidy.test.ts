@@ -177,6 +177,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     ...forPrograms,
     'server',
     'frozen/freezing/',
+    'sqlite/migration-counters',
     'sqlite/migrations/lost-triggers',
     'wal/directory/node-sqlite',
   ],

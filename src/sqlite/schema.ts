@@ -14,6 +14,7 @@ import {
 import type { SqliteOptions } from './api.ts';
 import { Connection } from './connection.ts';
 import { Changes, type KeySide, type Reference } from './migration-changes.ts';
+import { counterChecks } from './migration-counters.ts';
 import {
   type Check,
   type CheckedRow,
@@ -23,7 +24,6 @@ import {
   type Stage,
   temporaryCheck,
 } from './migration-stages.ts';
-import { counterChecks } from './migrations/counters.ts';
 import { lastRowid, normalized, ownPrefix, quoted } from './sql.ts';
 
 /** A checked argument of `sqlite`. */

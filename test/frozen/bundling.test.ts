@@ -9,7 +9,9 @@ import { counter, importOf, Project } from './project.ts';
 /** The `step` of the counter, as the bundle has it. */
 async function frozenStep(project: Project): Promise<unknown> {
   await project.freeze();
-  const { service } = await import(pathToFileURL(project.path('shop.versions/1.mjs')).href);
+  const { service } = (await import(pathToFileURL(project.path('shop.versions/1.mjs')).href)) as {
+    service: { definition: { commands: { add(state: object): unknown } } };
+  };
   return service.definition.commands.add({ total: '' });
 }
 

@@ -76,7 +76,7 @@ async function freeze(files: readonly string[], flags: Flags, command: Command):
   const { writeFolder } = await import('../../frozen/freezing/folder.ts');
   const { sqlite } = await import('../../sqlite/index.ts');
   const { lostTriggers } = await import('../../sqlite/migrations/lost-triggers.ts');
-  const { lostCounter } = await import('../../sqlite/migrations/counters.ts');
+  const { lostCounter } = await import('../../sqlite/migration-counters.ts');
   const esbuild = loadEsbuild([...files.map((file) => resolve(file)), import.meta.url]);
   const orders = ordersOf(await servicesIn(esbuild, files), flags);
   const planned = await plansFor(

@@ -2,10 +2,10 @@
 // from its highest row, and so gives out the ids of deleted rows again. Only rehearsals look for
 // that: the switch itself must do the same as in earlier releases.
 
-import { Connection } from '../connection.ts';
-import { Changes } from '../migration-changes.ts';
-import { type Check, type CheckedRow, runStages } from '../migration-stages.ts';
-import { statementsOf, wordOf } from '../sql.ts';
+import { Connection } from './connection.ts';
+import { Changes } from './migration-changes.ts';
+import { type Check, type CheckedRow, runStages } from './migration-stages.ts';
+import { statementsOf, wordOf } from './sql.ts';
 
 /** `before` notes the counters, and `after` compares them. */
 export interface CounterChecks {
