@@ -2,7 +2,7 @@
 // a build. Plain JavaScript for Node 20, because on a fresh clone there is nothing else. All of its
 // talk goes to stderr: stdout belongs to the command.
 
-import { spawn, spawnSync } from 'node:child_process';
+import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import {
   cpSync,
   existsSync,
@@ -110,6 +110,20 @@ export function compile() {
   const assets = 'dashboard/assets';
   cpSync(path.join(root, 'src', assets), path.join(root, 'dist', assets), { recursive: true });
   includeDevalue();
+  includeDashboard();
+}
+
+/** Puts the texts of the dashboard's files into a module, which any bundler takes along. */
+function includeDashboard() {
+  const cwd = path.join(root, 'dist/http/operators');
+  const program = `import(process.argv[1])
+    .then((sources) => sources.dashboardSources())
+    .then((files) => console.log(JSON.stringify([...files], null, 1)))`;
+  const options = { cwd, maxBuffer: 64 * 1024 * 1024 };
+  const args = ['--eval', program, './dashboard-sources.js'];
+  const list = execFileSync(process.execPath, args, options).toString().trim();
+  const text = `export const dashboardFiles = async () => new Map(${list});\n`;
+  writeIfChanged(path.join(cwd, 'dashboard-files.js'), text);
 }
 
 const devalueFolder = path.join('client', 'protocol', 'devalue');

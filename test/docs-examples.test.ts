@@ -52,7 +52,7 @@ declare global {
 
 /** What the examples in comments presume. */
 const aroundComments = `
-import { command, defineMachine, openNode, query } from 'kommander';
+import { command, defineMachine, openNode, query, sharedNode } from 'kommander';
 import { createClient, createServiceClient } from 'kommander/client';
 import { openRecipes, type Recipes, recipeMachine } from 'kommander/recipes';
 import { sqlCalls, sqlite } from 'kommander/sqlite';

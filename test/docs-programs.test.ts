@@ -35,6 +35,12 @@ const fragmentCounts: Readonly<Record<string, number>> = {
 };
 /** Files of the guides that a test of their own runs, or with `needs`, `npm run test:package`. */
 const filesWithTest: readonly string[] = [
+  'docs/build/frameworks.md file=app/kommander/[[...path]]/route.ts needs=next',
+  'docs/build/frameworks.md file=instrumentation.ts needs=next',
+  'docs/build/frameworks.md file=lib/node.ts needs=frameworks',
+  'docs/build/frameworks.md file=src/hooks.server.ts needs=sveltekit',
+  'docs/build/frameworks.md file=src/main.ts needs=nest',
+  'docs/build/frameworks.md file=src/routes/kommander/[...path]/+server.ts needs=sveltekit',
   'docs/build/testing.md file=wallet.test.ts needs=vitest',
   'docs/build/web-pages.md file=api.ts',
   'docs/build/web-pages.md file=board.ts',

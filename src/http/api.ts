@@ -22,6 +22,7 @@ import { systemClock } from '../time/system-clock.ts';
 import type { Caller } from './caller.ts';
 import { HttpConnections } from './connections.ts';
 import { shareWithOrigins } from './cors.ts';
+import { FetchHandler } from './fetch-handler.ts';
 import type { Attached, RouteGroup, ServerStart } from './group.ts';
 import { challengeOf, checkHttpListen, HttpGuard, type OptionNames } from './guard.ts';
 import { answerInvalidRequest } from './invalid-requests.ts';
@@ -83,6 +84,8 @@ export interface HttpApi<Given = unknown> {
     response: ServerResponse,
     isDirect?: boolean,
   ) => Promise<void>;
+  /** Answers a standard request, whose URL may begin with `path`. Never rejects. */
+  readonly fetch: (request: Request, path?: string) => Promise<Response>;
   /**
    * Reads other credentials of the same kinds, and returns the function that puts them to use.
    * @throws INVALID_OPTION
@@ -176,6 +179,13 @@ async function openApi<Given>(
     checkCaller: (upgrade) => guard.checkUpgrade(upgrade),
     take: (request) => routes.takeCarried(request),
   });
+  const fetchHandler = new FetchHandler({
+    sharing,
+    isGuarded: options.tokens !== undefined || options.tls?.mode === 'mtls' || !!options.insecure,
+    stalledMs: limits.stalledAnswerMs,
+    clock,
+    take: (request) => routes.takeCarried(request),
+  });
   const take: Take = (request, response, { invite, isBehindMiddleware = false } = {}) => {
     if (mounts.isClosing) response.setHeader('connection', 'close');
     if (asksForSocket(request))
@@ -213,6 +223,7 @@ async function openApi<Given>(
       if (!asksForSocket(request)) mountedAnswers.note(request, response);
       return take(request, response, { isBehindMiddleware: isDirect !== true });
     },
+    fetch: (request, path) => fetchHandler.answer(request, path),
     followCertificates: (listener) => tls?.followState(listener),
     async prepare(credentials) {
       const next = newGuard(credentials.tokens);
@@ -228,6 +239,7 @@ async function openApi<Given>(
       await drain(0);
       sockets.close();
       mountedAnswers.close();
+      fetchHandler.close();
       connections.close();
       tls?.close();
       guard.close();

@@ -45,7 +45,7 @@ export async function openBehindPort<Given>(
     await api.close();
     throw error;
   });
-  Object.assign(node, { http: { url: api.url, handler: api.take } });
+  Object.assign(node, { http: { url: api.url, handler: api.take, fetch: api.fetch } });
   const unreadyReasons = readinessOf(node);
   // The first call starts the check of readiness, so the first probe need not wait for it.
   void unreadyReasons();

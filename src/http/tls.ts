@@ -4,9 +4,7 @@
 
 import type { Server } from 'node:http';
 import { createServer, type ServerOptions } from 'node:https';
-import type { Socket } from 'node:net';
 import { TLSSocket, type TlsOptions } from 'node:tls';
-import { assert } from '../base/assert.ts';
 import type { RequestHead, TlsMaterial, WatchedFiles } from '../net/index.ts';
 import type { CredentialProblem } from './guard.ts';
 
@@ -40,12 +38,12 @@ function optionsOf(tls: TlsMaterial): TlsOptions {
 export function certificateCheck(
   tls: TlsMaterial,
 ): (request: RequestHead) => CredentialProblem | undefined {
-  const problems = new WeakMap<Socket, { readonly problem: CredentialProblem | undefined }>();
+  const problems = new WeakMap<object, { readonly problem: CredentialProblem | undefined }>();
   return ({ socket }) => {
     const known = problems.get(socket);
     if (known !== undefined) return known.problem;
-    assert(socket instanceof TLSSocket, 'certificates are only required over TLS');
-    const problem = problemOf(tls, socket);
+    // A request that the application's server has taken has no connection of this port.
+    const problem = socket instanceof TLSSocket ? problemOf(tls, socket) : 'no-certificate';
     problems.set(socket, { problem });
     return problem;
   };

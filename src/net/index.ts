@@ -7,6 +7,7 @@ export {
   type Answer,
   type AnswerHeaders,
   errorAnswer,
+  headersOf,
   jsonAnswer,
   type WholeAnswer,
 } from './http/answers.ts';

@@ -6,6 +6,7 @@ import { settingsOf } from '../base/option-table.ts';
 import { openNode as openInThisThread } from '../node/node.ts';
 import type { KommanderNode } from '../node/shared/api/node.ts';
 import type { NodeOptions } from '../node/shared/api/options.ts';
+import { warnOfBuildFolders } from './build-folders.ts';
 import { withDefaults } from './defaults.ts';
 import {
   type DirectoryOptions,
@@ -44,6 +45,7 @@ export async function openNode(
   const others = Object.fromEntries(entries.filter((each) => !isServing(each))) as object;
   const given = own.length === 0 ? all : (others as typeof all);
   const options = hasAdapters(given) ? given : await withDefaults(given);
+  warnOfBuildFolders(options);
   const open = Object.values(limits).every((limit) => limit === undefined)
     ? openInAnyThread
     : (await import('./resized.ts')).resizingOpener(limits, options, openInAnyThread);

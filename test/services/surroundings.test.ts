@@ -149,8 +149,7 @@ test('a large input outlasts a load balancer of which every second node is down'
   assert.equal(await say(large, { idempotencyKey: 'large' }), large);
 });
 
-test('outside a page, a path is refused as a URL, and so are the options of other clients', () => {
-  assert.throws(() => createServiceClient({ urls: ['/kommander'] }), /only in a web page/);
+test('the client for services refuses the options of other clients', () => {
   const options = { urls: ports.urls, batch: true };
   assert.throws(() => createServiceClient(options), { code: 'INVALID_OPTION' });
 });

@@ -35,7 +35,8 @@ const requestTimeoutMs = 5_000;
 export async function roleOf(
   { option, clock, region }: { option: string; clock: Clock; region: string },
   environment: Environment,
-  load: () => Promise<Providers> = () => import(packageName),
+  load: () => Promise<Providers> = () =>
+    import(/* webpackIgnore: true */ /* @vite-ignore */ packageName),
 ): Promise<Role | undefined> {
   if (environment.AWS_ACCESS_KEY_ID || environment.AWS_SECRET_ACCESS_KEY) return undefined;
   const variable = [

@@ -83,18 +83,28 @@ export function checkOptions(options: object, table: Readonly<Record<string, Opt
   checkGiven(table, options);
 }
 
-/** The URLs without a slash at their ends. @throws INVALID_OPTION */
+/**
+ * The URLs without a slash at their ends. Outside a web page a path stays as it is, because
+ * server-side rendering runs the modules of a page too.
+ *
+ * @throws INVALID_OPTION
+ */
 export function checkedUrls(urls: readonly string[]): readonly string[] {
   if (urls.length === 0) throw invalidOption('urls', 'must name a server');
   return urls.map((given, at) => {
-    const base = /^\.{0,2}\//.test(given) ? tab.location()?.href : undefined;
+    const page = tab.location()?.href;
+    const base = isPath(given) ? (page ?? 'http://localhost') : undefined;
     const url = URL.canParse(given, base) ? new URL(given, base) : undefined;
     if (url && /^https?:$/.test(url.protocol) && url.href === url.origin + url.pathname)
-      return url.href.replace(/\/$/, '');
+      return base !== undefined && page === undefined ? given : url.href.replace(/\/$/, '');
     const expected =
-      'a URL such as http://127.0.0.1:7101, without password or query; a path alone works only in a web page';
+      'a URL such as http://127.0.0.1:7101, or in a web page a path, without password or query';
     throw invalidOption('urls', `must have at position ${at} ${expected}`);
   });
+}
+
+export function isPath(url: string): boolean {
+  return /^\.{0,2}\//.test(url);
 }
 
 /** @throws INVALID_ARGUMENT */

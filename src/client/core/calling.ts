@@ -6,6 +6,7 @@
 import { must } from '../../base/assert.ts';
 import { doubled } from '../../base/backoff.ts';
 import {
+  invalidOption,
   isBlockedSwitch,
   isKommanderError,
   KommanderError,
@@ -100,6 +101,8 @@ const lackingRoundsMax = 3;
 /** Further tokens that a call tries, unless only an attempt can tell whether it has written. */
 export const renewalsMax = 2;
 
+const pathProblem = 'has a path, which works only in a web page. On a server, give whole URLs';
+
 /** Repeats a request until it has a final answer or the time is over. @throws KommanderError */
 export function callServers<Result>(
   caller: Caller,
@@ -107,6 +110,7 @@ export function callServers<Result>(
   options: Limits,
 ): Promise<Result> {
   return new Promise((resolve) => {
+    if (caller.servers.lacksPage) throw invalidOption('urls', pathProblem);
     const token = tokenOf(caller);
     if (typeof token === 'object')
       return resolve(
@@ -414,6 +418,8 @@ function isTransient({ code, details: { status }, retryable }: KommanderError): 
 
 function ending(cause: KommanderError, mayHaveCommitted: boolean): KommanderError {
   if (!mayHaveCommitted) {
+    // A copy would lack the field by which a framework knows its error: see `noAnswer`.
+    if ('digest' in cause) return cause;
     if (cause.code !== 'OUTCOME_UNKNOWN') return withoutEffect(cause);
     return new KommanderError(cause.message, { code: 'TRANSPORT_FAILED', cause: cause.cause });
   }

@@ -6,7 +6,7 @@
 import type { ClientOptions } from '../api.ts';
 import { offerHeader, passHeader } from '../protocol/socket.ts';
 import { type Message, type Reply, type Sending, WholeReply, workingStatus } from './replies.ts';
-import { hasFetchOfNode } from './runtime.ts';
+import { hasFetchOfNode, tab } from './runtime.ts';
 import type { Server } from './servers.ts';
 import type { ClientSocket } from './socket.ts';
 import { takeOffer } from './socket-offers.ts';
@@ -84,6 +84,9 @@ function sendByFetch(
       headers,
       body: typeof body === 'string' ? new TextEncoder().encode(body) : (body ?? null),
       redirect: 'manual',
+      // The `fetch` of a framework may keep answers whatever their headers say, as in Next.js. A
+      // browser obeys the headers, and with this option it would repeat every preflight.
+      ...(tab.location() === undefined && { cache: 'no-store' as const }),
       signal: end.signal,
     });
     server.heardCount += 1;

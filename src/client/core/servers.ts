@@ -54,12 +54,14 @@ export interface Servers {
   readonly all: readonly Server[];
   /** Absent in a client that has no keys. */
   readonly keyLeaders: KeyLeaders | undefined;
+  /** One has only a path, and there is no web page to complete it. No call can be made then. */
+  readonly lacksPage?: boolean;
 }
 
 export function serverAt(url: string): Server {
   return {
     url,
-    origin: new URL(url).origin,
+    origin: URL.canParse(url) ? new URL(url).origin : '',
     heardCount: 0,
     sockets: { offerCount: 0 },
     joining: new Set(),

@@ -3,7 +3,13 @@
 import { settingsOf } from '../../base/option-table.ts';
 import type { ClientOptions } from '../api.ts';
 import { newAdmission } from './admission.ts';
-import { checkedUrls, checkOptions, clientOptionTable, type SharedSettings } from './arguments.ts';
+import {
+  checkedUrls,
+  checkOptions,
+  clientOptionTable,
+  isPath,
+  type SharedSettings,
+} from './arguments.ts';
 import { joinBatch } from './batching.ts';
 import { renewalOf } from './credentials.ts';
 import { KeyLeaders } from './key-leaders.ts';
@@ -17,10 +23,11 @@ import type { Writer } from './sessions.ts';
  * @throws INVALID_OPTION
  */
 export function plainWriter({ urls, ...settings }: SharedSettings): Writer {
+  const checked = checkedUrls(urls);
   return {
     ...settings,
     renewToken: renewalOf(settings),
-    servers: { all: checkedUrls(urls).map(serverAt), keyLeaders: undefined },
+    servers: { all: checked.map(serverAt), keyLeaders: undefined, lacksPage: checked.some(isPath) },
     gathering: undefined,
     joinBatch: undefined,
     admission: newAdmission(),

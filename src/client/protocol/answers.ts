@@ -51,6 +51,13 @@ const unsentCodes =
 
 /** The error for what `fetch` or the body of its answer has thrown. */
 export function noAnswer(url: string, cause: unknown): KommanderError {
+  // Next.js throws from its `fetch` to stop rendering a page in advance, and then renders it for
+  // each request. It knows its error by `digest`.
+  const { digest } = Object(cause) as { readonly digest?: unknown };
+  if (typeof digest === 'string') {
+    const options = { code: 'INVALID_OPTION', details: { option: 'fetch' }, cause } as const;
+    return Object.assign(new KommanderError(messageOf(cause), options), { digest });
+  }
   const inner = (cause instanceof Error && cause.cause) || cause;
   const code = errorCodeOf(inner) ?? '';
   const isConnecting = inner instanceof Error && 'syscall' in inner && inner.syscall === 'connect';

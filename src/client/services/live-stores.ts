@@ -37,11 +37,12 @@ const unanswered: State = {
 
 export class LiveStores {
   readonly #stream: ClientStream;
-  readonly #admit: Admit;
+  /** Absent in server-side rendering, where a store shows what the browser's will at first. */
+  readonly #admit: Admit | undefined;
   /** Those that have subscribers, by the JSON of what they want. */
   readonly #followed = new Map<string, { store: LiveStore<unknown>; reader: StoreReader }>();
 
-  constructor(stream: ClientStream, admit: Admit) {
+  constructor(stream: ClientStream, admit: Admit | undefined) {
     this.#stream = stream;
     this.#admit = admit;
   }
@@ -63,7 +64,7 @@ export class LiveStores {
     const { reader } = must(this.#followed.get(id), 'a store is noted before its subscriber');
     // The listener is wrapped, so that one function that subscribes twice has two entries.
     const own: Listener = (state) => listener(state);
-    reader.begin(this.#admit);
+    if (this.#admit !== undefined) reader.begin(this.#admit);
     reader.listeners.add(own);
     tell(own, reader.state);
     return () => {

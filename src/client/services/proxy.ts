@@ -56,12 +56,29 @@ function checkedName(name: unknown): string {
   throw invalidArgument('name', 'give the name that the service has in the option machines');
 }
 
+/** Promises, loggers and frameworks look for these properties, and would call what they find. */
+const probedNames: ReadonlySet<string> = new Set([
+  ...['then', 'toJSON'],
+  // NestJS
+  ...['onModuleInit', 'onApplicationBootstrap'],
+  ...['onModuleDestroy', 'beforeApplicationShutdown', 'onApplicationShutdown'],
+  // Angular
+  'ngOnDestroy',
+  // Fastify's `decorate`
+  ...['getter', 'setter'],
+  // Jest and Vitest
+  'asymmetricMatch',
+]);
+
+function isProbed(name: string): boolean {
+  return probedNames.has(name) || /^(?:_|\$\$)/.test(name);
+}
+
 function newProxy(remote: Remote, readers: StreamReaders): object {
   const method = remembering((name) => methodOf(remote, name, readers));
   return new Proxy(Object.freeze({}), {
-    // Promises, loggers and frameworks look for such properties, and would call what they find.
     get: (target, name) =>
-      typeof name === 'symbol' || name in target || /^(?:then$|toJSON$|_|\$\$)/.test(name)
+      typeof name === 'symbol' || name in target || isProbed(name)
         ? (Reflect.get(target, name) as unknown)
         : method(name),
   });

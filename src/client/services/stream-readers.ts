@@ -56,7 +56,8 @@ export class StreamReaders {
   constructor(caller: Caller, packInput: (given: unknown) => string) {
     this.#stream = new ClientStream(caller);
     this.#packInput = packInput;
-    this.#stores = new LiveStores(this.#stream, (reader) => this.#admit(reader));
+    const admit = (reader: Reader) => this.#admit(reader);
+    this.#stores = new LiveStores(this.#stream, caller.servers.lacksPage ? undefined : admit);
   }
 
   /** @throws INVALID_ARGUMENT */

@@ -41,7 +41,8 @@ const installCommand = `npm install ${packageName}`;
  * @throws MISSING_DEPENDENCY it is not installed
  */
 export async function importRedis(
-  load: () => Promise<RedisBinding> = () => import(packageName),
+  load: () => Promise<RedisBinding> = () =>
+    import(/* webpackIgnore: true */ /* @vite-ignore */ packageName),
 ): Promise<RedisBinding> {
   try {
     return await load();

@@ -1,10 +1,8 @@
 // Serves the files of src/dashboard, and tells the page what its token permits. The files hold
-// nothing of the cluster and need no credentials. They are read at the first request, and then
+// nothing of the cluster and need no credentials. They are loaded at the first request, and then
 // found by name: no path of a request reaches the disk.
 
-import { readdir, readFile } from 'node:fs/promises';
-import nodeModule from 'node:module';
-import { basename, extname } from 'node:path';
+import { extname } from 'node:path';
 import { KommanderError } from '../../base/errors.ts';
 import { type Answer, jsonAnswer, parseQuery, type RouteContext } from '../../net/index.ts';
 import type { HttpContext } from '../group.ts';
@@ -15,17 +13,6 @@ const mediaTypes: Readonly<Record<string, string>> = {
   '.js': 'text/javascript',
   '.svg': 'image/svg+xml',
 };
-
-const libraryFiles = [
-  'lit-html',
-  'directive',
-  'directive-helpers',
-  'directives/guard',
-  'directives/repeat',
-];
-
-/** The modules outside of its folder that the dashboard imports. They import nothing themselves. */
-const sharedModules = ['../base/shell-word'];
 
 const securityHeaders = {
   'content-security-policy': [
@@ -72,33 +59,5 @@ export function getAccess({ query, caller: { access } }: HttpContext): Answer {
 }
 
 async function loadFiles(): Promise<ReadonlyMap<string, string>> {
-  const folder = new URL('../../dashboard/', import.meta.url);
-  const textAt = (path: string, base: URL | string = folder): Promise<string> =>
-    readFile(new URL(path, base), 'utf8');
-  const found = new Map<string, string>();
-  for (const name of libraryFiles) {
-    // Node.js resolves the package to its build for servers, one folder below that for browsers.
-    const code = await textAt(`../${name}.js`, import.meta.resolve('lit-html'));
-    found.set(`${basename(name)}.js`, withFlatImports(code));
-  }
-  for (const name of await readdir(new URL('assets', folder)))
-    found.set(name, await textAt(`assets/${name}`));
-  const ending = extname(import.meta.filename);
-  const ownNames = await readdir(folder, { recursive: true });
-  for (const name of [...ownNames, ...sharedModules.map((path) => path + ending)]) {
-    if (!name.endsWith(ending)) continue;
-    const source = await textAt(name);
-    // Not imported by its name: Bun lacks the function, and only the sources need it.
-    const code = ending === '.ts' ? nodeModule.stripTypeScriptTypes(source) : source;
-    found.set(`${basename(name, ending)}.js`, withFlatImports(code));
-  }
-  return found;
-}
-
-/** All modules are served from one folder, so no two may have one name. It ends with `.js`. */
-function withFlatImports(code: string): string {
-  return code.replaceAll(
-    /\} ?from ?["'](?:[\w.-]+\/)*([\w-]+)(?:\.[jt]s)?["']/g,
-    '} from "./$1.js"',
-  );
+  return (await import('./dashboard-files.ts')).dashboardFiles();
 }

@@ -115,7 +115,8 @@ function writeHead(response: HttpResponse, answer: Answer): void {
   (response as ServerResponse).writeHead(answer.status, headersOf(answer));
 }
 
-function headersOf(answer: Answer): AnswerHeaders {
+/** All headers with which an answer is sent over HTTP. */
+export function headersOf(answer: Answer): AnswerHeaders {
   // A cache would take a type or a length for those of what it has stored.
   if (answer.status === 304) return { 'cache-control': 'no-store', ...answer.headers };
   const body = 'body' in answer ? answer.body : undefined;

@@ -7,7 +7,8 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { constants, type Http2ServerRequest, type Http2ServerResponse } from 'node:http2';
 import { ByteWriter, MalformedBytesError, utf8Text } from '../../base/bytes.ts';
-import { invalidArgument, KommanderError } from '../../base/errors.ts';
+import { invalidArgument, isKommanderError, KommanderError } from '../../base/errors.ts';
+import { messageOf } from '../../base/thrown.ts';
 import type { Clock } from '../../ports/clock.ts';
 
 /** A request over HTTP/1.1 or HTTP/2. */
@@ -15,7 +16,10 @@ export type HttpRequest = IncomingMessage | Http2ServerRequest;
 export type HttpResponse = ServerResponse | Http2ServerResponse;
 
 /** All that guards and routes see of a request, however it has come. */
-export type RequestHead = Pick<HttpRequest, 'method' | 'url' | 'headers' | 'socket'>;
+export interface RequestHead extends Pick<HttpRequest, 'method' | 'url' | 'headers'> {
+  /** The connection, if there is one. */
+  readonly socket: { readonly remoteAddress?: string | undefined };
+}
 
 /** Bytes of bodies that a server holds in memory. */
 export interface HeldBodies {
@@ -93,6 +97,37 @@ export function holdBody(body: Uint8Array, { bytesMax, held, subject }: BodyLimi
   if (body.byteLength > bytesMax) throw bodyTooLarge(bytesMax, subject);
   if (held.bytes + body.byteLength > held.bytesMax) throw tooManyBodies(held.bytesMax);
   held.bytes += body.byteLength;
+}
+
+/**
+ * The same as `wholeBody`, for the body of a standard `Request`. The rest of a refused body is left
+ * to the server that has made the request, which might drop the answer if the body were cancelled.
+ *
+ * @throws BODY_TOO_LARGE, QUEUE_FULL, ABORTED
+ */
+export async function streamedBody(
+  stream: ReadableStream<Uint8Array>,
+  limits: BodyLimits,
+): Promise<Uint8Array> {
+  const whole = new ByteWriter();
+  let bytes = 0;
+  try {
+    for await (const piece of stream.values({ preventCancel: true })) {
+      if (bytes + piece.byteLength > limits.bytesMax)
+        throw bodyTooLarge(limits.bytesMax, limits.subject);
+      holdBody(piece, limits);
+      bytes += piece.byteLength;
+      whole.raw(piece);
+    }
+    return whole.finish();
+  } catch (error) {
+    limits.held.bytes -= bytes;
+    if (isKommanderError(error)) throw error;
+    // SvelteKit breaks a body off in this way.
+    if ((Object(error) as { readonly status?: unknown }).status !== 413) throw bodyIncomplete();
+    const message = `the framework has refused the body (${messageOf(error)}); the call had no effect`;
+    throw new KommanderError(message, { code: 'BODY_TOO_LARGE', details: { bytesMax: bytes } });
+  }
 }
 
 /**

@@ -24,6 +24,7 @@ import {
   holdBody,
   type RequestHead,
   statedBytes,
+  streamedBody,
   wholeBody,
 } from './request-body.ts';
 import { parseTarget } from './request-target.ts';
@@ -82,9 +83,9 @@ export interface RouteContext<Caller = unknown> {
 /** Node.js makes the signal when it is first asked for, which is slow. Most routes never ask. */
 type ClientGone = Pick<AbortController, 'signal'>;
 
-/** A request that has come whole, among others on its connection. */
+/** A request that has no connection of its own: one on a WebSocket, or a standard `Request`. */
 export interface CarriedRequest extends RequestHead {
-  readonly body: Uint8Array;
+  readonly body: Uint8Array | ReadableStream<Uint8Array>;
   /** Its signal fires when the client is gone, or has given the request up. */
   readonly clientGone: ClientGone;
   /** Called once. @throws what a stream throws before it has ended */
@@ -208,12 +209,16 @@ export class RouteServer<Route extends BoundedRoute, Caller = void> {
   async takeCarried(request: CarriedRequest): Promise<void> {
     const { body, clientGone } = request;
     this.#requestCount += 1;
-    let isHeld = false;
-    const readBody: ReadBody = async (bytesMax, subject) => {
-      if (!isHeld) holdBody(body, { bytesMax, subject, held: this.#held });
-      isHeld = true;
-      return body;
+    let heldBytes = 0;
+    let reading: Promise<Uint8Array> | undefined;
+    const read: ReadBody = async (bytesMax, subject) => {
+      const limits = { bytesMax, subject, held: this.#held };
+      if (body instanceof Uint8Array) holdBody(body, limits);
+      const whole = body instanceof Uint8Array ? body : await streamedBody(body, limits);
+      heldBytes = whole.byteLength;
+      return whole;
     };
+    const readBody: ReadBody = (bytesMax, subject) => (reading ??= read(bytesMax, subject));
     let answer: Answer | undefined;
     try {
       answer = await this.#answerOf(request, readBody, clientGone);
@@ -224,7 +229,7 @@ export class RouteServer<Route extends BoundedRoute, Caller = void> {
         await request.send(this.#refusalOf(request, error));
     } finally {
       this.#parts.end();
-      if (isHeld) this.#held.bytes -= body.byteLength;
+      this.#held.bytes -= heldBytes;
     }
   }
 

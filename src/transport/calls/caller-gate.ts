@@ -4,7 +4,7 @@
 
 import { KommanderError } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
-import type { RequestHead } from '../../net/index.ts';
+import type { HttpRequest, RequestHead } from '../../net/index.ts';
 import type { CallCredentials, ClientCall } from '../../ports/authenticate.ts';
 import type { NodeCalls } from '../../ports/calls.ts';
 import type { Endpoint, NodeId } from '../../ports/transport.ts';
@@ -152,7 +152,7 @@ function credentialsOf({ headers, socket }: RequestHead, isSigned: boolean): Cal
   return {
     headers: Object.fromEntries(named.map(([name, value]) => [name, String(value)])),
     address: socket.remoteAddress ?? '',
-    certificate: tlsSocketOf(socket)?.getPeerX509Certificate()?.raw,
+    certificate: tlsSocketOf(socket as HttpRequest['socket'])?.getPeerX509Certificate()?.raw,
     isSigned,
   };
 }

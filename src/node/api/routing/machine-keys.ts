@@ -145,7 +145,7 @@ function isStateMachine({ settings, map, machineOf }: KeySource, machine: object
 
 function notGiven(): KommanderError {
   return new KommanderError(
-    'this node was not given the machine; pass the same result of defineMachine here and in the option machines',
+    'this node was not given the machine; pass the same result of defineMachine here and in the option machines. If its module is evaluated more than once, as in Next.js, open the node with sharedNode',
     { code: 'INVALID_ARGUMENT', details: { argument: 'machine' } },
   );
 }

@@ -15,6 +15,7 @@ import type {
   SplitOptions,
 } from '../../shared/index.ts';
 import { badArgument, checkedHash, checkedOptions, nameOfMachine } from '../../shared/index.ts';
+import { givenMachine } from './machine-copies.ts';
 import type { MachineKeys, MachineRange } from './machine-keys.ts';
 import { type Owner, onlyPartition, typedPartition, typedRoute } from './typed-handles.ts';
 
@@ -31,9 +32,11 @@ export function machineMethods(
   settings: NodeSettings,
   plain: PlainMethods,
 ): Pick<KommanderNode, 'partition' | 'partitionOf' | keyof PlainMethods> {
-  const keysOf = (machine: object): MachineKeys => ownerOf().keysOf(machine);
-  const route = (key: Key, machine?: MachineFactory): unknown => {
-    if (typeof machine !== 'function') return plain.route(key);
+  const given = <Machine>(machine: Machine): Machine => givenMachine(ownerOf(), machine);
+  const keysOf = (machine: object): MachineKeys => ownerOf().keysOf(given(machine));
+  const route = (key: Key, asked?: MachineFactory): unknown => {
+    if (typeof asked !== 'function') return plain.route(key);
+    const machine = given(asked);
     if (!('definition' in machine)) return keysOf(machine).route(key);
     // Without a name, the partition that owns the key tells whether it runs the machine.
     const isUnnamed =
@@ -46,8 +49,8 @@ export function machineMethods(
     route: route as KommanderNode['route'],
     partition: ((first: PartitionId | AnyMachine, machine: AnyMachine) =>
       typeof first === 'function'
-        ? onlyPartition(ownerOf(), first)
-        : typedPartition(ownerOf(), first, machine)) as KommanderNode['partition'],
+        ? onlyPartition(ownerOf(), given(first))
+        : typedPartition(ownerOf(), first, given(machine))) as KommanderNode['partition'],
     partitionOf: (key: Key, machine?: unknown) =>
       (typeof machine === 'function' ? keysOf(machine) : plain).route(key).partitionId,
     async splitPartition(first: PartitionId | MachineFactory, options?: SplitOptions) {

@@ -21,6 +21,7 @@ import type { Destination } from '../state/sessions.ts';
 import type { CallTime } from './call-time.ts';
 import type { Draw } from './drawn-keys.ts';
 import { FirstCalls } from './first-calls.ts';
+import { givenMachine } from './machine-copies.ts';
 import type { MachineKeys } from './machine-keys.ts';
 import type { Owner } from './typed-handles.ts';
 
@@ -62,7 +63,8 @@ export interface Method {
 type Partitioned = Pick<Route, 'partitionId'>;
 
 /** @throws INVALID_ARGUMENT */
-export function accessTo(owner: Owner, machine: unknown): ServiceAccess {
+export function accessTo(owner: Owner, asked: unknown): ServiceAccess {
+  const machine = givenMachine(owner, asked);
   const accesses = partOf(owner, newAccesses);
   const known = accesses.get(machine as object);
   if (known !== undefined) return known;

@@ -6,7 +6,7 @@ import type { TlsFiles } from '../../../ports/tls-files.ts';
 export interface HttpOptions {
   /**
    * Where the port listens: `':7101'` on all interfaces, `'127.0.0.1:7101'` on one; port 0 takes a
-   * free one. Without it, only `node.http.handler` gets requests.
+   * free one. Without it, only `node.http.handler` and `node.http.fetch` get requests.
    */
   readonly listen?: string | undefined;
   /**
@@ -44,4 +44,9 @@ export interface NodeHttp {
     request: { readonly httpVersion: string },
     response: { readonly headersSent: boolean },
   ) => Promise<void>;
+  /**
+   * The same as a standard handler, for the routes of a [framework](docs/build/frameworks.md). It
+   * needs `tokens` or `insecure`, offers no WebSocket, and never rejects.
+   */
+  readonly fetch: (request: Request) => Promise<Response>;
 }

@@ -1,0 +1,125 @@
+// The streamed bodies of the standard handler's responses. A source is read only as fast as its
+// caller takes it. A framework that is told to stop waits for its open responses, and we cannot see
+// its server as `mounted-answers.ts` does. So streams of events end at the same signal, and their
+// clients go on elsewhere.
+
+import process from 'node:process';
+import type { Clock } from '../ports/clock.ts';
+
+interface Sending {
+  /** Ends the work of the source. */
+  readonly clientGone: AbortController;
+  /** It is a stream of events, whose client takes any end for a reason to reconnect. */
+  readonly isEndless: boolean;
+}
+
+const stopSignals = ['SIGINT', 'SIGTERM'] as const;
+
+export class ResponseStreams {
+  readonly #clock: Clock;
+  readonly #stalledMs: number;
+  readonly #open = new Set<Sending>();
+  #isListening = false;
+  #isStopping = false;
+
+  /** @param stalledMs a stream of which nothing is taken for so long is broken off */
+  constructor(clock: Clock, stalledMs: number) {
+    this.#clock = clock;
+    this.#stalledMs = stalledMs;
+  }
+
+  /** The process has been told to stop, so no stream of events may begin. */
+  get isStopping(): boolean {
+    return this.#isStopping;
+  }
+
+  /** @returns the body, and a promise of its end, which rejects with what the source throws */
+  begin(
+    source: AsyncIterable<Uint8Array>,
+    sending: Sending,
+  ): { readonly body: ReadableStream<Uint8Array>; readonly sent: Promise<void> } {
+    const { clientGone, isEndless } = sending;
+    const body = new Body(clientGone);
+    const cut = (): void => body.end(isEndless ? undefined : new Error('the answer is not whole'));
+    const pour = async (): Promise<void> => {
+      for await (const piece of source) {
+        if (clientGone.signal.aborted) return cut();
+        const timer = this.#clock.setTimer(this.#stalledMs, () => {
+          body.end(new Error('the caller takes nothing of the answer'));
+          clientGone.abort();
+        });
+        await body.give(piece);
+        timer.cancel();
+      }
+      body.end();
+    };
+    if (isEndless) this.#listen();
+    this.#open.add(sending);
+    clientGone.signal.addEventListener('abort', cut);
+    const sent = pour()
+      .catch((error: unknown) => {
+        body.end(new Error('the answer is not whole'));
+        if (!clientGone.signal.aborted) throw error;
+      })
+      .finally(() => this.#open.delete(sending));
+    return { body: body.stream, sent };
+  }
+
+  close(): void {
+    for (const signal of stopSignals) process.off(signal, this.#onSignal);
+    for (const { clientGone } of this.#open) clientGone.abort();
+  }
+
+  #listen(): void {
+    if (this.#isListening) return;
+    this.#isListening = true;
+    // The listener is gone before the others run, because some count the listeners.
+    for (const signal of stopSignals) process.prependOnceListener(signal, this.#onSignal);
+  }
+
+  readonly #onSignal = (signal: NodeJS.Signals): void => {
+    this.#isStopping = true;
+    for (const { clientGone, isEndless } of this.#open) if (isEndless) clientGone.abort();
+    // Without our listener, the signal would have ended the process.
+    if (process.listenerCount(signal) === 0) process.kill(process.pid, signal);
+  };
+}
+
+/** A stream that holds one piece, and that may be ended more than once. */
+class Body {
+  readonly stream: ReadableStream<Uint8Array>;
+  /** Undefined after the end. */
+  #controller: ReadableStreamDefaultController<Uint8Array> | undefined;
+  #onTaken = (): void => {};
+
+  constructor(clientGone: AbortController) {
+    this.stream = new ReadableStream({
+      start: (controller) => {
+        this.#controller = controller;
+      },
+      pull: (controller) => {
+        if ((controller.desiredSize ?? 0) > 0) this.#onTaken();
+      },
+      cancel: () => {
+        this.#controller = undefined;
+        clientGone.abort();
+      },
+    });
+  }
+
+  /** Resolves when the piece is taken, or the stream has ended. */
+  give(piece: Uint8Array): Promise<void> {
+    return new Promise((resolve) => {
+      this.#onTaken = resolve;
+      if (this.#controller === undefined) resolve();
+      else this.#controller.enqueue(piece);
+    });
+  }
+
+  end(error?: Error): void {
+    if (error === undefined) this.#controller?.close();
+    else this.#controller?.error(error);
+    this.#controller = undefined;
+    this.#onTaken();
+  }
+}

@@ -1,0 +1,62 @@
+// Finds the machine that a node was given, from another evaluation of the same module. Frameworks
+// evaluate a module once for pages and once for routes, and again after an edit. The copy serves
+// only as an address: the node runs the code with which it was opened.
+
+import process from 'node:process';
+import { invalidArgument } from '../../../base/errors.ts';
+import { partOf } from '../../../base/parts.ts';
+import type { AnyDefinition } from '../../../typed/definition.ts';
+import { nameOfMachine } from '../../shared/index.ts';
+import type { Owner } from './typed-handles.ts';
+
+/** Under this key, `sharedNode` gives all evaluations of a machine the same text. */
+export const sharedMachineKey: unique symbol = Symbol.for('kommander.sharedMachine');
+
+interface Defined {
+  readonly definition?: AnyDefinition;
+  readonly [sharedMachineKey]?: string;
+}
+
+/**
+ * The machine in the option `machines` of which `asked` is a copy; otherwise `asked` itself.
+ * @throws INVALID_ARGUMENT the copy has a command or query that the node lacks
+ */
+export function givenMachine<Machine>(owner: Owner, asked: Machine): Machine {
+  const { settings } = owner.metering;
+  if (asked === settings.stateMachine || nameOfMachine(settings, asked) !== undefined) return asked;
+  const { definition: copy, [sharedMachineKey]: mark } = Object(asked) as Defined;
+  for (const [name, machine] of settings.machines) {
+    const { definition: own, [sharedMachineKey]: ownMark } = machine as Defined;
+    if (mark !== undefined && mark === ownMark) return machine as Machine;
+    if (copy?.name === undefined || copy.name !== own?.name) continue;
+    if ((copy.version ?? 1) !== (own.version ?? 1)) continue;
+    checkOperations(name, { copy, own });
+    // The development servers of Next.js and Vite set this variable.
+    if (process.env.NODE_ENV === 'development') warnOnce(owner, name);
+    return machine as Machine;
+  }
+  return asked;
+}
+
+const advice = 'To run edited code after a hot reload, open the node with sharedNode';
+
+function checkOperations(name: string, { copy, own }: Record<'copy' | 'own', AnyDefinition>): void {
+  for (const kind of ['commands', 'queries'] as const) {
+    const lacked = Object.keys(copy[kind] ?? {}).find((each) => own[kind]?.[each] === undefined);
+    if (lacked === undefined) continue;
+    const problem = `this node was opened with a service "${name}" that lacks "${lacked}"`;
+    throw invalidArgument('machine', `${problem}. ${advice}`);
+  }
+}
+
+function warnOnce(owner: Owner, machine: string): void {
+  const warned = partOf(owner, newWarned);
+  if (warned.has(machine)) return;
+  warned.add(machine);
+  const fields = { machine, advice: `This node runs the code that it was opened with. ${advice}.` };
+  owner.metering.settings.logger({ level: 'warn', name: 'reload-ignored', fields });
+}
+
+function newWarned(): Set<string> {
+  return new Set();
+}

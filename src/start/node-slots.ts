@@ -1,0 +1,148 @@
+// The one node that a process has for a directory of `sharedNode`, and when it is opened again.
+// Nothing tells an edit from a further evaluation of the same code, so in development the newest
+// evaluation always wins. An orderly close leaves no command to replay, so the edited code begins
+// with the state as it was. A member of a cluster never changes its code in this way.
+
+import process from 'node:process';
+import { sharedValue } from '../base/copies.ts';
+import { invalidOption, KommanderError } from '../base/errors.ts';
+import { developmentId } from '../base/node-limits.ts';
+import { waitUnless } from '../base/wait-unless.ts';
+import type { KommanderNode } from '../node/shared/api/node.ts';
+import { guardedObserver } from '../ports/observer.ts';
+import { systemClock } from '../time/system-clock.ts';
+import { standardErrorLog } from './defaults.ts';
+import { openNode } from './open.ts';
+import type { StartOptions } from './options.ts';
+
+/** What one call of `sharedNode` was given. Its `data` is absolute. */
+interface Evaluation {
+  readonly options: StartOptions;
+  readonly onOpen: ((node: KommanderNode) => void) | undefined;
+  /** Of the evaluation's own copy of the package, to which its machines belong. */
+  readonly openNode: (options: StartOptions) => Promise<KommanderNode>;
+}
+
+/** Milliseconds for which a reload waits for the calls that are under way. */
+const drainMsMax = 5_000;
+
+/** The slot of the evaluation's directory, which knows the evaluation from now on. */
+export function slotFor(given: Omit<Evaluation, 'openNode'>): NodeSlot {
+  const slots = sharedValue('nodeSlots', new Map<string, NodeSlot>());
+  const evaluation = { ...given, openNode };
+  const slot = slots.get(given.options.data) ?? new NodeSlot(evaluation);
+  slots.set(given.options.data, slot);
+  slot.offer(evaluation);
+  return slot;
+}
+
+export class NodeSlot {
+  #wanted: Evaluation;
+  /** The node that is open or opening. Undefined before the first use, and after a failure. */
+  #present: { readonly of: Evaluation; readonly node: Promise<KommanderNode> } | undefined;
+  /** The calls that use the present node. */
+  #calls = new Set<Promise<unknown>>();
+  /** Resolves when every earlier node has released the directory. */
+  #released: Promise<unknown> = Promise.resolve();
+  #closing: Promise<void> | undefined;
+  #hasWarned = false;
+
+  constructor(first: Evaluation) {
+    this.#wanted = first;
+  }
+
+  offer(evaluation: Evaluation): void {
+    // A production server evaluates the same code for each kind of route.
+    if (process.env.NODE_ENV === 'production') return;
+    this.#closing = undefined;
+    const { options } = this.#present?.of ?? {};
+    const obstacle = options && obstacleIn(options);
+    if (options === undefined || obstacle === undefined) this.#wanted = evaluation;
+    else if (process.env.NODE_ENV === 'development') this.#warnOnce(options, obstacle);
+  }
+
+  /** @throws NODE_CLOSED, INVALID_OPTION during a build, and what `openNode` throws */
+  open(): Promise<KommanderNode> {
+    if (this.#closing !== undefined) {
+      const details = { code: 'NODE_CLOSED', mayHaveCommitted: false } as const;
+      return Promise.reject(new KommanderError('the node was closed', details));
+    }
+    if (this.#present?.of === this.#wanted) return this.#present.node;
+    // The failure of the earlier node to close shows in the opening of the next, if it matters.
+    void this.#retire().catch(() => {});
+    const of = this.#wanted;
+    const present = { of, node: this.#released.then(() => opened(of)) };
+    this.#present = present;
+    present.node.catch(() => {
+      if (this.#present === present) this.#present = undefined;
+    });
+    return present.node;
+  }
+
+  /** Makes a call, which a reload lets end first. */
+  use<Result>(call: (node: KommanderNode) => Promise<Result>): Promise<Result> {
+    const result = this.open().then(call);
+    const calls = this.#calls.add(result);
+    return result.finally(() => calls.delete(result));
+  }
+
+  close(): Promise<void> {
+    this.#closing ??= this.#retire();
+    return this.#closing;
+  }
+
+  /** Closes the present node after its calls. @throws what its `close` throws */
+  #retire(): Promise<void> {
+    const [present, calls, released] = [this.#present, this.#calls, this.#released];
+    this.#present = undefined;
+    this.#calls = new Set();
+    const closed = released.then(async () => {
+      const node = await present?.node.catch(() => undefined);
+      const { clock = systemClock } = present?.of.options ?? {};
+      const endMs = clock.monotonicMs() + drainMsMax;
+      await waitUnless(clock, Promise.allSettled(calls), () => clock.monotonicMs() >= endMs);
+      await node?.close();
+    });
+    this.#released = closed.catch(() => {});
+    return closed;
+  }
+
+  #warnOnce({ logger, nodeId = developmentId }: StartOptions, obstacle: string): void {
+    if (this.#hasWarned) return;
+    this.#hasWarned = true;
+    const advice = `A node with ${obstacle} runs the code that it was opened with. Restart the server after an edit, or leave ${obstacle} out in development.`;
+    const observe = guardedObserver(logger ?? standardErrorLog(nodeId));
+    observe({ level: 'warn', name: 'reload-ignored', fields: { advice } });
+  }
+}
+
+/** The option by which other nodes, or a restore, may run this node's log with their own code. */
+function obstacleIn(options: StartOptions): string | undefined {
+  return (['nodeId', 'listen', 'backup'] as const).find((name) => options[name] !== undefined);
+}
+
+async function opened({ options, onOpen, openNode }: Evaluation): Promise<KommanderNode> {
+  const advice = adviceInBuild();
+  if (advice !== undefined)
+    throw invalidOption(
+      'data',
+      `is not opened during a build, whose pages would show old data for good. ${advice}`,
+    );
+  const node = await openNode(options);
+  try {
+    onOpen?.(node);
+  } catch (error) {
+    await node.close();
+    throw error;
+  }
+  return node;
+}
+
+/** Undefined unless this process renders pages for a build. */
+function adviceInBuild(): string | undefined {
+  if (process.env.NEXT_PHASE === 'phase-production-build')
+    return 'In a page or route that calls the node, first await connection() of next/server';
+  if (process.env.SVELTEKIT_FORK !== undefined)
+    return 'Do not prerender a page that calls the node, and let the hook init return while building is true';
+  return undefined;
+}
