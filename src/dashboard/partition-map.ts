@@ -4,7 +4,7 @@
 import { html, svg, type TemplateResult } from 'lit-html';
 import type { Row } from './partition-rows.ts';
 import { icon } from './parts.ts';
-import { whole } from './words.ts';
+import { counted, whole } from './words.ts';
 
 /** Cells shrink until the map is about this high, and then the map grows. */
 const heightPx = 130;
@@ -24,6 +24,8 @@ export interface MapOptions {
   /** Those that pass the filter. */
   readonly shown: readonly Row[];
   readonly filter: string;
+  /** Such as `3 jobs`, once the queues have been read. */
+  readonly failedJobs: string | undefined;
   readonly onFilter: (filter: string) => void;
   readonly onOpen: (row: Row) => void;
 }
@@ -32,17 +34,23 @@ export function mapView(options: MapOptions): TemplateResult {
   return html`<div class="card map">${countsView(options)}${cellsView(options)}</div>`;
 }
 
-function countsView({ all, filter, onFilter }: MapOptions): TemplateResult {
+function countsView({ all, filter, failedJobs, onFilter }: MapOptions): TemplateResult {
   const states = [...Map.groupBy(all, ({ condition }) => condition)]
     .map(([condition, rows]) => ({ condition, count: rows.length, tone: rows[0]?.tone ?? 'good' }))
     .sort(
       (a, b) =>
         tones.indexOf(a.tone) - tones.indexOf(b.tone) || a.condition.localeCompare(b.condition),
     );
+  // A number before a problem, as in "1 runs failed", would seem to count its subject.
+  const textOf = (condition: string, count: number, tone: string): TemplateResult => {
+    if (tone === 'good') return html`<b>${whole(count)}</b> ${condition}`;
+    if (condition === 'jobs failed' && failedJobs) return html`<b>${failedJobs}</b> failed`;
+    return html`${condition} in <b>${counted(count, 'partition')}</b>`;
+  };
   const buttons = states.map(
     ({ condition, count, tone }) => html`<button aria-pressed=${filter === condition}
       class=${condition === 'idle' ? 'idle' : ''} @click=${() => onFilter(filter === condition ? '' : condition)}>
-      ${icon(tone)}<b>${whole(count)}</b> ${condition}
+      ${icon(tone)}${textOf(condition, count, tone)}
     </button>`,
   );
   return html`<div class="counts" role="group" aria-label="Partitions by state">${buttons}</div>`;

@@ -33,7 +33,10 @@ let rows: readonly Row[] = [];
 /** What `rows` were made from. */
 let sources: readonly unknown[] = [];
 
-export function partitionsView(cluster: ClusterOverview): TemplateResult {
+export function partitionsView(
+  cluster: ClusterOverview,
+  failedJobs: string | undefined,
+): TemplateResult {
   const { order } = state;
   const { filter = '' } = state.address.query;
   const inputs = [cluster, filter, order];
@@ -49,11 +52,12 @@ export function partitionsView(cluster: ClusterOverview): TemplateResult {
     (_, at) => first + at,
     (row, at) => guard([row, cursor], () => rowView(row, first + at, first + at === cursor)),
   );
-  const map = guard([rows, innerWidth], () =>
+  const map = guard([rows, innerWidth, failedJobs], () =>
     mapView({
       all,
       shown: rows,
       filter,
+      failedJobs,
       onFilter: narrow,
       onOpen: open,
     }),

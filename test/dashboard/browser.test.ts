@@ -322,9 +322,9 @@ suite('the dashboard', { skip: skipWithoutBrowser, timeout: 600_000 }, () => {
     await open('Partitions');
     await shows(page.locator('#row-0'), '7777');
     await picture(page, 'many');
-    await press(page, 'critical 1 no leader');
+    await press(page, 'critical no leader in 1 partition');
     await shows(page, '1 of 10,001');
-    await press(page, 'critical 1 no leader');
+    await press(page, 'critical no leader in 1 partition');
     const cell = must(
       (await page.locator('.cells .critical').boundingBox()) ?? undefined,
       'it is drawn',

@@ -196,6 +196,29 @@ suite('the pages of the dashboard', { skip: skipWithoutBrowser, timeout: 600_000
     );
   });
 
+  test('the partitions count failed jobs, and name what their other figures count', async () => {
+    await visit(['partitions']);
+    const counts = page.getByRole('group', { name: 'Partitions by state' });
+    await counts.getByRole('button', { name: `warning ${failedCount} jobs failed` }).waitFor();
+    await shows(counts, 'runs failed in 1 partition');
+    await check('partition-counts');
+  });
+
+  test('problems come before notes, whatever their order on the node', async (t) => {
+    const texts = { evidence: [], nextStep: '' };
+    const findings = ['info', 'warning', 'info', 'critical'].map((severity, at) => ({
+      ...{ cause: 'service-unhealthy', severity, summary: `finding ${at}` },
+      ...texts,
+    }));
+    const json = { ...(await node.overview()), findings };
+    await page.route('**/v1/cluster', (route) => route.fulfill({ json }));
+    t.after(() => page.unrouteAll());
+    await visit([]);
+    await shows(page.locator('.findings'), 'Finding 3');
+    const shown = await page.locator('.findings summary b').allTextContents();
+    assert.deepEqual(shown, ['Finding 1', 'Finding 3', 'Finding 0', 'Finding 2']);
+  });
+
   test('a page asks only for what it shows, and marks that when no answer comes', async (t) => {
     await visit(['workflows', 'payout']);
     await shows(table('Runs'), 'payout-refunded');

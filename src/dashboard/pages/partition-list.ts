@@ -1,18 +1,49 @@
 // The page of the partitions, with a panel for the partition that the address names.
 
 import { html } from 'lit-html';
-import type { Explanation } from '../../index.ts';
+import type { ClusterOverview, Explanation } from '../../index.ts';
+import type { Overview } from '../../recipes/watching/overview.ts';
 import type { Query } from '../address.ts';
 import type { Page } from '../page.ts';
 import { partitionsView } from '../partitions.ts';
-import { ask } from '../requests.ts';
+import { ask, Refusal } from '../requests.ts';
 import { whyDialog } from '../why.ts';
+import { counted } from '../words.ts';
 
-export function partitionsPage({ partition, key, machine }: Query): Page<Explanation> {
+interface Answer {
+  readonly explanation: Explanation | undefined;
+  readonly failedJobs: string | undefined;
+}
+
+export function partitionsPage({ partition, key, machine }: Query): Page<Answer> {
   const about = partition ? { partition } : key && { key, ...(machine && { machine }) };
   return {
     title: partition ? `Partition ${partition}` : 'Partitions',
-    ...(about && { read: (signal) => ask(`explain?${new URLSearchParams(about)}`, { signal }) }),
-    view: (explanation, cluster) => html`${partitionsView(cluster)}${whyDialog(explanation)}`,
+    read: async (signal, cluster) => ({
+      explanation: about
+        ? await ask(`explain?${new URLSearchParams(about)}`, { signal })
+        : undefined,
+      failedJobs: about ? undefined : await failedJobsOf(cluster, signal),
+    }),
+    view: (answer, cluster) =>
+      html`${partitionsView(cluster, answer?.failedJobs)}${whyDialog(answer?.explanation)}`,
   };
+}
+
+/** Undefined if there are none, or if this node cannot tell. */
+async function failedJobsOf(
+  { findings }: ClusterOverview,
+  signal: AbortSignal,
+): Promise<string | undefined> {
+  if (findings.every(({ cause }) => cause !== 'jobs-failed')) return undefined;
+  try {
+    const { first, count } = (await ask<Overview>('recipes', { signal })).queues;
+    const jobCount = first.reduce((sum, { failed }) => sum + failed, 0);
+    // The queues in trouble come first, so only a list that is full of them may lack some.
+    const isPartial = count > first.length && first.every((it) => it.failed > 0 || it.isStalled);
+    return jobCount > 0 ? `${isPartial ? 'at least ' : ''}${counted(jobCount, 'job')}` : undefined;
+  } catch (error) {
+    if (error instanceof Refusal) return undefined;
+    throw error;
+  }
 }

@@ -16,6 +16,7 @@ import { runPage } from './run.ts';
 import { runsPage } from './run-list.ts';
 import { servicePage } from './service.ts';
 import { servicesPage } from './service-list.ts';
+import { tablePage, tablesPage } from './tables.ts';
 
 const unknownPage: Page = {
   title: 'No such page',
@@ -33,6 +34,8 @@ export function pageOf({ path, query }: Address): Page {
     case 'services':
       if (name === undefined) return servicesPage;
       if (id === '') return servicePage(name);
+      if (id === 'data') return tablesPage(name);
+      if (rest[0] === 'data') return tablePage(name, rest.slice(1).join('/'), query);
       if (id === 'messages') return failedMessagesPage(name, query);
       return rest[0] === 'events' && rest[1] ? failedEventsPage(name, rest[1], query) : unknownPage;
     case 'workflows':

@@ -39,10 +39,10 @@ export function servicePage(title: string): Page {
 function serviceView(cluster: ClusterOverview, service: ServiceOverview): TemplateResult {
   const { machine, versions, partitionCount, unreportedCount, stateBytes, consumers } = service;
   const gap = `Size, timers and consumers lack ${counted(unreportedCount, 'partition')} without a report.`;
-  const tools =
-    state.access === 'full'
-      ? html`<a class="button" href=${hrefOf(['services', machine, 'messages'])}>Failed messages</a>`
-      : nothing;
+  const link = (page: string, text: string): TemplateResult =>
+    html`<a class="button" href=${hrefOf(['services', machine, page])}>${text}</a>`;
+  const data = machine === 'workflows' ? nothing : link('data', 'Data');
+  const tools = state.access === 'full' ? [data, link('messages', 'Failed messages')] : nothing;
   const calls = callRows(state.reports, cluster).filter((row) => row.machine === machine);
   return html`${heading({ title: machine, above, badge: serviceCondition(cluster, service), tools })}
     ${service.progress?.running.map((each) => migrationView(each, service))}

@@ -1,6 +1,7 @@
 // What the HTTP port loads when an operator first sends SQL.
 
 import type { TableTools } from '../../typed/service/tables.ts';
+import { describeTables } from './descriptions.ts';
 import { exportPartition } from './exports.ts';
 import { planChanges } from './planning.ts';
 import { definitionsOf, selectEach, selectWhole } from './selecting.ts';
@@ -8,6 +9,7 @@ import { shapeOf } from './shapes.ts';
 
 export const tableTools: TableTools = {
   definitionsOf,
+  describeTables,
   shapeOf,
   selectWhole,
   selectEach,

@@ -109,6 +109,34 @@ export interface TableShape {
   readonly selfReferences?: readonly (readonly SelfReferencePart[])[];
 }
 
+/** What the dashboard shows of a table or view. */
+export interface TableDescription {
+  readonly name: string;
+  readonly kind: 'table' | 'view' | 'virtual';
+  readonly hasRowid: boolean;
+  /** Its `CREATE` statement. */
+  readonly definition: string;
+  readonly columns: readonly {
+    readonly name: string;
+    /** As it was declared; empty if it was not. */
+    readonly type: string;
+    /** Its place in the primary key, from 1; otherwise 0. */
+    readonly primaryPosition: number;
+    readonly isNotNull: boolean;
+    readonly isGenerated: boolean;
+    readonly defaultSql: string | null;
+    /** The parent table of its foreign key. */
+    readonly references: string | null;
+  }[];
+  readonly indexes: readonly {
+    readonly name: string;
+    /** Null stands for an expression. */
+    readonly columns: readonly (string | null)[];
+    readonly isUnique: boolean;
+    readonly isPartial: boolean;
+  }[];
+}
+
 export interface ChangePlan extends RowChanges {
   /**
    * Whether what becomes of each row depends on that row alone. If so, a part of the plan can be
@@ -179,6 +207,7 @@ export interface SqlPartition {
 /** These run on the node that the operator asks. All throw REQUEST_REFUSED. */
 export interface TableTools {
   definitionsOf(version: Version): string[];
+  describeTables(version: Version): TableDescription[];
   shapeOf(version: Version, table: string): TableShape;
   /** Answers as if the partitions were one database. */
   selectWhole(this: void, reading: SqlReading, sql: string): Promise<SqlRows>;

@@ -25,7 +25,7 @@ import type { HttpContext, Served } from '../../group.ts';
 import { optionsOf, someFlag, someNumber, someText } from '../options.ts';
 import { askOwn, serviceFor } from './lookup.ts';
 
-export type { SqlCell } from '../../../typed/service/tables.ts';
+export type { SqlCell, TableDescription } from '../../../typed/service/tables.ts';
 
 /**
  * The most statements that run through one node at a time. Each may take several times
@@ -94,10 +94,13 @@ export interface Statement extends SqlReading {
 
 /** The answer has a line with the names of the columns, and then one for each row. */
 export async function selectRows(served: Served, context: HttpContext): Promise<Answer> {
-  const asked = await optionsOf(context, { ...fields, eachPartition: someFlag }, bodyBytesMax);
-  const { sql, eachPartition = asked.partition !== undefined } = asked;
+  const flags = { eachPartition: someFlag, describe: someFlag };
+  const asked = await optionsOf(context, { ...fields, ...flags }, bodyBytesMax);
+  const { sql, describe, eachPartition = asked.partition !== undefined } = asked;
+  if (describe && sql !== undefined) throw invalidArgument('body', 'give either sql or describe');
   return await withStatement(served, asked, async (statement) => {
     const { tools, version } = statement;
+    if (describe) return jsonAnswer(200, { tables: tools.describeTables(version) });
     if (sql === undefined) return jsonAnswer(200, { definitions: tools.definitionsOf(version) });
     const { columns, lines } = await (eachPartition ? tools.selectEach : tools.selectWhole)(
       statement,

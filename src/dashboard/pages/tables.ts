@@ -1,0 +1,236 @@
+// The pages of a service's data: its tables, and one table with its rows, columns and indexes. They
+// only read, through the route of `kommander sql`.
+
+import { html, nothing, type TemplateResult } from 'lit-html';
+import { repeat } from 'lit-html/directives/repeat.js';
+import type { SqlCell, TableDescription } from '../../http/operators/services/sql.ts';
+import type { ClusterOverview } from '../../index.ts';
+import { countIn, hrefOf, type Query } from '../address.ts';
+import { type Column, listTable } from '../list-table.ts';
+import { go, hrefWith } from '../navigation.ts';
+import type { Page } from '../page.ts';
+import { blank, heading, pager, tabs, textBlock, waiting } from '../page-parts.ts';
+import { notice } from '../parts.ts';
+import { askValues, Refusal, send } from '../requests.ts';
+import { rowLimits, selectOf, shownCell, type Wanted } from '../table-rows.ts';
+import { whole } from '../words.ts';
+
+/** A node runs only two statements at a time, which the page must leave to operators. */
+const pauseMs = 10_000;
+const timeoutMs = 4_000;
+
+/** A text is the node's reason why there are none. */
+type Tables = readonly TableDescription[] | string;
+
+interface Rows extends Wanted {
+  readonly partition: number | undefined;
+  /** A text says why they could not be read. */
+  readonly rows: readonly (readonly SqlCell[])[] | string;
+}
+
+export function tablesPage(service: string): Page<Tables> {
+  return {
+    title: `Data of ${service}`,
+    needsFullAccess: true,
+    pauseMs,
+    read: (signal) => tablesOf(service, signal),
+    view: (tables) => html`${heading({ title: 'Data', above: aboveOf(service) })}
+      ${tables === undefined ? waiting() : tablesView(service, tables)}`,
+  };
+}
+
+export function tablePage(
+  service: string,
+  name: string,
+  query: Query,
+): Page<{ readonly table?: TableDescription; readonly page?: Rows }> {
+  const above = [...aboveOf(service), ['Data', hrefOf(['services', service, 'data'])]] as const;
+  return {
+    title: `${name} of ${service}`,
+    needsFullAccess: true,
+    pauseMs,
+    async read(signal, cluster) {
+      const tables = await tablesOf(service, signal);
+      const table = typeof tables === 'string' ? undefined : tables.find((it) => it.name === name);
+      if (table === undefined) return {};
+      const wanted = { from: countIn(query.from), isReversed: query.order === 'reversed' };
+      const partition = countIn(query.partition) || partitionsOf(cluster, service)[0];
+      const rows = await rowsOf({ service, partition, sql: selectOf(table, wanted) }, signal);
+      return { table, page: { ...wanted, partition, rows } };
+    },
+    view(answer, cluster) {
+      const { table, page } = answer ?? {};
+      if (table === undefined || page === undefined) {
+        const none = blank('There is no such table', `“${service}” has none of this name.`);
+        return html`${heading({ title: name, above })}${answer ? none : waiting()}`;
+      }
+      const badge = html`<span class="muted">${kindOf(table)}</span>`;
+      return html`${heading({ title: name, above, badge })}
+        ${rowsView(table, page, partitionsOf(cluster, service))}
+        ${columnsView(service, table)}${indexesView(table)}
+        ${textBlock('Definition', table.definition)}`;
+    },
+  };
+}
+
+function aboveOf(service: string): readonly (readonly [string, string])[] {
+  return [
+    ['Services', hrefOf(['services'])],
+    [service, hrefOf(['services', service])],
+  ];
+}
+
+function partitionsOf({ partitions }: ClusterOverview, service: string): number[] {
+  return partitions.flatMap(({ machine, partitionId }) => (machine === service ? partitionId : []));
+}
+
+async function tablesOf(service: string, signal: AbortSignal): Promise<Tables> {
+  const body = { service, describe: true };
+  return await askValues<{ tables: Tables }>('sql', { body, signal }).then(
+    ({ tables }) => tables,
+    reasonIn,
+  );
+}
+
+/** One partition is read at a time, so that a page costs the same however many there are. */
+async function rowsOf(statement: object, signal: AbortSignal): Promise<Rows['rows']> {
+  const body = { ...statement, eachPartition: false, timeoutMs };
+  return await send('sql', { body, signal }).then(async (response) => {
+    const [, ...lines] = (await response.text()).trimEnd().split('\n');
+    return lines.map((line) => JSON.parse(line) as SqlCell[]);
+  }, reasonIn);
+}
+
+/** The message of a refusal that another attempt would get too. @throws any other error */
+function reasonIn(error: unknown): string {
+  const isLasting = (code: unknown) => code === 'INVALID_ARGUMENT' || code === 'REQUEST_REFUSED';
+  if (error instanceof Refusal && isLasting(error.code)) return error.message;
+  throw error;
+}
+
+function kindOf({ kind }: TableDescription): string {
+  return kind === 'virtual' ? 'virtual table' : kind;
+}
+
+function tableLink(service: string, name: string): TemplateResult {
+  return html`<a href=${hrefOf(['services', service, 'data', name])}>${name}</a>`;
+}
+
+function tablesView(service: string, items: Tables): TemplateResult {
+  if (typeof items === 'string') return blank('There are no tables', `${items}.`);
+  if (items.length === 0) return blank('There are no tables', 'The schema has none.');
+  const columns: Column<TableDescription>[] = [
+    { title: 'Table', look: 'name', cell: ({ name }) => tableLink(service, name) },
+    { title: 'Kind', cell: (table) => (table.kind === 'table' ? undefined : kindOf(table)) },
+    { title: 'Columns', look: 'text', cell: (it) => it.columns.map(({ name }) => name).join(', ') },
+    { title: 'Indexes', look: 'number', cell: ({ indexes }) => indexes.length || undefined },
+  ];
+  return html`<div class="card">${listTable({ label: 'Tables', columns, items, keyOf: ({ name }) => name })}</div>`;
+}
+
+function rowsView(table: TableDescription, page: Rows, partitions: number[]): TemplateResult {
+  const { from, isReversed, rows } = page;
+  const { shownMax } = rowLimits;
+  const order = (text: string, order: string) => ({
+    text,
+    href: hrefWith({ order, from: '' }),
+    isCurrent: isReversed === (order !== ''),
+  });
+  const orders = [order('From the first', ''), order('From the last', 'reversed')];
+  const shown = typeof rows === 'string' ? [] : rows.slice(0, shownMax);
+  const turned = (to: number): string => hrefWith({ from: to > 0 ? String(to) : '' });
+  const range = shown.length > 0 ? `Rows ${whole(from + 1)} to ${whole(from + shown.length)}` : '';
+  const place = partitions.length > 1 ? ` in partition ${page.partition}` : '';
+  const none =
+    typeof rows === 'string'
+      ? notice('warning', `The rows were not read: ${rows}.`)
+      : html`<p class="card none">There are no ${from > 0 ? 'further ' : ''}rows${place}.</p>`;
+  // Each page gets a new element, which is scrolled to its top.
+  const grid = repeat([[page.partition, isReversed, from].join()], String, () =>
+    gridView(table, shown),
+  );
+  return html`<section>
+    <header class="wrapping">
+      <h2>Rows</h2>
+      ${partitions.length > 1 || partitions[0] !== page.partition ? partitionChoice(partitions, page) : nothing}
+      ${table.kind === 'view' ? nothing : tabs('Order of the rows', orders)}
+    </header>
+    ${shown.length > 0 ? grid : none}
+    ${pager(range && range + place, {
+      First: from > 0 && turned(0),
+      Previous: from > 0 && turned(from - shownMax),
+      Next: shown.length === shownMax && rows.length > shownMax && turned(from + shownMax),
+    })}
+  </section>`;
+}
+
+function partitionChoice(partitions: readonly number[], { partition }: Rows): TemplateResult {
+  const choose = ({ target }: Event): void =>
+    go(hrefWith({ partition: (target as HTMLSelectElement).value, from: '' }));
+  // An address may name a partition that was merged since.
+  const all = [...new Set([...partitions, partition])];
+  return html`<select aria-label="Partition" @change=${choose}>
+    ${all.map((id) => html`<option value=${id} .selected=${id === partition}>Partition ${id}</option>`)}
+  </select>`;
+}
+
+function gridView(table: TableDescription, rows: readonly (readonly SqlCell[])[]): TemplateResult {
+  const cellView = (cell: SqlCell): TemplateResult => {
+    const { look, text } = shownCell(cell);
+    return html`<td class=${look}><div dir="auto">${text}</div></td>`;
+  };
+  return html`<div class="card records" tabindex="0" role="group" aria-label="Rows"><table aria-label="Rows">
+    <thead><tr>${table.columns.map(({ name }) => html`<th scope="col">${name}</th>`)}</tr></thead>
+    <tbody>${rows.map((row) => html`<tr>${row.map(cellView)}</tr>`)}</tbody>
+  </table></div>`;
+}
+
+function columnsView(service: string, { columns: items }: TableDescription): unknown {
+  const words = (...all: (string | false)[]) => all.filter(Boolean).join(', ') || undefined;
+  const columns: Column<(typeof items)[number]>[] = [
+    { title: 'Column', look: 'name', cell: ({ name }) => name },
+    { title: 'Type', cell: ({ type }) => type || undefined },
+    { title: 'Default', cell: ({ defaultSql }) => defaultSql ?? undefined },
+    {
+      title: 'References',
+      cell: (it) => (it.references ? tableLink(service, it.references) : undefined),
+    },
+    {
+      title: 'Constraints',
+      look: 'text',
+      cell: ({ primaryPosition, isNotNull, isGenerated }) =>
+        words(
+          primaryPosition > 0 && 'primary key',
+          isNotNull && 'not null',
+          isGenerated && 'generated',
+        ),
+    },
+  ];
+  return listSection('Columns', columns, items);
+}
+
+function indexesView({ indexes: items }: TableDescription): unknown {
+  const columns: Column<(typeof items)[number]>[] = [
+    { title: 'Index', look: 'name', cell: ({ name }) => name },
+    { title: 'Unique', cell: ({ isUnique }) => (isUnique ? 'yes' : undefined) },
+    { title: 'Partial', cell: ({ isPartial }) => (isPartial ? 'yes' : undefined) },
+    {
+      title: 'Columns',
+      look: 'text',
+      cell: (index) => index.columns.map((name) => name ?? '(an expression)').join(', '),
+    },
+  ];
+  return listSection('Indexes', columns, items);
+}
+
+function listSection<Item extends { readonly name: string }>(
+  label: string,
+  columns: readonly Column<Item>[],
+  items: readonly Item[],
+): unknown {
+  if (items.length === 0) return nothing;
+  return html`<section>
+    <header><h2>${label}</h2></header>
+    <div class="card">${listTable({ label, columns, items, keyOf: ({ name }) => name })}</div>
+  </section>`;
+}
