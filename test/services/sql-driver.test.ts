@@ -159,6 +159,16 @@ test('a query may read the pragmas that describe tables, and a command may not',
     await assert.rejects(first(sql), invalid(/does not run/));
 });
 
+test('a slow read keeps its columns and values in a reader process', async () => {
+  const numbers = 'WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 2e6)';
+  const [sum, columns] = await remote.batch([
+    { sql: `${numbers} SELECT sum(i) AS sum, ? AS large FROM n`, parameters: [2n ** 62n] },
+    { sql: 'PRAGMA table_info(posts)' },
+  ]);
+  assert.deepEqual(sum?.rows, [{ sum: 2_000_001_000_000, large: 2n ** 62n }]);
+  assert.equal(columns?.rows[0]?.name, 'author');
+});
+
 test('the port offers SQL only if the team says so, and only with full access', async () => {
   const hidden = sqlDriver(ports.client().service('closed') as never);
   const signed = await createToken({ signWith: fullToken, service: 'open', write: '*' });
