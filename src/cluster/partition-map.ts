@@ -4,6 +4,7 @@
 
 import type { PartitionId } from '../ports/wal.ts';
 import type { ReplicaId } from '../raft/types.ts';
+import type { Builds } from './builds.ts';
 import {
   brokenRuleOf,
   type Hashes,
@@ -90,6 +91,8 @@ export interface PartitionMap {
    * option `stateMachine`, and may have ranges without a name. Any other without a name is gone.
    */
   readonly machines: readonly (string | undefined)[];
+  /** Absent until a service with builds has run. */
+  readonly builds?: Builds | undefined;
 }
 
 export const mapLimits = {

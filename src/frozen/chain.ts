@@ -64,7 +64,7 @@ export function define(definition: object): Defined {
   return defineMachine(definition as never) as object as Defined;
 }
 
-type Codecs = Pick<AnyDefinition, 'codec' | 'resultCodec'>;
+export type Codecs = Pick<AnyDefinition, 'codec' | 'resultCodec'>;
 
 /**
  * All versions must have the very same codecs, but each bundle has its own copy. So the codecs of
@@ -84,7 +84,7 @@ export function withCodecs<Given extends Codecs>(definition: Given, codecs: Code
 }
 
 /** The versions written by hand before the first frozen one. They are in that version's bundle. */
-function earlierChain(last: AnyDefinition['previous'], codecs: Codecs): Defined | undefined {
+export function earlierChain(last: AnyDefinition['previous'], codecs: Codecs): Defined | undefined {
   const definitions: AnyDefinition[] = [];
   for (let each = last; each !== undefined; each = definitions[0]?.previous)
     definitions.unshift(each.definition as AnyDefinition);
@@ -124,7 +124,7 @@ function afterSql(sql: string, own: AnyDefinition['migrate']): AnyDefinition['mi
 }
 
 /** A field that is new in `initial` gets its initial value, unless `migrate` has given it one. */
-function addingFields(
+export function addingFields(
   { initial, migrate: own, stateCodec }: AnyDefinition,
   previous: AnyDefinition,
 ): AnyDefinition['migrate'] {
@@ -143,4 +143,25 @@ function addingFields(
     }
     return state;
   };
+}
+
+/**
+ * The definition with the present source in the place of the newest frozen version. Its migration
+ * is still that of the frozen version, because a migration in the source may be meant for the next
+ * version.
+ */
+export function draftOf(written: AnyDefinition, frozen: AnyDefinition): AnyDefinition {
+  const { version, previous, migrate, migrateTimer, _code } = frozen;
+  const isInMemory = storageOf(frozen) === undefined && storageOf(written) === undefined;
+  const initial = isInMemory ? written.initial : frozen.initial;
+  const ofFrozen = { version, previous, initial, migrate, migrateTimer, _code };
+  return { ...withCodecs(written, codecsOf(frozen)), ...ofFrozen } as AnyDefinition;
+}
+
+/**
+ * Whether it is `migrateTimer: () => undefined`, which is no migration: it declares that timers are
+ * kept although their schemas transform.
+ */
+export function keepsTimers({ migrateTimer }: Partial<AnyDefinition>): boolean {
+  return migrateTimer?.length === 0 && (migrateTimer as () => unknown)() === undefined;
 }

@@ -8,13 +8,15 @@ import { exactHash, textHash } from './hashes.ts';
 import { bundleName, type VersionsRecord } from './record.ts';
 import { differenceOf } from './sql-folder.ts';
 
+type Frozen = Omit<VersionsRecord, 'format'>;
+
 /**
  * The files that have changed since they were frozen, by their paths from the working directory. A
  * missing file does not count, because a compiled or bundled application has no sources.
  *
  * @param url of the file `index.js` in the folder of the versions
  */
-export function editedFiles(url: string | undefined, record: VersionsRecord): string[] {
+export function editedFiles(url: string | undefined, record: Frozen): string[] {
   if (url?.startsWith('file:') !== true) return [];
   const folder = dirname(fileURLToPath(url));
   if (!basename(folder).endsWith('.versions') || !existsSync(resolve(folder, record.module)))
@@ -33,7 +35,7 @@ export function editedFiles(url: string | undefined, record: VersionsRecord): st
   return paths.map((path) => relative('.', resolve(folder, path)));
 }
 
-function editedMigrations(folder: string, record: VersionsRecord): string[] {
+function editedMigrations(folder: string, record: Frozen): string[] {
   const { migrationsFolder } = record;
   if (migrationsFolder === undefined) return [];
   const found = ifReadable(() =>

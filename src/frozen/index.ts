@@ -8,8 +8,9 @@ import type { AnyDefinition } from '../typed/definition.ts';
 import { type Deployed, deployedKey } from '../typed/deployed.ts';
 import { instanceOf } from '../typed/machine.ts';
 import { placedCommands } from '../typed/service/messages/addresses.ts';
-import { storageOf } from '../typed/service/store.ts';
-import { chainOf, codecsOf, type Defined, define, type Parts, withCodecs } from './chain.ts';
+import { buildsFormat } from './builds/format.ts';
+import { type BuildsFolder, openBuilds } from './builds/opening.ts';
+import { chainOf, type Defined, define, draftOf, type Parts } from './chain.ts';
 import { editedFiles } from './edits.ts';
 import { joinedSql, recordFormat } from './record.ts';
 
@@ -30,13 +31,18 @@ export const bundledVersions: object = {
  * @param folder its `url` is the URL of `index.js`, if the application is not bundled
  * @throws INVALID_OPTION
  */
-export function openVersions(folder: Parts & { readonly url?: string | undefined }): {
+export function openVersions(
+  folder: (Parts | (BuildsFolder & { readonly record: { readonly format: number } })) & {
+    readonly url?: string | undefined;
+  },
+): {
   readonly versions: object;
   readonly schema: string;
 } {
-  const { record, url } = folder;
-  if (record.format !== recordFormat)
+  if ('builds' in folder && folder.record.format === buildsFormat) return openBuilds(folder);
+  if ('builds' in folder || folder.record.format !== recordFormat)
     throw invalidOption('version', 'was frozen by a later release of Kommander; upgrade it');
+  const { record, url } = folder;
   const frozen = chainOf(folder).definition;
   const { version, previous, migrate, initial } = frozen;
   const _define = (written: AnyDefinition): object => {
@@ -48,19 +54,6 @@ export function openVersions(folder: Parts & { readonly url?: string | undefined
     versions: { version, previous, migrate, initial, _define },
     schema: joinedSql(record.migrations),
   };
-}
-
-/**
- * The definition with the present source in the place of the newest frozen version. Its migration
- * is still that of the frozen version, because a migration in the source may be meant for the next
- * version.
- */
-function draftOf(written: AnyDefinition, frozen: AnyDefinition): object {
-  const { version, previous, migrate, migrateTimer, _code } = frozen;
-  const isInMemory = storageOf(frozen) === undefined && storageOf(written) === undefined;
-  const initial = isInMemory ? written.initial : frozen.initial;
-  const ofFrozen = { version, previous, initial, migrate, migrateTimer, _code };
-  return { ...withCodecs(written, codecsOf(frozen)), ...ofFrozen };
 }
 
 function deployedOf(draft: Defined, frozen: AnyDefinition, findEdits: () => string[]): Deployed {

@@ -1,25 +1,29 @@
-// The file `versions.json`, in which `kommander freeze` keeps what it knows of a service. It lives
-// in the application's repository, so every later release must read it. All its paths are relative
-// to its folder, and have `/`.
+// The file `versions.json`, in which release 0.5.0 has numbered the frozen versions of a service. It
+// lives in the application's repository, so every later release must read it. All its paths are
+// relative to its folder, and have `/`.
 
 /** The format of `versions.json`, and of the files beside it. */
 export const recordFormat = 1;
 
+/** Where a service was frozen from. */
+export interface Origin {
+  /** The folder of SQL migrations, if the service has one. */
+  readonly migrationsFolder?: string | undefined;
+  /** The module that exports the service. */
+  readonly module: string;
+  /** The `textHash` of each file of the application that the newest code was made from. */
+  readonly sources: Readonly<Record<string, string>>;
+}
+
 /** The versions of one service. */
-export interface VersionsRecord {
+export interface VersionsRecord extends Origin {
   readonly format: number;
   /** Ascending, without gaps. Only the record of a service that was never frozen has none. */
   readonly versions: readonly FrozenVersion[];
-  /** The folder of SQL migrations, if the service has one. */
-  readonly migrationsFolder?: string | undefined;
   /**
    * In the order in which they run. After a Git merge, that may differ from the order of the names.
    */
   readonly migrations: readonly Migration[];
-  /** The module that exports the service. */
-  readonly module: string;
-  /** The `textHash` of each file of the application that the newest version was made from. */
-  readonly sources: Readonly<Record<string, string>>;
 }
 
 /** One file of SQL. Its lines end with LF. */

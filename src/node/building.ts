@@ -13,6 +13,7 @@ import { closeLayers } from './closing.ts';
 import type { FirstState } from './control/index.ts';
 import {
   applySystemEntry,
+  changeBuilds,
   controlTopics,
   encodeStarts,
   followMap,
@@ -187,6 +188,7 @@ export async function buildLayers(
           if (!api.cluster.genesis.isReadOnly) relayMessages(api, partition);
         },
         onSystemLagging: () => followMap(control),
+        changeBuilds: (command, limits) => changeBuilds(control, command, limits),
         onUnwatched: (partition) => noteUnwatched(api, partition),
       },
     },

@@ -17,6 +17,7 @@ import { attachLayers, enterCluster, newPresence } from './presence.ts';
 import { restoreMachines } from './replays.ts';
 import type { CoreTrace } from './replica/index.ts';
 import {
+  checkBuilds,
   measureMemory,
   noteStoreTrouble,
   resumeDoubts,
@@ -84,6 +85,7 @@ export async function openLayers(
     if (backup !== undefined) beginContinuous(layers.api, backup, contents.meta);
     resumeDoubts(layers.replicas, contents.meta);
     for (const damage of damages) stopReplica(layers.replicas, ...damage);
+    await checkBuilds(layers.replicas);
     await startUnlessFull(layers.replicas, () => restoreMachines(layers));
     checkOwnStores(layers);
     measureMemory(layers.replicas, true);

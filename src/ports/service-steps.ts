@@ -2,6 +2,7 @@
 // appends a step, which every replica gives to `apply` like a command.
 
 import { type Codec, decode, list, variant, versioned, whole } from '../base/codec.ts';
+import type { BuildFacts } from './builds.ts';
 
 /** What a replica's state and this node's code ask of the partition's leader. */
 export interface Agenda {
@@ -20,6 +21,8 @@ export interface Agenda {
   readonly newestVersion: number;
   /** Only with frozen versions: the ids of the latest ones, beginning with `newestVersion`. */
   readonly codeIds?: readonly string[];
+  /** Only the library's machines tell this, if their service has builds. */
+  readonly _build?: BuildFacts;
   /** Whether the partition leaves its version only while a caller waits for that. */
   readonly isOnDemand?: boolean;
   /**

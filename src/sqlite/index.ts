@@ -6,6 +6,7 @@ import { storageKey } from '../typed/service/store.ts';
 import type { Database, SqliteOptions, SqlParameters } from './api.ts';
 import { databaseOf } from './database.ts';
 import { checkSqlCalls } from './driver/calls.ts';
+import { misfitOf } from './fitting.ts';
 import { checkedSchema, checkMigration, type SqliteStorage } from './schema.ts';
 import { SqliteStore } from './store.ts';
 
@@ -45,10 +46,13 @@ export function sqlite(options: SqliteOptions): () => Database {
   };
   const checked = settingsOf(optionTable, given, { owner: 'sqlite()' });
   const canSplit = checked.keys !== undefined;
+  const schema = checkedSchema(checked, _isHistory);
   const storage: SqliteStorage = {
     kind: 'SQLite',
     canSplit,
-    schema: checkedSchema(checked, _isHistory),
+    schema,
+    tables: schema.tables.map(({ name }) => name),
+    misfitWith: (other) => misfitOf(schema, (other as SqliteStorage).schema),
     check(versions) {
       checkSqlCalls(versions.newest);
       checkMigration(versions);

@@ -6,6 +6,7 @@ import { reasonOf } from '../typed/commands/thrown.ts';
 import { type Sources, type Storage, storageOf } from '../typed/service/store.ts';
 import {
   beginAnew,
+  formerOf,
   type Version,
   type Versions,
   versionAt,
@@ -127,7 +128,7 @@ export function schemaOf({ definition }: Version): Schema {
 /** Runs the newest migration on an empty database of the version before. @throws INVALID_OPTION */
 export function checkMigration(versions: Versions): void {
   const { newest, oldest } = versions;
-  if (newest === oldest) return;
+  if (newest.number === oldest.number) return;
   const connection = new Connection(':memory:');
   try {
     connection.raw.exec('PRAGMA foreign_keys = OFF');
@@ -170,7 +171,7 @@ export function stagesOf(versions: Versions, { from, to, isTrial }: Span): Stage
   if (from === 0) return [firstStage(schemaOf(versionAt(versions, to)).sql)];
   const stages = versionsBetween(versions, from, to).map((version): Stage => {
     const { tables, references } = schemaOf(version);
-    const before = schemaOf(versionAt(versions, version.number - 1));
+    const before = schemaOf(formerOf(versions, version));
     const changes = new Changes(before.definitions.values());
     const counters = isTrial ? counterChecks(before.definitions.values(), changes) : undefined;
     const checks = (): Check[] => {

@@ -20,7 +20,7 @@ import type {
   TimerTable,
 } from '../typed/service/store.ts';
 import type { RowChanges, SqlPage, SqlRequest } from '../typed/service/tables.ts';
-import type { Version, Versions } from '../typed/service/versions.ts';
+import { comparesReplicas, type Version, type Versions } from '../typed/service/versions.ts';
 import { decodeFocus } from '../typed/state/outline.ts';
 import { tableStore } from '../typed/state/state-store.ts';
 import { dataCodec } from '../typed/table/data-codec.ts';
@@ -49,8 +49,8 @@ interface Blank {
   readonly own: OwnTables;
 }
 
-/** A cache: the versions of a service never change, and queries write nothing. */
-const blanks = new WeakMap<Versions, Blank>();
+/** A cache: a version never changes, and queries write nothing. */
+const blanks = new WeakMap<Version, Blank>();
 const hashEnd = 2 ** 32;
 
 export class SqliteStore implements ServiceStore {
@@ -82,7 +82,7 @@ export class SqliteStore implements ServiceStore {
     this.#file = new DatabaseFile(versions, instance);
     this.#migrator = new Migrator(versions, instance, this.#file);
     this.#outcomes = outcomeCodec(versions.newest.definition.resultCodec ?? dataCodec);
-    const isCompared = versions.all.every(({ definition }) => definition.compare !== false);
+    const isCompared = comparesReplicas(versions);
     this.methods = {
       concurrentSnapshots: true,
       recallsResults: true,
@@ -349,8 +349,8 @@ export class SqliteStore implements ServiceStore {
   }
 
   #blank(): Blank {
-    const blank = blanks.get(this.#versions) ?? blankOf(this.#versions);
-    blanks.set(this.#versions, blank);
+    const blank = blanks.get(this.#versions.newest) ?? blankOf(this.#versions);
+    blanks.set(this.#versions.newest, blank);
     return blank;
   }
 

@@ -156,6 +156,17 @@ export interface AnyDefinition extends SharedDefinition<object, unknown, unknown
   readonly publicEvents?: readonly string[];
   readonly authorize?: (call: PublicCall) => unknown;
   readonly journal?: JournalBounds;
-  /** Present in a frozen version. `id` tells it from other code with the same number. */
-  readonly _code?: { readonly id?: string | undefined };
+  readonly _code?: FrozenCode;
+}
+
+/** What a frozen version knows of its code. */
+export interface FrozenCode {
+  /** Tells it from other code with the same number. */
+  readonly id?: string | undefined;
+  /** By this number, a caller who does not know the cluster's versions names the build. */
+  readonly alias?: number | undefined;
+  /** The `Versions` of a service with builds, which do not follow from `previous`. */
+  readonly versions?: object | undefined;
+  /** Replaces the places of the bundle in an error's stack by those of the source. */
+  readonly locate?: ((error: unknown) => void) | undefined;
 }

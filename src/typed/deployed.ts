@@ -11,13 +11,17 @@ import type { MachineFinding } from './health.ts';
 /** The newest version of a service, as it was frozen. */
 export interface Deployed {
   readonly definition: AnyDefinition;
-  create(partitionId: PartitionId): StateMachine;
+  /** Absent with builds, whose replicas follow the versions of their node. */
+  create?(partitionId: PartitionId): StateMachine;
   /** Lists the source files that have changed since the freeze, if the sources are present. */
   findEdits(): readonly string[];
 }
 
 /** A property of the result of `defineMachine`. All copies of the package share the key. */
 export const deployedKey: unique symbol = Symbol.for('kommander.deployed');
+
+/** The folder in `stateDirectory` in which a node keeps builds. */
+export const buildsFolderName = 'builds';
 
 /** Undefined for anything but a service with frozen versions. */
 export function deployedOf(machine: unknown): Deployed | undefined {
@@ -37,17 +41,17 @@ export function checkFrozen(name: string, source: AnyDefinition, frozen: AnyDefi
     if (added !== undefined)
       throw invalidOption(
         'machines',
-        `has "${name}", whose ${kind} have "${added}", which is not in its frozen version ${frozen.version}. Run kommander freeze, and deploy again`,
+        `has "${name}", whose ${kind} have "${added}", which is not frozen. Run kommander freeze, and deploy again`,
       );
   }
 }
 
 /** The finding of a node that runs the frozen version although these files were edited since. */
-export function unfrozenEdit(files: readonly string[], { version }: AnyDefinition): MachineFinding {
+export function unfrozenEdit(files: readonly string[]): MachineFinding {
   return {
     cause: 'edit-not-frozen',
     severity: 'warning',
-    summary: `a service was edited after its version ${version} was frozen, and runs without the edit`,
+    summary: 'a service was edited after it was frozen, and runs without the edit',
     evidence: files.map((file) => `${file} has changed`),
     nextStep: 'Freeze the service and deploy it again. Let CI freeze with `--check`.',
   };

@@ -39,6 +39,8 @@ export interface Instance<State> {
   longChain?: { readonly command: string; readonly hops: number; readonly timeMs: number };
   /** The node's clock, for time limits. No command may depend on it. */
   clock?: Clock;
+  /** Present with builds: makes the replica use the `Versions` that its node has opened. */
+  readonly follow?: ((versions: object) => void) | undefined;
   /** Set by a node that runs frozen code, if the source has changed since. */
   unfrozenEdit?: MachineFinding | undefined;
   /** The node's logger. */

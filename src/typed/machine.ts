@@ -2,8 +2,7 @@
 // types: it gets an ordinary `StateMachine`, and the handles in `node/api/routing` stand
 // between the node and the caller.
 
-import { correctedBeforeMs, stampMsFor } from '../base/log-time.ts';
-import type { Agenda, JournalStage } from '../ports/service-steps.ts';
+import type { BuildNews } from '../ports/builds.ts';
 import type { CommittedEntry, ProposalInput, StateMachine } from '../ports/state-machine.ts';
 import { systemClock } from '../time/system-clock.ts';
 import { outcomeCodec } from './commands/outcome.ts';
@@ -12,18 +11,17 @@ import { checkClientNumbers } from './data/json-codec.ts';
 import type { MachineDefinition } from './definition.ts';
 import type { Instance, LimitedQuery } from './instance.ts';
 import { MemoryStore } from './memory/memory-store.ts';
+import { agendaOf } from './service/agenda.ts';
 import { answerOf, answerTo } from './service/answering.ts';
 import { applyEntry, type Replica } from './service/applying.ts';
 import { commandIn, commandOf, entryOf, isFreeing, refusedArgument } from './service/calls.ts';
 import { forgetChanges } from './service/changes.ts';
-import { latestCodeIds, noteCode } from './service/code-ids.ts';
-import { passes, workflowsKey } from './service/commands.ts';
+import { noteCode } from './service/code-ids.ts';
+import { passes } from './service/commands.ts';
 import { checkServiceInvariants } from './service/invariants.ts';
-import { blockerOf, isCrowded } from './service/journal.ts';
 import { isUpgraded } from './service/marks.ts';
 import { placedCommands } from './service/messages/addresses.ts';
 import { SchemaRunner } from './service/messages/schema-runner.ts';
-import { lacksRoom } from './service/messages/sending.ts';
 import { OutcomeHasher } from './service/outcome-hashes.ts';
 import { repeatEntry } from './service/repeating.ts';
 import type {
@@ -35,10 +33,10 @@ import type {
 } from './service/service.ts';
 import { type ServiceStore, storageOf } from './service/store.ts';
 import { checkTimers } from './service/timer-migration.ts';
-import { type Version, type Versions, versionsOf } from './service/versions.ts';
+import { FollowedVersions, type Versions, versionsOf } from './service/versions.ts';
 import { noteLackedFields } from './service/warnings.ts';
 import { dataCodec } from './table/data-codec.ts';
-import { canSplit, checkDefinition } from './validation.ts';
+import { checkDefinition } from './validation.ts';
 
 export type { TypedMachine };
 
@@ -112,8 +110,9 @@ export function defineMachine(definition: object): object {
   const { queries, events } = definition;
   const commands = definition.commands && placedCommands(definition);
   const versions = versionsOf(definition);
-  storageOf(definition)?.check(versions);
-  const create = (): StateMachine => stateMachineOf(machine, versions);
+  if (versions.builds === undefined) storageOf(definition)?.check(versions);
+  const create = (): StateMachine =>
+    stateMachineOf(machine, versions.builds ? new FollowedVersions(versions) : versions);
   const encodeShared = (command: unknown): ProposalInput => {
     try {
       return entryOf(versions, command);
@@ -168,6 +167,9 @@ function stateMachineOf(
       answer: (call, timeMs, limits) => answerTo(replica, { call, timeMs }, limits),
       inOnePass: (run) => (store.readingAll === undefined ? run() : store.readingAll(run)),
     },
+    ...(versions instanceof FollowedVersions && {
+      follow: (other: object) => versions.follow(other as Versions),
+    }),
     outcomes: noOutcomes(),
     checkInvariants: () => checkServiceInvariants(store),
     hasUnsent: () => store.header.messages !== undefined && store.journal.tally.messageCount > 0,
@@ -218,7 +220,10 @@ function stateMachineOf(
       })();
       return instance.restoring;
     },
-    agenda: () => agendaOf(replica),
+    agenda(news?: BuildNews) {
+      if (news !== undefined) versions.builds?.hear(news);
+      return agendaOf(replica);
+    },
     async tryVersion(to, isLast) {
       await store.methods.tryVersion?.(to, isLast);
       const span = { from: store.header.version, to };
@@ -236,59 +241,6 @@ function stateMachineOf(
       freesMemory: (type, data) => isFreeing(versions, { type, data }),
     }),
   };
-}
-
-function agendaOf(replica: Replica): Agenda {
-  const { versions, store } = replica;
-  const { header, timers, splitObstacle, durableBytes } = store;
-  const version = versions.all[header.version - versions.oldest.number] ?? versions.oldest;
-  const { definition } = version;
-  const first = timers.first();
-  // Timers wait while commands are refused.
-  const isHeld = first && (blockerOf(store, version) || lacksRoom(store, version, first.command));
-  const dueMs = isHeld ? undefined : first?.dueMs;
-  return {
-    version: header.version,
-    isPlain: header.version === 1 && versions.oldest.isPlain,
-    canSplit: canSplit(definition),
-    ...(splitObstacle !== undefined && { splitObstacle }),
-    ...(durableBytes !== undefined && { _storeBytes: durableBytes }),
-    oldestVersion: versions.oldest.number,
-    newestVersion: versions.newest.number,
-    ...(versions.newest.definition._code?.id && { codeIds: latestCodeIds(versions) }),
-    isOnDemand: isOnDemand(versions, header.version),
-    isBuiltIn: versions.newest.definition.builtIn === true,
-    ...(versions.newest.definition.health && { hasHealth: true }),
-    ...(versions.newest.definition.name !== undefined && { hasName: true }),
-    ...(workflowsKey in versions.newest.definition && { isWorkflows: true }),
-    ...(header.imports !== undefined && { hasImports: true }),
-    ...(header.hasImportCycles && { hasImportCycles: true }),
-    dueMs: dueMs && stampMsFor(header, dueMs),
-    correctedBeforeMs: correctedBeforeMs(header),
-    ...(!version.isPlain && !definition.builtIn && { journal: journalStage(replica, version) }),
-    ...(header.version === version.number &&
-      version !== versions.newest && { _migrations: migrationsOf(replica) }),
-  };
-}
-
-function migrationsOf({ versions, store }: Replica): NonNullable<Agenda['_migrations']> {
-  const later = versions.all.filter(({ number }) => number > store.header.version);
-  const kinds = later.map((each) => store.migrationKindOf(each));
-  const canFail = later.map(
-    (each, at) => kinds[at] !== 'none' && (store.canMigrationFail?.(each) ?? true),
-  );
-  return { kinds, canFail, step: store.migrationStep };
-}
-
-function journalStage({ store, isUpgradeAsked }: Replica, version: Version): JournalStage {
-  if (isUpgraded(store.header.marks)) return 'upgraded';
-  return isUpgradeAsked || isCrowded(store, version) ? 'wanted' : 'earlier';
-}
-
-function isOnDemand({ all, newest }: Versions, version: number): boolean {
-  const isPassive = ({ number, definition }: Version): boolean =>
-    number <= version || definition.switchOnDemand === true;
-  return version < newest.number && all.every(isPassive);
 }
 
 /** Waits for a restore, which may begin just after the node has admitted a read. */

@@ -23,6 +23,7 @@ import type { PackedResult } from '../node/shared/formats/results.ts';
 import type { WriteTrace } from '../node/shared/state/telemetry.ts';
 import type { CallCredentials, ClientCall } from '../ports/authenticate.ts';
 import type { BackupOptions, S3Credentials } from '../ports/backup-store.ts';
+import type { BuildNews } from '../ports/builds.ts';
 import type { CertificateState } from '../ports/certificates.ts';
 import type { DiscoveredNode, Discovery, DiscoveryContext } from '../ports/discovery.ts';
 import type { MemoryNeeds, MemoryReading } from '../ports/memory-gauge.ts';
@@ -181,7 +182,7 @@ export interface MachineHandlers {
    */
   shapeOf(id: PartitionId, name: string | undefined): Shape | undefined;
   forgetMachine(id: PartitionId): void;
-  agenda(id: PartitionId): Agenda | Promise<Agenda>;
+  agenda(id: PartitionId, news?: BuildNews): Agenda | Promise<Agenda>;
   tryVersion(id: PartitionId, version: number, isLast?: boolean): void | Promise<void>;
   exchangeOutcomes(id: PartitionId, given: Outcomes | undefined): Outcomes | undefined;
   apply(id: PartitionId, entries: FlatEntries): SentResults | Promise<SentResults>;

@@ -3,8 +3,9 @@
 import { resolve } from 'node:path';
 import { type Command, Option } from 'commander';
 import { invalidArgument } from '../../base/errors.ts';
-import type { Order, Plan } from '../../frozen/freezing/plan.ts';
+import type { Plan } from '../../frozen/freezing/plan.ts';
 import type { Service } from '../../frozen/freezing/services.ts';
+import type { Order } from '../../frozen/freezing/start.ts';
 import type { MachineJson, UpgradeJson } from '../../http/operators/json/upgrade.ts';
 import { badOption } from '../arguments.ts';
 import { addClusterCommand } from '../command.ts';
@@ -17,18 +18,21 @@ import { linesText } from '../terminal/table.ts';
 interface Flags {
   readonly migrations?: readonly string[];
   readonly replace?: readonly string[];
+  readonly keep?: readonly string[];
   readonly check?: boolean;
   readonly prune?: boolean;
 }
 
 interface ServiceJson {
   readonly service: string;
-  /** The newest version; with `--check`, the one that freezing would make. */
+  /** With `--check`, the one that freezing would make. Absent while 0.5.0's folder is unchanged. */
+  readonly build: string | undefined;
+  /** Counts the folder's builds. A cluster has numbers of its own. */
   readonly version: number;
   readonly isNew: boolean;
   readonly changes: readonly string[];
   readonly removed: readonly number[];
-  /** The files of SQL that are new in this version, in the order in which they run. */
+  /** The migrations that are new in this build, in the order in which they run. */
   readonly migrations: readonly string[];
 }
 
@@ -36,15 +40,15 @@ export function addFreezeCommand(program: Command): void {
   const repeated = (value: string, earlier: string[] = []): string[] => [...earlier, value];
   addClusterCommand(program, {
     name: 'freeze',
-    summary: 'keep the code of your services as their next version',
+    summary: 'keep the code of your services as a build that can be deployed',
     description:
-      'Bundles each service that has changed, with all that it imports, as its next version. It takes the services that FILE defines or imports, ' +
+      'Bundles each service that has changed, with all that it imports and its migrations. It takes the services that FILE defines or imports, ' +
       'and whose definitions spread the import of a folder NAME.versions. Commit that folder. It needs the package esbuild.',
     examples: {
       'Freeze a service whose tables drizzle-kit keeps':
         'kommander freeze shop.ts --migrations drizzle',
       'Fail in CI if an edit was not frozen': 'kommander freeze shop.ts --check',
-      'Also remove the versions that are no longer needed':
+      'Carry exactly the builds that a cluster and its backup need':
         'kommander freeze shop.ts --prune --url 10.0.0.1:7101',
     },
   })
@@ -57,15 +61,17 @@ export function addFreezeCommand(program: Command): void {
     .addOption(
       new Option('--check', 'write nothing; exit code 1 if something is not frozen').conflicts([
         'replace',
+        'keep',
         'prune',
       ]),
     )
     .option(
-      '--replace <VERSION>',
-      'replace this version and all later ones, to which no cluster has switched. With several services: NAME=VERSION',
+      '--replace <MIGRATION>',
+      'accept that this frozen migration was corrected or deleted. With several services: NAME=MIGRATION',
       repeated,
     )
-    .option('--prune', 'remove the versions that neither the cluster nor its backup needs')
+    .option('--keep <BUILD>', 'also carry this earlier build, from the history in Git', repeated)
+    .option('--prune', 'carry only the builds that the cluster or its backup needs')
     .action(freeze);
 }
 
@@ -74,53 +80,45 @@ async function freeze(files: readonly string[], flags: Flags, command: Command):
   const { servicesIn } = await import('../../frozen/freezing/services.ts');
   const { plansFor } = await import('../../frozen/freezing/plan.ts');
   const { writeFolder } = await import('../../frozen/freezing/folder.ts');
-  const { sqlite } = await import('../../sqlite/index.ts');
   const { lostTriggers } = await import('../../sqlite/migrations/lost-triggers.ts');
   const { lostCounter } = await import('../../sqlite/migration-counters.ts');
   const esbuild = loadEsbuild([...files.map((file) => resolve(file)), import.meta.url]);
   const orders = ordersOf(await servicesIn(esbuild, files), flags);
-  const planned = await plansFor(
-    { esbuild, sqlite, searches: { lostTriggers, lostCounter } },
-    orders,
-  );
-  const taken = planned.map(newMigrationsOf);
-  const plans = flags.prune ? await withoutUnneeded(planned, command) : planned;
-  if (!flags.check) for (const plan of plans) writeFolder(plan.service, plan);
-  const services = plans.map(
-    ({ service, record, bundle, changes, removed }, at): ServiceJson => ({
+  const planned = await plansFor({ esbuild, searches: { lostTriggers, lostCounter } }, orders);
+  const needed = flags.prune ? await withoutUnneeded(planned, command) : planned;
+  const plans = await withKept(needed, flags.keep ?? []);
+  const services = plans.map(({ service, contents, isNew, changes, migrations }): ServiceJson => {
+    const { head, record } = contents;
+    return {
       service: service.name,
-      version: record.versions.at(-1)?.number ?? 0,
-      isNew: bundle !== undefined,
+      build: head?.current,
+      version: head?.serial ?? record?.versions.at(-1)?.number ?? 0,
+      isNew,
       changes,
-      removed,
-      migrations: taken[at] ?? [],
-    }),
-  );
+      removed: flags.check ? [] : writeFolder(service, contents),
+      migrations,
+    };
+  });
   for (const { service, migrations } of flags.check ? [] : services)
     if (migrations.length > 0)
       note(command, ...migrations.map((name) => `${service} takes the migration ${name}`));
+  if (flags.replace !== undefined)
+    note(command, 'a cluster that has run a replaced migration will not run its replacement');
   show(command, { services }, () => linesText(services.map(flags.check ? verdictOf : reportOf)));
   if (flags.check && services.some(({ changes }) => changes.length > 0))
     process.exitCode = exitCodes.failed;
 }
 
-function newMigrationsOf({ bundle, record: { versions, migrations } }: Plan): string[] {
-  if (bundle === undefined) return [];
-  return migrations.slice(versions.at(-2)?.migrationCount ?? 0).map(({ name }) => name);
-}
-
 function ordersOf(services: readonly Service[], flags: Flags): Order[] {
   const folders = byService('--migrations', flags.migrations, services);
-  const numbers = byService('--replace', flags.replace, services);
+  const replaced = byService('--replace', flags.replace, services);
   return services.map((service) => {
     const folder = folders.get(service.name);
-    const number = numbers.get(service.name);
-    if (number !== undefined && !/^[1-9]\d*$/.test(number))
-      throw badOption('--replace', number, 'expected the number of a version');
+    const given = replaced.get(service.name);
     return {
       ...service,
       migrationsFolder: folder === undefined ? undefined : resolve(folder),
-      replaced: number === undefined ? undefined : Number(number),
+      replaced: given !== undefined && /^[1-9]\d*$/.test(given) ? Number(given) : given,
     };
   });
 }
@@ -144,8 +142,28 @@ function byService(
   return found;
 }
 
+async function withKept(planned: readonly Plan[], ids: readonly string[]): Promise<Plan[]> {
+  const { keeping } = await import('../../frozen/freezing/carrying.ts');
+  let plans = [...planned];
+  for (const id of ids) {
+    if (!/^[\da-f]{16}$/.test(id)) throw badOption('--keep', id, 'expected the hash of a build');
+    const kept = plans.map(({ service, contents }) => keeping(service, contents, id));
+    if (kept.every((each) => each === undefined))
+      throw badOption(
+        '--keep',
+        id,
+        `neither the folder nor its Git history has that build. ${whereFrom}`,
+      );
+    plans = plans.map((plan, at) => ({ ...plan, contents: kept[at] ?? plan.contents }));
+  }
+  return plans;
+}
+
+const whereFrom =
+  'Fetch the whole history; or, if the folder is not committed, freeze the deployed commit first';
+
 async function withoutUnneeded(plans: readonly Plan[], command: Command): Promise<Plan[]> {
-  const { pruned } = await import('../../frozen/freezing/plan.ts');
+  const { pruned } = await import('../../frozen/freezing/carrying.ts');
   const { machines = [] } = await jsonOf<UpgradeJson>(targetOf(command), '/v1/upgrade');
   return plans.map((plan) => {
     const { name } = plan.service;
@@ -155,13 +173,25 @@ async function withoutUnneeded(plans: readonly Plan[], command: Command): Promis
         '--prune',
         `the node that was asked has no service "${name}"; ask one that has it, or give the export and its folder the name that the service has in the option machines`,
       );
-    const needed = neededVersionOf(machine);
-    if (needed === 0)
-      note(
-        command,
-        `${name} keeps all versions: a member or the backup has not told what it needs`,
-      );
-    return pruned(plan, needed);
+    const version = neededVersionOf(machine);
+    if (version === 0)
+      note(command, `${name} keeps all builds: a member or the backup has not told what it needs`);
+    const { builds = [], versions = [] } = machine;
+    const idsOf = (isWanted: (version: number) => boolean): string[] =>
+      builds.flatMap((each) => (isWanted(each.version) ? each.build : []));
+    const running = idsOf((number) => versions.some((each) => each.version === number));
+    const carried = version === 0 ? (plan.contents.head?.earlier ?? []).toReversed() : [];
+    const needed = version === 0 ? running : idsOf((number) => number >= version);
+    const contents = pruned(plan.service, plan.contents, {
+      version,
+      builds: [...carried, ...needed],
+    });
+    const lacked = running.find((id) => !contents.builds.has(id));
+    if (lacked === undefined) return { ...plan, contents };
+    throw invalidArgument(
+      '--prune',
+      `the cluster runs build ${lacked} of "${name}", which neither the folder nor its Git history has. ${whereFrom}`,
+    );
   });
 }
 
@@ -170,13 +200,20 @@ function neededVersionOf({ neededVersion, backupNeededVersion }: MachineJson): n
   return Math.min(neededVersion ?? 0, backupNeededVersion ?? Number.POSITIVE_INFINITY);
 }
 
-function reportOf({ service, version, isNew, removed }: ServiceJson): string {
-  const state = isNew ? `is frozen as version ${version}` : `stays at version ${version}`;
-  return `${service} ${state}${removed.length > 0 ? `; removed: ${removed.join(', ')}` : ''}`;
+function reportOf(service: ServiceJson): string {
+  const { isNew, removed } = service;
+  const state = `${isNew ? 'is frozen as' : 'stays at'} ${titleOf(service)}`;
+  const gone = removed.length > 0 ? `; removed: ${removed.join(', ')}` : '';
+  return `${service.service} ${state}${gone}`;
 }
 
-function verdictOf({ service, version, changes }: ServiceJson): string {
+function verdictOf(service: ServiceJson): string {
+  const { service: name, changes } = service;
   return changes.length === 0
-    ? `${service} is as it was frozen in version ${version}`
-    : `${service} has changes that are not frozen, in ${changes.join(', ')}; run kommander freeze`;
+    ? `${name} is as it was frozen in ${titleOf(service)}`
+    : `${name} has changes that are not frozen, in ${changes.join(', ')}; run kommander freeze`;
+}
+
+function titleOf({ build, version }: ServiceJson): string {
+  return build === undefined ? `version ${version}` : `build ${build}`;
 }

@@ -4,9 +4,11 @@
 import { readFileSync } from 'node:fs';
 import { dirname, relative, resolve, sep } from 'node:path';
 import { must } from '../../base/assert.ts';
+import type { Build } from '../builds/format.ts';
 import { exactHash, textHash } from '../hashes.ts';
 import { type Built, type Esbuild, firstMessageOf, type PluginBuild } from './esbuild.ts';
 import { noticesOf } from './notices.ts';
+import { placesOf } from './places.ts';
 import { refusal, shown } from './refusal.ts';
 import { type Service, versionsImport } from './services.ts';
 
@@ -17,6 +19,8 @@ export interface Bundle {
    * placeholder, which `withSchemas` replaces.
    */
   readonly text: string;
+  /** The licences of the bundled packages, as a comment. */
+  readonly notices: string;
   /** The folders `NAME.versions` that the code imports from, by their placeholders. */
   readonly folders: ReadonlyMap<string, string>;
   /** The `textHash` of each bundled file outside of packages, by its relative path. */
@@ -81,12 +85,37 @@ export async function bundleOf(esbuild: Esbuild, service: Service): Promise<Bund
   const { inputs } = must(Object.values(built.metafile.outputs)[0], 'a build has an output');
   const bundled = files.filter((path) => inputs[path]?.bytesInOutput);
   return {
-    text: textOf(built) + noticesOf(base, bundled),
+    text: textOf(built),
+    notices: noticesOf(base, bundled),
     refusal: refusalOf(service, built),
     folders,
     sources: Object.fromEntries(sources.sort(([one], [other]) => (one < other ? -1 : 1))),
     ownFiles: files.filter((path) => !path.includes('node_modules/')),
     inputsHash: exactHash([...new Set(hashes.map(({ hash }) => hash))].sort().join()),
+  };
+}
+
+/** The bundle in the form that a node can load at any time, without a file. */
+export async function scriptOf(
+  esbuild: Esbuild,
+  service: Service,
+  { ownFiles, notices }: Bundle,
+): Promise<Pick<Build, 'text' | 'places' | 'imports'>> {
+  const asScript = { format: 'cjs', outfile: 'build.cjs', sourcemap: 'external' };
+  const options = { ...likeTheSource, ...asScript, sourcesContent: false };
+  const { outputFiles, metafile } = await build(esbuild, service, { folders: new Map(), options });
+  const fileOf = (ending: string): string =>
+    must(
+      outputFiles.find(({ path }) => path.endsWith(ending)),
+      'a build has its outputs',
+    ).text;
+  const text = withoutPlaces(fileOf('.cjs'), Object.keys(metafile.inputs));
+  const imported = Object.values(metafile.outputs).flatMap((each) => each.imports);
+  const imports = imported.flatMap(({ path }) => (/^kommander\b/.test(path) ? path : []));
+  return {
+    text: text + notices,
+    places: placesOf(text, fileOf('.map'), ownFiles),
+    imports: [...new Set(imports)].sort(),
   };
 }
 
@@ -109,7 +138,10 @@ export async function earlierCodeHash(
  * The text to store, with the schemas in place of their placeholders. They are put in last, so that
  * a new migration does not change the hash of its service's code, or of one that imports it.
  */
-export function withSchemas(bundle: Bundle, schemaIn: (folder: string) => string): string {
+export function withSchemas(
+  bundle: Pick<Bundle, 'text' | 'folders'>,
+  schemaIn: (folder: string) => string,
+): string {
   let { text } = bundle;
   for (const [placeholder, folder] of bundle.folders)
     text = text.replace(JSON.stringify(placeholder), () => JSON.stringify(schemaIn(folder)));

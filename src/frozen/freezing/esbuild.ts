@@ -15,7 +15,7 @@ export interface Esbuild {
 /** The result of a build with `metafile`, and without `write`. */
 export interface Built {
   readonly warnings: readonly BuildMessage[];
-  readonly outputFiles: readonly { readonly text: string }[];
+  readonly outputFiles: readonly { readonly path: string; readonly text: string }[];
   readonly metafile: {
     readonly inputs: Readonly<Record<string, { readonly imports: readonly Import[] }>>;
     readonly outputs: Readonly<Record<string, Output>>;

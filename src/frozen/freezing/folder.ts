@@ -1,5 +1,5 @@
 // The folder `NAME.versions`: reads and checks what it has, and writes the files that lead to its
-// bundles.
+// builds.
 
 import {
   existsSync,
@@ -12,8 +12,10 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import * as v from 'valibot';
+import { type Build, buildsFormat, buildsIn, type Head, headsIn } from '../builds/format.ts';
 import { asStored, exactHash } from '../hashes.ts';
 import { bundleName, recordFormat, type VersionsRecord } from '../record.ts';
+import { buildsName, buildsText, parseBuilds } from './builds-file.ts';
 import { refusal, shown } from './refusal.ts';
 import type { Service } from './services.ts';
 
@@ -44,8 +46,8 @@ const recordSchema = v.object({
 const afterMerge =
   'If two branches have frozen a version, take the whole folder from the one that is deployed, and freeze again';
 
-/** Undefined for a service that was never frozen. @throws INVALID_ARGUMENT */
-export function recordIn(folder: string): VersionsRecord | undefined {
+/** Undefined unless release 0.5.0 has frozen the service. @throws INVALID_ARGUMENT */
+function recordIn(folder: string): VersionsRecord | undefined {
   const path = join(folder, recordName);
   if (existsSync(path)) return parseRecord(readFileSync(path, 'utf8'), shown(path));
   // Starting afresh would give new code the numbers of versions that a cluster has already run.
@@ -79,7 +81,7 @@ function isConsistent({ versions, migrations }: VersionsRecord): boolean {
 }
 
 /** @throws INVALID_ARGUMENT a bundle is missing, or was edited */
-export function checkBundles(folder: string, { versions }: VersionsRecord): void {
+function checkBundles(folder: string, { versions }: VersionsRecord): void {
   for (const { number, hashes } of versions) {
     const path = join(folder, bundleName(number));
     if (!existsSync(path))
@@ -91,24 +93,57 @@ export function checkBundles(folder: string, { versions }: VersionsRecord): void
   }
 }
 
-/** Whether the folder's `index.js`, which the definition imports, matches this record. */
-export function hasIndex({ folder, index }: Service, record: VersionsRecord): boolean {
+/** What a folder has. It has neither a record nor a head if its service was never frozen. */
+export interface Stored {
+  /** The numbered versions of release 0.5.0. */
+  readonly record: VersionsRecord | undefined;
+  /** Several after a merge. */
+  readonly heads: readonly Head[];
+  readonly builds: ReadonlyMap<string, Build>;
+}
+
+/** What a folder is to have. It stays without a head until the source differs from its record. */
+export interface Contents extends Omit<Stored, 'heads'> {
+  readonly head: Head | undefined;
+}
+
+export function contentsOf({ record, heads, builds }: Stored): Contents {
+  return { record, head: heads[0], builds };
+}
+
+/** @throws INVALID_ARGUMENT */
+export function storedIn(folder: string): Stored {
+  const record = recordIn(folder);
+  if (record !== undefined) checkBundles(folder, record);
+  const path = join(folder, buildsName);
+  if (!existsSync(path)) {
+    // Starting afresh would lose the migrations in code, and call the next build the first.
+    const index = ['index.js', 'index.mjs'].map((name) => join(folder, name)).find(existsSync);
+    if (index !== undefined && readFileSync(index, 'utf8').includes(buildsName))
+      throw refusal(`${shown(path)} is missing; restore it from your version control`);
+    return { record, heads: [], builds: new Map() };
+  }
+  const file = parseBuilds(readFileSync(path, 'utf8'));
+  const [heads, builds] = [headsIn(file ?? []), buildsIn(file ?? [])];
+  if (file !== undefined && heads.every(({ current }) => builds.has(current)))
+    return { record, heads: heads.sort((one, other) => other.serial - one.serial), builds };
+  throw refusal(
+    `${shown(path)} is not as kommander freeze has written it; restore it from your version control`,
+  );
+}
+
+/** Whether the folder's `index.js`, which the definition imports, matches these contents. */
+export function hasIndex({ folder, index }: Service, contents: Contents): boolean {
   const path = join(folder, index);
-  return existsSync(path) && asStored(readFileSync(path, 'utf8')) === indexText(record);
+  return existsSync(path) && asStored(readFileSync(path, 'utf8')) === indexText(contents);
 }
 
-/** What a folder is to have from now on. */
-export interface FolderChange {
-  readonly record: VersionsRecord;
-  /** The text of the newest version, if a version was added. */
-  readonly bundle?: string | undefined;
-  /** The numbers of the bundles to delete. */
-  readonly removed: readonly number[];
-}
-
-/** Writes in such an order that, after an interruption, the record names only existing bundles. */
-export function writeFolder(service: Service, { record, bundle, removed }: FolderChange): void {
-  const { folder, index } = service;
+/**
+ * Writes in such an order that, after an interruption, the next run finds all that it needs.
+ * @returns the numbers of the versions of release 0.5.0 that it has removed
+ */
+export function writeFolder({ folder, index }: Service, contents: Contents): number[] {
+  const { record, head, builds } = contents;
   const write = (name: string, text: string): void => {
     const path = join(folder, name);
     // An unchanged file is not written, or a program that watches the folder would restart.
@@ -116,49 +151,90 @@ export function writeFolder(service: Service, { record, bundle, removed }: Folde
     writeFileSync(`${path}.new`, text);
     renameSync(`${path}.new`, path);
   };
+  const numbers = recordIn(folder)?.versions.map(({ number }) => number) ?? [];
+  const removed = numbers.filter((each) => !record?.versions.some(({ number }) => number === each));
   mkdirSync(folder, { recursive: true });
-  if (bundle !== undefined) write(bundleName(record.versions.at(-1)?.number ?? 0), bundle);
-  write(recordName, `${JSON.stringify(record, undefined, 2)}\n`);
-  write(index, indexText(record));
-  write(index.replace(/\.(m?)js$/, '.d.$1ts'), typesText(record));
-  write('.gitattributes', '* linguist-generated\n*.mjs -merge\n');
+  if (head !== undefined) write(buildsName, buildsText(head, builds.values()));
+  if (record !== undefined) write(recordName, `${JSON.stringify(record, undefined, 2)}\n`);
+  write(index, indexText(contents));
+  write(index.replace(/\.(m?)js$/, '.d.$1ts'), typesText((head ?? record)?.migrationsFolder));
+  if (head !== undefined) write('.gitattributes', attributes);
   for (const number of removed) rmSync(join(folder, bundleName(number)), { force: true });
+  if (record === undefined) rmSync(join(folder, recordName), { force: true });
+  return removed;
 }
 
-const head = '// Written by `kommander freeze`. Do not edit this file.';
+/** Git keeps the lines of both branches, and the next `freeze` sorts them out. */
+const attributes = `* linguist-generated
+*.mjs -merge
+index.* merge=union
+${buildsName} -diff merge=union
+`;
 
-function indexText({ versions, migrationsFolder }: VersionsRecord): string {
-  const hasSql = migrationsFolder !== undefined;
-  const beside = (name: string): string => `'./${name}'`;
-  return [
-    head,
-    "import { openVersions } from 'kommander/frozen';",
-    ...(hasSql ? ["import { sqlite } from 'kommander/sqlite';"] : []),
-    `import record from ${beside(recordName)} with { type: 'json' };`,
+const warning = '// Written by `kommander freeze`. Do not edit this file.';
+
+function indexText(contents: Contents): string {
+  const { versions = [], migrationsFolder } = contents.record ?? {};
+  const bundles = versions.map(({ number }) => `    ${number}: version${number},`);
+  const ofRecord = [
+    ...(versions.length > 0
+      ? [`import record from ${beside(recordName)} with { type: 'json' };`]
+      : []),
     ...versions.map(
       ({ number }) => `import { service as version${number} } from ${beside(bundleName(number))};`,
     ),
-    '',
-    'export const { versions, schema } = openVersions({',
-    '  url: import.meta.url,',
-    '  record,',
-    ...(hasSql ? ['  sqlite,'] : []),
-    '  bundles: {',
-    ...versions.map(({ number }) => `    ${number}: version${number},`),
-    '  },',
-    '});',
-    '',
-  ].join('\n');
+  ];
+  const [imports, fields] =
+    contents.head === undefined
+      ? numberedParts(migrationsFolder !== undefined, bundles)
+      : buildParts(contents, bundles);
+  const call = ['export const { versions, schema } = openVersions({', '  url: import.meta.url,'];
+  const opening = "import { openVersions } from 'kommander/frozen';";
+  return [warning, opening, ...imports, ...ofRecord, '', ...call, ...fields, '});', ''].join('\n');
+}
+
+type IndexParts = readonly [imports: readonly string[], fields: readonly string[]];
+
+function numberedParts(hasSql: boolean, bundles: readonly string[]): IndexParts {
+  return [
+    hasSql ? ["import { sqlite } from 'kommander/sqlite';"] : [],
+    ['  record,', ...(hasSql ? ['  sqlite,'] : []), '  bundles: {', ...bundles, '  },'],
+  ];
+}
+
+function buildParts({ builds }: Contents, bundles: readonly string[]): IndexParts {
+  const entries = [...new Set([...builds.values()].flatMap(({ imports }) => imports))].sort();
+  const nameOf = (entry: string): string => entry.replaceAll('/', '_');
+  const numbered = ['  numbered: { record, bundles: {', ...bundles, '  } },'];
+  return [
+    [
+      ...entries.map((entry) => `import * as ${nameOf(entry)} from '${entry}';`),
+      `import builds from ${beside(buildsName)} with { type: 'json' };`,
+    ],
+    [
+      // Release 0.5.0 reads this field, and says that it must be upgraded.
+      `  record: { format: ${buildsFormat} },`,
+      '  builds,',
+      '  modules: {',
+      ...entries.map((entry) => `    '${entry}': ${nameOf(entry)},`),
+      '  },',
+      ...(bundles.length > 0 ? numbered : []),
+    ],
+  ];
+}
+
+function beside(name: string): string {
+  return `'./${name}'`;
 }
 
 /**
  * The types of commands and queries come from the source, so this file of types hardly ever
  * changes.
  */
-function typesText({ migrationsFolder }: VersionsRecord): string {
+function typesText(migrationsFolder: string | undefined): string {
   const hasSql = migrationsFolder !== undefined;
   return [
-    head,
+    warning,
     "import type { Service } from 'kommander';",
     ...(hasSql ? ["import type { Database } from 'kommander/sqlite';"] : []),
     '',

@@ -1,34 +1,105 @@
-// Compares a folder of SQL migrations with the frozen ones. A cluster may have run those, so they
-// must be neither changed nor removed.
+// Works out the migrations of a new build from those that are frozen. A cluster may have run those,
+// so they are neither changed nor removed, unless `--replace` says so.
 
 import { join } from 'node:path';
 import { failedAfter, sqlOfFiles } from '../../base/migration-files.ts';
 import { messageOf } from '../../base/thrown.ts';
+import { type Build, type BuildMigration, filesOf } from '../builds/format.ts';
+import { exactHash } from '../hashes.ts';
 import type { Migration, VersionsRecord } from '../record.ts';
 import { type Difference, differenceOf } from '../sql-folder.ts';
 import { refusal, shown } from './refusal.ts';
 
+/** The migrations of the current builds. After a merge, those of one branch follow the other's. */
+export function inheritedFrom(builds: readonly Build[]): BuildMigration[] {
+  const all = new Map<string, BuildMigration>();
+  for (const { id, migrations } of builds)
+    for (const each of migrations) {
+      const known = all.get(each.name);
+      if (known !== undefined && !each.replaces?.includes(known.hash)) continue;
+      all.set(each.name, each.sql === undefined ? { ...each, build: each.build ?? id } : each);
+    }
+  return [...all.values()];
+}
+
+/** The files that the numbered versions of release 0.5.0 have. */
+export function inheritedFromRecord({ migrations, versions }: VersionsRecord): BuildMigration[] {
+  return migrations.map(({ name, sql }, at) => {
+    const serial = versions.find(({ migrationCount }) => migrationCount > at)?.number ?? 0;
+    return { name, hash: exactHash(sql), serial, sql };
+  });
+}
+
+/** The frozen migrations, and what may become of them. */
+export interface Inheritance {
+  readonly frozen: readonly BuildMigration[];
+  isReplaced(migration: BuildMigration): boolean;
+  /** That of the new build. */
+  readonly serial: number;
+}
+
 /**
- * The frozen migrations in their order, and then the new ones, even if a Git merge has brought a
- * new migration whose name sorts earlier.
+ * The frozen migrations in their order, and then the folder's new files, even if a Git merge has
+ * brought one whose name sorts earlier.
  *
  * @throws INVALID_ARGUMENT
  */
-export function migrationsAfter(record: VersionsRecord, folder: string): Migration[] {
-  const { added, changed, missing } = differenceIn(folder, record.migrations);
-  for (const [at, migration] of record.migrations.entries()) {
+export function withFiles(
+  { frozen, isReplaced, serial }: Inheritance,
+  folder: string,
+): BuildMigration[] {
+  const kept = filesOf(frozen.filter((each) => !isReplaced(each)));
+  const { added, changed, missing } = differenceIn(folder, kept);
+  for (const migration of kept) {
     if (!changed.includes(migration) && !missing.includes(migration)) continue;
-    const first = record.versions.find(({ migrationCount }) => migrationCount > at);
     const problem = missing.includes(migration) ? 'is missing' : 'has changed';
     throw refusal(
-      `${shown(join(folder, migration.name))} ${problem}, but version ${first?.number} has it. Put it back, and make the change in a new migration. Only if no cluster has switched to that version, freeze with --replace ${first?.number}`,
+      `${shown(join(folder, migration.name))} ${problem}, but it is frozen. Put it back, and make the change in a new migration. Only if it has failed or was never deployed, freeze with --replace ${migration.name}`,
     );
   }
   for (const { name, problem } of added)
     if (problem !== undefined) throw refusal(`${shown(join(folder, name))} ${problem}`);
-  const all = [...record.migrations, ...added.map(({ name, sql }) => ({ name, sql }))];
-  if (all.length > 0) return all;
+  const files = new Map(
+    added.map(({ name, sql }) => [name, { name, hash: exactHash(sql), serial, sql }]),
+  );
+  const inPlace = frozen.flatMap((each) => {
+    if (each.sql === undefined || !isReplaced(each)) return each;
+    const file = files.get(each.name);
+    files.delete(each.name);
+    return file === undefined ? [] : inPlaceOf(each, file);
+  });
+  const all = [...inPlace, ...files.values()];
+  if (filesOf(all).length > 0) return all;
   throw refusal(`${shown(folder)} has no file *.sql; write or generate the first migration`);
+}
+
+/**
+ * Adds the options `migrate` and `migrateTimer` of the source, unless they are frozen already. Their
+ * text names them, so they run once however long they stay in the source.
+ *
+ * @param code `hash` is undefined if the source has neither
+ */
+export function withCode(
+  { frozen, isReplaced, serial }: Inheritance,
+  { hash, before }: { readonly hash: string | undefined; readonly before: string | undefined },
+): BuildMigration[] {
+  const replaced = frozen.filter((each) => each.sql === undefined && isReplaced(each));
+  const kept = frozen.filter((each) => !replaced.includes(each));
+  const isOwn = ({ hash: known, replaces }: BuildMigration): boolean =>
+    known === hash || replaces?.includes(hash ?? '') === true;
+  if (hash === undefined || kept.some(isOwn)) return kept;
+  const own = { name: `migrate-${hash.slice(0, 8)}`, hash, serial, before };
+  const last = replaced.at(-1);
+  if (last === undefined) return [...kept, own];
+  const successor = inPlaceOf(last, { ...own, name: last.name, before: last.before });
+  return frozen.flatMap((each) => (each === last ? successor : kept.includes(each) ? each : []));
+}
+
+function inPlaceOf(earlier: BuildMigration, later: BuildMigration): BuildMigration {
+  const replaces = [...(earlier.replaces ?? []), earlier.hash].filter(
+    (each) => each !== later.hash,
+  );
+  return { ...later, ...(replaces.length > 0 && { replaces }) };
 }
 
 /** These are passed in because only the command line loads SQLite. */

@@ -3,197 +3,194 @@
 
 import { resolve } from 'node:path';
 import { sqlOfFiles } from '../../base/migration-files.ts';
-import type { Parts } from '../chain.ts';
+import { storageOf } from '../../typed/service/store.ts';
+import {
+  type Build,
+  type BuildMigration,
+  checksumOf,
+  filesOf,
+  type Head,
+} from '../builds/format.ts';
 import { exactHash } from '../hashes.ts';
-import { type FrozenVersion, joinedSql, recordFormat, type VersionsRecord } from '../record.ts';
+import type { Origin } from '../record.ts';
 import {
   type Bundle,
   bundleOf,
   earlierCodeHash,
   pathFrom,
+  scriptOf,
   withoutLayout,
   withSchemas,
 } from './bundling.ts';
+import { carried } from './carrying.ts';
 import { checkEnvironment } from './environment.ts';
 import type { Esbuild } from './esbuild.ts';
-import { checkBundles, type FolderChange, hasIndex, recordIn } from './folder.ts';
-import { checkRebuilds, migrationsAfter, type RebuildSearches } from './migrations.ts';
+import { type Contents, contentsOf, hasIndex, storedIn } from './folder.ts';
+import { checkRebuilds, type RebuildSearches, withCode } from './migrations.ts';
 import { refusal, shown } from './refusal.ts';
 import type { Service } from './services.ts';
-import { loaded, newestIn, tryVersion } from './trial.ts';
-
-/** A service, and what the command line says of it. */
-export interface Order extends Service {
-  /** Default: the folder that the service has had so far. */
-  readonly migrationsFolder?: string | undefined;
-  /** The present source takes the place of this version and of all later ones. */
-  readonly replaced?: number | undefined;
-}
+import { inheritanceOf, type Order, type Start, startOf } from './start.ts';
+import { checkDefinition, loaded, migrationHashOf, tryBuild } from './trial.ts';
 
 /** What freezing makes of one service. */
-export interface Plan extends FolderChange {
+export interface Plan {
   readonly service: Service;
+  readonly contents: Contents;
   /** What has changed since the last time, for people; empty if the folder is up to date. */
   readonly changes: readonly string[];
+  readonly isNew: boolean;
+  /** The migrations that the folder has not had so far. */
+  readonly migrations: readonly string[];
 }
 
-interface Tools extends Pick<Parts, 'sqlite'> {
+interface Tools {
   readonly esbuild: Esbuild;
   readonly searches: RebuildSearches;
-}
-
-/** A service before its code is looked at. */
-interface Start {
-  readonly order: Order;
-  /** Undefined if the service was never frozen. */
-  readonly stored: VersionsRecord | undefined;
-  /** Without the replaced versions, and with all present migrations. */
-  readonly base: VersionsRecord;
+  /** The SQL that a folder of builds exports as `schema`. */
+  readonly schemaIn: (folder: string) => string;
 }
 
 /** @throws INVALID_ARGUMENT */
-export async function plansFor(tools: Tools, orders: readonly Order[]): Promise<Plan[]> {
+export async function plansFor(
+  tools: Omit<Tools, 'schemaIn'>,
+  orders: readonly Order[],
+): Promise<Plan[]> {
   const starts = orders.map(startOf);
   const schemaIn = (folder: string): string => {
-    const record = starts.find(({ order }) => order.folder === folder)?.base ?? recordIn(folder);
-    if (record?.migrationsFolder !== undefined) return sqlOfFiles(record.migrations);
+    const start = starts.find(({ order }) => order.folder === folder);
+    const files = filesOf(start?.migrations ?? inheritanceOf(storedIn(folder)));
+    if (files.length > 0) return sqlOfFiles(files);
     throw refusal(`${shown(folder)} has no schema; name a folder of SQL files with --migrations`);
   };
   const plans: Plan[] = [];
-  for (const start of starts) plans.push(await planFor(tools, start, schemaIn));
+  for (const start of starts) plans.push(await planFor({ ...tools, schemaIn }, start));
   return plans;
 }
 
-/** The plan without the versions below `neededVersion`. The newest version always stays. */
-export function pruned(plan: Plan, neededVersion: number): Plan {
-  const { versions } = plan.record;
-  const gone = versions.slice(0, -1).filter(({ number }) => number < neededVersion);
-  return {
-    ...plan,
-    record: { ...plan.record, versions: versions.slice(gone.length) },
-    removed: [...gone.map(({ number }) => number), ...plan.removed],
-  };
-}
-
-function startOf(order: Order): Start {
-  const { folder } = order;
-  const stored = recordIn(folder);
-  if (stored !== undefined) checkBundles(folder, stored);
-  const versions = keptVersions(order, stored?.versions ?? []);
-  const known = stored?.migrationsFolder;
-  const sqlFolder = order.migrationsFolder ?? (known && resolve(folder, known));
-  const frozen: VersionsRecord = {
-    format: recordFormat,
-    module: pathFrom(folder, order.module),
-    sources: {},
-    migrationsFolder: sqlFolder && pathFrom(folder, sqlFolder),
-    migrations: stored?.migrations.slice(0, versions.at(-1)?.migrationCount ?? 0) ?? [],
-    versions,
-  };
-  if (sqlFolder !== undefined && known === undefined && versions.length > 0)
-    throw refusal(
-      `"${order.name}" was frozen without a folder of migrations, so it cannot be told which of those files its cluster has run. Go on with schema and migrate in its definition`,
-    );
-  const migrations = sqlFolder === undefined ? [] : migrationsAfter(frozen, sqlFolder);
-  return { order, stored, base: { ...frozen, migrations } };
-}
-
-function keptVersions(
-  { name, replaced }: Order,
-  all: readonly FrozenVersion[],
-): readonly FrozenVersion[] {
-  if (replaced === undefined) return all;
-  const at = all.findIndex(({ number }) => number === replaced);
-  if (at < 0) throw refusal(`"${name}" has no frozen version ${replaced} to replace`);
-  if (at === 0 && all[0]?.id !== undefined)
-    throw refusal(`version ${replaced} of "${name}" cannot be replaced: the one before it is gone`);
-  return all.slice(0, at);
-}
-
-async function planFor(
-  { esbuild, sqlite, searches }: Tools,
-  start: Start,
-  schemaIn: (folder: string) => string,
-): Promise<Plan> {
-  const { order: service, stored, base } = start;
+async function planFor(tools: Tools, start: Start): Promise<Plan> {
+  const { esbuild } = tools;
+  const { order: service, stored, migrationsFolder } = start;
   const bundle = await bundleOf(esbuild, service);
-  const record = { ...base, sources: bundle.sources };
-  const compact = { ...bundle, text: await withoutLayout(esbuild, bundle.text) };
-  const code = exactHash(compact.text);
-  const last = base.versions.at(-1);
+  const code = exactHash(await withoutLayout(esbuild, bundle.text));
+  const made = { esbuild: esbuild.version, code, inputs: bundle.inputsHash };
+  const origin = {
+    module: pathFrom(service.folder, service.module),
+    migrationsFolder,
+    sources: bundle.sources,
+  };
   const changes = changesOf(start, bundle);
-  const numbersAbove = (kept: number): number[] =>
-    stored?.versions.map(({ number }) => number).filter((number) => number > kept) ?? [];
-  // Another release of esbuild may make a different text from the same files, so in that case the
-  // inputs are compared instead.
-  const isSame =
-    last?.hashes.code === code ||
-    (last?.esbuild !== esbuild.version && last?.hashes.inputs === bundle.inputsHash) ||
-    (last !== undefined && last.hashes.code === (await earlierCodeHash(esbuild, service)));
-  if (isSame && last?.migrationCount === base.migrations.length) {
-    if (!hasIndex(service, record)) changes.push(shown(resolve(service.folder, service.index)));
-    return { service, record, changes, removed: numbersAbove(last.number) };
+  if (await isFrozen(esbuild, start, made)) {
+    const contents = await refreshed(tools, { start, bundle, origin });
+    if (!hasIndex(service, contents)) changes.push(shown(resolve(service.folder, service.index)));
+    return { service, contents, changes, isNew: false, migrations: [] };
   }
   if (bundle.refusal !== undefined) throw bundle.refusal;
-  const text = withSchemas(bundle, schemaIn);
-  const next = await loaded(service, text);
-  await checkEnvironment(service, bundle, text);
-  const { migrate, version: firstNumber = 1 } = next.definition;
-  const commands =
-    typeof migrate === 'function' ? await hashWithoutMigrate(service, compact, schemaIn) : code;
-  const hashes = { file: exactHash(text), code, commands, inputs: bundle.inputsHash };
-  const number = last === undefined ? firstNumber : last.number + 1;
-  const version: FrozenVersion = {
-    number,
-    id: idFor(start, { number, hashes }),
-    migrationCount: base.migrations.length,
-    esbuild: esbuild.version,
-    hashes,
-  };
-  const grown = { ...record, versions: [...base.versions, version] };
-  tryVersion(service, { record: grown, sqlite }, { next, last: await newestIn(service, base) });
-  checkRebuilds(searches, base.migrations, last?.migrationCount ?? 0);
+  const build = await newBuild(tools, { start, bundle, made });
+  const serial = start.isFirst ? (build.version ?? 1) : start.serial;
+  const earlier = stored.heads.flatMap((each) => [each.current, ...each.earlier]);
+  const first = start.isFirst ? build.id : stored.heads.find((each) => each.first)?.first;
+  const head: Head = { current: build.id, serial, earlier, first, ...origin };
+  const contents = carried(service, { ...stored, head, build });
+  await tryBuild(start, contents);
+  const known = new Set(start.frozen.map(({ hash, name }) => `${hash} ${name}`));
+  const isKnown = ({ hash, name }: BuildMigration): boolean => known.has(`${hash} ${name}`);
+  const files = build.migrations.filter(({ sql }) => sql !== undefined);
+  const firstNew = files.findIndex((each) => !isKnown(each));
+  checkRebuilds(tools.searches, filesOf(files), firstNew === -1 ? files.length : firstNew);
+  const cause = stored.heads.length > 1 ? 'a merge of two branches' : 'a package that it imports';
   return {
     service,
-    record: grown,
-    bundle: text,
-    changes: changes.length > 0 ? changes : ['a package that it imports'],
-    removed: numbersAbove(number),
+    contents,
+    changes: changes.length > 0 ? changes : [cause],
+    isNew: true,
+    migrations: build.migrations.flatMap((each) => (isKnown(each) ? [] : each.name)),
   };
 }
 
-/** A function's text is that of its module, so the text that is hashed must itself be loaded. */
-async function hashWithoutMigrate(
-  service: Service,
-  bundle: Bundle,
-  schemaIn: (folder: string) => string,
-): Promise<string> {
-  const { migrate } = (await loaded(service, withSchemas(bundle, schemaIn))).definition;
-  return exactHash(bundle.text.replace(String(migrate), ''));
+/** Whether the folder has the source as it is now. */
+async function isFrozen(esbuild: Esbuild, start: Start, made: Build['made']): Promise<boolean> {
+  const { order, stored, currents, frozen, migrations } = start;
+  const last = stored.record?.versions.at(-1);
+  const known = currents[0]?.made ?? (last && { esbuild: last.esbuild, ...last.hashes });
+  if (known === undefined || stored.heads.length > 1) return false;
+  if (order.replaced !== undefined && currents.length > 0) return false;
+  const hashes = (all: readonly BuildMigration[]): string => all.map(({ hash }) => hash).join();
+  if (
+    hashes(migrations) !== hashes(frozen.slice(0, currents[0] ? undefined : last?.migrationCount))
+  )
+    return false;
+  // Another release of esbuild may make a different text from the same files, so in that case the
+  // inputs are compared instead.
+  if (known.code === made.code || (known.esbuild !== made.esbuild && known.inputs === made.inputs))
+    return true;
+  return currents.length === 0 && known.code === (await earlierCodeHash(esbuild, order));
 }
 
-/**
- * The id of a new version. If it replaces a version only to correct `migrate`, it keeps the
- * replaced version's id, because some partitions may have switched before the migration failed in
- * another.
- */
-function idFor(
-  { stored, base }: Start,
-  { number, hashes }: Pick<FrozenVersion, 'number' | 'hashes'>,
-): string | undefined {
-  const last = base.versions.at(-1);
-  if (last === undefined) return undefined;
-  const replaced = stored?.versions.find((each) => each.number === number);
-  if (replaced?.hashes.commands === hashes.commands) return replaced.id;
-  const sql = joinedSql(base.migrations);
-  return exactHash(JSON.stringify([last.id ?? last.hashes.code, hashes.code, sql]));
+interface Source {
+  readonly start: Start;
+  readonly bundle: Bundle;
 }
 
-function changesOf({ order, stored, base }: Start, { sources }: Bundle): string[] {
-  if (stored === undefined) return [shown(order.module)];
-  const paths = new Set([...Object.keys(sources), ...Object.keys(stored.sources)]);
-  const edited = [...paths].filter((path) => sources[path] !== stored.sources[path]);
-  const added = base.migrations.slice(base.versions.at(-1)?.migrationCount ?? 0);
-  const files = [...edited, ...added.map(({ name }) => `${base.migrationsFolder}/${name}`)];
+/** The folder as it is, but with the lines to which comments and layout have moved the code. */
+async function refreshed(
+  { esbuild, schemaIn }: Tools,
+  { start, bundle, origin }: Source & { readonly origin: Origin },
+): Promise<Contents> {
+  const { order, stored, currents } = start;
+  const [[head], [current]] = [stored.heads, currents];
+  if (head === undefined || current === undefined)
+    return contentsOf({ ...stored, record: stored.record && { ...stored.record, ...origin } });
+  const script = await scriptOf(esbuild, order, bundle);
+  // The text is never replaced: a cluster may run it.
+  const isSameText = withSchemas({ ...bundle, text: script.text }, schemaIn) === current.text;
+  const build = isSameText ? { ...current, places: script.places } : current;
+  return carried(order, { ...stored, head: { ...head, ...origin }, build });
+}
+
+async function newBuild(
+  { esbuild, schemaIn }: Tools,
+  { start, bundle, made }: Source & Pick<Build, 'made'>,
+): Promise<Build> {
+  const { order: service, currents, migrationsFolder } = start;
+  const module = withSchemas(bundle, schemaIn);
+  const { definition } = await loaded(service, module);
+  await checkEnvironment(service, bundle, module);
+  await checkDefinition(start, definition);
+  const isInMemory = migrationsFolder === undefined && !storageOf({ initial: definition.initial });
+  const migrations = withCode(
+    { ...start, frozen: start.migrations },
+    { hash: migrationHashOf(definition), before: isInMemory ? currents[0]?.id : undefined },
+  );
+  const { imports, places, text } = await scriptOf(esbuild, service, bundle);
+  const named = migrations.map((each) => [
+    each.name,
+    each.hash,
+    each.build,
+    each.before,
+    each.replaces,
+  ]);
+  const parts = {
+    id: exactHash(JSON.stringify([made.code, named])),
+    version: definition.version,
+    hasFolder: migrationsFolder !== undefined,
+    migrations,
+    imports:
+      migrationsFolder === undefined ? imports : [...new Set([...imports, 'kommander/sqlite'])],
+    made,
+  };
+  const whole = { ...parts, places, text: withSchemas({ ...bundle, text }, schemaIn) };
+  return { ...parts, checksum: checksumOf(whole), ...whole };
+}
+
+function changesOf(
+  { order, stored, frozen, migrations, migrationsFolder }: Start,
+  { sources }: Bundle,
+): string[] {
+  const known = stored.heads[0]?.sources ?? stored.record?.sources;
+  if (known === undefined) return [shown(order.module)];
+  const paths = new Set([...Object.keys(sources), ...Object.keys(known)]);
+  const edited = [...paths].filter((path) => sources[path] !== known[path]);
+  const added = migrations.filter(({ hash }) => !frozen.some((each) => each.hash === hash));
+  const files = [...edited, ...added.map(({ name }) => `${migrationsFolder}/${name}`)];
   return files.map((path) => shown(resolve(order.folder, path)));
 }

@@ -1,16 +1,23 @@
 // Loads a new bundle as a node would, so that what a node would refuse is never frozen.
 
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import { must } from '../../base/assert.ts';
 import { messageOf } from '../../base/thrown.ts';
 import type { AnyDefinition } from '../../typed/definition.ts';
 import { storageOf } from '../../typed/service/store.ts';
-import { type Bundled, chainOf, type Parts } from '../chain.ts';
+import { imageOf } from '../builds/opening.ts';
+import { knownOf, plainVersion } from '../builds/proposing.ts';
+import { BuildVersions, historyWith } from '../builds/versions.ts';
+import { type Bundled, keepsTimers } from '../chain.ts';
 import { exactHash } from '../hashes.ts';
 import { bundleName, type VersionsRecord } from '../record.ts';
+import type { Contents } from './folder.ts';
 import { refusal, shown } from './refusal.ts';
 import type { Service } from './services.ts';
+import type { Start } from './start.ts';
 
 /** The exports of a bundle. `others` is added only for the check in `environment.ts`. */
 interface Exports {
@@ -48,45 +55,68 @@ export async function loaded(service: Service, text: string): Promise<Bundled> {
   );
 }
 
-/** The newest of the versions that are frozen already. */
-export async function newestIn(
-  { folder }: Service,
-  { versions }: VersionsRecord,
-): Promise<Bundled | undefined> {
-  const newest = versions.at(-1);
-  if (newest === undefined) return undefined;
-  const path = join(folder, bundleName(newest.number));
-  return (await moduleIn(path, newest.hashes.file)).service as Bundled;
-}
-
 /** @param hash makes the URL new, or Node.js would return what it has cached for this path */
 async function moduleIn(path: string, hash: string): Promise<Exports> {
   return (await import(`${pathToFileURL(path).href}?${hash}`)) as Exports;
 }
 
+/** The numbered versions of release 0.5.0, as `index.js` would import them. */
+async function bundlesOf(
+  { folder }: Service,
+  versions: VersionsRecord['versions'],
+): Promise<Record<number, Bundled>> {
+  const bundles: Record<number, Bundled> = {};
+  for (const { number, hashes } of versions)
+    bundles[number] = (await moduleIn(join(folder, bundleName(number)), hashes.file))
+      .service as Bundled;
+  return bundles;
+}
+
+/** Checks what only the source's definition shows. @throws INVALID_ARGUMENT */
+export async function checkDefinition(start: Start, next: Partial<AnyDefinition>): Promise<void> {
+  const { order, stored, isFirst, migrationsFolder } = start;
+  const versions = stored.record?.versions.slice(-1) ?? [];
+  const [last] = Object.values(await bundlesOf(order, versions));
+  const problem =
+    problemOf(next, migrationsFolder !== undefined) ??
+    (isFirst ? undefined : leftoverOf(next, last?.definition ?? {}, versions[0]?.number ?? 0));
+  if (problem !== undefined) throw refusal(`the definition of "${order.name}" ${problem}`);
+}
+
 /**
- * Checks the last of the record's versions, which is `next`, against the one before it.
- *
+ * Opens the new build as a node would whose cluster runs what the folder has had before.
  * @throws INVALID_ARGUMENT
  */
-export function tryVersion(
-  service: Service,
-  { record, sqlite }: Omit<Parts, 'bundles'>,
-  { next, last }: { readonly next: Bundled; readonly last: Bundled | undefined },
-): void {
-  const versions = record.versions.slice(-2);
-  const number = versions.at(-1)?.number ?? 0;
-  const hasSql = record.migrationsFolder !== undefined;
-  const problem =
-    problemOf(next.definition, hasSql) ??
-    (last && leftoverOf(next.definition, last.definition, number - 1));
-  if (problem !== undefined) throw refusal(`the definition of "${service.name}" ${problem}`);
+export async function tryBuild(start: Start, { head, builds, record }: Contents): Promise<void> {
+  const { order, currents, isFirst } = start;
+  const versions = currents.length === 0 ? (record?.versions.slice(-1) ?? []) : [];
+  const bundles = await bundlesOf(order, versions);
+  const numbered = record && { record: { ...record, versions }, bundles };
+  const folder = { builds: [...currents, ...builds.values()], numbered };
+  const { current } = must(head, 'a folder with a new build has a head');
+  const first = isFirst ? current : undefined;
   try {
-    const bundles = { [number - 1]: last, [number]: next };
-    chainOf({ record: { ...record, versions }, bundles, sqlite: hasSql ? sqlite : undefined });
+    const image = imageOf(folder, { current, first }, createRequire(order.module));
+    // A cluster that has run a replaced migration is not what the build is meant for.
+    for (const before of order.replaced === undefined ? currents : []) {
+      const opened = new BuildVersions(image, undefined, { runsSource: false, store: new Map() });
+      const migrations = before.migrations.map(knownOf);
+      const history = historyWith({ after: 0, version: plainVersion(before, 1), migrations });
+      opened.hear({ space: 0, history });
+      const { problem } = opened.facts();
+      if (problem !== undefined) throw new Error(problem.replace(/^cannot work on.*?: /, ''));
+    }
+    const alone = new BuildVersions(image);
+    if (image.numbered !== undefined) alone.between(alone.lastNumber - 1, alone.lastNumber);
   } catch (cause) {
-    throw refusal(`"${service.name}" cannot be frozen: ${messageOf(cause)}`, cause);
+    throw refusal(`"${order.name}" cannot be frozen: ${messageOf(cause)}`, cause);
   }
+}
+
+/** Tells the options `migrate` and `migrateTimer` from others; undefined without a migration. */
+export function migrationHashOf(definition: Partial<AnyDefinition>): string | undefined {
+  const steps = [definition.migrate, keepsTimers(definition) ? undefined : definition.migrateTimer];
+  return steps.some(Boolean) ? exactHash(JSON.stringify(steps.map(wordsOf))) : undefined;
 }
 
 function problemOf(next: Partial<AnyDefinition>, hasSql: boolean): string | undefined {
@@ -99,7 +129,7 @@ function problemOf(next: Partial<AnyDefinition>, hasSql: boolean): string | unde
   return undefined;
 }
 
-/** Names a field that was meant only for the previous version, and is still in the source. */
+/** Names a field that was meant only for a numbered version, and is still in the source. */
 function leftoverOf(
   next: Partial<AnyDefinition>,
   last: Partial<AnyDefinition>,
@@ -139,12 +169,4 @@ function withoutNaming(source: string): string {
     const isEnd = /^[,)]/.test(found) && open.pop() === true;
     return naming !== undefined || isEnd ? '' : found;
   });
-}
-
-/**
- * Whether it is `migrateTimer: () => undefined`, which may stay in every version: it declares that
- * timers are kept although their schemas transform.
- */
-function keepsTimers({ migrateTimer }: Partial<AnyDefinition>): boolean {
-  return migrateTimer?.length === 0 && (migrateTimer as () => unknown)() === undefined;
 }

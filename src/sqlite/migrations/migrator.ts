@@ -16,7 +16,12 @@ import type { CommittedEntry } from '../../ports/state-machine.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import type { Instance } from '../../typed/instance.ts';
 import { holding } from '../../typed/service/holding.ts';
-import { type Version, type Versions, versionsBetween } from '../../typed/service/versions.ts';
+import {
+  lastNumberOf,
+  type Version,
+  type Versions,
+  versionsBetween,
+} from '../../typed/service/versions.ts';
 import type { DatabaseFile, Opened } from '../database-file.ts';
 import { isLocked } from '../health.ts';
 import { tryVersion } from '../open-database.ts';
@@ -141,7 +146,7 @@ export class Migrator {
     const from = summary.header.version;
     if (step.kind !== 'switch' || from === 0 || step.version <= from) return undefined;
     // If this node lacks the version's code, the entry fails in the usual way.
-    if (step.version > this.#versions.newest.number) return undefined;
+    if (step.version > lastNumberOf(this.#versions)) return undefined;
     const span = { from, to: step.version };
     return this.#kindsOf(span).some((kind) => kind !== 'none') ? span : undefined;
   }

@@ -10,6 +10,7 @@ import { nodeOf } from '../../node/node.ts';
 import { openLayers } from '../../node/opening.ts';
 import type { KommanderNode } from '../../node/shared/api/node.ts';
 import type { NodeOptions } from '../../node/shared/api/options.ts';
+import { keptBuildsKey } from '../../node/shared/frozen-machines.ts';
 import type { Endpoint, NodeId } from '../../ports/transport.ts';
 import type { PartitionId, Wal } from '../../ports/wal.ts';
 import { type MemoryNetwork, memoryNetwork } from '../../transport/memory.ts';
@@ -32,6 +33,8 @@ const waitMsMax = 60_000;
 interface Seat {
   readonly endpoint: Endpoint;
   readonly wal: Wal;
+  /** What a node with a directory would keep there. */
+  readonly builds: Map<string, string>;
   options: TestNodeOptions;
   running: { readonly node: KommanderNode; readonly host: Layers } | undefined;
   /** The start or stop in progress. */
@@ -145,6 +148,7 @@ function addSeat({ seats, options }: Cluster, nodeId: NodeId): Seat {
   const seat = {
     endpoint: `127.0.0.1:${seats.size + 1}`,
     wal: memoryWal(),
+    builds: new Map(),
     options,
     running: undefined,
     change: undefined,
@@ -180,6 +184,7 @@ async function start(
     ? { members }
     : { join: others.map(({ endpoint }) => endpoint), joinTimeoutMs: waitMsMax };
   const all = { ...place, ...options, nodeId, listen: seat.endpoint, wal: seat.wal };
+  Reflect.set(all, keptBuildsKey, seat.builds);
   const opening = openLayers(
     { ...all, transport: network.transport(), clock: time.clock } as NodeOptions,
     nodeOf,

@@ -13,7 +13,13 @@ import {
 } from '../service/header.ts';
 import type { JournalRecord, Timer } from '../service/store.ts';
 import { migrateTimers } from '../service/timer-migration.ts';
-import { type Version, type Versions, versionAt, versionsBetween } from '../service/versions.ts';
+import {
+  formerOf,
+  type Version,
+  type Versions,
+  versionAt,
+  versionsBetween,
+} from '../service/versions.ts';
 import { JournalList } from './journal-list.ts';
 import { mapsOf, rangesOf } from './keyed.ts';
 import type { HeapTimer } from './timer-heap.ts';
@@ -56,7 +62,7 @@ export function migrate(versions: Versions, contents: Contents, to: number): voi
     const { migrate: step } = version.definition;
     const state = typeof step === 'function' ? step(contents.state) : undefined;
     contents.state = checkedState(version, 'migrate', state ?? contents.state);
-    checkNewFields(versionAt(versions, version.number - 1), version, contents.state);
+    checkNewFields(formerOf(versions, version), version, contents.state);
     contents.header.version = version.number;
   }
 }

@@ -19,6 +19,8 @@ import { checkCode } from '../service/code-ids.ts';
 import { checkedHeader, firstHeader, type Header } from '../service/header.ts';
 import type { ServiceStore, StoreMethods } from '../service/store.ts';
 import {
+  comparesReplicas,
+  formerOf,
   otherKind,
   type Version,
   type Versions,
@@ -80,9 +82,9 @@ export class MemoryStore implements ServiceStore {
 
   /** @throws INVALID_OPTION the initial state cannot be stored */
   constructor(versions: Versions, instance: Pick<Instance<object>, 'checkHeap'> = {}) {
-    const { oldest, newest, all } = versions;
-    const version = oldest.isPlain ? oldest : newest;
-    const isCompared = all.every(({ definition }) => definition.compare !== false);
+    const { oldest, newest } = versions;
+    const version = oldest.isPlain ? versionAt(versions, 1) : newest;
+    const isCompared = comparesReplicas(versions);
     this.#versions = versions;
     this.#states = statesOf(version);
     this.#kept = tableStore(isCompared);
@@ -156,8 +158,9 @@ export class MemoryStore implements ServiceStore {
   }
 
   /** Another codec may fail at the state, which only encoding all of it shows. */
-  migrationKindOf({ number, definition }: Version): MigrationKind {
-    const { stateCodec } = versionAt(this.#versions, number - 1).definition;
+  migrationKindOf(version: Version): MigrationKind {
+    const { definition } = version;
+    const { stateCodec } = formerOf(this.#versions, version).definition;
     const isSame = definition.migrate === undefined && definition.stateCodec === stateCodec;
     return isSame ? 'none' : 'blocking';
   }

@@ -26,7 +26,7 @@ import { throwPacked } from './query-errors.ts';
 import { answerQuestion, type Choice, type Question } from './querying.ts';
 import { valueAt, valueCall } from './state-values.ts';
 import { type SqlRequest, sqlCall } from './tables.ts';
-import { type Version, versionAt } from './versions.ts';
+import { isMeantFor, type Version, versionAt } from './versions.ts';
 import { withWarnings } from './warnings.ts';
 
 type OwnQuery = (replica: Replica, input: unknown) => unknown;
@@ -148,8 +148,9 @@ function choiceFor(replica: Replica, call: Call, timeMs: number): Choice {
   const { store } = replica;
   // The answer with version 0 makes the caller wait for the first version, and ask again.
   if (store.isProvisional) return { version: 0, query: undefined, input: () => undefined, timeMs };
-  const { number: version, queries } = presentVersion(replica);
-  const isMeant = call.firstVersion <= version && version <= call.lastVersion;
+  const present = presentVersion(replica);
+  const { number: version, queries } = present;
+  const isMeant = isMeantFor(present, call);
   const input = inputAt(call, version);
   return {
     version,

@@ -33,7 +33,11 @@ import { addMessage, lacksRoom, noteSender, tooManyUnsent } from './messages/sen
 import type { OutcomeHasher } from './outcome-hashes.ts';
 import type { ServiceStore, Timer } from './store.ts';
 import {
+  aliasMin,
   editedVersion,
+  isMeantFor,
+  lackOf,
+  lastNumberOf,
   otherKind,
   type Version,
   type Versions,
@@ -78,7 +82,8 @@ export function applyEntry(replica: Replica, entry: CommittedEntry): unknown {
     const { definition } = version ?? versions.newest;
     return failureAt('entry', error, { definition, instance: replica.instance, entry });
   }
-  return applyCall(replica, version ?? switchTo(replica, call.lastVersion, entry), call, entry);
+  const first = call.lastVersion < aliasMin ? call.lastVersion : versions.newest.number;
+  return applyCall(replica, version ?? switchTo(replica, first, entry), call, entry);
 }
 
 function plainOutcome(replica: Replica, version: Version, entry: CommittedEntry): unknown {
@@ -113,14 +118,14 @@ function plainOutcome(replica: Replica, version: Version, entry: CommittedEntry)
 }
 
 function applyCall(replica: Replica, version: Version, call: Call, entry: CommittedEntry): unknown {
-  const { name, firstVersion, lastVersion } = call;
+  const { name } = call;
   if (name === consumerCall) {
     const { store } = replica;
     advance(store, entry);
     if (isEarlyStep(store, call.inputs[0])) replica.isUpgradeAsked = true;
     return applyConsumerStep({ store, version, entry }, call.inputs[0]);
   }
-  const isMeant = firstVersion <= version.number && version.number <= lastVersion;
+  const isMeant = isMeantFor(version, call);
   if (isMeant && name === '') {
     const data = inputAt(call, version.number) as Uint8Array;
     return plainOutcome(replica, version, { ...entry, type: commandType, data });
@@ -211,6 +216,7 @@ function switchTo(
   number: number,
   entry: CommittedEntry,
 ): Version {
+  if (number > lastNumberOf(versions)) throw lackOf(versions, number);
   const version = versionAt(versions, number);
   if (store.header.version > 0) {
     versionsBetween(versions, store.header.version, number);

@@ -37,11 +37,9 @@ export function keyOf({ options }: Operation, input: unknown): string {
  * The oldest version from which on every version has the operation with the same schema, so that
  * one input serves them all.
  */
-export function sameSince(
-  { all, newest }: Versions,
-  kind: 'commands' | 'queries',
-  name: string,
-): number {
+export function sameSince(versions: Versions, kind: 'commands' | 'queries', name: string): number {
+  if (versions.builds !== undefined) return versions.newest.number;
+  const { all, newest } = versions;
   const schema = newest[kind].get(name)?.options?.input;
   const other = all.findLast((version) => {
     const operation = version[kind].get(name);
@@ -58,7 +56,8 @@ export function entryOf(versions: Versions, command: unknown): ProposalInput {
   if (!passes(check, command)) throw new Error('check() refused it');
   const data = codec.encode(command);
   if (oldest.isPlain) return { type: commandType, data };
-  const call = { name: '', key: '', firstVersion: oldest.number, lastVersion: newest.number };
+  const span = buildSpanOf(newest) ?? { firstVersion: oldest.number, lastVersion: newest.number };
+  const call = { name: '', key: '', ...span };
   return { type: callType, data: encodeCall({ ...call, inputs: [data] }) };
 }
 
@@ -75,7 +74,42 @@ function callOf(versions: Versions, command: unknown): Call {
   }
   const { value } = input;
   const firstVersion = sameSince(versions, 'commands', name);
-  return { name, key: keyOf(operation, value), firstVersion, lastVersion, inputs: [value] };
+  const span = buildSpanOf(versions.newest) ?? { firstVersion, lastVersion };
+  return { name, key: keyOf(operation, value), ...span, inputs: [value] };
+}
+
+/** Names a build instead of its number, for a caller who does not know that. */
+export function buildSpanOf({
+  number,
+  definition: { _code },
+}: Version): Pick<Call, 'firstVersion' | 'lastVersion'> | undefined {
+  if (_code?.alias === undefined) return undefined;
+  return { firstVersion: _code.id === undefined ? number : _code.alias, lastVersion: _code.alias };
+}
+
+/** A call before any schema has run. */
+export interface Asked {
+  readonly name: string;
+  readonly key: string;
+  readonly given: unknown;
+}
+
+/**
+ * The call with the input as this version's schema parses it.
+ *
+ * @returns undefined if the version lacks the operation, or gives the input another key
+ * @throws what the schema throws
+ */
+export async function callIn(
+  version: Version,
+  kind: 'commands' | 'queries',
+  { name, key, given }: Asked,
+): Promise<Call | undefined> {
+  const operation = version[kind].get(name);
+  if (operation === undefined) return undefined;
+  const { value } = await parsed(operation.options?.input, given);
+  if (operation.options?.key !== undefined && keyOf(operation, value) !== key) return undefined;
+  return { name, key, firstVersion: version.number, lastVersion: version.number, inputs: [value] };
 }
 
 /** The command that `apply` gets for an entry. Throws if the entry is not such a command. */

@@ -4,7 +4,7 @@
 import { FreeKommanderError } from '../../base/errors.ts';
 import { codeIdsMax } from '../../ports/service-steps.ts';
 import type { Header } from './header.ts';
-import { beginAnew, type Versions } from './versions.ts';
+import { beginAnew, findVersion, lackOf, type Versions } from './versions.ts';
 
 /**
  * Records the id of the state's version. Called after every entry, so that a replica that has
@@ -27,9 +27,16 @@ export function noteCode(versions: Versions, header: Header): void {
  */
 export function checkCode(versions: Versions, header: Header): void {
   if (versions.newest.definition._code === undefined || header.version === 0) return;
-  const problem = problemOf(versions, header);
+  const problem = (versions.builds ? buildProblemOf : problemOf)(versions, header);
   if (problem !== undefined)
     throw new FreeKommanderError(`${problem}. ${beginAnew}`, { code: 'APPLY_FAILED' });
+}
+
+function buildProblemOf(versions: Versions, { version, code }: Header): string | undefined {
+  const isNumbered = version <= (versions.builds?.lastNumber ?? 0);
+  if (!isNumbered || findVersion(versions, version) === undefined)
+    return lackOf(versions, version).message;
+  return code?.version === version ? otherCodeOf(versions, code) : undefined;
 }
 
 function problemOf(versions: Versions, { version, code }: Header): string | undefined {
@@ -38,8 +45,12 @@ function problemOf(versions: Versions, { version, code }: Header): string | unde
     return `the state is in version ${version}, but the frozen versions end at ${newest.number}. Nothing is lost: deploy the newer code. To undo a deployment, keep its folder of versions, put the earlier source back, and freeze that as a new version`;
   if (version < oldest.number)
     return `the state is in version ${version}, but the frozen versions begin at ${oldest.number}. Nothing is lost: first deploy a commit that still has that version`;
-  const own = code && idAt(versions, code.version);
-  if (code === undefined || own === undefined || own === code.id) return undefined;
+  return code && otherCodeOf(versions, code);
+}
+
+function otherCodeOf(versions: Versions, code: NonNullable<Header['code']>): string | undefined {
+  const own = idAt(versions, code.version);
+  if (own === undefined || own === code.id) return undefined;
   return `the state was made by another version ${code.version} (${code.id}) than this node has (${own}): two branches have frozen that number, or it was replaced after its switch. Nothing is lost: take the folder of versions that was deployed, freeze your edits on top of it, and deploy that`;
 }
 
@@ -47,11 +58,12 @@ function problemOf(versions: Versions, { version, code }: Header): string | unde
  * The ids of the latest versions, newest first, for the agenda. Each id depends on all frozen
  * versions before it.
  */
-export function latestCodeIds({ all }: Versions): string[] {
-  const latest = all.slice(-codeIdsMax).reverse();
+export function latestCodeIds(versions: Versions): string[] {
+  if (versions.builds !== undefined) return versions.builds.ids().slice(0, codeIdsMax);
+  const latest = versions.all.slice(-codeIdsMax).reverse();
   return latest.flatMap(({ definition }) => definition._code?.id ?? []);
 }
 
-function idAt({ all, oldest }: Versions, number: number): string | undefined {
-  return all[number - oldest.number]?.definition._code?.id;
+function idAt(versions: Versions, number: number): string | undefined {
+  return findVersion(versions, number)?.definition._code?.id;
 }

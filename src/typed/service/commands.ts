@@ -10,7 +10,7 @@ import { errorClassOf, isError, propertyOf, reasonOf } from '../commands/thrown.
 import { objectionIn } from '../commands/verdict.ts';
 import { copyOf } from '../data/copy.ts';
 import { NotDataError } from '../data/rows.ts';
-import type { CommandEntry, MachineDefinition } from '../definition.ts';
+import type { AnyDefinition, CommandEntry, MachineDefinition } from '../definition.ts';
 import type { Instance } from '../instance.ts';
 
 /** The errors that JavaScript throws for a mistake in a program. */
@@ -129,7 +129,7 @@ export function isBug(thrown: unknown): boolean {
 }
 
 interface Circumstances {
-  readonly definition: { readonly onError?: 'reject' | 'stop' };
+  readonly definition: Pick<AnyDefinition, 'onError' | '_code'>;
   readonly instance: Instance<unknown>;
   readonly entry: CommandEntry;
   /** The store has undone what the command changed. */
@@ -140,6 +140,7 @@ interface Circumstances {
 export function failureAt(step: Bug, error: unknown, circumstances: Circumstances): Failure {
   const { definition, instance, entry, isUndone } = circumstances;
   const { partitionId, index } = entry;
+  definition._code?.locate?.(error);
   if (definition.onError === 'stop' || codeOf(error) === 'APPLY_FAILED' || isExhaustion(error))
     throw error;
   if (step === 'apply' && !isBug(error)) return failureOf(problems.apply, error);

@@ -23,6 +23,7 @@ import {
   queryThrew,
 } from './query-errors.ts';
 import type { QueryJob, QueryRun } from './store.ts';
+import { findVersion } from './versions.ts';
 
 /** The code that answers a call in the present state. */
 export interface Choice {
@@ -105,6 +106,7 @@ class Job<Result> implements QueryJob<Outcome> {
         try {
           return [version, query(this.#replica.store.state, input(), context as never)];
         } catch (thrown) {
+          findVersion(this.#replica.versions, version)?.definition._code?.locate?.(thrown);
           return { thrown };
         }
       };

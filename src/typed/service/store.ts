@@ -168,6 +168,10 @@ export interface Storage {
   readonly canSplit: boolean;
   /** Present if the state has tables. */
   readonly tools?: () => Promise<TableTools>;
+  /** The names of its tables. */
+  readonly tables?: readonly string[];
+  /** Why code for this state cannot work on the other, to which migrations have led from it. */
+  misfitWith?(other: Storage): string | undefined;
   /** Called when the newest version is defined. @throws INVALID_OPTION */
   check(versions: Versions): void;
   /** A node completes `instance` after this call, and before it uses the store. */

@@ -11,7 +11,7 @@ import { reasonOf } from '../commands/thrown.ts';
 import { keyOf } from './calls.ts';
 import { decodeValue, encodeValue } from './formats.ts';
 import type { Timer, TimerTable } from './store.ts';
-import { type Version, type Versions, versionAt, versionsBetween } from './versions.ts';
+import { formerOf, type Version, type Versions, versionsBetween } from './versions.ts';
 
 interface Span {
   readonly from: number;
@@ -25,13 +25,13 @@ const checkedPerTurn = 1_024;
 export function migrateTimers(versions: Versions, timers: TimerTable, { from, to }: Span): void {
   const steps = from === 0 ? [] : versionsBetween(versions, from, to);
   for (const version of steps) {
-    if (version.definition.migrateTimer !== undefined)
+    if ((version.definition.migrateTimer ?? version.cancelled) !== undefined)
       for (const timer of timers.all()) {
         const next = migrated(version, timer);
         if (next === undefined) timers.delete(timer.key, timer.id);
         else if (next !== timer) timers.set(next);
       }
-    if (addsKeys(version, versionAt(versions, version.number - 1))) giveKeys(version, timers);
+    if (addsKeys(version, formerOf(versions, version))) giveKeys(version, timers);
   }
 }
 
@@ -80,17 +80,20 @@ export async function checkTimers(
     let timer: Timer | undefined = first;
     for (const version of steps) {
       timer &&= migrated(version, timer);
-      const problem = timer && problemOf(timer, version, versionAt(versions, version.number - 1));
+      const problem = timer && problemOf(timer, version, formerOf(versions, version));
       if (problem === undefined) continue;
-      throw new Error(
-        `the timer "${first.id}" of the key "${first.key}" ${problem}; give version ${version.number} a migrateTimer that changes or cancels such timers`,
-      );
+      const advice =
+        versions.builds === undefined
+          ? `give version ${version.number} a migrateTimer that changes or cancels such timers`
+          : `freeze a migrateTimer for such timers, or run \`kommander upgrade cancel-timers ${version.definition.name ?? 'SERVICE'} ${first.command}\``;
+      throw new Error(`the timer "${first.id}" of the key "${first.key}" ${problem}; ${advice}`);
     }
   }
 }
 
-function migrated({ definition }: Version, timer: Timer): Timer | undefined {
+function migrated({ definition, cancelled }: Version, timer: Timer): Timer | undefined {
   const { key, id, dueMs, command } = timer;
+  if (cancelled?.includes(command)) return undefined;
   const next = definition.migrateTimer?.({ key, id, command, input: decodeValue(timer.input) });
   if (next === undefined) return timer;
   if (next === 'cancel') return undefined;
@@ -108,23 +111,30 @@ function problemOf(
   if (operation === undefined) return `would fire "${command}", which is gone`;
   const schema = operation.options?.input;
   // A schema that transforms need not accept its own output, so the application has the last word.
-  const isTrusted =
-    version.definition.migrateTimer !== undefined ||
-    schema === former.commands.get(command)?.options?.input;
+  const earlier = former.commands.get(command)?.options?.input;
+  const isTrusted = version.definition.migrateTimer !== undefined || schema === earlier;
   const misfit = isTrusted ? undefined : misfitOf(schema, input);
-  return misfit && `has an input that the new schema of "${command}" ${misfit}`;
+  // Each bundle has its own copy of a schema, and an earlier build cannot gain a `migrateTimer`.
+  if (version.former !== undefined && isDeepStrictEqual(misfit, misfitOf(earlier, input)))
+    return undefined;
+  return misfit && `has an input that the new schema of "${command}" ${misfit.text}`;
 }
 
-function misfitOf(schema: Schema | undefined, input: string): string | undefined {
+function misfitOf(
+  schema: Schema | undefined,
+  input: string,
+): { readonly text: string; readonly value?: unknown } | undefined {
   try {
     const parsing = parsed(schema, decodeValue(input));
     if (!types.isPromise(parsing)) {
       const { value } = parsing;
-      return isDeepStrictEqual(value, decodeValue(input)) ? undefined : 'would change';
+      return isDeepStrictEqual(value, decodeValue(input))
+        ? undefined
+        : { text: 'would change', value };
     }
     watch(parsing, () => {});
-    return 'cannot check at once';
+    return { text: 'cannot check at once' };
   } catch (error) {
-    return `refuses (${reasonOf(error)})`;
+    return { text: `refuses (${reasonOf(error)})` };
   }
 }

@@ -108,7 +108,7 @@ export class Machines {
     return {
       shapeOf: (id, name) => this.#shapeOf(id, name),
       forgetMachine: (id) => void this.#replicas.delete(id),
-      agenda: (id) => of(id).agenda(),
+      agenda: (id, news) => of(id).agenda(news),
       tryVersion: (id, version, isLast) => of(id).tryVersion(version, isLast),
       exchangeOutcomes: (id, given) => {
         const instance = instanceOf(of(id));

@@ -232,7 +232,7 @@ export class StandIns {
         bytesOf(channel, await channel.call('stateOutline', id, focus)),
       memoryUse: () => this.gauge.uses.get(id) ?? { stateBytes: undefined },
       freesMemory: () => false,
-      agenda: () => channel.call('agenda', id),
+      agenda: (news) => channel.call('agenda', id, news),
       tryVersion: (version, isLast) => channel.call('tryVersion', id, version, isLast),
     };
   }

@@ -28,7 +28,10 @@ export interface FeatureJson extends Omit<FeatureStatus, 'heldBackBy'> {
 }
 
 export interface MachineJson
-  extends Pick<MachineVersions, 'machine' | 'neededVersion' | 'backupNeededVersion' | 'isBuiltIn'> {
+  extends Pick<
+    MachineVersions,
+    'machine' | 'builds' | 'neededVersion' | 'backupNeededVersion' | 'isBuiltIn'
+  > {
   readonly nodes: readonly Named<MachineVersions['nodes'][number]>[];
   readonly versions: readonly {
     readonly version: number;

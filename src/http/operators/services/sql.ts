@@ -21,6 +21,7 @@ import {
   sqlLimits,
   type TableTools,
 } from '../../../typed/service/tables.ts';
+import { findVersion } from '../../../typed/service/versions.ts';
 import type { HttpContext, Served } from '../../group.ts';
 import { optionsOf, someFlag, someNumber, someText } from '../options.ts';
 import { askOwn, serviceFor } from './lookup.ts';
@@ -205,7 +206,7 @@ async function partitionsOf(
   access: ServiceAccess,
   { ranges, signal }: { readonly ranges: readonly MachineRange[]; readonly signal: AbortSignal },
 ): Promise<Pick<SqlReading, 'version' | 'partitions'>> {
-  const { all, newest } = access.versions;
+  const { versions } = access;
   const partitions: SqlPartition[] = [];
   let number = 0;
   for (const { partitionId, fromHash } of ranges) {
@@ -226,7 +227,7 @@ async function partitionsOf(
       throw changing(partitionId, 'its partitions are in different versions');
     partitions.push({ partitionId, ask: version === 0 ? undefined : ask });
   }
-  const version = number === 0 ? newest : all.find((each) => each.number === number);
+  const version = number === 0 ? versions.newest : findVersion(versions, number);
   if (version !== undefined) return { version, partitions };
   throw invalidArgument('service', `this node lacks version ${number} of the service; ask another`);
 }

@@ -14,7 +14,13 @@ import {
 import { isObject } from '../../../base/plain-object.ts';
 import type { Call } from '../../../typed/call.ts';
 import { parsed } from '../../../typed/commands/schema.ts';
-import { keyOf, refusedArgument, sameSince } from '../../../typed/service/calls.ts';
+import {
+  type Asked,
+  buildSpanOf,
+  keyOf,
+  refusedArgument,
+  sameSince,
+} from '../../../typed/service/calls.ts';
 import { leaseMsMax } from '../../../typed/service/consumers.ts';
 import { deliveryLimits, hashRange } from '../../../typed/service/deliveries.ts';
 import { isKey, keyLengthMax } from '../../../typed/service/formats.ts';
@@ -34,7 +40,7 @@ export interface SubscriptionSettings {
   readonly onBegun: InnerOptions['_onBegun'];
   readonly from: Beginning;
   /** The query whose answers come first. */
-  readonly state: Call | undefined;
+  readonly state: StateCall | undefined;
   readonly refusals: boolean;
   readonly consumer: string | undefined;
   readonly hold: string | undefined;
@@ -172,11 +178,16 @@ export async function subscriptionSettings(
   };
 }
 
+/** The query for the first items, and what another build's call would be made from. */
+export interface StateCall extends Call {
+  readonly asked: Asked;
+}
+
 async function stateCall(
   versions: Versions,
   { query: name, input, caller }: Extract<SubscribeOptions['from'], object>,
   key: string | undefined,
-): Promise<Call> {
+): Promise<StateCall> {
   const { queries, number: lastVersion } = versions.newest;
   const query = queries.get(name);
   const wanted = key === undefined ? 'no key' : "the subscription's key";
@@ -189,8 +200,10 @@ async function stateCall(
   try {
     const { value } = await parsed(query.options?.input, input);
     const firstVersion = sameSince(versions, 'queries', name);
-    if (keyOf(query, value) === (key ?? ''))
-      return { name, key: '', firstVersion, lastVersion, inputs: [value], caller };
+    const span = buildSpanOf(versions.newest) ?? { firstVersion, lastVersion };
+    const asked = { name, key: key ?? '', given: input };
+    if (keyOf(query, value) === asked.key)
+      return { name, key: '', ...span, inputs: [value], caller, asked };
   } catch (cause) {
     throw refusedArgument('input', cause);
   }

@@ -24,6 +24,7 @@ import { passGaps } from '../../../typed/service/marks.ts';
 import type { Loss, Page, PageRequest } from '../../../typed/service/pages.ts';
 import { aborted } from '../../shared/index.ts';
 import type { MachineRange } from '../routing/machine-keys.ts';
+import { queryInBuild } from '../routing/mixed-calls.ts';
 import type { ServiceAccess } from '../routing/service-access.ts';
 import { Alarms } from './alarms.ts';
 import { configure } from './configuring.ts';
@@ -31,7 +32,7 @@ import { type Cursor, emptyCursor, formatCursor } from './cursor.ts';
 import { contentOf, placeOf } from './items.ts';
 import { Journals, retryPauseMs } from './journals.ts';
 import type { PlacedRecord } from './sharing.ts';
-import type { SubscriptionSettings } from './subscribe-options.ts';
+import type { StateCall, SubscriptionSettings } from './subscribe-options.ts';
 
 /** A named consumer acknowledges at least this often, between two items. */
 const turnMsMax = 1_000;
@@ -181,8 +182,9 @@ export function adopt({ cursor }: Subscription, page: Page & { readonly range: S
 /** One item for each partition that has no position yet. */
 export async function* stateItems(
   subscription: Subscription,
-  { caller, ...call }: Call,
+  { caller, asked, ...own }: StateCall,
 ): AsyncGenerator<object, void> {
+  let call: Call = own;
   const { access, journals } = subscription;
   const isUntouched = (range: SpanRange): boolean =>
     piecesOf(subscription.cursor.positions, range).every(({ value }) => value === 0);
@@ -205,8 +207,16 @@ export async function* stateItems(
       await journals.patiently((limits) => access.owner.awaitSwitch(early, limits));
       continue;
     }
-    if (answers.length === 0)
-      throw versionFailure({ command: call.name, partitionId, version }).toError(false);
+    if (answers.length === 0) {
+      const early = { command: call.name, partitionId, version };
+      const isTried = call.lastVersion === version;
+      const other = await journals.patiently((limits) =>
+        queryInBuild(access, asked, early, limits),
+      );
+      if (other === undefined || isTried) throw versionFailure(early).toError(false);
+      call = { ...other, key: '' };
+      continue;
+    }
     const state = { answer: answers[0], isFirst: isUntouched(allHashes) };
     adopt(subscription, { ...page, range });
     yield { state, cursor: formatCursor(subscription.cursor) };

@@ -7,6 +7,7 @@ import type { Answer } from '../../../typed/instance.ts';
 import { instanceOf } from '../../../typed/machine.ts';
 import { encodeRequest } from '../../../typed/service/formats.ts';
 import { needsCaller, throwUnpacked } from '../../../typed/service/query-errors.ts';
+import { lastNumberOf } from '../../../typed/service/versions.ts';
 import type { CallOptions, ReadOptions, Route } from '../../shared/index.ts';
 import { CallTime } from './call-time.ts';
 import { type ServiceAccess, valid } from './service-access.ts';
@@ -70,11 +71,12 @@ export async function versionAt(
   access: ServiceAccess,
   route: Route,
   { timeoutMs, signal }: CallOptions,
+  reading?: Pick<ReadOptions, 'consistency' | 'maxStalenessMs'>,
 ): Promise<{ readonly partitionId: PartitionId; readonly version: number }> {
   const call = { name: '_version', key: '', firstVersion: 1, lastVersion: 1, inputs: [] };
-  const options = { timeoutMs, signal } as ReadOptions;
+  const options = { ...reading, timeoutMs, signal } as ReadOptions;
   const { partitionId, answer } = await ask(access, route, call, options);
   const version = answer[1] as number;
-  if (version <= access.versions.newest.number) access.reached.set(partitionId, version);
+  if (version <= lastNumberOf(access.versions)) access.reached.set(partitionId, version);
   return { partitionId, version };
 }

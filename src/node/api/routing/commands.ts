@@ -6,9 +6,10 @@ import { isThenable, watch } from '../../../base/thenables.ts';
 import { asError } from '../../../base/thrown.ts';
 import { resultOf } from '../../../typed/commands/outcome.ts';
 import type { Parsed } from '../../../typed/commands/schema.ts';
-import type { CallOptions } from '../../shared/index.ts';
+import type { CallOptions, RoutedCommit } from '../../shared/index.ts';
 import { checkedOptions, noOptions } from '../../shared/index.ts';
 import type { Ending } from '../state/sessions.ts';
+import { isOvertaken } from './build-calls.ts';
 import { CallTime } from './call-time.ts';
 import { withRetry, writeOptionsOf } from './command-options.ts';
 import { isGivenKey } from './drawn-keys.ts';
@@ -78,7 +79,15 @@ export function writeParsed(
   const data = encodedCall(access, to, call);
   const isUsual = options === noOptions && call.caller === undefined;
   const all = isUsual ? undefined : writeOptionsOf(call, { given, input }, options);
-  return direct.write(to, data, all, ending);
+  if (access.versions.builds === undefined) return direct.write(to, data, all, ending);
+  const time =
+    options.timeoutMs === undefined ? undefined : new CallTime(access.owner.timing, options);
+  const writing = direct.write(to, data, all, undefined).then((commit) => {
+    if (!isOvertaken(method, (commit as RoutedCommit).result)) return commit;
+    access.reached.delete(to.partitionId);
+    return writeWhenReady(method, { given, input, key, isDrawn }, time?.rest() ?? options);
+  });
+  return ending === undefined ? writing : ended(ending, writing);
 }
 
 /** Counts the call, and gives its caller the result or the refusal. */

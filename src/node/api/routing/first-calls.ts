@@ -13,16 +13,45 @@ import type { Owner } from './typed-handles.ts';
 export class FirstCalls {
   readonly #owner: Owner;
   readonly #keys: MachineKeys;
-  readonly #version: number;
+  readonly #versions: Versions;
   readonly #waits = new Map<PartitionId, Promise<void>>();
   /** The partitions that have been waited for; undefined if no call needs to wait any more. */
   #passed: Set<PartitionId> | undefined;
+  /** With builds, the partitions whose wait is over. */
+  readonly #waited = new Set<PartitionId>();
 
-  constructor(owner: Owner, keys: MachineKeys, { all, newest }: Versions) {
+  constructor(owner: Owner, keys: MachineKeys, versions: Versions) {
     this.#owner = owner;
     this.#keys = keys;
-    this.#version = newest.number;
-    if (all.length > 1 && newest.definition.switchOnDemand !== true) this.#passed = new Set();
+    this.#versions = versions;
+    if (versions.builds !== undefined || versions.newest.definition.switchOnDemand) return;
+    if (versions.all.length > 1) this.#passed = new Set();
+  }
+
+  /**
+   * The wait of a service with builds, whose calls are made for a version only afterwards. A call
+   * waits for at most half of its time, and then goes ahead with the build that runs.
+   *
+   * @returns whether the partition's version may have changed
+   * @throws ABORTED, NODE_CLOSED
+   */
+  async hasWaited(early: EarlyCall, time: CallTime<WaitOptions>): Promise<boolean> {
+    const { partitionId, version } = early;
+    const { number, definition } = this.#versions.newest;
+    const isWanted = version > 0 && version < number && definition.switchOnDemand !== true;
+    if (!isWanted || this.#waited.has(partitionId)) return false;
+    const { clock, attemptMs } = this.#owner.timing;
+    const half = Promise.withResolvers<void>();
+    const timer = clock.setTimer(Math.max(0, Math.min(time.restMs, attemptMs) / 2), half.resolve);
+    try {
+      const waiting = Promise.race([this.#waitFor(early), half.promise]);
+      await time.until(waiting, () => versionRefusal(early, []));
+    } finally {
+      timer.cancel();
+    }
+    this.#waited.add(partitionId);
+    this.#waits.delete(partitionId);
+    return true;
   }
 
   isHeld(route: Pick<Route, 'partitionId'>): boolean {
@@ -41,7 +70,7 @@ export class FirstCalls {
     call: (rest: Options) => Promise<Result>,
   ): Promise<Result> {
     const time = new CallTime(this.#owner.timing, options);
-    const early = { partitionId, version: this.#version - 1, command };
+    const early = { partitionId, version: this.#versions.newest.number - 1, command };
     await time.until(this.#waitFor(early), () => versionRefusal(early, []));
     this.#pass(partitionId);
     return call(time.rest());

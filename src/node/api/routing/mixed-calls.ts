@@ -6,9 +6,12 @@ import { sleep } from '../../../base/sleep.ts';
 import type { Call } from '../../../typed/call.ts';
 import { parsed } from '../../../typed/commands/schema.ts';
 import { versionFailure } from '../../../typed/service/applying.ts';
-import { keyOf } from '../../../typed/service/calls.ts';
-import type { CallOptions, Route, WaitOptions } from '../../shared/index.ts';
+import { type Asked, callIn, keyOf } from '../../../typed/service/calls.ts';
+import { lastNumberOf } from '../../../typed/service/versions.ts';
+import { type EarlyCall, versionRefusal } from '../../replica/index.ts';
+import type { CallOptions, ReadOptions, Route, WaitOptions } from '../../shared/index.ts';
 import { versionAt } from './asking.ts';
+import { buildCallAt } from './build-calls.ts';
 import { CallTime } from './call-time.ts';
 import { inTime, type Method, roundsMax, type ServiceAccess, sameCall } from './service-access.ts';
 
@@ -37,13 +40,23 @@ export async function mixedCall<Options extends CallOptions>(
   const { route, options } = pending;
   const time = new CallTime(owner.timing, options);
   const isRetried = method.kind === 'commands' && options.retry === true;
+  // A read that needs no quorum must not need one for its version.
+  const { consistency, maxStalenessMs } = options as ReadOptions;
+  let reading = versions.builds && consistency && { consistency, maxStalenessMs };
   for (let round = 1; ; round++) {
     const found = await (isRetried
       ? versionWithRetries(access, route, time)
-      : versionAt(access, route, time.rest()));
+      : versionAt(access, route, time.rest(), reading));
     const early = { ...found, command };
-    const call = await callAt(method, pending, { version: early.version, time });
+    const { version } = early;
+    const { builds } = versions;
+    if (builds !== undefined && version > builds.lastNumber) await awaitNumber(access, early, time);
+    if (builds !== undefined && (await access.firstCalls.hasWaited(early, time))) continue;
+    const call = await (builds === undefined
+      ? callAt(method, pending, { version, time })
+      : buildCallAt(method, pending, { builds, version, time }));
     if ('inputs' in call) return [call, time.rest()];
+    reading = undefined;
     try {
       if (early.version > versions.newest.number || round > versions.all.length + roundsMax)
         throw versionFailure(early).toError(false);
@@ -119,3 +132,41 @@ async function versionWithRetries(
     }
   }
 }
+
+/**
+ * A query for the build in which a partition is; undefined without builds, or if that build does
+ * not take the query.
+ *
+ * @throws MACHINE_VERSION, ABORTED
+ */
+export async function queryInBuild(
+  access: ServiceAccess,
+  asked: Asked,
+  early: EarlyCall,
+  options: WaitOptions,
+): Promise<Call | undefined> {
+  const { builds } = access.versions;
+  if (builds === undefined) return undefined;
+  await awaitNumber(access, early, new CallTime(access.owner.timing, options));
+  const version = builds.at(early.version);
+  return version && (await callIn(version, 'queries', asked).catch(() => undefined));
+}
+
+/**
+ * Waits for the map that says which build the partition's version is.
+ * @throws MACHINE_VERSION, ABORTED
+ */
+async function awaitNumber(
+  { owner: { timing }, versions }: ServiceAccess,
+  early: EarlyCall,
+  time: CallTime<WaitOptions>,
+): Promise<void> {
+  const late = (): Error => versionRefusal(early, []);
+  for (let count = 0; early.version > lastNumberOf(versions); count++) {
+    if (count === numberPausesMax) throw late();
+    await time.until(sleep(timing.clock, timing.attemptMs / numberPausesMax), late);
+  }
+}
+
+/** The pauses into which the wait for a number divides `attemptMs`. */
+const numberPausesMax = 500;

@@ -108,7 +108,7 @@ async function readRouted(
   const time = new CallTime(access.owner.timing, pending.options);
   if (!keys.isPlaced())
     return keys.oncePlaced(time.rest(), (options) => readRouted(method, { ...pending, options }));
-  const askAt = async (route: Route, hasBegun = false): Promise<unknown> => {
+  const askAt = async (route: Route, round = 1, hasBegun = false): Promise<unknown> => {
     // This node's replica may not have applied the first version yet.
     const options: ReadOptions = hasBegun
       ? { ...time.rest(), consistency: 'linearizable', maxStalenessMs: undefined }
@@ -124,7 +124,11 @@ async function readRouted(
       const { timeoutMs, signal } = time.rest();
       const early = { partitionId, version: 0, command: name };
       await access.owner.awaitSwitch(early, { timeoutMs, signal } as WaitOptions);
-      return askAt(route, true);
+      return askAt(route, round, true);
+    }
+    if (access.versions.builds !== undefined && round < roundsMax) {
+      access.reached.delete(partitionId);
+      return askAt(route, round + 1, hasBegun || round > 1);
     }
     throw versionFailure({ command: name, partitionId, version: answer[0] }).toError(false);
   };

@@ -49,7 +49,7 @@ export interface Method {
   readonly kind: 'commands' | 'queries';
   readonly name: string;
   readonly operation: Operation;
-  /** The earliest version that accepts the input as the newest version has parsed it. */
+  /** The earliest version that accepts the input as the newest has parsed it; not for builds. */
   readonly sameSince: number;
   readonly counter: CallCounter;
   /** What it gets as `context.caller`. */
@@ -132,6 +132,7 @@ export function isSettled(
   { partitionId }: Partitioned,
   options?: CallOptions,
 ): boolean {
+  if (versions.builds !== undefined) return reached.get(partitionId) === versions.newest.number;
   // A call with an idempotency key always learns the version first. If this node's code were too
   // old, the partition would keep the refusal of the call as the result for that key.
   if (sameSince === versions.oldest.number && options?.idempotencyKey === undefined) return true;
@@ -141,7 +142,8 @@ export function isSettled(
 export function sameCall(method: Method, key: string, input: unknown): Call {
   const { access, name, sameSince, caller, hidesCaller } = method;
   const lastVersion = access.versions.newest.number;
-  return { name, key, firstVersion: sameSince, lastVersion, inputs: [input], caller, hidesCaller };
+  const firstVersion = access.versions.builds === undefined ? sameSince : lastVersion;
+  return { name, key, firstVersion, lastVersion, inputs: [input], caller, hidesCaller };
 }
 
 /**

@@ -9,6 +9,7 @@ import { Failure } from '../../../typed/commands/outcome.ts';
 import { callType } from '../../../typed/service/formats.ts';
 import type { CallOptions, HandleOptions, RoutedCommit, WaitOptions } from '../../shared/index.ts';
 import { badArgument } from '../../shared/index.ts';
+import { afterRefusal, isOvertaken } from './build-calls.ts';
 import { CallTime } from './call-time.ts';
 import { withRetry, writeOptionsOf } from './command-options.ts';
 import { type Draw, drawnForRepetition } from './drawn-keys.ts';
@@ -85,8 +86,26 @@ async function writeDrawn(
   }
 }
 
+/** Makes the call again whenever a switch to another build has overtaken it. */
+async function writeRouted(method: Method, first: Pending<CallOptions>): Promise<RoutedCommit> {
+  const { access } = method;
+  if (access.versions.builds === undefined) return await writeInVersion(method, first);
+  const time = new CallTime(access.owner.timing, first.options);
+  let keyed = first.options;
+  for (let round = 1; ; round++) {
+    const options = { ...time.rest(), idempotencyKey: keyed.idempotencyKey } as CallOptions;
+    const commit = await writeInVersion(method, { ...first, options });
+    if (!isOvertaken(method, commit.result) || round === roundsMax) return commit;
+    access.reached.delete(commit.partitionId);
+    keyed = afterRefusal(keyed);
+  }
+}
+
 /** Waits for the partition's version, if the call depends on it. */
-async function writeRouted(method: Method, pending: Pending<CallOptions>): Promise<RoutedCommit> {
+async function writeInVersion(
+  method: Method,
+  pending: Pending<CallOptions>,
+): Promise<RoutedCommit> {
   const { access } = method;
   const { route, key, input } = pending;
   const [call, options] = isSettled(method, route, pending.options)

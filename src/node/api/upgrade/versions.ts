@@ -1,7 +1,8 @@
 // The versions of the typed machines in the whole cluster, for `upgradeStatus`, `explain` and
 // `overview`.
 
-import { machineField } from '../../../cluster/partition-map.ts';
+import { historyOf } from '../../../cluster/builds.ts';
+import { machineField, spaceOf } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import {
   machineNameOf,
@@ -55,7 +56,8 @@ export async function machineVersions(
     const ids = partitions.map(({ id }) => id).sort((a, b) => a - b);
     const progress = progressOf(found, ids, running);
     const known = withBackupNeeds(api, versionsOf(found, machine, ids));
-    const versions = { ...known, ...(progress && { progress }) };
+    const builds = buildsOf(api, ids[0] ?? 0, known);
+    const versions = { ...known, ...(builds && { builds }), ...(progress && { progress }) };
     const isPlain = partitions.every(({ versioning }) => versioning?.facts.isPlain);
     const isOnDemand = partitions.every(({ versioning }) => versioning?.facts.isOnDemand);
     const isSettled = isOnDemand || versions.nodes.every((each) => each.newestVersion === 1);
@@ -63,6 +65,17 @@ export async function machineVersions(
     const isBuiltIn = partitions.every(({ versioning }) => versioning?.facts.isBuiltIn);
     return isBuiltIn ? { ...versions, isBuiltIn } : versions;
   });
+}
+
+function buildsOf(
+  { cluster: { map } }: Api,
+  partitionId: PartitionId,
+  { neededVersion = 0, backupNeededVersion = neededVersion }: MachineVersions,
+): MachineVersions['builds'] {
+  const from = Math.min(neededVersion, backupNeededVersion);
+  return historyOf(map.builds, spaceOf(map, partitionId) ?? 0)?.versions.flatMap(
+    ({ number, build }) => (number >= from ? { version: number, build } : []),
+  );
 }
 
 function progressOf(
@@ -97,8 +110,14 @@ function versionsOf(found: Survey, machine: string, ids: readonly PartitionId[])
     nodes: found.members.flatMap(({ nodeId, facts }) => {
       const code = facts?.get(ids.find((id) => facts.get(id)?.newestVersion) ?? 0);
       if (code === undefined) return [];
-      const { oldestVersion, newestVersion, heldVersion } = code;
-      return { nodeId, oldestVersion, newestVersion, heldVersion };
+      const { oldestVersion, newestVersion, heldVersion, offer } = code;
+      return {
+        nodeId,
+        oldestVersion,
+        newestVersion,
+        heldVersion,
+        ...(offer && { build: offer.build }),
+      };
     }),
     versions: [...Map.groupBy(plans, ({ version }) => version)]
       .map(([version, all]) => ({ version, partitionIds: all.map((plan) => plan.partitionId) }))

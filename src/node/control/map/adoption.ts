@@ -13,6 +13,7 @@ import {
   hasReplica,
   nobody,
   noteRetired,
+  reviewBuilds,
   reviewSpaces,
   scheduleTurn,
   startNamed,
@@ -34,6 +35,7 @@ export function adoptMap(control: Control, map: PartitionMap): void {
   storeMeta(replicas, metaKeys.map, encode(mapCodec, map));
   reviewSpaces(replicas, former);
   if (former.machines[0] !== map.machines[0]) startNamed(replicas);
+  if (map.builds !== undefined) reviewBuilds(replicas, former);
   scheduleTurn(replicas);
   for (const { partitionId, origin } of map.entries.values()) {
     if (replicas.partitions.has(partitionId)) continue;

@@ -7,6 +7,7 @@ import {
   KommanderError,
   withoutEffect,
 } from '../../../base/errors.ts';
+import type { BuildCommand } from '../../../cluster/builds.ts';
 import type { MapCommand } from '../../../cluster/map-commands.ts';
 import { mapCodec, mapCommandCodec } from '../../../cluster/map-format.ts';
 import { changeAt, type PartitionMap } from '../../../cluster/partition-map.ts';
@@ -49,6 +50,16 @@ export function commitMap(
   });
 }
 
+/** Resolves when this node's map shows the change. @throws as `commitMap` and `refreshMap` */
+export async function changeBuilds(
+  control: Control,
+  command: BuildCommand,
+  limits: WaitLimits,
+): Promise<void> {
+  const { version } = await commitMap(control, command, limits);
+  if (control.cluster.map.version < version) await refreshMap(control, limits);
+}
+
 export const commitTopic: Topic<MapCommand, Committed, Control> = {
   name: 'commit-map',
   room: 'upkeep',
@@ -58,6 +69,7 @@ export const commitTopic: Topic<MapCommand, Committed, Control> = {
     const system = ledPartition(control.replicas, 0);
     checkUpgraded(control.peers, 'map');
     if ('name' in command) checkUpgraded(control.peers, 'services');
+    if ('space' in command) checkUpgraded(control.peers, 'builds');
     const data = encode(mapCommandCodec, command);
     const { result } = await commitAsLeader(control, system, { type: systemTypes.map, data });
     if (isKommanderError(result)) throw result;

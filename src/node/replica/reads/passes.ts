@@ -110,10 +110,14 @@ function hasMoved(replicas: Replicas, partition: Partition, query: ReadableQuery
   return !isAtVersion(partition, query.rangeVersion) || !replicas.partitions.has(partition.id);
 }
 
-function giveAnswer({ id: partitionId }: Partition, caller: QueryCaller, answer: Answer): void {
+function giveAnswer(
+  { id: partitionId, versioning }: Partition,
+  caller: QueryCaller,
+  answer: Answer,
+): void {
   if (answer.length > 1) return caller.resolve(answer[1]);
-  // The ordinary way waits for the partition's first version.
-  if (answer[0] === 0) return caller.fail();
+  // The ordinary way waits for the partition's first version, and asks another build again.
+  if (answer[0] === 0 || versioning?.facts._build !== undefined) return caller.fail();
   const refusal = { command: caller.query.call.name, partitionId, version: answer[0] };
   caller.fail(versionFailure(refusal).toError(false));
 }

@@ -9,7 +9,9 @@ import { isAvailable } from '../../peers/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { noteVersion } from '../versions/own-version.ts';
+import { tickBuilds } from './build-upkeep.ts';
 import { tickHolds } from './holding.ts';
+import { tickNumbers } from './numbering.ts';
 import { isLed, noteStepFailed, submitStep } from './steps.ts';
 import { reviewSwitch, tickSwitches } from './switching.ts';
 import { tickMigrations } from './under-way.ts';
@@ -28,6 +30,8 @@ export function tickServiceSteps(replicas: Replicas): void {
   tickMigrations(replicas);
   tickSwitches(replicas);
   tickHolds(replicas);
+  tickNumbers(replicas);
+  tickBuilds(replicas);
   if (changed.size + pending.size === 0) return;
   const timeMs = timeMsOf(replicas);
   for (const [partition, agenda] of pending) {

@@ -39,9 +39,13 @@ export function planFirstSwitch(survey: MachineSurvey, version: number): FirstSw
   const due: DueTrial[] = [];
   const obstacles: VersionObstacle[] = [];
   let isKnown = !survey.isOutdated;
-  for (const partitionId of survey.partitionIds) {
-    const plan = planSwitch(survey, partitionId);
-    if (plan.version >= version) return { isAllowed: true, due: [], obstacles: [] };
+  const plans = survey.partitionIds.map((id) => [id, planSwitch(survey, id)] as const);
+  const reached = plans.reduce((most, [, plan]) => Math.max(most, plan.version), 0);
+  if (reached >= version) return { isAllowed: true, due: [], obstacles: [] };
+  for (const [partitionId, plan] of plans) {
+    // A partition that has missed the last switch must not keep the others from a rollback.
+    const hasBuilds = survey.members.some(({ facts }) => facts?.get(partitionId)?.offer);
+    if (hasBuilds && plan.version > 0 && plan.version < reached) continue;
     // The option `stateMachine` may give each partition another definition.
     if (plan.newestVersion > 0 && plan.newestVersion < version) continue;
     const able = survey.members.flatMap(({ nodeId, facts }) => {

@@ -8,7 +8,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import { callPeer, poll } from '../../peers/index.ts';
 import type { WaitLimits } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
-import { planSwitch, type Survey } from '../versions/switch-plan.ts';
+import { lackText, planSwitch, type Survey } from '../versions/switch-plan.ts';
 import { survey } from './survey.ts';
 import { trialTopic } from './trials.ts';
 
@@ -38,8 +38,11 @@ interface Need {
 
 function lackOf({ members }: Survey, { partitionId, nodeIds, from, to }: Need): string | undefined {
   for (const { nodeId, facts } of members) {
-    const { oldestVersion = 0, newestVersion = 0 } = facts?.get(partitionId) ?? {};
+    const own = facts?.get(partitionId);
+    const { oldestVersion = 0, newestVersion = 0 } = own ?? {};
     if (newestVersion === 0 || from === 0 || !nodeIds.includes(nodeId)) continue;
+    if (own?.offer !== undefined && oldestVersion > from)
+      return `"${nodeId}" lacks ${lackText(own, from)}`;
     if (newestVersion < to)
       return `"${nodeId}" lacks version ${to} of the partition's machine; deploy the newer code there`;
     if (oldestVersion > from)

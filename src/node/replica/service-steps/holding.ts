@@ -6,7 +6,7 @@ import { termAt } from '../../../raft/log.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
 import { heldVersionOf } from '../versions/own-version.ts';
-import { isLongAgo, tryMigration } from './trials.ts';
+import { isLongAgo, lastTrialOf, tryMigration } from './trials.ts';
 
 /** Called at every tick. */
 export function tickHolds(replicas: Replicas): void {
@@ -27,7 +27,8 @@ async function tryHeld(replicas: Replicas): Promise<void> {
 function isDue(replicas: Replicas, partition: Partition): boolean {
   const { versioning, raft, applying, stopped } = partition;
   if (versioning === undefined || stopped !== undefined || !hasReplica(partition)) return false;
-  const { facts, trial } = versioning;
+  const { facts } = versioning;
+  const trial = lastTrialOf(partition);
   if (facts.isBuiltIn || facts.version === facts.newestVersion) return false;
   if (facts.version < (heldVersionOf(replicas, partition) ?? Infinity)) return false;
   // After a start, only a leader can tell that the state lacks no entries.

@@ -7,7 +7,7 @@ import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { markDirty } from '../turns.ts';
 import { mayFallSilent } from './blocking.ts';
-import { tryMigration } from './trials.ts';
+import { lastTrialOf, tryMigration } from './trials.ts';
 
 /**
  * Whether the outcome of the migration may depend on the state. A trial that takes the leadership
@@ -36,7 +36,7 @@ export async function passesLastTrial(
     versioning.heldInTerm = raft.currentTerm;
   };
   const isTried = (): boolean => {
-    const { trial } = versioning;
+    const trial = lastTrialOf(partition);
     const hasPassed = trial?.version === version && trial.failure === undefined;
     return hasPassed && trial.index >= raft.log.lastIndex;
   };

@@ -21,10 +21,11 @@ import type { WaitLimits } from '../../shared/index.ts';
 import { nowMs } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
+import type { Offer } from '../versions/build-rules.ts';
 import { heldVersionOf, machineNameOf, neededVersionOf } from '../versions/own-version.ts';
 import type { CodeFacts, Facts, Member, ReplicaFacts, Survey } from '../versions/switch-plan.ts';
 import type { MachineSurvey } from './first-switch.ts';
-import { validTrial } from './trials.ts';
+import { lastTrialOf, validTrial } from './trials.ts';
 import { busyText } from './under-way.ts';
 
 /** The partitions that one call asks about. */
@@ -86,6 +87,35 @@ function codeIdsOf({ partitions }: Replicas, id: PartitionId): readonly string[]
   return partitions.get(id)?.versioning?.facts.codeIds ?? [];
 }
 
+/** Asked only about services with builds. */
+export const offersTopic: Topic<readonly PartitionId[], readonly (Offer | undefined)[], Replicas> =
+  {
+    name: 'builds.offers',
+    room: 'upkeep',
+    isReadOnly: true,
+    request: list(whole, askedMax),
+    response: list(
+      optional(
+        record<Offer>({
+          id: text,
+          build: text,
+          isFirst: flag,
+          lastNumber: whole,
+          lastBuild: text,
+          lackedBuild: optional(text),
+          problem: optional(text),
+        }),
+      ),
+      askedMax,
+    ),
+    answer: (replicas, partitionIds) => partitionIds.map((id) => offerOf(replicas, id)),
+  };
+
+function offerOf({ partitions }: Replicas, id: PartitionId): Offer | undefined {
+  const { _build, codeIds } = partitions.get(id)?.versioning?.facts ?? {};
+  return _build && { ..._build, id: codeIds?.[0] ?? _build.build };
+}
+
 /** The caller asks again and again, but each of its surveys may wait for a silent member. */
 function noteAwaited({ serviceSteps, node, settings }: Replicas, partition: Partition): void {
   if (partition.versioning === undefined) return;
@@ -99,7 +129,7 @@ function factsOf(replicas: Replicas, partition: Partition): Facts | undefined {
   const { id: partitionId, machine, versioning, raft } = partition;
   if (versioning === undefined && machine?.agenda !== undefined) return undefined;
   const { version = 0, oldestVersion = 0, newestVersion = 0 } = versioning?.facts ?? {};
-  const trial = versioning?.trial;
+  const trial = lastTrialOf(partition);
   // A failure counts until another trial has passed.
   const isValid = trial?.failure !== undefined || validTrial(replicas, partition) !== undefined;
   const replica = {
@@ -156,6 +186,7 @@ export async function survey(
     members,
     gate: obstaclesOf(peers, 'services'),
     laterGate: obstaclesOf(peers, 'queues'),
+    buildGate: obstaclesOf(peers, 'builds'),
     assuredVersions: assuredVersions(replicas, partitionIds),
   };
 }
@@ -251,12 +282,27 @@ async function askMember(
       const question = { topic: codeIdsTopic, request: frozenIds, limits };
       const ids = frozenIds.length > 0 ? await callPeer(replicas.peers, nodeId, question) : [];
       const idsBy = new Map(frozenIds.map((id, at) => [id, ids[at]]));
-      for (const each of answer)
-        facts.set(each.partitionId, { ...each, codeIds: idsBy.get(each.partitionId) });
+      const offers = await askForOffers(replicas, nodeId, { answer, limits });
+      for (const each of answer) {
+        const { partitionId: id } = each;
+        facts.set(id, { ...each, codeIds: idsBy.get(id), offer: offers.get(id) });
+      }
     }
   } catch (error) {
     if (isKommanderError(error) && error.code !== 'ABORTED') return undefined;
     throw error;
   }
   return facts;
+}
+
+/** @throws as `callPeer` */
+async function askForOffers(
+  replicas: Replicas,
+  nodeId: NodeId,
+  { answer, limits }: { readonly answer: readonly Facts[]; readonly limits: WaitLimits },
+): Promise<Map<PartitionId, Offer | undefined>> {
+  const request = answer.flatMap(({ partitionId: id }) => (offerOf(replicas, id) ? id : []));
+  if (request.length === 0 || peerLacks(replicas.peers, nodeId, 'builds')) return new Map();
+  const offers = await callPeer(replicas.peers, nodeId, { topic: offersTopic, request, limits });
+  return new Map(request.map((id, at) => [id, offers[at]]));
 }

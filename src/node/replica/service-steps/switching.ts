@@ -20,6 +20,7 @@ import { mayFallSilent, notingTrial } from './blocking.ts';
 import { wantedVersionOf } from './demands.ts';
 import { planFirstSwitch, versionToBegin } from './first-switch.ts';
 import { needsLastTrial, passesLastTrial, releaseWrites } from './last-trial.ts';
+import { prepareNumber } from './numbering.ts';
 import { isLed, noteStepFailed, submitStep } from './steps.ts';
 import { survey, surveyMachine } from './survey.ts';
 import { type TrialRequest, trialTopic, tryMigration } from './trials.ts';
@@ -28,9 +29,9 @@ import { type TrialRequest, trialTopic, tryMigration } from './trials.ts';
 export function reviewSwitch(replicas: Replicas, partition: Partition): void {
   const { serviceSteps } = replicas;
   if (!isBehind(replicas, partition) || serviceSteps.behind.has(partition)) return;
-  const { oldestVersion, newestVersion } = partition.versioning?.facts ?? {};
+  const { oldestVersion, newestVersion, _build } = partition.versioning?.facts ?? {};
   // A machine with a single version leaves no choice.
-  if (newestVersion !== undefined && oldestVersion === newestVersion)
+  if (newestVersion !== undefined && oldestVersion === newestVersion && _build === undefined)
     return void begin(replicas, partition, newestVersion);
   serviceSteps.behind.add(partition);
   serviceSteps.surveyAtTick = 0;
@@ -143,6 +144,7 @@ async function begin(replicas: Replicas, partition: Partition, version: number):
   versioning.isBeginning = true;
   try {
     checkUpgraded(replicas.peers, 'services');
+    if (versioning.facts._build) await (await prepareNumber(replicas, partition, version))();
     const isUpgraded =
       versioning.facts.journal !== undefined && isAvailable(replicas.peers, 'journals');
     await submitStep(replicas, partition, { kind: isUpgraded ? 'journal' : 'begin', version });
@@ -205,6 +207,8 @@ async function trySwitch(replicas: Replicas, partition: Partition, version: numb
   // No switch while a replica is in doubt: it would rule out a return to the code with which the
   // replicas agreed.
   await checkTrusted(replicas, partition);
+  const giveNumber =
+    partition.versioning?.facts._build && (await prepareNumber(replicas, partition, version));
   const untried = await untriedNow();
   if (untried === undefined || !(await tryOn(replicas, untried, { partitionId, version }))) return;
   const isLast = needsLastTrial(replicas, partition, version);
@@ -225,7 +229,9 @@ async function trySwitch(replicas: Replicas, partition: Partition, version: numb
       // Meanwhile a node may have been restarted, or have got a replica.
       if ((await untriedNow())?.length !== 0) return;
     }
-    if (isMerging() || (isLast && !holdsWrites(partition))) return;
+    const isDue = (): boolean => !isMerging() && (!isLast || holdsWrites(partition));
+    if (giveNumber !== undefined && isDue()) await giveNumber();
+    if (!isDue()) return;
     checkUpgraded(replicas.peers, 'services');
     switching = switched(replicas, partition, version);
   } finally {

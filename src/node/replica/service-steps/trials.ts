@@ -14,7 +14,7 @@ import type { Pause } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
 import { isUnusable, type Partition } from '../state/partition.ts';
 import type { Trial, Versioning } from '../state/service-steps.ts';
-import { holdsWrites, reviewVersion } from '../versions/own-version.ts';
+import { codeIdAt, holdsWrites, reviewVersion } from '../versions/own-version.ts';
 import { inTurn, migrationKindOf } from './blocking.ts';
 
 export interface TrialRequest {
@@ -58,13 +58,19 @@ export const trialTopic: Topic<TrialRequest, boolean, Replicas> = {
  */
 export function validTrial(replicas: Replicas, partition: Partition): Trial | undefined {
   const { serviceSteps, partitions, settings } = replicas;
-  const trial = partition.versioning?.trial;
+  const trial = lastTrialOf(partition);
   if (trial === undefined) return undefined;
   if (trial.failure !== undefined) return isLongAgo(replicas, trial) ? undefined : trial;
   if (trial.index < partition.ranging.sinceIndex) return undefined;
   const roundMs = serviceSteps.trialsMs + partitions.size * settings.tickMs;
   const staleAtMs = trial.endedMs + 2 * settings.electionMs + passedFactor * roundMs;
   return nowMs(replicas) < staleAtMs ? trial : undefined;
+}
+
+/** The most recent trial, unless its version has come to mean other code. */
+export function lastTrialOf({ versioning }: Partition): Trial | undefined {
+  const { trial, facts } = versioning ?? {};
+  return trial && facts && trial.id === codeIdAt(facts, trial.version) ? trial : undefined;
 }
 
 /** Whether a trial can be repeated without taking much of the node's time. */
@@ -116,10 +122,11 @@ function tryFromPause(
 ): Promise<void> {
   const { clock, electionMs } = replicas.settings;
   const { promise, resolve } = Promise.withResolvers<void>();
+  const id = codeIdAt(versioning.facts, version);
   const triedIndex = (): LogIndex =>
     Math.max(partition.applying.lastApplied, partition.ranging.sinceIndex);
   const note = (found: Pick<Trial, 'failure' | 'index' | 'durationMs'>): void => {
-    const trial = { ...found, version, endedMs: nowMs(replicas) };
+    const trial = { ...found, version, id, endedMs: nowMs(replicas) };
     replicas.serviceSteps.trialsMs += costMs(replicas, trial) - costMs(replicas, versioning.trial);
     versioning.trial = trial;
   };

@@ -1,12 +1,13 @@
 // The replicas of a node: its partitions, and what each part of this layer keeps for all of them.
 
+import type { BuildCommand } from '../../../cluster/builds.ts';
 import type { StateMachine } from '../../../ports/state-machine.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId, StoredPartition, Wal } from '../../../ports/wal.ts';
 import type { TraceEvent } from '../../../raft/trace.ts';
 import type { Entry } from '../../../raft/types.ts';
 import type { Peers } from '../../peers/index.ts';
-import type { Shared } from '../../shared/index.ts';
+import type { Shared, WaitLimits } from '../../shared/index.ts';
 import { nowMs } from '../../shared/index.ts';
 import type { AppendPause } from './appending.ts';
 import { type Comparisons, newComparisons } from './comparison.ts';
@@ -52,6 +53,8 @@ export interface ReplicaOwner {
   readonly onServiceApplied: (partition: Partition) => void;
   /** The replica of partition 0 lags, so that this node's map may be old. */
   readonly onSystemLagging: () => void;
+  /** Commits a change of the map's builds, and resolves when this node's map shows it. */
+  readonly changeBuilds: (command: BuildCommand, limits: WaitLimits) => Promise<void>;
   /** The timer has stopped visiting the partition. */
   readonly onUnwatched: (partition: Partition) => void;
 }

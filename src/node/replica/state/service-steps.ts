@@ -4,7 +4,7 @@
 import type { Agenda } from '../../../ports/service-steps.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { LogIndex, Term } from '../../../raft/types.ts';
+import type { LogIndex, ReplicaId, Term } from '../../../raft/types.ts';
 
 export interface ServiceSteps<Partition> {
   /** Led partitions whose state may have changed since their machine was last asked. */
@@ -40,6 +40,16 @@ export interface ServiceSteps<Partition> {
   readonly ofPeers: Map<NodeId, PeerMigrations>;
   /** The longest trial on any node, in milliseconds, by version and machine. */
   readonly durations: Map<string, number>;
+  /** How many numbers of builds each member has said to have stored, under which replica id. */
+  readonly storedNumbers: Map<NodeId, { readonly replicaId: ReplicaId; readonly count: number }>;
+  readonly askingNumbers: Map<NodeId, Promise<void>>;
+  /** The write after which this node has that many numbers on its disk. */
+  storingNumbers: { readonly count: number; readonly done: Promise<void> } | undefined;
+  /** What was last told to each service with builds, and logged about it, by its hash space. */
+  readonly ofBuilds: Map<
+    number,
+    { readonly neededVersion: number; readonly problem: string | undefined }
+  >;
 }
 
 /** A trial or a switch that a replica is running. */
@@ -82,6 +92,10 @@ export function newServiceSteps<Partition>(): ServiceSteps<Partition> {
     informed: new Set(),
     ofPeers: new Map(),
     durations: new Map(),
+    storedNumbers: new Map(),
+    askingNumbers: new Map(),
+    storingNumbers: undefined,
+    ofBuilds: new Map(),
   };
 }
 
@@ -110,6 +124,8 @@ export interface Versioning {
 
 export interface Trial {
   readonly version: number;
+  /** That of the version's code, since a build's number may go to another build. */
+  readonly id: string | undefined;
   /** Why the migration has failed; undefined if it has passed. */
   readonly failure: string | undefined;
   /** The last entry of the state that was tried. */

@@ -2,6 +2,8 @@
 // replica asks it whenever the version may have changed, and keeps the answer.
 
 import { isThenable } from '../../../base/thenables.ts';
+import { historyOf } from '../../../cluster/builds.ts';
+import type { BuildNews } from '../../../ports/builds.ts';
 import type { Agenda } from '../../../ports/service-steps.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import {
@@ -20,14 +22,24 @@ import { spaceHere } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, isUnusable, type Partition } from '../state/partition.ts';
 import type { Proposal } from '../state/proposals.ts';
+import type { Versioning } from '../state/service-steps.ts';
 import { markDirty } from '../turns.ts';
 import { ungatedVersionMax } from './switch-plan.ts';
 
-/** Called when a machine is created, and after a snapshot, a split, a merge or a switch. */
-export function reviewVersion(replicas: Replicas, partition: Partition): void {
+/**
+ * Called when a machine is created, after a snapshot, a split, a merge or a switch, and when the
+ * cluster has numbered a build.
+ *
+ * @param neededVersion see `BuildNews`
+ */
+export function reviewVersion(
+  replicas: Replicas,
+  partition: Partition,
+  neededVersion?: number,
+): void {
   let agenda: Agenda | PromiseLike<Agenda> | undefined;
   try {
-    agenda = partition.machine?.agenda?.();
+    agenda = partition.machine?.agenda?.({ ...buildNewsOf(replicas, partition), neededVersion });
   } catch (error) {
     // The timers or the journal are damaged. The rebuild is followed by another review.
     if (!isUnusable(partition)) throw error;
@@ -39,6 +51,17 @@ export function reviewVersion(replicas: Replicas, partition: Partition): void {
     // The stand-in for a machine in another thread has turned out to be no service.
     () => wakeWrites(replicas, partition),
   );
+}
+
+/** A partition without keys belongs to the option `stateMachine`. */
+export function buildNewsOf(replicas: Replicas, { id }: Partition): BuildNews {
+  const space = spaceHere(replicas, id) ?? 0;
+  return { space, history: historyOf(replicas.cluster.map.builds, space) };
+}
+
+/** The id of one of the latest frozen versions. */
+export function codeIdAt(facts: Versioning['facts'], version: number): string | undefined {
+  return facts.codeIds?.[facts.newestVersion - version];
 }
 
 export function noteVersion(replicas: Replicas, partition: Partition, agenda: Agenda): void {
@@ -118,17 +141,23 @@ export function heldVersionOf(replicas: Replicas, partition: Partition): number 
  * too, until its data is deleted.
  */
 export function neededVersionOf(replicas: Replicas, partition: Partition): number | undefined {
+  const stored = storedVersionOf(replicas, partition);
+  if (stored === undefined) return undefined;
+  const needed = stored || (partition.versioning?.facts.oldestVersion ?? 0);
+  return Math.min(needed, lackedVersion(partition.stopped) ?? needed);
+}
+
+/** The version in which a start would begin; 0 if that is not known, and undefined without data. */
+export function storedVersionOf(replicas: Replicas, partition: Partition): number | undefined {
   const { versioning, ranging, storage, raft } = partition;
   if (!hasReplica(partition) && (raft.log.lastIndex === 0 || ranging.applied.isEmptied))
     return undefined;
-  const { version = 0, oldestVersion = 0 } = versioning?.facts ?? {};
   const changedIndex = Math.max(versioning?.switchIndex ?? 0, ranging.sinceIndex);
   const isStored =
     changedIndex <= storage.baseIndex &&
     !isBorrowed(storage.durableBase) &&
     replicas.ranges.retired.size === 0;
-  const needed = isStored && version > 0 ? version : oldestVersion;
-  return Math.min(needed, lackedVersion(partition.stopped) ?? needed);
+  return isStored ? (versioning?.facts.version ?? 0) : 0;
 }
 
 /**
@@ -137,5 +166,6 @@ export function neededVersionOf(replicas: Replicas, partition: Partition): numbe
  */
 export function lacksFirstVersion(partition: Partition): boolean {
   if (partition.raft.log.lastIndex > 0 || hasReplica(partition)) return false;
-  return (partition.versioning?.facts.oldestVersion ?? 1) > 1;
+  const { oldestVersion = 1, _build } = partition.versioning?.facts ?? {};
+  return oldestVersion > 1 || _build !== undefined;
 }

@@ -5,6 +5,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
 import type { FeatureObstacle, VersionObstacle } from '../../shared/index.ts';
+import { buildObstacleOf, firstBuildOf, leadingOf, type Offer } from './build-rules.ts';
 
 /** What a node tells about one partition. */
 export interface Facts {
@@ -22,6 +23,8 @@ export interface Facts {
 /** The facts, and the ids of the node's latest frozen versions, beginning with the newest. */
 export interface CodeFacts extends Facts {
   readonly codeIds?: readonly string[] | undefined;
+  /** Present if the service has builds, on that node and on this one. */
+  readonly offer?: Offer | undefined;
 }
 
 export interface ReplicaFacts {
@@ -53,6 +56,8 @@ export interface Survey {
   readonly gate: readonly FeatureObstacle[];
   /** What is in the way of the versions of built-in machines beyond `ungatedVersionMax`. */
   readonly laterGate?: readonly FeatureObstacle[];
+  /** What is in the way of the feature `builds`. */
+  readonly buildGate?: readonly FeatureObstacle[];
   /** For some partitions, a version that every member has because it comes with its release. */
   readonly assuredVersions?: ReadonlyMap<PartitionId, number>;
 }
@@ -83,6 +88,7 @@ interface Party extends Pick<Member, 'nodeId' | 'contact' | 'busy'> {
   readonly gate: FeatureObstacle['reason'] | undefined;
   /** Only for a built-in machine. */
   readonly laterGate: FeatureObstacle['reason'] | undefined;
+  readonly buildGate: FeatureObstacle['reason'] | undefined;
 }
 
 /** @param wantedVersion `nextVersion` goes no further */
@@ -94,16 +100,23 @@ export function planSwitch(
   const parties = partiesOf(survey, partitionId);
   const version = Math.max(0, ...parties.map(({ facts }) => facts?.replica?.version ?? 0));
   const newestVersion = Math.max(version, ...parties.map(({ facts }) => facts?.newestVersion ?? 0));
-  const limits = parties.map((party) =>
-    lowerOf(gatedLimitOf(party, version), codeLimitOf(party, parties)),
-  );
+  const leading = leadingOf(parties);
+  const limits = parties.map((party) => {
+    const ofBuild = leading && buildObstacleOf(party, leading);
+    const ofNumbers = lowerOf(gatedLimitOf(party, version), codeLimitOf(party, parties));
+    if (ofBuild === undefined) return ofNumbers;
+    // A member that is silent, or lacks the running build, has the more urgent trouble.
+    return ofNumbers?.[0] === 0 ? ofNumbers : ([0, ...ofBuild] as const);
+  });
   const allowed = Math.min(
     newestVersion,
     wantedVersion,
     ...limits.map((limit) => limit?.[0] ?? Infinity),
   );
   const assured = survey.assuredVersions?.get(partitionId) ?? 0;
-  const nextVersion = version === 0 ? firstVersion(parties, assured) : Math.max(version, allowed);
+  // The versions between a state and the members' build may be builds that nobody wants any more.
+  const target = leading === undefined || allowed === newestVersion ? allowed : 0;
+  const nextVersion = version === 0 ? firstVersion(parties, assured) : Math.max(version, target);
   const obstacles: VersionObstacle[] = [];
   const failures: VersionObstacle[] = [];
   const untried: NodeId[] = [];
@@ -132,7 +145,8 @@ export function failedTrial(
   return { nodeId, reason: 'migration', message };
 }
 
-function partiesOf({ members, gate, laterGate = [] }: Survey, partitionId: PartitionId): Party[] {
+function partiesOf(survey: Survey, partitionId: PartitionId): Party[] {
+  const { members, gate, laterGate = [], buildGate = [] } = survey;
   const told = members.flatMap(({ facts }) => facts?.get(partitionId)?.replica ?? []);
   const [newest] = told.sort((one, other) => other.confIndex - one.confIndex);
   const isBuiltIn = members.some(({ facts }) => facts?.get(partitionId)?.isBuiltIn);
@@ -144,6 +158,7 @@ function partiesOf({ members, gate, laterGate = [] }: Survey, partitionId: Parti
     hasReplica: newest?.replicaIds.includes(replicaId) ?? true,
     gate: gate.find((obstacle) => obstacle.nodeId === nodeId)?.reason,
     laterGate: isBuiltIn ? laterGate.find((each) => each.nodeId === nodeId)?.reason : undefined,
+    buildGate: buildGate.find((each) => each.nodeId === nodeId)?.reason,
   }));
   if (!isBuiltIn) return parties;
   // A silent member makes no trial, but its release may still limit the version.
@@ -222,7 +237,7 @@ function limitOf(
   if (newestVersion === 0)
     return hasReplica ? [0, 'olderCode', 'lacks the machine; deploy it there'] : undefined;
   if (hasReplica && version > 0 && oldestVersion > version)
-    return [0, 'noPrevious', `lacks version ${version}; put that definition back as previous`];
+    return [0, 'noPrevious', `lacks ${lackText(facts, version)}`];
   if (heldVersion < newestVersion)
     return [
       heldVersion,
@@ -230,6 +245,14 @@ function limitOf(
       `holds version ${heldVersion}; restart it without holdVersions and holdGeneration to end the way back`,
     ];
   return [newestVersion, 'olderCode', `runs version ${newestVersion}; deploy the newer code there`];
+}
+
+/** The version that a member lacks, and how it gets it. */
+export function lackText({ offer }: CodeFacts, version: number): string {
+  const build = offer?.lackedBuild;
+  return build === undefined
+    ? `version ${version}; put that definition back as previous`
+    : `build ${build}, which the cluster runs; add that to its image with \`kommander freeze FILE --keep ${build}\``;
 }
 
 /**
@@ -242,6 +265,8 @@ function firstVersion(parties: readonly Party[], assured: number): number {
   const earliest = Math.max(...able.map(({ oldestVersion }) => oldestVersion));
   const latest = Math.min(...able.map(({ newestVersion }) => newestVersion));
   const held = Math.min(...able.map(({ heldVersion = Infinity }) => heldVersion));
+  const leading = leadingOf(parties);
+  if (leading !== undefined) return firstBuildOf(parties, leading, held);
   const isUnknown = parties.some(({ hasReplica, facts }) => hasReplica && facts === undefined);
   return Math.min(latest, Math.max(earliest, isUnknown ? Math.min(assured, held) : held));
 }

@@ -7,14 +7,14 @@ import type { PartitionId } from '../../../ports/wal.ts';
 export interface VersionObstacle {
   readonly nodeId: NodeId;
   /**
-   * - `olderCode`: the node lacks the later version.
-   * - `otherCode`: it has frozen other code under the same number than another member.
+   * - `olderCode`: the node lacks the later version, or still has the build that runs.
+   * - `otherCode`: it has another new build, or other code under one number, than another member.
    * - `noPrevious`: it has a replica, but no longer the code of the partition's version.
    * - `holdVersions`, `holdGeneration`: it has set this option.
    * - `earlierRelease`: its release of Kommander has no versions.
    * - `down`: it is not connected.
    * - `unanswered`: it has not told its versions yet, or is busy with a migration.
-   * - `migration`: the migration has failed there on trial.
+   * - `migration`: the migration has failed there on trial, or its build does not fit the state.
    */
   readonly reason:
     | 'olderCode'
@@ -53,7 +53,11 @@ export interface MachineVersions {
     readonly oldestVersion: number;
     readonly newestVersion: number;
     readonly heldVersion: number | undefined;
+    /** Present if the service is frozen: the hash of the build that the node was deployed with. */
+    readonly build?: string;
   }[];
+  /** Present if the service is frozen: the build of each version from `neededVersion` on. */
+  readonly builds?: readonly { readonly version: number; readonly build: string }[];
   /** The partitions in each version, ascending. Version 0 stands for none, or an unknown one. */
   readonly versions: readonly {
     readonly version: number;

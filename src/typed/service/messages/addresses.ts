@@ -26,9 +26,11 @@ const placeKey = Symbol.for('kommander.command');
  */
 export function placedCommands({
   name: service,
-  version = 1,
+  version: number = 1,
   commands = {},
+  _code,
 }: AnyDefinition): object {
+  const version = _code?.alias ?? number;
   const placed = Object.entries(commands).map(([command, run]) => {
     const place: Place = { service, command, version };
     return [command, Object.assign(run.bind(undefined), run, { [placeKey]: place })] as const;

@@ -139,10 +139,10 @@ export function serviceNamed(
   name: string,
 ): { readonly receiver: Receiver; readonly versions: Versions } | undefined {
   const found = (versions: Versions, place: Pick<Receiver, 'machine'>) => {
-    const numbers = {
-      oldestVersion: versions.oldest.number,
-      newestVersion: versions.newest.number,
-    };
+    const [first, last] = [versions.all[0], versions.all.at(-1)];
+    // The messages wait for the map in which a build of this node has a number.
+    if (first === undefined || last === undefined) return undefined;
+    const numbers = { oldestVersion: first.number, newestVersion: last.number };
     return { receiver: { ...place, ...numbers }, versions };
   };
   if (name === '' || name === own.newest.definition.name) return found(own, {});

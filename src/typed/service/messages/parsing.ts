@@ -5,7 +5,7 @@
 import { reasonOf } from '../../commands/thrown.ts';
 import { keyOf } from '../calls.ts';
 import { decodeValue, encodeValue, keyLengthMax } from '../formats.ts';
-import type { Version, Versions } from '../versions.ts';
+import { lastNumberOf, type Version, type Versions } from '../versions.ts';
 import { outputOf, type Parsing, secondConversion } from './conversions.ts';
 import {
   convertedTwice,
@@ -27,6 +27,20 @@ export function* parsing<Given extends Parsed>(
 ): Parsing<Given> {
   const verdicts: (string | Rejection)[] = [];
   for (const version of versions.all) verdicts.push(yield* verdictOf(version, message, origin));
+  if (versions.builds === undefined) return withVerdicts(versions, message, verdicts);
+  const { newest, builds } = versions;
+  const isTaken = verdicts.some((each) => typeof each === 'string');
+  const running = builds.at(builds.lastNumber)?.definition._code?.alias;
+  // A workflow that was written for another build tries again, with the code that it has by then.
+  if (message.version !== undefined && message.version !== running) {
+    const early = rejection(tooEarly, `${message.command} needs a build that does not run yet`);
+    const lenient = verdicts.map((each) => (typeof each === 'string' ? each : early));
+    return withVerdicts(versions, message, lenient);
+  }
+  // It waits for the number of this node's build. The relay then parses it again.
+  if (!isTaken && newest.number > builds.lastNumber)
+    if (typeof (yield* verdictOf(newest, message, origin)) === 'string')
+      return { ...message, firstVersion: newest.number, inputs: undefined };
   return withVerdicts(versions, message, verdicts);
 }
 
@@ -60,14 +74,16 @@ export async function awaited<Result>(
  * version takes fails in the receiver's present version, so that no other message waits behind it.
  */
 function withVerdicts<Given extends Parsed>(
-  { all, newest }: Versions,
+  versions: Versions,
   message: Given,
   verdicts: readonly (string | Rejection)[],
 ): Given {
+  const { all, builds } = versions;
+  const lastNumber = lastNumberOf(versions);
   const { command, version: senderVersion } = message;
   const takerAt = verdicts.findIndex((each) => typeof each === 'string');
   let inputs = verdicts.slice(takerAt);
-  if (takerAt === -1 && (senderVersion ?? 0) > newest.number)
+  if (takerAt === -1 && builds === undefined && (senderVersion ?? 0) > lastNumber)
     inputs = [
       rejection(
         tooEarly,
@@ -84,7 +100,7 @@ function withVerdicts<Given extends Parsed>(
     inputs = [...earlier.map(() => filler), ...inputs];
   }
   const isSame = inputs.every((each) => each === message.input);
-  const firstVersion = newest.number + 1 - inputs.length;
+  const firstVersion = lastNumber + 1 - inputs.length;
   return { ...message, firstVersion, inputs: isSame ? undefined : inputs };
 }
 

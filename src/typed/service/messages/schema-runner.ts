@@ -133,7 +133,8 @@ async function contained<Result>(work: Parsing<Result>, clock: Clock): Promise<R
 
 function runsSchema({ versions, message }: Unparsed): boolean {
   if (message.refusal !== undefined) return false;
-  return versions.all.some(({ commands }) => commands.get(message.command)?.options?.input);
+  const known = [...versions.all, versions.newest];
+  return known.some(({ commands }) => commands.get(message.command)?.options?.input);
 }
 
 function idOf({ position, from }: Parsed): string {

@@ -1,0 +1,125 @@
+// The part of the partition map that says which build each version of a service is, and the two
+// commands that change it; pure functions (docs/internals/builds.md).
+
+import { type Codec, flag, list, optional, record, text, whole } from '../base/codec.ts';
+import {
+  type BuildHistory,
+  type BuildProposal,
+  historyLimits,
+  type KnownMigration,
+  type NumberedBuild,
+} from '../ports/builds.ts';
+import { spaceCountMax } from './hash-ranges.ts';
+
+/** The histories of all services that have builds. */
+export interface Builds {
+  /** The numbers that were given, in all histories together. A restore keeps it. */
+  readonly numberedCount: number;
+  readonly histories: readonly BuildHistory[];
+}
+
+export type BuildCommand =
+  /** It has no effect if the history has this version already, so any node may send it. */
+  | { readonly kind: 'numberBuild'; readonly space: number; readonly proposal: BuildProposal }
+  | {
+      readonly kind: 'cancelTimers';
+      readonly space: number;
+      readonly build: string;
+      readonly command: string;
+    };
+
+/** Far more tables than any real schema has. */
+const keysMax = 65_536;
+const commands = list(text, historyLimits.cancelledMax);
+const version = record<NumberedBuild>({
+  number: whole,
+  build: text,
+  since: whole,
+  migrationCount: whole,
+  keys: list(record<NumberedBuild['keys'][number]>({ table: text, column: text }), keysMax),
+  cancelled: commands,
+  isFirst: flag,
+});
+const migrations = list(
+  record<KnownMigration>({ name: text, hash: text, isReversible: flag, sql: optional(text) }),
+  historyLimits.migrationsMax,
+);
+
+export const proposalCodec: Codec<BuildProposal> = record({ after: whole, version, migrations });
+
+export const buildsCodec: Codec<Builds> = record<Builds>({
+  numberedCount: whole,
+  histories: list(
+    record<BuildHistory>({
+      space: whole,
+      versions: list(version, historyLimits.versionsMax),
+      migrations,
+      cancelling: optional(
+        record<NonNullable<BuildHistory['cancelling']>>({ build: text, commands }),
+      ),
+    }),
+    spaceCountMax,
+  ),
+});
+
+export function historyOf(builds: Builds | undefined, space: number): BuildHistory | undefined {
+  return builds?.histories.find((each) => each.space === space);
+}
+
+/** Forgets the history of a service that is removed. */
+export function withoutHistoryOf(builds: Builds, space: number): Builds {
+  return { ...builds, histories: builds.histories.filter((each) => each.space !== space) };
+}
+
+/** @returns the next histories; undefined if the command has no effect; or why it is refused */
+export function nextBuilds(
+  builds: Builds | undefined,
+  command: BuildCommand,
+): Builds | string | undefined {
+  const { space } = command;
+  const empty = { space, versions: [], migrations: [], cancelling: undefined };
+  const history = historyOf(builds, space) ?? empty;
+  const isNumbering = command.kind === 'numberBuild';
+  const next = isNumbering ? numbered(history, command.proposal) : cancelling(history, command);
+  if (typeof next !== 'object') return next;
+  const { numberedCount = 0, histories = [] } = builds ? withoutHistoryOf(builds, space) : {};
+  return { numberedCount: numberedCount + Number(isNumbering), histories: [...histories, next] };
+}
+
+function numbered(
+  history: BuildHistory,
+  { after, version: given, migrations: changed }: BuildProposal,
+): BuildHistory | string | undefined {
+  const known = history.versions.find(({ number }) => number === given.number);
+  if (known?.build === given.build && known.cancelled.join() === given.cancelled.join())
+    return undefined;
+  const last = history.versions.at(-1);
+  if (after !== (last?.number ?? 0) || (last !== undefined && given.number !== after + 1))
+    return `another build has become version ${last?.number ?? 0} meanwhile`;
+  // A map keeps the place of a name that it has already.
+  const all = new Map([...history.migrations, ...changed].map((each) => [each.name, each]));
+  if (all.size !== given.migrationCount || given.since > given.number)
+    return `version ${given.number} does not fit the versions before it`;
+  const keptFrom = Math.min(given.since, given.number - historyLimits.keptMax + 1);
+  const versions = [...history.versions.filter(({ number }) => number >= keptFrom), given];
+  if (versions.length > historyLimits.versionsMax)
+    return `a partition is ${versions.length} versions behind; let it switch first`;
+  if (all.size > historyLimits.migrationsMax)
+    return `a service can have ${historyLimits.migrationsMax} migrations`;
+  // An operator may have added a command since the proposal was made.
+  const { build, commands: wanted = [] } = history.cancelling ?? {};
+  const isOpen = build === given.build && wanted.some((each) => !given.cancelled.includes(each));
+  const kept = isOpen || given.isFirst ? history.cancelling : undefined;
+  return { ...history, versions, migrations: [...all.values()], cancelling: kept };
+}
+
+function cancelling(
+  history: BuildHistory,
+  { build, command }: { readonly build: string; readonly command: string },
+): BuildHistory | string | undefined {
+  const earlier = history.cancelling?.build === build ? history.cancelling.commands : [];
+  if (earlier.includes(command)) return undefined;
+  if (earlier.length === historyLimits.cancelledMax)
+    return `one switch can cancel the timers of ${earlier.length} commands`;
+  return { ...history, cancelling: { build, commands: [...earlier, command] } };
+}

@@ -1,0 +1,90 @@
+// The builds of a service that one node can get at: those of its image, and those that it has kept.
+// A bundle runs only when a state needs it.
+
+import { assert } from '../../base/assert.ts';
+import type { AnyDefinition } from '../../typed/definition.ts';
+import { type Build, checksumOf, pinnedBy } from './format.ts';
+import { type Loaded, load, type Require } from './script.ts';
+import type { BuildStore } from './store.ts';
+
+/** What a folder of builds gives every node. */
+export interface Image {
+  /** The build that the folder's head calls current. */
+  readonly own: Loaded;
+  readonly builds: ReadonlyMap<string, Build>;
+  readonly require: Require;
+  /** See `Head`. */
+  readonly first: string | undefined;
+  /** The numbered versions that release 0.5.0 has frozen, instead of a first build. */
+  readonly numbered?: {
+    readonly definition: AnyDefinition;
+    readonly id: string;
+    readonly migrationNames: readonly string[];
+  };
+}
+
+export class Library {
+  readonly #image: Image;
+  readonly #loaded = new Map<string, Loaded>();
+  #store: BuildStore | undefined;
+
+  constructor(image: Image) {
+    this.#image = image;
+    this.#loaded.set(image.own.build.id, image.own);
+  }
+
+  /** Called once the node's directory is locked. */
+  open(store: BuildStore): void {
+    assert(this.#store === undefined, 'a service has one place for its builds');
+    this.#store = store;
+  }
+
+  has(id: string): boolean {
+    return this.#loaded.has(id) || this.#image.builds.has(id) || this.#store?.has(id) === true;
+  }
+
+  /** Undefined if the build is lacking or damaged. */
+  find(id: string): Build | undefined {
+    const carried = this.#image.builds.get(id);
+    const isWhole = carried !== undefined && carried.checksum === checksumOf(carried);
+    return isWhole ? carried : (this.#loaded.get(id)?.build ?? this.#store?.read(id));
+  }
+
+  /** A build that is used is kept, since the next image may not carry it. */
+  load(id: string): Loaded | undefined {
+    if (this.#loaded.has(id)) return this.#loaded.get(id);
+    const build = this.find(id);
+    if (build === undefined) return undefined;
+    this.#loaded.set(id, load(build, this.#image.require));
+    this.tryKeep(id);
+    return this.#loaded.get(id);
+  }
+
+  /** Stores a build with those that its migrations need. @throws the errors of the file system */
+  keep(id: string): void {
+    const build = this.find(id);
+    if (build === undefined) return;
+    for (const pinned of pinnedBy(build).map((each) => this.find(each)))
+      if (pinned !== undefined) this.#store?.keep(pinned);
+    this.#store?.keep(build);
+  }
+
+  /** As `keep`, for a build that the node has for now in any case. */
+  tryKeep(id: string): void {
+    try {
+      if (this.#store?.has(id) === false) this.keep(id);
+    } catch {
+      // The node reports a disk that fails, and it reports the lack of this build if it comes to it.
+    }
+  }
+
+  /** Deletes the stored builds that these do not need. What fails now is deleted next time. */
+  keepOnly(ids: readonly string[]): void {
+    const pinned = ids.flatMap((id) => pinnedBy(this.find(id) ?? { migrations: [] }));
+    try {
+      this.#store?.keepOnly(new Set([...ids, ...pinned]));
+    } catch {
+      // A file too many does no harm.
+    }
+  }
+}

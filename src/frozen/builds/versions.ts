@@ -1,0 +1,183 @@
+// The `Versions` of a service with builds on one node (docs/internals/builds.md). They follow the
+// history that the node tells them, and keep the builds that the node needs.
+
+import { isDeepStrictEqual } from 'node:util';
+import { assert } from '../../base/assert.ts';
+import { invalidOption } from '../../base/errors.ts';
+import { messageOf } from '../../base/thrown.ts';
+import type { BuildFacts, BuildHistory, BuildNews, BuildProposal } from '../../ports/builds.ts';
+import type { AnyDefinition } from '../../typed/definition.ts';
+import type { Builds, BuildsHome, Version, Versions } from '../../typed/service/versions.ts';
+import { codecsOf, draftOf } from '../chain.ts';
+import { type Image, Library } from './library.ts';
+import { Numbering, type Setting } from './numbering.ts';
+import { BuildStore } from './store.ts';
+
+export class BuildVersions implements Versions, Builds {
+  readonly builds: Builds = this;
+  readonly #setting: Setting;
+  readonly #source: AnyDefinition | undefined;
+  readonly #home: BuildsHome | undefined;
+  #numbering: Numbering;
+  /** That of the service, once a node has told it. */
+  #space: number | undefined;
+  #isKept = false;
+  #whyUnkept: string | undefined;
+  /** What is derived from the numbering, once it was asked for. */
+  #derived: { all?: readonly Version[]; oldest?: Versions['oldest']; ids?: string[] } = {};
+
+  /**
+   * @param source the definition as it is now, if there is one
+   * @param home without a node, the build is taken to have its number
+   * @throws INVALID_OPTION
+   */
+  constructor(image: Image, source?: AnyDefinition, home?: BuildsHome) {
+    const linker = { require: image.require, codecs: codecsOf(image.own.written) };
+    // `authorize` is not replicated, and may use what the application has set up at its start.
+    const withSource = (frozen: AnyDefinition): AnyDefinition => {
+      if (source === undefined) return frozen;
+      if (home?.runsSource !== false) return draftOf(source, frozen);
+      return { ...frozen, ...(source.authorize && { authorize: source.authorize }) };
+    };
+    this.#source = source;
+    this.#home = home;
+    this.#setting = { image, library: new Library(image), linker, withSource, made: new Map() };
+    this.#numbering = new Numbering(this.#setting, undefined);
+    const { proposal, refusal } = this.#numbering.candidate ?? {};
+    if (refusal !== undefined) throw invalidOption('machines', `has a service that ${refusal}`);
+    if (home === undefined && proposal !== undefined)
+      this.#numbering = new Numbering(this.#setting, historyWith(proposal));
+  }
+
+  on(home: BuildsHome): Versions {
+    return new BuildVersions(this.#setting.image, this.#source, home);
+  }
+
+  get newest(): Version {
+    return this.#numbering.newest;
+  }
+
+  get lastNumber(): number {
+    return this.#numbering.lastNumber;
+  }
+
+  get oldest(): Versions['oldest'] {
+    if (this.#derived.oldest !== undefined) return this.#derived.oldest;
+    let number = this.lastNumber + 1;
+    while (this.#numbering.has(number - 1)) number -= 1;
+    this.#derived.oldest = { number, isPlain: this.#numbering.base?.oldest.isPlain === true };
+    return this.#derived.oldest;
+  }
+
+  get all(): readonly Version[] {
+    if (this.#derived.all !== undefined) return this.#derived.all;
+    const all: Version[] = [];
+    for (let number = this.lastNumber; number >= this.#since; number--) {
+      const version = this.at(number);
+      if (version === undefined) break;
+      all.unshift(version);
+    }
+    this.#derived.all = all;
+    return all;
+  }
+
+  /** No partition is in an earlier version. */
+  get #since(): number {
+    return this.#numbering.history?.versions.at(-1)?.since ?? 1;
+  }
+
+  at(number: number): Version | undefined {
+    // Every entry and every query asks.
+    return number === this.newest.number ? this.newest : this.#remembered(number);
+  }
+
+  #last: { readonly numbering: Numbering; readonly version: Version } | undefined;
+
+  #remembered(number: number): Version | undefined {
+    const numbering = this.#numbering;
+    if (this.#last?.numbering === numbering && this.#last.version.number === number)
+      return this.#last.version;
+    const version = numbering.at(number);
+    if (version !== undefined) this.#last = { numbering, version };
+    return version;
+  }
+
+  buildAt(number: number): string | undefined {
+    return this.#numbering.recordAt(number)?.build;
+  }
+
+  between(from: number, to: number): Version[] {
+    return this.#numbering.between(from, to);
+  }
+
+  ids(): string[] {
+    this.#derived.ids ??= this.#numbering.ids();
+    return this.#derived.ids;
+  }
+
+  facts(): BuildFacts {
+    const { history, base, candidate, lastNumber, lastBuild } = this.#numbering;
+    const { id: build } = this.#setting.image.own.build;
+    const { number: oldest } = this.oldest;
+    const meaning = history?.versions.length ? undefined : base?.meaning;
+    return {
+      build,
+      isFirst: candidate === undefined && lastNumber === base?.number,
+      lastNumber,
+      lastBuild,
+      lackedBuild: oldest > this.#since ? this.buildAt(oldest - 1) : undefined,
+      problem: candidate?.refusal ?? this.#whyUnkept,
+      isRefused: candidate?.refusal !== undefined,
+      proposal: candidate?.proposal,
+      adoption: meaning && { after: 0, ...meaning },
+    };
+  }
+
+  /** @throws INVALID_OPTION another service has the same partitions */
+  hear({ space, history, neededVersion }: BuildNews): void {
+    const { library, image } = this.#setting;
+    if (this.#home === undefined) return;
+    if (this.#space === undefined) library.open(new BuildStore(this.#home.store, space));
+    this.#space ??= space;
+    // A partition that the map no longer has may have lost its space.
+    if (space !== this.#space) return;
+    if (history !== undefined && history !== this.#numbering.history) this.#adopt(history);
+    if (!this.#isKept) this.#keepOwn();
+    if (neededVersion === undefined) return;
+    const from = Math.min(neededVersion, this.#since);
+    const needed = history?.versions.filter(({ number }) => number >= from) ?? [];
+    const first =
+      from <= (this.#numbering.base?.number ?? 0) ? (this.#numbering.base?.build ?? []) : [];
+    library.keepOnly([image.own.build.id, ...needed.map(({ build }) => build)].concat(first));
+    this.#derived = {};
+  }
+
+  #adopt(history: BuildHistory): void {
+    const known = this.#numbering.history;
+    if (isDeepStrictEqual(history, known)) return;
+    const last = known?.versions.at(-1);
+    const same = history.versions.find(({ number }) => number === last?.number) ?? last;
+    assert(same?.build === last?.build, 'Invariant: a number never goes to another build');
+    assert((history.versions.at(-1)?.number ?? 0) >= (last?.number ?? 0), 'a history only grows');
+    this.#numbering = new Numbering(this.#setting, history);
+    this.#derived = {};
+    for (const { number, build } of history.versions)
+      if (number >= this.#since) this.#setting.library.tryKeep(build);
+  }
+
+  /** The next image may not carry this build, so the node offers it only once it is stored. */
+  #keepOwn(): void {
+    try {
+      this.#setting.library.keep(this.#setting.image.own.build.id);
+      this.#isKept = true;
+      this.#whyUnkept = undefined;
+    } catch (error) {
+      this.#whyUnkept = `cannot store its build: ${messageOf(error)}; see to its disk`;
+    }
+  }
+}
+
+/** The history that has only this version. */
+export function historyWith({ version, migrations }: BuildProposal): BuildHistory {
+  return { space: 0, versions: [version], migrations, cancelling: undefined };
+}

@@ -1,0 +1,93 @@
+// Decides which builds a folder carries. A node keeps the builds that it was deployed with, so the
+// earlier ones serve only a node with an empty disk, and a restore.
+
+import { type Build, type Head, pinnedBy } from '../builds/format.ts';
+import type { Contents, Stored } from './folder.ts';
+import { committedBuild } from './history.ts';
+import { refusal, shown } from './refusal.ts';
+import type { Service } from './services.ts';
+
+/** The earlier builds that a new one leaves in the folder. */
+const earlierMax = 4;
+
+/**
+ * The folder with this head and its current build, the latest earlier builds, and those that the
+ * migrations need.
+ *
+ * @throws INVALID_ARGUMENT
+ */
+export function carried(
+  service: Service,
+  { head, build, builds, record, heads }: Stored & { readonly head: Head; readonly build: Build },
+): Contents {
+  const present = new Map(builds).set(build.id, build);
+  const others = head.earlier.filter((id) => id !== build.id && present.has(id));
+  // A build that was asked for stays until the next edit at least.
+  const isNew = heads.length !== 1 || heads[0]?.current !== build.id;
+  const earlier = [...new Set(others)].slice(0, isNew ? earlierMax : undefined);
+  return withBuilds(service, { record, head: { ...head, earlier }, builds: present });
+}
+
+/**
+ * The folder with this build as the latest of its earlier ones.
+ *
+ * @returns undefined if the folder has never had the build
+ * @throws INVALID_ARGUMENT
+ */
+export function keeping(service: Service, contents: Contents, id: string): Contents | undefined {
+  const { head } = contents;
+  const build = contents.builds.get(id) ?? committedBuild(service.folder, id);
+  if (head === undefined || build === undefined) return undefined;
+  if (id === head.current) return contents;
+  const earlier = [id, ...head.earlier.filter((each) => each !== id)];
+  const builds = new Map(contents.builds).set(id, build);
+  return withBuilds(service, { ...contents, head: { ...head, earlier }, builds });
+}
+
+/** What a cluster and its backup need of a service. */
+export interface Needs {
+  /** The oldest version. */
+  readonly version: number;
+  /** By ascending version. */
+  readonly builds: readonly string[];
+}
+
+/** The folder with exactly what a cluster needs, as far as its history has that. */
+export function pruned(service: Service, contents: Contents, needs: Needs): Contents {
+  const { record, head, builds } = contents;
+  const versions = record?.versions.filter(
+    ({ number }, at, all) =>
+      number >= needs.version || (head === undefined && at === all.length - 1),
+  );
+  const rest = record && versions?.length ? { ...record, versions } : undefined;
+  if (head === undefined) return { ...contents, record: rest };
+  const firstNumber = builds.get(head.first ?? '')?.version ?? 1;
+  const first = needs.version <= firstNumber ? head.first : undefined;
+  const found = needs.builds.flatMap(
+    (id) => builds.get(id) ?? committedBuild(service.folder, id) ?? [],
+  );
+  const earlier = [...new Set(found.map(({ id }) => id).reverse())].filter(
+    (id) => id !== head.current,
+  );
+  const all = new Map([...builds, ...found.map((build) => [build.id, build] as const)]);
+  return withBuilds(service, { record: rest, head: { ...head, earlier, first }, builds: all });
+}
+
+/** Leaves only the builds that the head names, and those that their migrations need. */
+function withBuilds(service: Service, contents: Contents & { readonly head: Head }): Contents {
+  const { current, earlier, first } = contents.head;
+  const builds = new Map<string, Build>();
+  const take = (id: string): Build => {
+    // After a merge, one branch may have dropped what the other needs.
+    const build = contents.builds.get(id) ?? committedBuild(service.folder, id);
+    if (build === undefined)
+      throw refusal(
+        `${shown(service.folder)} lacks build ${id}; restore it from your version control`,
+      );
+    builds.set(id, build);
+    return build;
+  };
+  for (const id of [current, ...earlier, first ?? current])
+    for (const pinned of pinnedBy(take(id))) take(pinned);
+  return { ...contents, builds };
+}

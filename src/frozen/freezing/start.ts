@@ -1,0 +1,117 @@
+// A service before its code is looked at: what its folder has, what `--replace` takes back of that,
+// and the files of SQL that it has now.
+
+import { resolve } from 'node:path';
+import type { Build, BuildMigration } from '../builds/format.ts';
+import type { VersionsRecord } from '../record.ts';
+import { pathFrom } from './bundling.ts';
+import { type Stored, storedIn } from './folder.ts';
+import { type Inheritance, inheritedFrom, inheritedFromRecord, withFiles } from './migrations.ts';
+import { refusal, shown } from './refusal.ts';
+import type { Service } from './services.ts';
+
+/** A service, and what the command line says of it. */
+export interface Order extends Service {
+  /** Default: the folder that the service has had so far. */
+  readonly migrationsFolder?: string | undefined;
+  /** The migration that may change or go; or a `serial`, for all that were frozen since. */
+  readonly replaced?: string | number | undefined;
+}
+
+export interface Start extends Inheritance {
+  readonly order: Order;
+  /** Without the replaced versions of release 0.5.0. */
+  readonly stored: Stored;
+  /** The builds that the heads name. */
+  readonly currents: readonly Build[];
+  /** Whether the new build stands for the code that a cluster may have run before it was frozen. */
+  readonly isFirst: boolean;
+  /** From the folder of builds. */
+  readonly migrationsFolder: string | undefined;
+  /** The frozen migrations, with the files as they are now. */
+  readonly migrations: readonly BuildMigration[];
+}
+
+/** @throws INVALID_ARGUMENT */
+export function startOf(order: Order): Start {
+  const { name, folder } = order;
+  const found = storedIn(folder);
+  const frozen = inheritanceOf(found);
+  const { heads } = found;
+  const lastSerial = Math.max(
+    found.record?.versions.at(-1)?.number ?? 0,
+    ...heads.map((it) => it.serial),
+  );
+  const replaced = replacedOf(order, { frozen, lastSerial, isNumbered: heads.length === 0 });
+  const isReplaced = (each: BuildMigration): boolean =>
+    typeof replaced === 'number' ? each.serial >= replaced : each.name === replaced;
+  const serial = typeof replaced === 'number' ? replaced : lastSerial + 1;
+  const stored = { ...found, record: found.record && recordBefore(order, found.record, serial) };
+  const firsts = new Set(heads.flatMap(({ first }) => first ?? []));
+  if (firsts.size > 1)
+    throw refusal(
+      `two branches have begun to freeze "${name}"; take ${shown(folder)} from the one that is deployed, and freeze again`,
+    );
+  const firstSerial = [...firsts].map((id) => found.builds.get(id)?.version ?? 1)[0] ?? 0;
+  const isFirst = heads.length === 0 ? stored.record === undefined : serial <= firstSerial;
+  const known =
+    heads.find((each) => each.migrationsFolder)?.migrationsFolder ?? found.record?.migrationsFolder;
+  const sqlFolder = order.migrationsFolder ?? (known && resolve(folder, known));
+  if (sqlFolder !== undefined && known === undefined && !isFirst)
+    throw refusal(
+      `"${name}" was frozen without a folder of migrations, so it cannot be told which of those files its cluster has run. Go on with schema and migrate in its definition`,
+    );
+  const inheritance = { frozen, isReplaced, serial };
+  return {
+    ...inheritance,
+    order,
+    stored,
+    currents: currentsOf(found),
+    isFirst,
+    migrationsFolder: sqlFolder && pathFrom(folder, sqlFolder),
+    migrations: sqlFolder === undefined ? frozen : withFiles(inheritance, sqlFolder),
+  };
+}
+
+/** The migrations that a folder has frozen. */
+export function inheritanceOf(stored: Stored): BuildMigration[] {
+  if (stored.heads.length > 0) return inheritedFrom(currentsOf(stored));
+  return stored.record === undefined ? [] : inheritedFromRecord(stored.record);
+}
+
+function currentsOf({ heads, builds }: Stored): Build[] {
+  return heads.flatMap(({ current }) => builds.get(current) ?? []);
+}
+
+/** A numbered version would run its own file first, so it goes with that file. */
+function replacedOf(
+  { name, replaced }: Order,
+  known: {
+    readonly frozen: readonly BuildMigration[];
+    readonly lastSerial: number;
+    readonly isNumbered: boolean;
+  },
+): Order['replaced'] {
+  if (typeof replaced === 'number' && replaced > known.lastSerial)
+    throw refusal(`"${name}" has no frozen version ${replaced} to replace`);
+  if (typeof replaced !== 'string') return replaced;
+  const migration = known.frozen.find((each) => each.name === replaced);
+  if (migration !== undefined) return known.isNumbered ? migration.serial : replaced;
+  const latest = known.frozen.slice(-3).map((each) => each.name);
+  throw refusal(
+    `"${name}" has no frozen migration ${replaced} to replace; its latest are: ${latest.join(', ') || 'none'}`,
+  );
+}
+
+function recordBefore(
+  { name }: Order,
+  record: VersionsRecord,
+  number: number,
+): VersionsRecord | undefined {
+  const versions = record.versions.filter((each) => each.number < number);
+  const last = versions.at(-1);
+  if (last !== undefined)
+    return { ...record, versions, migrations: record.migrations.slice(0, last.migrationCount) };
+  if (record.versions[0]?.id === undefined) return undefined;
+  throw refusal(`version ${number} of "${name}" cannot be replaced: the one before it is gone`);
+}

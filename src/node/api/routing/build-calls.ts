@@ -1,0 +1,57 @@
+// Calls of a service with builds. Such a call is made for the one version in which its partition
+// was last seen. If a switch overtakes it, it changes nothing, and is made again.
+
+import { hash } from 'node:crypto';
+import { isKommanderError } from '../../../base/errors.ts';
+import type { Call } from '../../../typed/call.ts';
+import { Failure } from '../../../typed/commands/outcome.ts';
+import { callIn } from '../../../typed/service/calls.ts';
+import type { Builds } from '../../../typed/service/versions.ts';
+import type { CallOptions, WaitOptions } from '../../shared/index.ts';
+import type { CallTime } from './call-time.ts';
+import { type Method, sameCall } from './service-access.ts';
+
+/** The call for a partition in this version, or else what that version has said against it. */
+export async function buildCallAt(
+  method: Method,
+  { key, given, input }: { readonly key: string; readonly given: unknown; readonly input: unknown },
+  found: {
+    readonly builds: Builds;
+    readonly version: number;
+    readonly time: CallTime<WaitOptions>;
+  },
+): Promise<Call | { readonly cause?: unknown }> {
+  const { access, kind, name } = method;
+  const version = found.builds.at(found.version);
+  if (version === undefined) return {};
+  if (version === access.versions.newest) return sameCall(method, key, input);
+  try {
+    const call = await found.time.untilParsed(callIn(version, kind, { name, key, given }));
+    return call === undefined ? {} : { ...sameCall(method, key, input), ...call };
+  } catch (cause) {
+    if (isKommanderError(cause, 'WAIT_TIMEOUT') || isKommanderError(cause, 'ABORTED')) throw cause;
+    return { cause };
+  }
+}
+
+/** Whether the outcome of a command says that it has met another version than its own. */
+export function isOvertaken({ name }: Method, outcome: unknown): boolean {
+  if (typeof outcome !== 'object' || !(outcome instanceof Failure)) return false;
+  const { code, details, cause } = outcome.error;
+  // A failure that a command has thrown has a cause.
+  return code === 'MACHINE_VERSION' && details.command === name && cause === undefined;
+}
+
+/** Scopes and owners of keys are told by their beginnings. */
+const keptKeyLength = 48;
+
+/**
+ * The partition keeps a refusal as the result of its idempotency key. So the call goes on with a
+ * key that follows from that one. Every repetition gets the same refusal, and so finds the same key.
+ */
+export function afterRefusal<Options extends CallOptions>(options: Options): Options {
+  const { idempotencyKey: key } = options;
+  if (key === undefined) return options;
+  const head = key.slice(0, keptKeyLength).toWellFormed();
+  return { ...options, idempotencyKey: `${head}#${hash('sha256', key, 'base64url')}` };
+}

@@ -1,0 +1,101 @@
+// What every node does for its services with builds, whether or not it leads: it tells them of new
+// numbers, has their first build recorded, and lets them delete the builds that it no longer needs.
+
+import { isDeepStrictEqual } from 'node:util';
+import { invalidOption } from '../../../base/errors.ts';
+import type { PartitionMap } from '../../../cluster/partition-map.ts';
+import { isAvailable } from '../../peers/index.ts';
+import type { Replicas } from '../state/context.ts';
+import { hasReplica, type Partition } from '../state/partition.ts';
+import {
+  buildNewsOf,
+  machineNameOf,
+  reviewVersion,
+  storedVersionOf,
+} from '../versions/own-version.ts';
+import { commitNumber } from './numbering.ts';
+import { noteStepFailed } from './steps.ts';
+
+/** Called for each new map, before a replica can get an entry that depends on it. */
+export function reviewBuilds(replicas: Replicas, former: PartitionMap): void {
+  if (isDeepStrictEqual(former.builds, replicas.cluster.map.builds)) return;
+  for (const partition of replicas.partitions.values()) {
+    const { versioning } = partition;
+    // A machine in another thread may not have told yet whether it has builds.
+    if (versioning !== undefined && versioning.facts._build === undefined) continue;
+    reviewVersion(replicas, partition);
+    if (versioning !== undefined) replicas.serviceSteps.changed.add(partition);
+  }
+}
+
+/** Called at every tick. */
+export function tickBuilds(replicas: Replicas): void {
+  const { node, settings, partitions } = replicas;
+  if (node.tickCount % settings.electionTicks !== 0) return;
+  const bySpace = new Map<number, [Partition, ...Partition[]]>();
+  for (const partition of partitions.values()) {
+    if (partition.versioning?.facts._build === undefined) continue;
+    const { space } = buildNewsOf(replicas, partition);
+    if (bySpace.get(space)?.push(partition) === undefined) bySpace.set(space, [partition]);
+  }
+  for (const [space, all] of bySpace) attend(replicas, space, all);
+}
+
+function attend(
+  replicas: Replicas,
+  space: number,
+  all: readonly [Partition, ...Partition[]],
+): void {
+  const { ofBuilds } = replicas.serviceSteps;
+  const [first] = all;
+  const { build, problem, isRefused, lastNumber = 0 } = first.versioning?.facts._build ?? {};
+  const before = ofBuilds.get(space);
+  const neededVersion = all.reduce(
+    (least, each) => Math.min(least, storedVersionOf(replicas, each) ?? least),
+    lastNumber,
+  );
+  ofBuilds.set(space, { neededVersion, problem });
+  if (problem !== undefined && problem !== before?.problem) {
+    const fields = { machine: machineNameOf(replicas, first), build, reason: `it ${problem}` };
+    replicas.observe({ level: 'error', name: 'build-refused', fields });
+  }
+  // Such a problem, a full disk for example, may have passed.
+  if (problem !== undefined && !isRefused) for (const each of all) reviewVersion(replicas, each);
+  if (neededVersion > (before?.neededVersion ?? 0)) reviewVersion(replicas, first, neededVersion);
+  const ofFirst = all.find(({ versioning: { facts } = {} }) => {
+    return facts !== undefined && facts.version === facts._build?.adoption?.version.number;
+  });
+  if (ofFirst !== undefined && hasReplica(ofFirst)) adopt(replicas, ofFirst);
+}
+
+/**
+ * A state without a history is in the folder's first build. The cluster records that as soon as it
+ * can, since a folder that is not committed calls every build its first.
+ */
+function adopt(replicas: Replicas, partition: Partition): void {
+  const adoption = partition.versioning?.facts._build?.adoption;
+  if (adoption === undefined || replicas.cluster.genesis.isReadOnly) return;
+  if (!isAvailable(replicas.peers, 'builds')) return;
+  void commitNumber(replicas, partition, adoption).catch((error: unknown) =>
+    noteStepFailed(replicas, partition, error),
+  );
+}
+
+/**
+ * Ends the start of a node whose build cannot work on the state, so that a rolling deployment stops
+ * at its first node.
+ *
+ * @throws INVALID_OPTION
+ */
+export async function checkBuilds(replicas: Replicas): Promise<void> {
+  const seen = new Set<number>();
+  for (const partition of replicas.partitions.values()) {
+    const { space, history } = buildNewsOf(replicas, partition);
+    if (history === undefined || partition.id === 0 || seen.has(space)) continue;
+    const facts = partition.versioning?.facts ?? (await partition.machine?.agenda?.());
+    if (facts !== undefined) seen.add(space);
+    if (facts?._build?.isRefused !== true) continue;
+    const name = machineNameOf(replicas, partition);
+    throw invalidOption('machines', `has "${name}", which ${facts._build.problem}`);
+  }
+}

@@ -1,0 +1,141 @@
+// Has partition 0 give a build its number, just before the first partition begins with it or
+// switches to it, and finds out which members have stored that (`../build-gate.ts`). A build whose
+// dry run fails therefore leaves no trace in the cluster.
+
+import { whole } from '../../../base/codec.ts';
+import { historyOf } from '../../../cluster/builds.ts';
+import { partitionBusy } from '../../../cluster/map-commands.ts';
+import type { BuildProposal } from '../../../ports/builds.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import { callPeer, connectedIds, isAvailable, poll, type Topic } from '../../peers/index.ts';
+import { limitsIn } from '../../shared/index.ts';
+import { hasNumbers } from '../build-gate.ts';
+import { partitionOf } from '../replicas.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+import { enqueueCommit } from '../storage/queue.ts';
+import { buildNewsOf, codeIdAt, noteVersion } from '../versions/own-version.ts';
+import { planSwitch } from '../versions/switch-plan.ts';
+import { surveyMachine } from './survey.ts';
+
+/** Answers with the count of numbers that this node has on its disk, after a short wait for more. */
+export const numbersTopic: Topic<number, number, Replicas> = {
+  name: 'builds.stored',
+  room: 'upkeep',
+  isReadOnly: true,
+  request: whole,
+  response: whole,
+  async answer(replicas, wanted) {
+    const { serviceSteps, settings, cluster } = replicas;
+    const known = (): number => cluster.map.builds?.numberedCount ?? 0;
+    if (known() < wanted) replicas.owner.onSystemLagging();
+    await poll(
+      replicas.peers,
+      limitsIn(replicas, settings.electionMs / 2),
+      () => known() >= wanted,
+    );
+    const count = known();
+    // The map is stored with the next write.
+    if (serviceSteps.storingNumbers?.count !== count)
+      serviceSteps.storingNumbers = {
+        count,
+        done: enqueueCommit(replicas, partitionOf(replicas, 0)),
+      };
+    await serviceSteps.storingNumbers.done;
+    return count;
+  },
+};
+
+/** Called at every tick. */
+export function tickNumbers(replicas: Replicas): void {
+  const { cluster, peers, serviceSteps } = replicas;
+  if (cluster.map.builds === undefined) return;
+  for (const nodeId of serviceSteps.storedNumbers.keys())
+    if (!peers.replicaIds.has(nodeId)) serviceSteps.storedNumbers.delete(nodeId);
+  for (const nodeId of connectedIds(peers)) void askForNumbers(replicas, nodeId);
+}
+
+/** Never rejects: the next tick asks again. */
+function askForNumbers(replicas: Replicas, nodeId: NodeId): Promise<void> | undefined {
+  const { cluster, peers, serviceSteps, settings } = replicas;
+  const replicaId = peers.replicaIds.get(nodeId);
+  if (replicaId === undefined || hasNumbers(replicas, nodeId)) return undefined;
+  const request = cluster.map.builds?.numberedCount ?? 0;
+  const call = { topic: numbersTopic, request, limits: limitsIn(replicas, settings.electionMs) };
+  const ask = async (): Promise<void> => {
+    const count = await callPeer(peers, nodeId, call).catch(() => undefined);
+    if (count !== undefined) serviceSteps.storedNumbers.set(nodeId, { replicaId, count });
+    serviceSteps.askingNumbers.delete(nodeId);
+  };
+  const asking = serviceSteps.askingNumbers.get(nodeId) ?? ask();
+  serviceSteps.askingNumbers.set(nodeId, asking);
+  return asking;
+}
+
+/**
+ * Asks the members for what the number of a version needs. That may take long, so it is done
+ * before the partition's writes are held.
+ *
+ * @returns the function after which the leader may append a step to this version. It throws
+ *   PARTITION_BUSY if the version is another one by then
+ */
+export async function prepareNumber(
+  replicas: Replicas,
+  partition: Partition,
+  version: number,
+): Promise<() => Promise<void>> {
+  const { versioning } = partition;
+  const id = versioning && codeIdAt(versioning.facts, version);
+  const proposal = await proposalFor(replicas, partition, version);
+  return async () => {
+    if (proposal !== undefined) await commitNumber(replicas, partition, proposal);
+    // The leader may apply the step before its own disk has it.
+    const { nodeId } = replicas.settings;
+    const holders = [...partition.raft.progress.keys()].map((each) =>
+      replicas.peers.nodeIds.get(each),
+    );
+    const asked = new Set([
+      nodeId,
+      ...connectedIds(replicas.peers).filter((each) => holders.includes(each)),
+    ]);
+    await Promise.all([...asked].map((each) => askForNumbers(replicas, each)));
+    const facts = versioning?.facts;
+    const isNumbered = facts?._build !== undefined && version <= facts._build.lastNumber;
+    if (!isNumbered || codeIdAt(facts, version) !== id || !hasNumbers(replicas, nodeId))
+      throw partitionBusy(partition.id, `version ${version} has not got its number yet`);
+  };
+}
+
+async function proposalFor(
+  replicas: Replicas,
+  partition: Partition,
+  version: number,
+): Promise<BuildProposal | undefined> {
+  const { proposal, adoption } = partition.versioning?.facts._build ?? {};
+  if (version === adoption?.version.number)
+    return isAvailable(replicas.peers, 'builds') ? adoption : undefined;
+  if (version !== proposal?.version.number) return undefined;
+  const found = await surveyMachine(replicas, partition);
+  const reached = found.partitionIds.map((id) => planSwitch(found, id).version);
+  const latest = reached.reduce((one, other) => Math.max(one, other), 0);
+  if (latest >= version) throw partitionBusy(partition.id, `version ${version} is taken`);
+  const history = historyOf(replicas.cluster.map.builds, buildNewsOf(replicas, partition).space);
+  const earliest = reached.reduce((one, other) => Math.min(one, other), version);
+  // A partition without an answer, or one that a split has just made, may be in any version.
+  const isKnown = !found.isOutdated && (earliest > 0 || history === undefined);
+  const since = isKnown ? earliest || (latest ? 1 : version) : history?.versions.at(-1)?.since;
+  return { ...proposal, version: { ...proposal.version, since: since ?? 1 } };
+}
+
+/** Resolves when the partition's machine knows the number. @throws as a change of the map */
+export async function commitNumber(
+  replicas: Replicas,
+  partition: Partition,
+  proposal: BuildProposal,
+): Promise<void> {
+  const { space } = buildNewsOf(replicas, partition);
+  const limits = limitsIn(replicas, replicas.settings.electionMs);
+  await replicas.owner.changeBuilds({ kind: 'numberBuild', space, proposal }, limits);
+  const agenda = await partition.machine?.agenda?.(buildNewsOf(replicas, partition));
+  if (agenda !== undefined) noteVersion(replicas, partition, agenda);
+}

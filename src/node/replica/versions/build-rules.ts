@@ -1,0 +1,76 @@
+// What the members' builds allow (docs/internals/builds.md). A partition switches only to the build
+// that all members were deployed with. These rules are pure, like those of `switch-plan.ts`.
+
+import type { OfferedBuild } from '../../../ports/builds.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { FeatureObstacle, VersionObstacle } from '../../shared/index.ts';
+
+/** A member's build, and what tells its newest version from any other with that number. */
+export interface Offer extends OfferedBuild {
+  readonly id: string;
+}
+
+/** A member, as far as its build is concerned. */
+export interface Offering {
+  readonly nodeId: NodeId;
+  readonly facts:
+    | { readonly newestVersion: number; readonly offer?: Offer | undefined }
+    | undefined;
+  /** What keeps the member from the feature `builds`. */
+  readonly buildGate: FeatureObstacle['reason'] | undefined;
+}
+
+type Obstacle = readonly [reason: VersionObstacle['reason'], message: string];
+
+const gated: Readonly<Record<FeatureObstacle['reason'], Obstacle>> = {
+  earlierRelease: ['earlierRelease', 'runs a release of Kommander without builds; upgrade it'],
+  hold: ['holdGeneration', 'has the option holdGeneration; restart it without that option'],
+  unheard: ['down', 'may run a release of Kommander without builds; start it, or remove it'],
+};
+
+/** The first of the members whose build would be the latest version; undefined without builds. */
+export function leadingOf<Party extends Offering>(parties: readonly Party[]): Party | undefined {
+  const newestOf = ({ facts }: Party): number => facts?.newestVersion ?? 0;
+  const offering = parties.filter(({ facts }) => facts?.offer !== undefined);
+  return offering.toSorted((one, other) => newestOf(other) - newestOf(one))[0];
+}
+
+/** Why the member keeps a partition from the build of `leading`. */
+export function buildObstacleOf(party: Offering, leading: Offering): Obstacle | undefined {
+  const { offer: wanted, newestVersion: version = 0 } = leading.facts ?? {};
+  const { offer, newestVersion = 0 } = party.facts ?? {};
+  if (offer?.problem !== undefined) return ['migration', offer.problem];
+  if (wanted === undefined) return undefined;
+  // The first build needs no number, and stands for the same code before it was frozen.
+  if (!wanted.isFirst && party.buildGate !== undefined) return gated[party.buildGate];
+  const isSame = newestVersion === version && (offer ? offer.id === wanted.id : wanted.isFirst);
+  if (newestVersion === 0 || isSame) return undefined;
+  if (offer?.build === wanted.build)
+    return ['unanswered', 'has not learnt the latest version yet; see whether it is connected'];
+  const own = offer === undefined ? `version ${newestVersion}` : `build ${offer.build}`;
+  const message = `has ${own}, but "${leading.nodeId}" has build ${wanted.build}; deploy one build on all nodes`;
+  return [newestVersion < version ? 'olderCode' : 'otherCode', message];
+}
+
+/**
+ * The version with which a partition begins, or 0 if it must wait. That is the members' build, or
+ * else the one that has the last number. A silent member is not waited for.
+ *
+ * @param allowed the latest version that `holdVersions` allows
+ */
+export function firstBuildOf(
+  parties: readonly Offering[],
+  leading: Offering,
+  allowed: number,
+): number {
+  const { offer: wanted, newestVersion = 0 } = leading.facts ?? {};
+  const isAgreed = parties.every((party) => buildObstacleOf(party, leading) === undefined);
+  if (isAgreed && newestVersion <= allowed) return newestVersion;
+  // A new cluster hears its members within a moment, and must not begin with old code meanwhile.
+  if (parties.some(({ buildGate }) => buildGate === 'unheard')) return 0;
+  const hasLast = ({ facts: { offer } = { newestVersion: 0 } }: Offering): boolean =>
+    offer === undefined ||
+    (offer.lastBuild === wanted?.lastBuild && offer.lackedBuild !== offer.lastBuild);
+  const last = parties.every(hasLast) ? (wanted?.lastNumber ?? 0) : 0;
+  return last === 0 && isAgreed ? newestVersion : last;
+}

@@ -1,0 +1,93 @@
+// What a cluster records of the builds of a service, and what a node and its machines tell each
+// other about them (docs/internals/builds.md).
+
+/** The builds that a cluster has run for one service. It is a part of the partition map. */
+export interface BuildHistory {
+  /** The hash space of the service. */
+  readonly space: number;
+  /** Ascending, without gaps. Old ones are dropped. */
+  readonly versions: readonly NumberedBuild[];
+  /** In the order in which the cluster has run them. The list only grows. */
+  readonly migrations: readonly KnownMigration[];
+  /** An operator's decision, which the next version with this build takes over. */
+  readonly cancelling: { readonly build: string; readonly commands: readonly string[] } | undefined;
+}
+
+/** What the number of a version means. It never changes. */
+export interface NumberedBuild {
+  readonly number: number;
+  readonly build: string;
+  /** No partition was in an earlier version when this one got its number. */
+  readonly since: number;
+  /** How many of the history's migrations a state in this version has had. */
+  readonly migrationCount: number;
+  /** The key columns of the tables that only other builds know. */
+  readonly keys: readonly { readonly table: string; readonly column: string }[];
+  /** The switch to this version cancels the timers of these commands. */
+  readonly cancelled: readonly string[];
+  /** The cluster may have run this code before it was frozen, so its states do not name it. */
+  readonly isFirst: boolean;
+}
+
+/** A file of SQL, or the options `migrate` and `migrateTimer` of one build. */
+export interface KnownMigration {
+  readonly name: string;
+  readonly hash: string;
+  /** Whether a build that lacks it may work on the state. */
+  readonly isReversible: boolean;
+  /** Present once the build of a version has lacked the file, which still defines its tables. */
+  readonly sql: string | undefined;
+}
+
+/** The next version of a history. */
+export interface BuildProposal {
+  /** The last number in the history that this proposal was made from, or 0. */
+  readonly after: number;
+  readonly version: NumberedBuild;
+  /** The migrations that the history lacks, and those that get their `sql`. */
+  readonly migrations: readonly KnownMigration[];
+}
+
+/** What a node tells a machine, before the machine gets a state or an entry that depends on it. */
+export interface BuildNews {
+  readonly space: number;
+  readonly history: BuildHistory | undefined;
+  /** If present, no replica on this node will need an earlier version again. */
+  readonly neededVersion?: number | undefined;
+}
+
+/** What all members must agree on before a partition begins or switches. */
+export interface OfferedBuild {
+  /** The build that this node was deployed with. */
+  readonly build: string;
+  /** Whether it is the version that a cluster without a history is taken to be in. */
+  readonly isFirst: boolean;
+  /** The last version that has a number, and its build. They are 0 and empty if there is none. */
+  readonly lastNumber: number;
+  readonly lastBuild: string;
+  /** The latest build that a partition may still run, and that this node lacks. */
+  readonly lackedBuild: string | undefined;
+  /** Why the cluster must not switch to this node's build, as a sentence without its subject. */
+  readonly problem: string | undefined;
+}
+
+/** The part of an agenda that only a service with builds has. */
+export interface BuildFacts extends OfferedBuild {
+  /** The problem lasts whatever else happens in the cluster, so the node must not start. */
+  readonly isRefused: boolean;
+  /** Present if the newest version has no number yet, and this node can describe it. */
+  readonly proposal: BuildProposal | undefined;
+  /** Present while the history is empty: records the first build of the folder. */
+  readonly adoption: BuildProposal | undefined;
+}
+
+/** The bounds of a history. */
+export const historyLimits = {
+  /** Versions that are kept although no partition is in them. */
+  keptMax: 256,
+  versionsMax: 1_024,
+  migrationsMax: 16_384,
+  /** Of all `sql` together, in UTF-16 units. */
+  sqlLengthMax: 262_144,
+  cancelledMax: 64,
+} as const;

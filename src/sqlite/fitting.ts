@@ -1,0 +1,54 @@
+// Whether code that was written for one schema can work on the tables to which later migrations
+// have led. It finds what must fail; like any database, it cannot know what the data means.
+
+import { Connection } from './connection.ts';
+import { firstStage, runStages } from './migration-stages.ts';
+import { type Schema, trialSources } from './schema.ts';
+import { ownPrefix } from './sql.ts';
+
+interface Column {
+  readonly table: string;
+  readonly name: string;
+  /** Whether an insert must give it a value. */
+  readonly isRequired: number;
+}
+
+/** A single column that is the primary key may be the rowid, which SQLite fills in. */
+const columnsSql = `SELECT list.name AS "table", part.name,
+    "notnull" AND dflt_value IS NULL AND NOT hidden AND NOT (pk AND upper(part.type) = 'INTEGER') AS isRequired
+  FROM pragma_table_list list, pragma_table_xinfo(list.name) part
+  WHERE schema = 'main' AND list.type <> 'shadow'
+    AND list.name NOT GLOB 'sqlite_*' AND list.name NOT GLOB '${ownPrefix}*'`;
+
+const advice =
+  'Put the earlier source back beside the later migrations, add one that restores what it needs, and freeze that';
+
+/** Why code for `own` cannot work on `present`. */
+export function misfitOf(own: Schema, present: Schema): string | undefined {
+  const [known, found] = [columnsOf(own), columnsOf(present)];
+  const titleOf = ({ table, name }: Column): string => `${table}.${name}`.toLowerCase();
+  const [knownTitles, foundTitles] = [known, found].map((all) => new Set(all.map(titleOf)));
+  const gone = known.find((each) => !foundTitles?.has(titleOf(each)));
+  if (gone !== undefined)
+    return `it needs the column ${gone.table}.${gone.name}, which a later migration has removed. ${advice}`;
+  const tables = new Set(known.map(({ table }) => table.toLowerCase()));
+  const unfilled = found.find(
+    (each) =>
+      each.isRequired && tables.has(each.table.toLowerCase()) && !knownTitles?.has(titleOf(each)),
+  );
+  return (
+    unfilled &&
+    `it cannot insert a row without the column ${unfilled.table}.${unfilled.name}, which a later migration has added as NOT NULL without a default. ${advice}`
+  );
+}
+
+function columnsOf({ sql }: Schema): Column[] {
+  const connection = new Connection(':memory:');
+  try {
+    connection.raw.exec('PRAGMA foreign_keys = OFF');
+    runStages(connection, [firstStage(sql)], trialSources());
+    return connection.raw.prepare(columnsSql).all() as object[] as Column[];
+  } finally {
+    connection.close();
+  }
+}
