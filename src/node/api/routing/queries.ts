@@ -28,7 +28,7 @@ import {
 } from './service-access.ts';
 
 /** As `read`, with the options of a handle. */
-export function readAsCaller(
+export function queryAsCaller(
   method: Method,
   given: unknown,
   options: (ReadOptions & Pick<CallOptions, 'caller'>) | undefined,
