@@ -15,9 +15,10 @@ interface Column {
 
 /** A single column that is the primary key may be the rowid, which SQLite fills in. */
 const columnsSql = `SELECT list.name AS "table", part.name,
-    "notnull" AND dflt_value IS NULL AND NOT hidden AND NOT (pk AND upper(part.type) = 'INTEGER') AS isRequired
+    "notnull" AND dflt_value IS NULL AND NOT hidden
+      AND NOT (pk AND upper(part.type) = 'INTEGER') AS isRequired
   FROM pragma_table_list list, pragma_table_xinfo(list.name) part
-  WHERE schema = 'main' AND list.type <> 'shadow'
+  WHERE list.schema = 'main' AND list.type <> 'shadow'
     AND list.name NOT GLOB 'sqlite_*' AND list.name NOT GLOB '${ownPrefix}*'`;
 
 const advice =
