@@ -1,5 +1,5 @@
-// The file `versions.json`, in which release 0.5.0 has numbered the frozen versions of a service. It
-// lives in the application's repository, so every later release must read it. All its paths are
+// The file `versions.json`, in which release 0.5.0 has numbered the frozen versions of a service.
+// It lives in the application's repository, so every later release must read it. All its paths are
 // relative to its folder, and have `/`.
 
 /** The format of `versions.json`, and of the files beside it. */

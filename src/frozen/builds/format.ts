@@ -1,6 +1,6 @@
-// The file `builds.json`, in which `kommander freeze` keeps the recent builds of a service. It lives
-// in the application's repository, and a node stores its builds in the same form, so every later
-// release must read it. It is a list with one item on each line, which Git can merge line by line.
+// The file `builds.json`, in which `kommander freeze` keeps the recent builds of a service. It
+// lives in the application's repository, and a node stores its builds in the same form, so every
+// later release must read it. It is a list with one item on each line, which Git can merge.
 
 import { exactHash } from '../hashes.ts';
 import type { Migration, Origin } from '../record.ts';

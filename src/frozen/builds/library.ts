@@ -74,7 +74,7 @@ export class Library {
     try {
       if (this.#store?.has(id) === false) this.keep(id);
     } catch {
-      // The node reports a disk that fails, and it reports the lack of this build if it comes to it.
+      // The node reports a disk that fails, and the lack of this build if it comes to that.
     }
   }
 

@@ -46,7 +46,9 @@ interface Base {
 interface Candidate {
   readonly meaning: Meaning;
   readonly proposal?: BuildProposal | undefined;
+  /** It continues "the build". */
   readonly refusal?: string;
+  readonly cause?: unknown;
 }
 
 export class Numbering {
@@ -212,6 +214,7 @@ export class Numbering {
     const reason = messageOf(error);
     return {
       meaning,
+      cause: error,
       refusal: `cannot work on the state of version ${this.lastNumber}: ${reason}`,
     };
   }

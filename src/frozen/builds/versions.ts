@@ -3,7 +3,6 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import { assert } from '../../base/assert.ts';
-import { invalidOption } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
 import type { BuildFacts, BuildHistory, BuildNews, BuildProposal } from '../../ports/builds.ts';
 import type { AnyDefinition } from '../../typed/definition.ts';
@@ -21,6 +20,8 @@ export class BuildVersions implements Versions, Builds {
   #numbering: Numbering;
   /** That of the service, once a node has told it. */
   #space: number | undefined;
+  /** The version that was last asked for, besides the newest. */
+  #last: { readonly numbering: Numbering; readonly version: Version } | undefined;
   #isKept = false;
   #whyUnkept: string | undefined;
   /** What is derived from the numbering, once it was asked for. */
@@ -43,10 +44,16 @@ export class BuildVersions implements Versions, Builds {
     this.#home = home;
     this.#setting = { image, library: new Library(image), linker, withSource, made: new Map() };
     this.#numbering = new Numbering(this.#setting, undefined);
-    const { proposal, refusal } = this.#numbering.candidate ?? {};
-    if (refusal !== undefined) throw invalidOption('machines', `has a service that ${refusal}`);
+    this.check();
+    const { proposal } = this.#numbering.candidate ?? {};
     if (home === undefined && proposal !== undefined)
       this.#numbering = new Numbering(this.#setting, historyWith(proposal));
+  }
+
+  /** @throws why the node's own build cannot follow the last version */
+  check(): void {
+    const { refusal, cause } = this.#numbering.candidate ?? {};
+    if (refusal !== undefined) throw cause ?? new Error(`it ${refusal}`);
   }
 
   on(home: BuildsHome): Versions {
@@ -91,8 +98,6 @@ export class BuildVersions implements Versions, Builds {
     return number === this.newest.number ? this.newest : this.#remembered(number);
   }
 
-  #last: { readonly numbering: Numbering; readonly version: Version } | undefined;
-
   #remembered(number: number): Version | undefined {
     const numbering = this.#numbering;
     if (this.#last?.numbering === numbering && this.#last.version.number === number)
@@ -133,13 +138,12 @@ export class BuildVersions implements Versions, Builds {
     };
   }
 
-  /** @throws INVALID_OPTION another service has the same partitions */
   hear({ space, history, neededVersion }: BuildNews): void {
     const { library, image } = this.#setting;
     if (this.#home === undefined) return;
     if (this.#space === undefined) library.open(new BuildStore(this.#home.store, space));
     this.#space ??= space;
-    // A partition that the map no longer has may have lost its space.
+    // A machine that was made on trial, or whose partition is gone, may have lost its space.
     if (space !== this.#space) return;
     if (history !== undefined && history !== this.#numbering.history) this.#adopt(history);
     if (!this.#isKept) this.#keepOwn();

@@ -74,8 +74,8 @@ export function withFiles(
 }
 
 /**
- * Adds the options `migrate` and `migrateTimer` of the source, unless they are frozen already. Their
- * text names them, so they run once however long they stay in the source.
+ * Adds the options `migrate` and `migrateTimer` of the source, unless they are frozen already.
+ * Their text names them, so they run once however long they stay in the source.
  *
  * @param code `hash` is undefined if the source has neither
  */

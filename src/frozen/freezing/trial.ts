@@ -103,8 +103,7 @@ export async function tryBuild(start: Start, { head, builds, record }: Contents)
       const migrations = before.migrations.map(knownOf);
       const history = historyWith({ after: 0, version: plainVersion(before, 1), migrations });
       opened.hear({ space: 0, history });
-      const { problem } = opened.facts();
-      if (problem !== undefined) throw new Error(problem.replace(/^cannot work on.*?: /, ''));
+      opened.check();
     }
     const alone = new BuildVersions(image);
     if (image.numbered !== undefined) alone.between(alone.lastNumber - 1, alone.lastNumber);

@@ -8,7 +8,7 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { Replicas } from './state/context.ts';
 import type { Partition } from './state/partition.ts';
 
-/** Whether the member is known to have stored this node's numbers (`service-steps/numbering.ts`). */
+/** Whether the member has said that it has stored this node's numbers. */
 export function hasNumbers({ cluster, peers, serviceSteps }: Replicas, nodeId: NodeId): boolean {
   const { replicaId, count = 0 } = serviceSteps.storedNumbers.get(nodeId) ?? {};
   const wanted = cluster.map.builds?.numberedCount ?? 0;

@@ -3,6 +3,7 @@
 // some that cannot be undone, and make the unit of all counts ten times smaller. An image carries
 // only the builds that its node's disk has never had. The simulator's own rules compare the replicas.
 
+import { standstillMsMax } from '../../../src/base/log-time.ts';
 import { sqlOfFiles } from '../../../src/base/migration-files.ts';
 import type { Random } from '../../../src/base/random.ts';
 import { type BuildMigration, filesOf } from '../../../src/frozen/builds/format.ts';
@@ -11,6 +12,7 @@ import { keptBuildsKey } from '../../../src/node/shared/frozen-machines.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
 import { type Database, sqlite } from '../../../src/sqlite/index.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
+import { profiles } from '../../../src/testing/simulation/plan/profiles.ts';
 import { type AnyService, code, file, TestBuilds } from '../../support/builds.ts';
 import { type Model, type ModelProcess, type ModelRun, within } from './support/model.ts';
 import { serviceParts } from './support/service-model.ts';
@@ -102,7 +104,7 @@ interface Stamped {
   readonly by: string;
 }
 
-function operationsOf(keeping: Keeping, { title, scale }: Plan): object {
+function operationsOf(keeping: Keeping, { title, scale, additions }: Plan): object {
   const unit = 10 ** scale;
   const validate = (key: unknown) => ({ value: { key: String(key), by: title } });
   const stamped = {
@@ -115,7 +117,8 @@ function operationsOf(keeping: Keeping, { title, scale }: Plan): object {
   };
   const add = command(stamped, (state: never, { key, by }: Stamped, context: CommandContext) => {
     // Few timers have a command that the other builds lack. They hold a switch up until they fire.
-    const release = context.random() < 0.02 ? `release ${title}` : 'release';
+    const isOwn = additions.length === 3 && context.random() < 0.02;
+    const release = isOwn ? `release ${title}` : 'release';
     context.setTimer(context.newId(), { afterMs: 1_000 * context.random() }, release);
     change(state, key, { units: unit, held: unit });
     return { title, by };
@@ -133,33 +136,37 @@ function operationsOf(keeping: Keeping, { title, scale }: Plan): object {
 interface Rollout {
   readonly id: string;
   readonly plan: Plan;
-  /** When it begins, as a share of the run. */
-  readonly from: number;
+  /** After this time it is abandoned, unless a call has met its build before. */
+  readonly patienceMs: number;
 }
 
 /** The last build has all migrations, so every partition can reach it. */
 function rolloutsOf(builds: TestBuilds, keeping: Keeping, random: Random): Rollout[] {
   const rollouts: Rollout[] = [];
   const scaled: string[] = [];
-  const add = (plan: Plan, from: number): void => {
+  const add = (plan: Plan, patienceMs: number): void => {
     const [state, migrations] = keeping.parts(plan, scaled);
     const id = builds.add(plan.title, { ...state, ...operationsOf(keeping, plan) }, migrations);
     if (plan.scale > scaled.length) scaled.push(id);
-    rollouts.push({ id, plan, from });
+    rollouts.push({ id, plan, patienceMs });
   };
-  add({ title: 'first', scale: 0, additions: [], failing: 'none' }, 0);
-  for (let from = 0.05; from < 0.8; from += oneOf(random, [0.01, 0.03, 0.08, 0.15, 0.2])) {
+  add({ title: 'first', scale: 0, additions: [], failing: 'none' }, 2_000);
+  while (rollouts.length < 14) {
+    const patienceMs = oneOf(random, [150, 500, 4_000, 4_000]);
     const earlier = rollouts.filter(({ plan }) => plan.scale === scaled.length);
     const offset = random.below(4);
     const additions = [0, 1, 2, 3].flatMap((at) =>
       random.below(2) === 0 ? (at + offset) % 4 : [],
     );
-    const scale = scaled.length + Number(random.below(5) === 0);
-    const state = random.below(6) === 0 ? 'original' : 'none';
-    if (random.below(5) < 2) rollouts.push({ ...oneOf(random, earlier), from });
-    else add({ title: `build ${rollouts.length}`, scale, additions, failing: state }, from);
+    const scale = scaled.length + Number(random.below(8) === 0);
+    const state = random.below(10) === 0 ? 'original' : 'none';
+    if (random.below(2) === 0) rollouts.push({ ...oneOf(random, earlier), patienceMs });
+    else add({ title: `build ${rollouts.length}`, scale, additions, failing: state }, patienceMs);
   }
-  add({ title: 'last', scale: scaled.length, additions: [0, 1, 2, 3], failing: 'corrected' }, 0.85);
+  add(
+    { title: 'last', scale: scaled.length, additions: [0, 1, 2, 3], failing: 'corrected' },
+    Infinity,
+  );
   return rollouts;
 }
 
@@ -180,8 +187,16 @@ type Calls = Record<'add' | 'counts', (key: string, options?: object) => Promise
 const keyCount = 12;
 
 export const model: Model<StateMachine, keyof typeof counters> = {
-  profiles: ['ranges', 'quick', 'snapshots', 'disk', 'pauses', 'idle', 'elastic', 'everything'],
+  profiles: ['elastic', 'ranges', 'fleet', 'snapshots', 'pauses', 'idle'],
   counters,
+  // A switch needs all replicas at once, so the faults are further apart than usual. The simulator's
+  // own stores would read a state before its machine has heard of any build.
+  cluster: (random, profile) => ({
+    faults: { ...profiles[profile], gapMs: [400, 800, 1_500] },
+    machines: 'inMemory',
+    clients: oneOf(random, [2, 3]),
+    durationMs: 20_000,
+  }),
   begin(run) {
     const isInSqlite = run.settings.seed % 2 === 0;
     if (isInSqlite) run.count('sqlite');
@@ -192,8 +207,16 @@ export const model: Model<StateMachine, keyof typeof counters> = {
     const ids = [...new Set(rollouts.map(({ id }) => id))];
     // A committed folder names its first build, a pruned one none, and any other its only one.
     const firstOf = oneOf(run.random, [() => ids[0], () => undefined, (own: string) => own]);
-    const wanted = (): Rollout =>
-      rollouts.findLast(({ from }) => from <= run.nowMs() / run.settings.durationMs) as Rollout;
+    const progress = { at: 0, sinceMs: 0, seenMs: Infinity };
+    const wanted = (): Rollout => {
+      const { patienceMs } = rollouts[progress.at] as Rollout;
+      const isDue = run.nowMs() > Math.min(progress.sinceMs + patienceMs, progress.seenMs + 200);
+      const next =
+        run.nowMs() > 0.9 * run.settings.durationMs ? Infinity : progress.at + Number(isDue);
+      const at = Math.min(next, rollouts.length - 1);
+      if (at > progress.at) Object.assign(progress, { at, sinceMs: run.nowMs(), seenMs: Infinity });
+      return rollouts[at] as Rollout;
+    };
     const disks = new Map<object | undefined, Disk>();
     const running = new Map<string, { readonly id: string; readonly service: AnyService }>();
     const opened = new Map<string, { readonly process: ModelProcess; readonly id: string }>();
@@ -222,15 +245,15 @@ export const model: Model<StateMachine, keyof typeof counters> = {
         const id = running.get(node.nodeId)?.id ?? '';
         opened.set(node.nodeId, { process, id });
         for (
-          await process.sleep(random.below(500));
+          await process.sleep(random.below(100));
           ;
-          await process.sleep(200 + random.below(800))
+          await process.sleep(50 + random.below(300))
         ) {
           if (id !== wanted().id) {
             run.count('deployed');
             if (new Set([wanted(), ...running.values()].map((each) => each.id)).size > 2)
               run.count('abandoned');
-            return process.restart(random.below(200));
+            return process.restart(random.below(100));
           }
           if (run.isOver) return;
         }
@@ -254,6 +277,8 @@ export const model: Model<StateMachine, keyof typeof counters> = {
           run.check(!isRefused, 'No call that all builds take fails at a switch', () => `${error}`);
           if (answer.kind !== 'done') continue;
           checkParsed(answer.value);
+          if (answer.value.title === wanted().plan.title)
+            progress.seenMs = Math.min(progress.seenMs, run.nowMs());
           if (isQuery || isDone) continue;
           isDone = true;
           counted.done += 1;
@@ -265,7 +290,7 @@ export const model: Model<StateMachine, keyof typeof counters> = {
         }
       },
       async finish(processes) {
-        const endMs = run.nowMs() + patienceMs;
+        const endMs = run.nowMs() + endPatienceMs;
         const newest = () => processes.flatMap(({ node }) => opened.get(node.nodeId) ?? []);
         const isDeployed = (): boolean => newest().every(({ id }) => id === wanted().id);
         while (!isDeployed() && run.nowMs() < endMs) await run.sleep(100);
@@ -297,8 +322,8 @@ async function checkExplained(run: Run, { node }: ModelProcess): Promise<void> {
   );
 }
 
-/** The time may stand still for a minute, and a dry run that has failed is repeated late. */
-const patienceMs = 150_000;
+/** The time may stand still for a minute after a clock was corrected. */
+const endPatienceMs = standstillMsMax + 30_000;
 
 /** Reads a key until its timers have fired and it has the last build, or the time is over. */
 async function settled(

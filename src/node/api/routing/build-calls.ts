@@ -47,7 +47,7 @@ const keptKeyLength = 48;
 
 /**
  * The partition keeps a refusal as the result of its idempotency key. So the call goes on with a
- * key that follows from that one. Every repetition gets the same refusal, and so finds the same key.
+ * key that follows from that one. Every repetition gets the same refusal, and so the same key.
  */
 export function afterRefusal<Options extends CallOptions>(options: Options): Options {
   const { idempotencyKey: key } = options;

@@ -67,9 +67,9 @@ export const commitTopic: Topic<MapCommand, Committed, Control> = {
   response: record<Committed>({ version: whole, nextPartitionId: whole }),
   async answer(control, command) {
     const system = ledPartition(control.replicas, 0);
-    checkUpgraded(control.peers, 'map');
+    // Members that are known to have builds have the map too, even while they are down.
+    checkUpgraded(control.peers, 'space' in command ? 'builds' : 'map');
     if ('name' in command) checkUpgraded(control.peers, 'services');
-    if ('space' in command) checkUpgraded(control.peers, 'builds');
     const data = encode(mapCommandCodec, command);
     const { result } = await commitAsLeader(control, system, { type: systemTypes.map, data });
     if (isKommanderError(result)) throw result;

@@ -18,7 +18,7 @@ import { buildNewsOf, codeIdAt, noteVersion } from '../versions/own-version.ts';
 import { planSwitch } from '../versions/switch-plan.ts';
 import { surveyMachine } from './survey.ts';
 
-/** Answers with the count of numbers that this node has on its disk, after a short wait for more. */
+/** Answers how many numbers this node has on its disk, after a short wait for those wanted. */
 export const numbersTopic: Topic<number, number, Replicas> = {
   name: 'builds.stored',
   room: 'upkeep',

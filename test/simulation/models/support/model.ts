@@ -19,7 +19,10 @@ import type {
 import type { FrameItem, NodeId } from '../../../../src/ports/transport.ts';
 import type { PartitionId } from '../../../../src/ports/wal.ts';
 import type { SimulationSettings } from '../../../../src/testing/simulation/plan/options.ts';
-import type { ProfileName } from '../../../../src/testing/simulation/plan/profiles.ts';
+import type {
+  FaultProfile,
+  ProfileName,
+} from '../../../../src/testing/simulation/plan/profiles.ts';
 import type { ProcessClock } from '../../../../src/testing/simulation/platform/process-clock.ts';
 import type { TrialView } from '../../../../src/testing/simulation/records/trial.ts';
 import type { Rush } from '../../../../src/testing/simulation/world.ts';
@@ -40,7 +43,7 @@ export interface Model<
    */
   readonly needsRealTurns?: boolean;
   /** Replaces what the seed has drawn for the cluster. */
-  cluster?(random: Random): ModelCluster;
+  cluster?(random: Random, profile: ProfileName): ModelCluster;
   /** Called once per run, before any node starts. The model's state lives in this call. */
   begin(run: ModelRun<Counter>): ModelParts<Machine>;
 }
@@ -48,6 +51,7 @@ export interface Model<
 interface ModelCluster
   extends Partial<Pick<SimulationSettings, 'partitions' | 'clients' | 'machines' | 'durationMs'>> {
   readonly nodes?: number;
+  readonly faults?: FaultProfile;
   readonly settings?: Partial<NodeOptions>;
 }
 

@@ -61,7 +61,7 @@ export function modelProof(
   over: Partial<KeyValueSimulation> = {},
 ): ModelSimulation {
   const drawn = keyValueProof(seed, profile);
-  const cluster = model.cluster?.(streamOf(seed, 'model cluster'));
+  const cluster = model.cluster?.(streamOf(seed, 'model cluster'), profile);
   const counts = Object.fromEntries(Object.keys(model.counters).map((name) => [name, 0]));
   return {
     ...keyValueProof(seed, profile, {
