@@ -74,8 +74,7 @@ export class Numbering {
     this.candidate = isNumbered ? undefined : this.#candidateOf();
     this.newest = must(this.at(this.lastNumber + Number(!isNumbered)), 'a node has its own build');
     // A new cluster has no state, and `freeze` has compared the build with the one before it.
-    if (last === undefined || this.candidate?.proposal === undefined || !this.has(last.number))
-      return;
+    if (last === undefined || this.candidate?.proposal === undefined || !this.#hasLast()) return;
     const step = this.#step(last.number, this.newest.number);
     if (step instanceof Error) this.candidate = this.#refused(this.candidate.meaning, step);
   }
@@ -118,6 +117,11 @@ export class Numbering {
       ...numbered.flatMap(({ definition }) => definition._code?.id ?? []),
       ...[...recorded, ...(this.candidate ? [this.candidate.meaning.version] : [])].map(idOf),
     ].reverse();
+  }
+
+  /** A stored build may be damaged, which only reading it shows. */
+  #hasLast(): boolean {
+    return this.#setting.library.find(this.lastBuild) !== undefined;
   }
 
   #isInBase(number: number): boolean {
@@ -198,7 +202,7 @@ export class Numbering {
       const all = [...(history?.migrations ?? []), ...(found?.migrations ?? [])];
       const migrations = [...new Map(all.map((each) => [each.name, each])).values()];
       const isForeign = migrations.length > build.migrations.length;
-      if (found === undefined || (isForeign && !this.has(lastNumber))) return { meaning: alone };
+      if (found === undefined || (isForeign && !this.#hasLast())) return { meaning: alone };
       const last = (): AnyDefinition | undefined => this.at(lastNumber)?.definition;
       const keys = foreignKeysOf(linker, image.own, { migrations, last });
       const proposal = { ...found, version: { ...found.version, keys } };

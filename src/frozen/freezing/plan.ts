@@ -87,7 +87,10 @@ async function planFor(tools: Tools, start: Start): Promise<Plan> {
   if (bundle.refusal !== undefined) throw bundle.refusal;
   const build = await newBuild(tools, { start, bundle, made });
   const serial = start.isFirst ? (build.version ?? 1) : start.serial;
-  const earlier = stored.heads.flatMap((each) => [each.current, ...each.earlier]);
+  const earlier = [
+    ...stored.heads.map(({ current }) => current),
+    ...stored.heads.flatMap((each) => each.earlier),
+  ];
   const first = start.isFirst ? build.id : stored.heads.find((each) => each.first)?.first;
   const head: Head = { current: build.id, serial, earlier, first, ...origin };
   const contents = carried(service, { ...stored, head, build });

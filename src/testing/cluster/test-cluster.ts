@@ -183,8 +183,15 @@ async function start(
   const place = Object.hasOwn(members, nodeId)
     ? { members }
     : { join: others.map(({ endpoint }) => endpoint), joinTimeoutMs: waitMsMax };
-  const all = { ...place, ...options, nodeId, listen: seat.endpoint, wal: seat.wal };
-  Reflect.set(all, keptBuildsKey, seat.builds);
+  const all = {
+    [keptBuildsKey]: seat.builds,
+    ...place,
+    ...options,
+    nodeId,
+    listen: seat.endpoint,
+    wal: seat.wal,
+  };
+
   const opening = openLayers(
     { ...all, transport: network.transport(), clock: time.clock } as NodeOptions,
     nodeOf,

@@ -371,7 +371,8 @@ function passedOn(machine: StateMachine): Partial<StateMachine> {
     ...(machine.stateOutline && { stateOutline: machine.stateOutline.bind(machine) }),
     ...(machine.agenda && { agenda: machine.agenda.bind(machine) }),
     // A build has no number until its dry runs have passed.
-    ...(instanceOf(machine)?.follow && { tryVersion: machine.tryVersion?.bind(machine) }),
+    ...(instanceOf(machine)?.follow &&
+      machine.tryVersion && { tryVersion: machine.tryVersion.bind(machine) }),
     ...(machine.memoryUse && { memoryUse: machine.memoryUse.bind(machine) }),
     ...(machine.freesMemory && { freesMemory: machine.freesMemory.bind(machine) }),
   };
