@@ -125,6 +125,8 @@ export class FetchHandler {
 function headOf(request: Request, { pathname, search, host }: URL, path: string): RequestHead {
   const own = pathname.startsWith(`${path}/`) ? pathname.slice(path.length) : pathname;
   const headers: IncomingHttpHeaders = { host, ...Object.fromEntries(request.headers) };
+  // Compression is left to the framework: Next.js drops the header `content-encoding`.
+  delete headers['accept-encoding'];
   const url = (own === dashboardPath ? '/' : own) + search;
   return { method: request.method, url, headers, socket: {} };
 }

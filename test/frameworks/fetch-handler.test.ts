@@ -122,6 +122,11 @@ test('the dashboard lies below the path, at an address that no framework redirec
   assert.equal((await ask(`${base}/dashboard/main.js`)).status, 200);
 });
 
+test('no answer is compressed, since a framework may drop the header that says so', async () => {
+  const headers = { authorization, 'accept-encoding': 'gzip' };
+  assert.match(await (await ask(`${base}/v1/cluster`, { headers })).text(), /"partitions"/);
+});
+
 function endlessStream(stalledMs = 600_000) {
   const streams = new ResponseStreams(systemClock, stalledMs);
   const clientGone = new AbortController();
