@@ -55,6 +55,7 @@ const parts: readonly Part[] = [
   onNode(newestNode, watchdogOption),
   { name: 'accidents', isBeside: true, command: () => own('scripts/accidents.ts') },
   { name: 'tabs', isBeside: true, command: () => own('test/tabs/main.ts') },
+  { name: 'next-app', isBeside: true, command: () => own('test/frameworks/next-app.ts') },
   {
     name: 'upgrades',
     isBeside: true,

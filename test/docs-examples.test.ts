@@ -17,6 +17,7 @@ import {
   fileOf,
   filesBefore,
   inDirectory,
+  isInstalledOrBuilt,
   isRun,
   programsOf,
   read,
@@ -83,7 +84,9 @@ const inComments: readonly Example[] = globSync('src/**/*.ts', { cwd: root }).fl
 
 const pages = ['*.md', '{docs,examples}/**/*.md'].flatMap((pattern) =>
   // The fences of the generated reference are declarations, and examples that are in `inComments`.
-  globSync(pattern, { cwd: root, exclude: ['docs/reference/names/*'] }).sort(),
+  globSync(pattern, { cwd: root, exclude: ['docs/reference/names/*'] })
+    .filter((page) => !isInstalledOrBuilt(page))
+    .sort(),
 );
 
 interface Example {
@@ -143,7 +146,8 @@ test('every example of the documentation compiles', async () => {
       await writeFile(file, `${text}\nexport {};\n`);
     }
     // Drizzle's own declarations need skipLibCheck, with which `npm run verify` compiles the blog.
-    const filter = (source: string): boolean => source !== path.join(root, 'examples/blog');
+    // The application for Next.js has packages of its own, and its build checks its types.
+    const filter = (source: string): boolean => !/examples.(?:blog|next-app)$/.test(source);
     const copy = path.join(directory, 'ts/examples');
     await cp(path.join(root, 'examples'), copy, { recursive: true, filter });
     assert.equal(complaintsOfCompiler(directory, ['-b', 'ts', 'js']), '');

@@ -22,7 +22,7 @@ import { securityOptionTables } from '../src/transport/security/security-options
 import { handshakeHeaders } from '../src/transport/stream/grpc-framing.ts';
 import { memoryWal } from '../src/wal/memory.ts';
 import { KeyKind } from '../src/wal/rocksdb/keys.ts';
-import { fencesOf, guides, linksOf, read, root } from './support/pages.ts';
+import { fencesOf, guides, isInstalledOrBuilt, linksOf, read, root } from './support/pages.ts';
 
 test('every mark of a fence in the guides is one that is understood', () => {
   const strange = guides.flatMap((guide) =>
@@ -41,7 +41,9 @@ test('every relative link of the documentation leads to a file and a heading tha
     'ARCHITECTURE.md',
     'CONTRIBUTING.md',
     'SECURITY.md',
-    ...globSync('{docs,examples}/**/*.md', { cwd: root }),
+    ...globSync('{docs,examples}/**/*.md', { cwd: root }).filter(
+      (page) => !isInstalledOrBuilt(page),
+    ),
   ];
   assert.ok(pages.length > 10, 'the pages are found at all');
   const dead = pages.flatMap((page) =>
@@ -71,7 +73,9 @@ test('a reader who follows links from the README comes to every page', () => {
       if (target.endsWith('.md') && existsSync(path.join(root, target))) found.add(target);
     }
   }
-  const pages = globSync('{docs,examples}/**/*.md', { cwd: root });
+  const pages = globSync('{docs,examples}/**/*.md', { cwd: root }).filter(
+    (page) => !isInstalledOrBuilt(page),
+  );
   assert.deepEqual(
     pages.filter((page) => !found.has(page)),
     [],

@@ -7,6 +7,7 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { test } from 'node:test';
 import { errorCatalogue } from '../src/base/errors.ts';
+import { isInstalledOrBuilt } from './support/pages.ts';
 import { messageTextExceptions, weakTableExceptions } from './support/tidy-exceptions.ts';
 
 const root = path.dirname(import.meta.dirname);
@@ -363,6 +364,8 @@ test('a relative import names a file that exists, with its ending', () => {
   const offenders = files.flatMap((file) =>
     importsOf(file)
       .filter(({ target }) => target.startsWith('.'))
+      // The scripts of examples/next-app write this folder.
+      .filter(({ target }) => target !== './lists.versions/index.js')
       .filter(({ target }) => {
         const isComplete = /\.(?:ts|mjs|json)$|\.versions\/index\.js$/.test(target);
         return !isComplete || !existsSync(path.join(root, resolveImport(file, target)));
@@ -373,7 +376,9 @@ test('a relative import names a file that exists, with its ending', () => {
 });
 
 test('nothing is exported by default', () => {
-  expectNone(files.flatMap((file) => matches(file, /^export default\b|\bas default\b/)));
+  // Next.js takes its settings only as a default export.
+  const own = files.filter((file) => !file.path.endsWith('/next.config.ts'));
+  expectNone(own.flatMap((file) => matches(file, /^export default\b|\bas default\b/)));
 });
 
 test('every file begins with a comment that says what is decided there', () => {
@@ -453,6 +458,7 @@ function sourceFiles(folder: string): SourceFile[] {
   return readdirSync(path.join(root, folder), { recursive: true, withFileTypes: true })
     .filter((entry) => entry.isFile() && /\.(?:ts|mjs)$/.test(entry.name))
     .map((entry) => path.join(entry.parentPath, entry.name))
+    .filter((file) => !isInstalledOrBuilt(path.relative(root, file)))
     .map((file) => ({
       path: path.relative(root, file).replaceAll(path.sep, '/'),
       lines: readFileSync(file, 'utf8').trimEnd().split('\n'),

@@ -35,6 +35,7 @@ jobs:
           - node-26
           - accidents
           - tabs
+          - next-app
           - upgrades
           - package
     steps:

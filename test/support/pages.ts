@@ -197,3 +197,8 @@ export function isLike(printed: string, shown: string): boolean {
   }
   return at <= printed.length && printed.endsWith(last);
 }
+
+/** Whether a path from the root is of what npm and Next.js write when an example runs in place. */
+export function isInstalledOrBuilt(file: string): boolean {
+  return /^examples.next-app.(?:node_modules|\.next|next-env|AGENTS)/.test(file);
+}

@@ -1,0 +1,6 @@
+CREATE TABLE items (
+  id INTEGER PRIMARY KEY AUTOINCREMENT,
+  owner TEXT NOT NULL REFERENCES "user" (id) ON DELETE CASCADE,
+  text TEXT NOT NULL
+);
+CREATE INDEX items_by_owner ON items (owner);
