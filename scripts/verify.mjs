@@ -6,10 +6,14 @@ import { install, note, packageProjects, succeeds, tool } from './bootstrap.mjs'
 
 install();
 
+const blog = ['examples/blog/blog.ts', '--migrations', 'examples/blog/drizzle'];
+
 /** @type {[string, readonly string[]][]} */
 const steps = [
   // The examples import the built package, so it must be there before they are checked.
   ['types and borders', [tool('typescript', 'tsc'), '-b', ...packageProjects]],
+  // The blog imports its folder of builds, which has the code of its packages and is not committed.
+  ['build of the blog', ['dist/server/main.js', 'freeze', ...blog]],
   ['types of tests and scripts', [tool('typescript', 'tsc'), '-b']],
   ['format and lint', [tool('@biomejs/biome', 'biome'), 'check', '--error-on-warnings']],
   [

@@ -4,20 +4,22 @@
 // Slow: it restarts three processes three times, and migrates their tables.
 
 import assert from 'node:assert/strict';
-import { copyFile, readFile, writeFile } from 'node:fs/promises';
+import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { test } from 'node:test';
-import type { MachineJson, UpgradeJson } from '../src/http/operators/json/upgrade.ts';
 import {
+  addLikes,
   type Blog,
   beginVisits,
   blogIn,
   isReady,
   type NodeId,
   nodeIds,
+  untilSwitched,
   type Visits,
+  versionsOf,
 } from './support/blog.ts';
-import { inDirectory, root } from './support/pages.ts';
+import { inDirectory } from './support/pages.ts';
 import { freePorts } from './support/ports.ts';
 import { until } from './support/until.ts';
 
@@ -82,32 +84,13 @@ async function meetSlowQuery(blog: Blog, visits: Visits): Promise<void> {
 
 /** Adds a migration as drizzle-kit does, freezes, and restarts the nodes one by one. */
 async function deploy(blog: Blog, visits: Visits, tag: string): Promise<void> {
-  const folder = path.join(blog.directory, 'drizzle');
-  const written = path.join(root, 'test/fixtures/blog-migrations', `${tag}.sql`);
-  await copyFile(written, path.join(folder, `${tag}.sql`));
-  const journalFile = path.join(folder, 'meta/_journal.json');
-  const journal = JSON.parse(await readFile(journalFile, 'utf8')) as { entries: object[] };
-  const idx = journal.entries.length;
-  journal.entries.push({ ...journal.entries[0], idx, tag });
-  await writeFile(journalFile, JSON.stringify(journal));
-  assert.equal(await blog.kommander('freeze', 'blog.ts'), `blog is frozen as version ${idx + 1}\n`);
+  await blog.addMigration(tag);
+  assert.match(await blog.kommander('freeze', 'blog.ts'), /^blog is frozen as build \w+\n$/);
   for (const nodeId of nodeIds) {
     await visits.more(2);
     await blog.stop(nodeId, 'SIGTERM');
     await blog.start(nodeId);
   }
-}
-
-async function versionsOf(blog: Blog, nodeId: NodeId = 'a'): Promise<MachineJson | undefined> {
-  const { machines } = await jsonAt<UpgradeJson>(`${blog.operators[nodeId]}/v1/upgrade`);
-  return machines?.find(({ machine }) => machine === 'blog');
-}
-
-function untilSwitched(blog: Blog, version: number): Promise<void> {
-  return until(async () => {
-    const { versions, progress } = (await versionsOf(blog)) ?? {};
-    return versions?.[0]?.version === version && !progress;
-  }, 200);
 }
 
 async function addIndex(blog: Blog, visits: Visits): Promise<void> {
@@ -121,14 +104,8 @@ async function addIndex(blog: Blog, visits: Visits): Promise<void> {
   await assertAuthors(blog.visitors.b);
 }
 
-async function addLikes(blog: Blog, visits: Visits): Promise<void> {
-  const column = "likes: integer('likes').notNull().default(0),";
-  await blog.edit('tables.ts', "body: text('body'),", `body: text('body'), ${column}`);
-  const like = `like: command({ input: Name }, (db, slug) => {
-    const likes = (articleAt(db, slug)?.likes ?? 0) + 1;
-    return orm(db).update(articles).set({ likes }).where(eq(articles.slug, slug)).returning().get();
-  }),`;
-  await blog.edit('blog.ts', 'commands: {', `commands: { ${like}`);
+async function deployLikes(blog: Blog, visits: Visits): Promise<void> {
+  await addLikes(blog);
   await deploy(blog, visits, '0002_likes');
   await untilSwitched(blog, 3);
   await blog.kommander('call', 'blog', 'like', '"a-6"', '--url', blog.operators.c);
@@ -220,7 +197,7 @@ test('the blog loses and doubles nothing through a working day', limit, async (t
     try {
       await step('a slow query delays nobody else', () => meetSlowQuery(blog, visits));
       await step('an edit adds the index', () => addIndex(blog, visits));
-      await step('an edit adds a column and a command', () => addLikes(blog, visits));
+      await step('an edit adds a column and a command', () => deployLikes(blog, visits));
       await step('an edit rebuilds a table, and its leader is killed', () =>
         requireBody(blog, visits),
       );

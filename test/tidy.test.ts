@@ -367,7 +367,9 @@ test('a relative import names a file that exists, with its ending', () => {
       // The scripts of examples/next-app write this folder.
       .filter(({ target }) => target !== './lists.versions/index.js')
       .filter(({ target }) => {
-        const isComplete = /\.(?:ts|mjs|json)$|\.versions\/index\.js$/.test(target);
+        // `kommander freeze` writes such a folder, and this repository commits none.
+        if (target.endsWith('.versions/index.js')) return false;
+        const isComplete = /\.(?:ts|mjs|json)$/.test(target);
         return !isComplete || !existsSync(path.join(root, resolveImport(file, target)));
       })
       .map(({ at, target }) => `${at} imports ${target}`),

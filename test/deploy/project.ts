@@ -15,6 +15,7 @@ export async function buildProject(packed: string, base: Image): Promise<Image> 
     npm init -y; npm pkg set type=module
     npm install --no-audit --no-fund ./kommander-*.tgz ${packages.join(' ')}
     npm install --no-audit --no-fund --save-dev ${pinned('esbuild')}
+    npx kommander freeze blog.ts --migrations drizzle
     ${copying}`);
   const local = ['.env', 'data/a/log', 'deploy/tokens', 'certs/a.key'];
   for (const file of local)

@@ -8,6 +8,7 @@ import path from 'node:path';
 import type { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { MachineJson, UpgradeJson } from '../../src/http/operators/json/upgrade.ts';
 import { endOf, root, withFreePorts } from './pages.ts';
 import { until } from './until.ts';
 
@@ -30,13 +31,16 @@ export interface Blog extends AsyncDisposable {
   kommander(...words: string[]): Promise<string>;
   /** Replaces a text that a file has once. */
   edit(file: string, from: string, to: string): Promise<void>;
+  /** Adds a file of test/fixtures/blog-migrations as drizzle-kit does. */
+  addMigration(tag: string): Promise<void>;
 }
 
 const commandFile = path.join(root, 'dist/server/main.js');
 
-/** Copies the example, and gives it free ports. No node runs yet. */
+/** Copies the example, gives it free ports, and freezes it. No node runs yet. */
 export async function blogIn(directory: string): Promise<Blog> {
-  await cp(path.join(root, 'examples/blog'), directory, { recursive: true });
+  const filter = (source: string): boolean => path.basename(source) !== 'blog.versions';
+  await cp(path.join(root, 'examples/blog'), directory, { recursive: true, filter });
   const serverFile = path.join(directory, 'server.ts');
   const server = await withFreePorts(await readFile(serverFile, 'utf8'));
   await writeFile(serverFile, server);
@@ -66,7 +70,7 @@ export async function blogIn(directory: string): Promise<Blog> {
     if (child?.kill(signal)) await endOf(child);
   }
 
-  return {
+  const blog: Blog = {
     directory,
     operators,
     visitors: addressesIn('visitors'),
@@ -92,10 +96,46 @@ export async function blogIn(directory: string): Promise<Blog> {
       assert.equal(parts.length, 2, `${file} has ${from} once`);
       await writeFile(path.join(directory, file), parts.join(to));
     },
+    async addMigration(tag) {
+      const folder = path.join(directory, 'drizzle');
+      const written = path.join(root, 'test/fixtures/blog-migrations', `${tag}.sql`);
+      await cp(written, path.join(folder, `${tag}.sql`));
+      const journalFile = path.join(folder, 'meta/_journal.json');
+      const journal = JSON.parse(await readFile(journalFile, 'utf8')) as { entries: object[] };
+      journal.entries.push({ ...journal.entries[0], idx: journal.entries.length, tag });
+      await writeFile(journalFile, JSON.stringify(journal));
+    },
     async [Symbol.asyncDispose]() {
       await Promise.all([...children].map((child) => end(child, 'SIGKILL')));
     },
   };
+  await blog.kommander('freeze', 'blog.ts', '--migrations', 'drizzle');
+  return blog;
+}
+
+/** Edits the source: articles get the column `likes`, and the service gets the command `like`. */
+export async function addLikes(blog: Blog): Promise<void> {
+  const column = "likes: integer('likes').notNull().default(0),";
+  await blog.edit('tables.ts', "body: text('body'),", `body: text('body'), ${column}`);
+  const like = `like: command({ input: Name }, (db, slug) => {
+    const likes = (articleAt(db, slug)?.likes ?? 0) + 1;
+    return orm(db).update(articles).set({ likes }).where(eq(articles.slug, slug)).returning().get();
+  }),`;
+  await blog.edit('blog.ts', 'commands: {', `commands: { ${like}`);
+}
+
+export async function versionsOf(blog: Blog): Promise<MachineJson | undefined> {
+  const { machines } = (await (
+    await fetch(`${blog.operators.a}/v1/upgrade`)
+  ).json()) as UpgradeJson;
+  return machines?.find(({ machine }) => machine === 'blog');
+}
+
+export function untilSwitched(blog: Blog, version: number): Promise<void> {
+  return until(async () => {
+    const { versions, progress } = (await versionsOf(blog)) ?? {};
+    return versions?.[0]?.version === version && !progress;
+  }, 200);
 }
 
 /** Whether the port of a node says so. */
@@ -109,14 +149,17 @@ export function isReady(url: string): Promise<boolean> {
 export interface Visits {
   /** The slugs that were acknowledged and read back so far. */
   readonly slugs: readonly string[];
+  /** The errors with which a process has answered. A closed port is not among them. */
+  readonly failures: readonly string[];
   /** Waits until so many more articles are published. Rejects if a visitor has met a fault. */
   more(count: number): Promise<void>;
   end(): Promise<void>;
 }
 
 /** Each visitor publishes an article and reads it at another node, and repeats what fails. */
-export function beginVisits({ visitors }: Blog, visitorCount: number): Visits {
+export function beginVisits({ visitors }: Blog, visitorCount: number, pauseMs = 200): Visits {
   const slugs: string[] = [];
+  const failures: string[] = [];
   let [turn, isEnded] = [0, false];
 
   async function ask(route: string, init?: RequestInit): Promise<Response> {
@@ -124,13 +167,14 @@ export function beginVisits({ visitors }: Blog, visitorCount: number): Visits {
     await until(async () => {
       const url = visitors[nodeIds[turn++ % nodeIds.length] as NodeId];
       answer = await fetch(url + route, init).catch(() => undefined);
+      if (answer?.status === 503) failures.push(await answer.text());
       return answer !== undefined && answer.status !== 503;
     }, 20);
     return answer as Response;
   }
 
   async function visit(_: unknown, visitor: number): Promise<void> {
-    for (let count = 0; !isEnded; count++, await sleep(200)) {
+    for (let count = 0; !isEnded; count++, await sleep(pauseMs)) {
       const slug = `visit-${visitor}-${count}`;
       const body = JSON.stringify({ author: 'Visitor', slug, title: slug, tags: ['new'] });
       const headers = { 'idempotency-key': slug };
@@ -147,6 +191,7 @@ export function beginVisits({ visitors }: Blog, visitorCount: number): Visits {
   visiting.catch(() => {});
   return {
     slugs,
+    failures,
     async more(count) {
       const wanted = slugs.length + count;
       await Promise.race([visiting, until(() => slugs.length >= wanted, 20)]);
