@@ -34,6 +34,7 @@ import { ConfChangeKind, decodeConfChange } from '../raft/conf-change.ts';
 import { type Entry, EntryKind, payloadOf, type ReplicaId } from '../raft/types.ts';
 import type { Call } from '../typed/call.ts';
 import { callType, decodeCall } from '../typed/service/formats.ts';
+import { aliasMin } from '../typed/service/versions.ts';
 
 /** The metadata of a node's store. */
 export interface NodeFacts {
@@ -207,13 +208,19 @@ function callText(type: string, data: Uint8Array): string | undefined {
   } catch {
     return undefined;
   }
-  const { name, key, firstVersion: first, lastVersion: last, inputs } = call;
+  const { name, key, inputs } = call;
   const shown = inputs.map((input) => inspect(input, { breakLength: Infinity }));
-  const versions = first === last ? `version ${first}` : `versions ${first} … ${last}`;
   const keyText = key === '' ? '' : `, key ${JSON.stringify(key)}`;
   const from = call.caller === undefined ? '' : `, caller ${JSON.stringify(call.caller)}`;
   const given = shown.join(' | ').slice(0, shownBytesMax);
-  return harmless(`${name}(${given})${keyText}${from}, ${versions}`);
+  return harmless(`${name}(${given})${keyText}${from}, ${versionsText(call)}`);
+}
+
+/** A caller who does not know the number of its build names the beginning of the build's hash. */
+function versionsText({ firstVersion: first, lastVersion: last }: Call): string {
+  if (last < aliasMin) return first === last ? `version ${first}` : `versions ${first} … ${last}`;
+  const build = `build ${(last - aliasMin).toString(16).padStart(12, '0')}…`;
+  return first < aliasMin ? `version ${first} or ${build}` : build;
 }
 
 function ledgerText(entry: LedgerEntry): string {

@@ -18,6 +18,7 @@ export interface CheckJson extends ListingJson {
   readonly cutCount: number;
   readonly damagedCount: number;
   readonly problems: readonly string[];
+  readonly builds?: RestoreResult['builds'];
 }
 
 export function listingText({ clusterId, periods, damage, loss }: ListingJson): string {
@@ -40,11 +41,23 @@ export function checkText(check: CheckJson): string {
   const cuts = cutCount === 1 ? '1 cut' : `${cutCount} cuts`;
   const loss = damagedCount > 0 ? `${damagedCount} cannot be restored` : 'an object is damaged';
   const verdict = problems.length === 0 ? 'all is sound' : loss;
-  return linesText([`checked ${cuts}: ${verdict}`, ...problems]) + listingText(check);
+  const needs = buildLines('a restore may need', check.builds);
+  return (
+    linesText([`checked ${cuts}: ${verdict}`, ...problems]) +
+    listingText(check) +
+    (needs.length > 0 ? linesText(needs) : '')
+  );
+}
+
+function buildLines(subject: string, needs: RestoreResult['builds'] = []): string[] {
+  return needs.flatMap(({ machine, builds }) => [
+    `${subject} ${builds.length === 1 ? 'build' : 'the builds'} ${builds.join(', ')} of ${machine}; a backup has no code, so add what the image lacks:`,
+    `  kommander freeze FILE ${builds.map((build) => `--keep ${build}`).join(' ')}`,
+  ]);
 }
 
 /** @param memberCount of the new cluster */
-export function cutText({ time, versions }: RestoreResult, memberCount: number): string {
+export function cutText({ time, versions, builds }: RestoreResult, memberCount: number): string {
   const at = time.toISOString();
   return linesText([
     `chose the cut of ${at}${memberCount > 1 ? '; all members need this one' : ''}`,
@@ -52,6 +65,8 @@ export function cutText({ time, versions }: RestoreResult, memberCount: number):
       const needed = oldest === newest ? `version ${oldest}` : `versions ${oldest} to ${newest}`;
       return `the first start needs ${needed} of ${machine}`;
     }),
+    // A single backup does not tell the versions of its states.
+    ...buildLines(`the first start ${versions.length > 0 ? 'needs' : 'may need'}`, builds),
   ]);
 }
 

@@ -10,6 +10,7 @@ import { type Period, periodsOf } from '../../backup/spans.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import { timestampWallMs } from '../../time/timestamp.ts';
+import { buildsFrom, type NeededBuilds, united } from './builds.ts';
 import { entriesOf, piecesOf } from './continuous-source.ts';
 import { openBackup } from './directory.ts';
 import { keptAlive, type OpenedBackup, openPlace, type Place, problemOf } from './opening.ts';
@@ -34,6 +35,8 @@ export interface Check extends Listing {
   readonly damagedCount: number;
   /** The first `problemsMax` problems. */
   readonly problems: readonly string[];
+  /** The builds of frozen services that its times need, all together; absent if there are none. */
+  readonly builds?: readonly NeededBuilds[];
 }
 
 const problemsMax = 20;
@@ -70,8 +73,11 @@ export function checkBackup(place: Place, onProgress?: (share: number) => void):
       return { clusterId: head.clusterId, ...check, problems };
     }
     const listing = await listingOf(backup);
-    await checkSource(await singleSource(await openBackup(backup.directory)));
-    return { ...listing, cutCount: 1, damagedCount: 0, problems: [] };
+    const source = await singleSource(await openBackup(backup.directory));
+    await checkSource(source);
+    const builds = buildsFrom(source.map, source.copies.slice(1));
+    const found = { cutCount: 1, damagedCount: 0, problems: [] };
+    return { ...listing, ...found, ...(builds.length > 0 && { builds }) };
   });
 }
 
@@ -87,6 +93,8 @@ interface Reading {
   layout: { readonly name: string; readonly sound: Layout | undefined } | undefined;
   /** Whether each base is sound, by its name. */
   readonly bases: Map<string, boolean>;
+  /** What the sound layouts need. */
+  builds: readonly NeededBuilds[];
 }
 
 /** Reads all that the cuts of these spans need, and tells which of them can be restored. */
@@ -102,6 +110,7 @@ export async function checkSpans(
     lostSequence: 0,
     layout: undefined,
     bases: new Map(),
+    builds: [],
   };
   const firstSequence = spans[0]?.fromSequence;
   const lastSequence = spans.at(-1)?.throughSequence;
@@ -146,7 +155,7 @@ export async function checkSpans(
       isAfterDamage = isDamaged;
     }
   }
-  const { problems } = reading;
+  const { problems, builds } = reading;
   if (damagedCount > 0 && problems.length === 0) problems.push('the entries have a hole');
   const sound = periods.map(({ fromMs, untilMs }) => ({ fromMs, untilMs }));
   return {
@@ -154,6 +163,7 @@ export async function checkSpans(
     cutCount,
     damagedCount,
     problems,
+    ...(builds.length > 0 && { builds }),
   };
 }
 
@@ -174,6 +184,7 @@ async function soundLayout(reading: Reading, name: string): Promise<Layout | und
   let sound = await notingDamage(reading, () => getObject(reading.objects, name, layoutCodec));
   for (const base of sound?.bases ?? []) if (!(await isSound(reading, base))) sound = undefined;
   reading.layout = { name, sound };
+  if (sound) reading.builds = united([...reading.builds, ...buildsFrom(sound.map, sound.bases)]);
   return sound;
 }
 

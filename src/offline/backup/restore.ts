@@ -9,6 +9,7 @@ import { checkMembers } from '../../node/shared/options.ts';
 import type { BackupAccess, BackupLocation } from '../../ports/backup-store.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { Wal } from '../../ports/wal.ts';
+import { buildsFrom, type NeededBuilds } from './builds.ts';
 import { checkedSingle } from './directory.ts';
 import { fillStore } from './filling.ts';
 import type { ChosenSource } from './source.ts';
@@ -65,6 +66,8 @@ export interface RestoreResult {
   readonly time: Date;
   /** For a continuous backup: the code that the first start needs in order to replay the log. */
   readonly versions: readonly NeededVersions[];
+  /** The builds of frozen services that the image must carry; absent if there are none. */
+  readonly builds?: readonly NeededBuilds[];
   /** The names that the nodes need in their option `machines`; absent if there are none. */
   readonly machines?: readonly string[];
 }
@@ -94,7 +97,9 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRes
     const unnamed = ids.filter((id) => machineField(source.map, id).machine === undefined);
     const partitions = unnamed.length || ids.length;
     const machines = source.map.machines.filter((name) => name !== undefined);
-    const cut = { time: new Date(timeMs), versions: noting.versions() };
+    const versions = noting.versions();
+    const builds = buildsFrom(source.map, noting.oldestStates());
+    const cut = { time: new Date(timeMs), versions, ...(builds.length > 0 && { builds }) };
     return { clusterId, partitions, ...cut, ...(machines.length > 0 && { machines }) };
   };
   if (directory !== undefined && from === undefined && at === undefined)

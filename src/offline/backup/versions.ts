@@ -18,10 +18,12 @@ export interface NeededVersions {
   readonly newest: number;
 }
 
-/** `versions` is complete once the contents of the returned source are read. */
+/** Its answers are complete once the contents of the returned source are read. */
 export function notingVersions(source: RestoreSource): {
   readonly source: RestoreSource;
   versions(): NeededVersions[];
+  /** The partitions, each with the oldest version that its machine needs, if that is known. */
+  oldestStates(): Pick<SourceCopy, 'partitionId' | 'machineVersion'>[];
 } {
   const needed = new Map<string, NeededVersions>();
   const note = ({ partitionId }: SourceCopy, version: number): void => {
@@ -42,7 +44,13 @@ export function notingVersions(source: RestoreSource): {
       yield content;
     }
   };
-  return { source: { ...source, contents }, versions: () => [...needed.values()] };
+  const oldestStates = () =>
+    source.copies.slice(1).map(({ partitionId }) => {
+      const { machine = 'stateMachine' } = machineField(source.map, partitionId);
+      const known = needed.get(machine);
+      return { partitionId, ...(known && { machineVersion: known.oldest }) };
+    });
+  return { source: { ...source, contents }, versions: () => [...needed.values()], oldestStates };
 }
 
 /** The version that the entry gives its partition, or 0 if it gives none. */

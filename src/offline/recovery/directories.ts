@@ -10,6 +10,7 @@ import { lockStoreForReading } from '../../wal/directory/store-lock.ts';
 import { buildStore, placeStore } from '../stores/build.ts';
 import { type ClosedStore, openClosedStore, type WalEngine } from '../stores/engines.ts';
 import type { Progress } from '../stores/progress.ts';
+import { copyBuilds } from './builds.ts';
 import { hashOf, logsIn, type Plan, planOf } from './plan.ts';
 import { prepareRecovery, type Recovery } from './recovery.ts';
 import type { OldStore } from './survivors.ts';
@@ -83,6 +84,11 @@ export async function buildMember(
     engine,
     draft,
     source: (snapshots) => recovery.writeSnapshots(snapshots),
+    complete: () =>
+      copyBuilds(
+        recovery.survivors.map((each) => each.path),
+        draft,
+      ),
     items: recovery.items({ nodeId, contentHash: hashOf(plan.logs) }),
     check,
   });

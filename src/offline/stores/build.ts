@@ -43,6 +43,8 @@ export async function buildStore(build: {
    * function that writes them.
    */
   readonly source: string | ((snapshots: SnapshotStore) => Promise<void>);
+  /** Adds further files to the checked store. */
+  readonly complete?: () => Promise<void>;
   readonly items: AsyncIterable<StoreItem>;
   readonly check: (survey: StoreSurvey) => readonly string[];
 }): Promise<void> {
@@ -68,6 +70,7 @@ export async function buildStore(build: {
       );
     }
     if (typeof source === 'string') await copyStates(source, draft);
+    await build.complete?.();
     await publishMark(draft);
   } catch (error) {
     await rm(draft, { recursive: true, force: true });

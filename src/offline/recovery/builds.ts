@@ -1,0 +1,44 @@
+// Takes the builds that the survivors have kept into the directory of a new member, whose image may
+// not carry the code that its log needs.
+
+import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
+import { dirname, join, relative } from 'node:path';
+import { buildsFolderName } from '../../typed/deployed.ts';
+import { stateFolderName, syncDirectory } from '../../wal/directory/store-directory.ts';
+import { unlessMissing } from '../../wal/files/files.ts';
+
+/** The copies are durable afterwards. @throws the errors of the file system */
+export async function copyBuilds(survivors: readonly string[], draft: string): Promise<void> {
+  const folderIn = (data: string): string => join(data, stateFolderName, buildsFolderName);
+  const copied = new Set<string>();
+  for (const from of survivors.map(folderIn)) {
+    const entries = await unlessMissing(readdir(from, { recursive: true, withFileTypes: true }));
+    for (const { parentPath, name } of entries ?? []) {
+      const source = join(parentPath, name);
+      const target = join(folderIn(draft), relative(from, source));
+      const text = name.endsWith('.json') && !copied.has(target) && (await textOf(source));
+      if (!text) continue;
+      await mkdir(dirname(target), { recursive: true });
+      await writeFile(target, text, { flush: true });
+      copied.add(target);
+    }
+  }
+  if (copied.size === 0) return;
+  const folders = new Set([...copied].map((path) => dirname(path)));
+  for (const folder of [...folders, folderIn(draft), dirname(folderIn(draft))])
+    await syncDirectory(folder);
+}
+
+/**
+ * Undefined for a file that is plainly damaged, so that the copy of another survivor is taken. A
+ * node checks each build before it runs it, and names one that it lacks.
+ */
+async function textOf(path: string): Promise<string | undefined> {
+  try {
+    const text = await readFile(path, 'utf8');
+    JSON.parse(text);
+    return text;
+  } catch {
+    return undefined;
+  }
+}
