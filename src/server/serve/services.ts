@@ -31,7 +31,7 @@ export interface DefinedMachine extends MachineFactory {
   readonly definition: {
     readonly version?: number;
     readonly previous?: DefinedMachine;
-    readonly _code?: { readonly id?: string };
+    readonly _code?: { readonly id?: string; readonly alias?: number };
     readonly initial: (() => object) & { readonly _shape?: string };
   };
 }

@@ -14,7 +14,7 @@ import { waitForStop } from './signals.ts';
 
 /** Set for the process that Node.js restarts. */
 const watchedVariable = '_KOMMANDER_WATCHED';
-/** In the data directory: the version and the shape of each service that last ran there. */
+/** In the data directory: the version, shape and build of each service that last ran there. */
 const shapesFile = 'watched.txt';
 
 const notice =
@@ -69,12 +69,22 @@ export function fitDirectory(
     const { version = 1, initial, _code } = machine.definition;
     // Another branch may have frozen other code under the same version number.
     const shape = (initial._shape ?? fieldsOf(initial())) + (_code?.id ?? '');
-    return { name, version, digest: hash('sha256', shape) };
+    const build = _code?.alias?.toString(16);
+    return {
+      name,
+      version,
+      digest: hash('sha256', shape),
+      build,
+      isFirst: _code?.id === undefined,
+    };
   });
   const lines = existsSync(file) ? readFileSync(file, 'utf8').split('\n') : [];
   const [changed] = lines.flatMap((line) => {
-    const [name, version, digest] = line.split(' ');
+    const [name, version, digest, build] = line.split(' ');
     const now = present.find((each) => each.name === name);
+    // The node switches to any other build. The first one stands for the code before it was frozen.
+    if (now?.build !== undefined && now.build !== build && (build !== undefined || !now.isFirst))
+      return [];
     if (digest === undefined || (now !== undefined && now.version > Number(version))) return [];
     return now?.version === Number(version) && now.digest === digest ? [] : name;
   });
@@ -83,11 +93,18 @@ export function fitDirectory(
     while (existsSync(`${resolve(data)}.${count}`)) count += 1;
     const aside = `${resolve(data)}.${count}`;
     renameSync(data, aside);
+    const advice =
+      present.find(({ name }) => name === changed)?.build === undefined
+        ? 'add a version with migrate'
+        : 'stop the server before such an edit, and run kommander freeze after it';
     say(
-      `The stored state of "${changed}" does not fit the edited code, so the node begins empty. Its earlier data is in ${aside}. To keep a state, add a version with migrate.`,
+      `The stored state of "${changed}" does not fit the edited code, so the node begins empty. Its earlier data is in ${aside}. To keep a state, ${advice}.`,
     );
   }
-  const text = present.map(({ name, version, digest }) => `${name} ${version} ${digest}\n`);
+  const text = present.map(
+    ({ name, version, digest, build }) =>
+      `${name} ${version} ${digest}${build ? ` ${build}` : ''}\n`,
+  );
   return () => writeFileSync(file, text.join(''));
 }
 

@@ -1,11 +1,14 @@
 // Plays the deployment of a new definition of a machine on a test cluster, as an operator would:
-// node by node with the switch held back, back again, and then for good. With a backup,
-// `replay.ts` tries it on real data instead.
+// node by node with the switch held back, back again, and then for good. Builds are also rolled
+// back after the switch. With a backup, `replay.ts` tries it on real data instead.
 
 import { invalidOption, isKommanderError } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
 import type { KommanderNode } from '../../node/shared/api/node.ts';
+import type { MachineVersions, VersionObstacle } from '../../node/shared/api/versions.ts';
 import type { MachineFactory } from '../../ports/state-machine.ts';
+import type { AnyDefinition } from '../../typed/definition.ts';
+import { versionsOf } from '../../typed/service/versions.ts';
 import type { TestCluster, TestClusterOptions, TestNodeOptions } from './api.ts';
 import type { ReplayReport } from './replay.ts';
 import { testCluster } from './test-cluster.ts';
@@ -20,7 +23,7 @@ export interface DeploymentCheck<From, To> {
   readonly to: To;
   /**
    * Makes a few calls on a node, which runs `machine`. `count` differs in each call. It may let
-   * MACHINE_VERSION through before the switch; any other error fails the check.
+   * MACHINE_VERSION through before a switch; any other error fails the check.
    */
   load(node: KommanderNode, machine: From | To, count: number): Promise<unknown>;
   /** Checks the state at the end, on a node that runs `to`. */
@@ -53,8 +56,9 @@ const switchLooks = { countMax: 600, pauseMs: 100 } as const;
 export function checkDeployment(check: BackupCheck): Promise<ReplayReport>;
 /**
  * Deploys `to` over `from` under load: node by node with `holdVersions`, back to `from`, to `to`
- * without a hold, and through one more restart after the switch. After every restart it compares
- * the replicas.
+ * without a hold, and through one more restart after the switch. If both are frozen builds and the
+ * migrations allow it, it then rolls back to `from` and forward again. After every restart it
+ * compares the replicas.
  *
  * @throws INVALID_OPTION; an `Error` that names the step at which replicas differ or stop, a
  *   command has a bug, a message fails without an answer, `load` fails, or the switch is blocked
@@ -87,15 +91,50 @@ async function deploy<From extends Defined, To extends Defined>(
   const run: Run<From, To> = { check, cluster, machines, loadCount: 0, isSwitched: false };
   try {
     await step(run, 'before the deployment', async () => {});
-    await roll(run, 'the deployment with holdVersions', to, versionOf(from));
+    await roll(run, 'the deployment with holdVersions', to, await versionToHold(run));
     await roll(run, 'the way back', from);
     await roll(run, 'the deployment', to);
-    await step(run, 'at the switch', () => awaitSwitch(run));
+    await step(run, 'at the switch', () => requireSwitch(run));
     await roll(run, 'a restart after the switch', to);
+    if (hasBuilds(from) && hasBuilds(to)) await rollBackAndForward(run);
     await check.after?.(cluster.node());
   } finally {
     await cluster.close();
   }
+}
+
+async function rollBackAndForward(run: Run<Defined, Defined>): Promise<void> {
+  const { check } = run;
+  if (!(await canStart(run, check.from))) return;
+  run.isSwitched = false;
+  await roll(run, 'the rollback after the switch', check.from);
+  // Timers of a command that `from` lacks block its switch, until an operator gives them up.
+  await step(run, 'at the switch of the rollback', async () => {
+    const obstacle = await awaitSwitch(run, check.from);
+    if (obstacle !== undefined && obstacle.reason !== 'migration')
+      throw new Error(obstacle.message);
+  });
+  run.isSwitched = false;
+  await roll(run, 'the deployment after the rollback', check.to);
+  await step(run, 'at the switch after the rollback', () => requireSwitch(run));
+}
+
+/** A node refuses to start with a build that cannot work on the state. */
+async function canStart(
+  { cluster, check }: Run<Defined, Defined>,
+  machine: Defined,
+): Promise<boolean> {
+  const { nodeId } = cluster.node();
+  const isAccepted = await cluster.restart(nodeId, optionsFor(check, machine)).then(
+    () => true,
+    (error: unknown) => {
+      if (isKommanderError(error, 'INVALID_OPTION')) return false;
+      throw error;
+    },
+  );
+  await cluster.restart(nodeId, optionsFor(check, check.to));
+  await cluster.settle();
+  return isAccepted;
 }
 
 function optionsFor(
@@ -139,7 +178,7 @@ async function step<From extends Defined, To extends Defined>(
     await allEnded(cluster.nodes.map((node) => load(run, node)));
     await cluster.settle();
     checkRunning(cluster);
-    await checkEqual(cluster.node(), nameOf(run.check));
+    await checkEqual(cluster.node(), run.check);
   } catch (cause) {
     throw new Error(`the check has failed ${where}: ${messageOf(cause)}`, { cause });
   }
@@ -172,7 +211,11 @@ function checkRunning({ nodes }: TestCluster): void {
   }
 }
 
-async function checkEqual(node: KommanderNode, name: string): Promise<void> {
+async function checkEqual(
+  node: KommanderNode,
+  check: DeploymentCheck<Defined, Defined>,
+): Promise<void> {
+  const name = nameOf(check);
   for (const { partitionId, machine } of node.partitionMap().partitions) {
     if (machine !== name) continue;
     const { outcome, partitions } = await node.verify(partitionId);
@@ -180,25 +223,55 @@ async function checkEqual(node: KommanderNode, name: string): Promise<void> {
     if (outcome !== 'different')
       throw new Error(`the replicas could not be compared (${outcome}); see the option compare`);
     const at = partitions[0]?.path === undefined ? '' : ` at ${partitions[0].path}`;
+    const advice = hasBuilds(check.to)
+      ? 'build; run kommander freeze'
+      : 'version, whose previous is the unchanged definition';
     throw new Error(
-      `the replicas differ${at}. A change of what a command does needs a new version, whose previous is the unchanged definition`,
+      `the replicas differ${at}. A change of what a command does needs a new ${advice}`,
     );
   }
 }
 
-async function awaitSwitch(run: Run<Defined, Defined>): Promise<void> {
-  const { cluster, check } = run;
-  const [name, wanted] = [nameOf(check), versionOf(check.to)];
+async function requireSwitch(run: Run<Defined, Defined>): Promise<void> {
+  const obstacle = await awaitSwitch(run, run.check.to);
+  if (obstacle !== undefined) throw new Error(obstacle.message);
+}
+
+/** @returns what blocks the switch to the machine that all nodes run, if anything does */
+async function awaitSwitch(
+  run: Run<Defined, Defined>,
+  machine: Defined,
+): Promise<VersionObstacle | undefined> {
+  let wanted = versionOf(machine);
   for (let count = 0; count < switchLooks.countMax; count++) {
-    const { machines = [] } = await cluster.node().upgradeStatus();
-    const { versions = [], heldBackBy = [] } = machines.find((each) => each.machine === name) ?? {};
+    const { versions = [], heldBackBy = [], nodes = [] } = (await statusOf(run)) ?? {};
+    // Only the cluster knows the number of a build.
+    if (hasBuilds(machine)) wanted = Math.max(0, ...nodes.map((each) => each.newestVersion));
     run.isSwitched = versions.every(({ version }) => version === wanted);
-    if (run.isSwitched) return;
+    if (run.isSwitched) return undefined;
     const obstacle = heldBackBy.find(({ reason }) => reason !== 'unanswered' && reason !== 'down');
-    if (obstacle !== undefined) throw new Error(obstacle.message);
-    await cluster.advance(switchLooks.pauseMs);
+    if (obstacle !== undefined) return obstacle;
+    await run.cluster.advance(switchLooks.pauseMs);
   }
   throw new Error(`the partitions have not switched to version ${wanted}`);
+}
+
+async function versionToHold(run: Run<Defined, Defined>): Promise<number> {
+  const { from } = run.check;
+  const { nodes = [] } = (hasBuilds(from) ? await statusOf(run) : undefined) ?? {};
+  return nodes[0]?.newestVersion ?? versionOf(from);
+}
+
+async function statusOf({
+  cluster,
+  check,
+}: Run<Defined, Defined>): Promise<MachineVersions | undefined> {
+  const { machines = [] } = await cluster.node().upgradeStatus();
+  return machines.find((each) => each.machine === nameOf(check));
+}
+
+function hasBuilds({ definition }: Defined): boolean {
+  return versionsOf(definition as AnyDefinition).builds !== undefined;
 }
 
 function nameOf({ from, to }: DeploymentCheck<Defined, Defined>): string {

@@ -11,6 +11,7 @@ import type { AnyDefinition } from '../../typed/definition.ts';
 import { defineMachine, instanceOf } from '../../typed/machine.ts';
 import { Context, Refused } from '../../typed/service/context.ts';
 import { decodeValue } from '../../typed/service/formats.ts';
+import { type Versions, versionFrom } from '../../typed/service/versions.ts';
 
 /** What a command or timer has done. It has only the fields that apply. A timer has no result. */
 export interface CommandOutcome {
@@ -51,7 +52,8 @@ export interface Recorder {
   close(): Promise<void>;
 }
 
-export function recorderOf(definition: AnyDefinition, partitionId: PartitionId): Recorder {
+export function recorderOf(versions: Versions, partitionId: PartitionId): Recorder {
+  const { definition } = versions.newest;
   let applied = new Map<LogIndex, Applied>();
   let running: Applied | Firing | undefined;
   const recording = (run: (...given: never[]) => unknown) =>
@@ -72,11 +74,12 @@ export function recorderOf(definition: AnyDefinition, partitionId: PartitionId):
   const named = Object.entries(commands ?? {}).map(
     ([name, run]) => [name, recording(run)] as const,
   );
-  const machine = defineMachine({
+  const recorded = {
     ...definition,
     ...(commands && { commands: Object.fromEntries(named) }),
     ...(apply && { apply: recording(apply) }),
-  } as never)(partitionId);
+  } as AnyDefinition;
+  const machine = defineMachine(withBuildsOf(versions, recorded) as never)(partitionId);
   const instance = must(instanceOf(machine), 'the machine is typed');
   instance.partitionId = partitionId;
   instance.hasher = undefined;
@@ -106,6 +109,29 @@ export function recorderOf(definition: AnyDefinition, partitionId: PartitionId):
     },
     close: async () => instance.store?.close(),
   };
+}
+
+/** A machine with builds takes its code from its versions, so those must have the definition. */
+function withBuildsOf({ builds, all, oldest }: Versions, definition: AnyDefinition): AnyDefinition {
+  if (builds === undefined) return definition;
+  const newest = versionFrom(definition);
+  const at = (number: number) => (number === newest.number ? newest : builds.at(number));
+  const versions: Versions = {
+    all: all.map((each) => (each.number === newest.number ? newest : each)),
+    oldest,
+    newest,
+    builds: {
+      lastNumber: builds.lastNumber,
+      at,
+      buildAt: (number) => builds.buildAt(number),
+      between: (from, to) => builds.between(from, to),
+      ids: () => builds.ids(),
+      facts: () => builds.facts(),
+      hear() {},
+      on: (home) => builds.on(home),
+    },
+  };
+  return { ...definition, _code: { ...definition._code, versions } };
 }
 
 function effectsOf(context: Context): CommandOutcome {

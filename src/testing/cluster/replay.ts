@@ -18,18 +18,18 @@ import type { SourceCopy } from '../../offline/backup/source.ts';
 import { type ServiceStep, serviceStepCodec, serviceStepType } from '../../ports/service-steps.ts';
 import type { CommittedEntry, SnapshotBytes, StateMachine } from '../../ports/state-machine.ts';
 import { timestampWallMs } from '../../time/timestamp.ts';
-import type { AnyDefinition } from '../../typed/definition.ts';
 import { commandOf, isConsumerStep } from '../../typed/service/calls.ts';
 import { isRowChange } from '../../typed/service/corrections.ts';
 import { inputAt } from '../../typed/service/formats.ts';
 import { messagesType } from '../../typed/service/messages/formats.ts';
-import { type Versions, versionsOf } from '../../typed/service/versions.ts';
+import { aliasMin, type Versions } from '../../typed/service/versions.ts';
 import {
   type Applied,
   type CommandOutcome,
   type Recorder,
   recorderOf,
 } from './recorded-outcomes.ts';
+import { checkWithoutBuilds, replayedVersions } from './replayed-builds.ts';
 import { type BackupCheck, commandsIn, openTraffic } from './traffic.ts';
 import { callIn, isMeant, translated } from './translation.ts';
 
@@ -92,21 +92,19 @@ type Place = Omit<CommittedEntry, 'type' | 'data'>;
 /** As `checkDeployment`. */
 export function replayBackup(check: BackupCheck): Promise<ReplayReport> {
   return keptAlive(async () => {
-    const from = versionsOf(check.from.definition as AnyDefinition);
-    const to = versionsOf(check.to.definition as AnyDefinition);
-    if (from.newest.number < to.oldest.number || from.newest.number > to.newest.number)
-      throw invalidOption('to', `lacks version ${from.newest.number}; give it that as previous`);
-    const { contents, timestamp, timeMs, wantedSinceMs } = await openTraffic(check, from);
+    checkWithoutBuilds(check);
+    const { news, contents, timestamp, timeMs, wantedSinceMs } = await openTraffic(check);
+    const { from, to } = replayedVersions(check, news);
     const directory = await mkdtemp(join(tmpdir(), 'kommander-replay-'));
     const tally = { commandCount: 0, differenceCount: 0, differences: [], sinceMs: timeMs };
     const replay: Replay = { from, to, file: join(directory, 'state'), wantedSinceMs, ...tally };
     const partitions = new Map<SourceCopy, Partition>();
     try {
-      for await (const content of contents) {
+      for await (const content of contents(from.oldest.number)) {
         const { copy } = content;
         const partition = partitions.get(copy);
         if ('pieces' in content) {
-          const old = recorderOf(from.newest.definition, copy.partitionId);
+          const old = recorderOf(from, copy.partitionId);
           partitions.set(copy, { copy, old, next: undefined, index: copy.baseIndex });
           if (content.pieces) await restoreBase(replay, { copy, old }, content.pieces);
         } else if (partition !== undefined && 'entries' in content) {
@@ -209,7 +207,7 @@ async function playCommands(
   // What ran before `since`, or before the deployed version did, is not compared.
   for (let first = rest[0]; first !== undefined && partition.next === undefined; first = rest[0]) {
     const call = callIn(first);
-    if (call !== undefined && (await versionOf(old)) === 0)
+    if (call !== undefined && call.lastVersion < aliasMin && (await versionOf(old)) === 0)
       await applyOld(replay, partition, [
         stepAt(first, { kind: 'begin', version: call.lastVersion }),
       ]);
@@ -248,7 +246,7 @@ async function migrate(replay: Replay, partition: Partition, place: Place): Prom
   const { old } = partition;
   if ((await versionOf(old)) === 0) return;
   await partition.next?.close();
-  const next = recorderOf(to.newest.definition, place.partitionId);
+  const next = recorderOf(to, place.partitionId);
   partition.next = next;
   const time = new Date(timestampWallMs(place.timestamp)).toISOString();
   await step(
@@ -319,6 +317,8 @@ function oldStep<Result>(
   return step(`${where} with from`, work).catch((error: unknown) => {
     const { cause } = error as Error;
     const version = isKommanderError(cause, 'APPLY_FAILED') ? cause.details.version : undefined;
+    // The error of a lacking build says how to add it.
+    if (from.builds !== undefined) throw error;
     if (version === undefined || from.all.some(({ number }) => number === version)) throw error;
     const advice =
       version > from.newest.number

@@ -1,6 +1,7 @@
 // Reads the states and commands of one machine from a backup, for `replay.ts`.
 
 import { invalidOption } from '../../base/errors.ts';
+import { historyOf } from '../../cluster/builds.ts';
 import { machineField, type PartitionMap } from '../../cluster/partition-map.ts';
 import { originalEntry } from '../../node/shared/formats/gaps.ts';
 import { applicationEntries, hasPayload } from '../../node/shared/formats/ledger-entries.ts';
@@ -13,11 +14,11 @@ import {
   type SourceCopy,
 } from '../../offline/backup/source.ts';
 import type { BackupAccess, BackupLocation } from '../../ports/backup-store.ts';
+import type { BuildNews } from '../../ports/builds.ts';
 import type { Timestamp } from '../../ports/clock.ts';
 import { serviceStepType } from '../../ports/service-steps.ts';
 import type { CommittedEntry } from '../../ports/state-machine.ts';
 import type { Entry } from '../../raft/types.ts';
-import type { Versions } from '../../typed/service/versions.ts';
 
 /** The argument of `checkDeployment` for a replay. */
 export interface BackupCheck {
@@ -44,18 +45,17 @@ export interface BackupCheck {
 const usualPeriodMs = 86_400_000;
 
 interface Traffic {
-  /** Of the machine's partitions only. */
-  readonly contents: AsyncIterable<HistoryContent>;
+  /** What the cluster had recorded of the machine's builds at the last cut. */
+  readonly news: BuildNews;
+  /** Of the machine's partitions only. @param oldest the deployed code's first version */
+  readonly contents: (oldest: number) => AsyncIterable<HistoryContent>;
   /** Of the last cut. */
   readonly timestamp: Timestamp;
   readonly timeMs: number;
   readonly wantedSinceMs: number;
 }
 
-export async function openTraffic(
-  { backup, machine }: BackupCheck,
-  from: Versions,
-): Promise<Traffic> {
+export async function openTraffic({ backup, machine }: BackupCheck): Promise<Traffic> {
   const { since, ...place } =
     typeof backup === 'string' ? { from: backup, since: undefined } : backup;
   const givenMs = since === undefined ? undefined : millisecondsOf(since, 'since');
@@ -76,18 +76,23 @@ export async function openTraffic(
       `is after the cut of ${end}, where the replay ends; go back further`,
     );
   }
-  const times = { timestamp: source.timestamp, timeMs, wantedSinceMs: sinceMs };
+  const space = Math.max(0, source.map.machines.indexOf(name));
+  const news = { space, history: historyOf(source.map.builds, space) };
+  const known = { news, timestamp: source.timestamp, timeMs, wantedSinceMs: sinceMs };
   if (history === undefined)
-    return { ...times, contents: contentsOf(source, (copy) => nameIn(source.map, copy) === name) };
-  const oldest = from.oldest.number;
-  const contents = historyContents(history, {
-    sinceMs,
-    // The deployed code may have dropped the version of an earlier snapshot, so the replay then
-    // waits for a later one.
-    takes: (base, { map }, isLast) =>
-      nameIn(map, base) === name && (isLast || Math.max(1, base.machineVersion) >= oldest),
-  });
-  return { ...times, contents };
+    return {
+      ...known,
+      contents: () => contentsOf(source, (copy) => nameIn(source.map, copy) === name),
+    };
+  const contents = (oldest: number) =>
+    historyContents(history, {
+      sinceMs,
+      // The deployed code may have dropped the version of an earlier snapshot, so the replay then
+      // waits for a later one.
+      takes: (base, { map }, isLast) =>
+        nameIn(map, base) === name && (isLast || Math.max(1, base.machineVersion) >= oldest),
+    });
+  return { ...known, contents };
 }
 
 async function* contentsOf(

@@ -12,7 +12,7 @@ import {
   messagesType,
 } from '../../typed/service/messages/formats.ts';
 import { awaited, parsing } from '../../typed/service/messages/parsing.ts';
-import type { Versions } from '../../typed/service/versions.ts';
+import { isMeantFor, type Versions } from '../../typed/service/versions.ts';
 import type { Applied } from './recorded-outcomes.ts';
 
 /**
@@ -73,8 +73,8 @@ export function callIn(entry: CommittedEntry): Call | undefined {
 
 /** Whether the deployed version takes the call. If not, it has refused it with MACHINE_VERSION. */
 export function isMeant(
-  { firstVersion, lastVersion }: Pick<Call, 'firstVersion' | 'lastVersion'>,
+  span: Pick<Call, 'firstVersion' | 'lastVersion'>,
   { newest }: Versions,
 ): boolean {
-  return firstVersion <= newest.number && newest.number <= lastVersion;
+  return isMeantFor(newest, span);
 }

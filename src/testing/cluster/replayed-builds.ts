@@ -1,0 +1,62 @@
+// Gives the two services of a replay the numbers that their builds have, or would get, in the
+// cluster of the backup.
+
+import { assert } from '../../base/assert.ts';
+import { invalidOption } from '../../base/errors.ts';
+import { historyOf, nextBuilds } from '../../cluster/builds.ts';
+import type { BuildNews } from '../../ports/builds.ts';
+import type { AnyDefinition } from '../../typed/definition.ts';
+import { type Builds, type Versions, versionsOf } from '../../typed/service/versions.ts';
+import type { BackupCheck } from './traffic.ts';
+
+/** What can be refused before the backup is read. @throws INVALID_OPTION */
+export function checkWithoutBuilds(check: BackupCheck): void {
+  const from = versionsOf(check.from.definition as AnyDefinition);
+  const to = versionsOf(check.to.definition as AnyDefinition);
+  if ((from.builds ?? to.builds) === undefined) checkFollows(from, to);
+}
+
+/** @throws INVALID_OPTION; an `Error` if the build of `to` cannot work on the state */
+export function replayedVersions(
+  check: BackupCheck,
+  news: BuildNews,
+): { readonly from: Versions; readonly to: Versions } {
+  // Like a node, `to` finds the deployed build in the store, whether or not its folder carries it.
+  const store = new Map<string, string>();
+  const opened = (option: 'from' | 'to'): Versions => {
+    const given = versionsOf(check[option].definition as AnyDefinition);
+    const versions = given.builds?.on({ runsSource: option === 'to', store }) ?? given;
+    versions.builds?.hear(news);
+    return versions;
+  };
+  const from = opened('from');
+  const { build, lastBuild } = from.builds?.facts() ?? {};
+  if (build !== lastBuild)
+    throw invalidOption(
+      'from',
+      `has build ${build}, but the backup ends with ${lastBuild ? `build ${lastBuild}` : 'code that was not frozen'}; give the service of that checkout, or as backup.at a time when this build ran`,
+    );
+  const to = opened('to');
+  checkFollows(from, to);
+  giveNumber(to.builds, news);
+  return { from, to };
+}
+
+function checkFollows({ newest: { number } }: Versions, to: Versions): void {
+  if (number < to.oldest.number || number > to.newest.number)
+    throw invalidOption('to', `lacks version ${number}; give it that as previous`);
+}
+
+/** Does what partition 0 would do before the switch. */
+function giveNumber(builds: Builds | undefined, { space, history: first }: BuildNews): void {
+  const { problem, adoption, proposal } = builds?.facts() ?? {};
+  if (problem !== undefined) throw new Error(`the check has failed at the start: to ${problem}`);
+  const next = adoption ?? proposal;
+  if (builds === undefined || next === undefined) return;
+  const before = first && { numberedCount: 0, histories: [first] };
+  const after = nextBuilds(before, { kind: 'numberBuild', space, proposal: next });
+  assert(typeof after === 'object', 'a proposal fits the history that it was made from');
+  const news = { space, history: historyOf(after, space) };
+  builds.hear(news);
+  if (adoption !== undefined) giveNumber(builds, news);
+}
