@@ -52,6 +52,7 @@ const serviceCauses: ReadonlySet<FindingCause> = new Set([
   'slow-command',
   'slow-migration',
   'slow-query',
+  'build-refused',
   'version-held-back',
   'edit-not-frozen',
   'state-lacks-fields',

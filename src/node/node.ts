@@ -14,6 +14,7 @@ import {
   awaitEntry,
   awaitMessages,
   backUp,
+  cancelTimers,
   diagnosisMethods,
   directOf,
   eventMethods,
@@ -232,6 +233,7 @@ export function nodeOf(layers: Layers): KommanderNode {
     _readLog: (range) => layers.replicas.wal.read(range),
     _noteHttpCertificates: async (state) => noteHttpCertificates(layers.api, state),
     _unreadyReasons: async () => unreadyReasons(layers.api),
+    _cancelTimers: (timers, options) => cancelTimers(layers.api, timers, options),
     _life: layers.life,
     _lacksQuorum: (partitionId) => lacksQuorum(layers.replicas, partitionId),
     // oxlint-disable-next-line typescript/no-deprecated -- This implements it.

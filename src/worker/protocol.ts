@@ -16,7 +16,7 @@ import type { EventMethods } from '../node/shared/api/events.ts';
 import type { FeedEntry, FeedOptions, KeyMove } from '../node/shared/api/feed.ts';
 import type { ChangesById } from '../node/shared/api/map.ts';
 import type { DurationName, OperationMeter } from '../node/shared/api/metrics.ts';
-import type { KommanderNode, NodeEvents } from '../node/shared/api/node.ts';
+import type { KommanderNode, NodeEvents, OwnNode } from '../node/shared/api/node.ts';
 import type { NodeOptions } from '../node/shared/api/options.ts';
 import type { RoutedAnswer } from '../node/shared/api/routing.ts';
 import type { PackedResult } from '../node/shared/formats/results.ts';
@@ -110,6 +110,7 @@ export interface Methods extends ProxiedMethods, WritingMethods, Pick<KommanderN
   _readLog: Wal['read'];
   _noteHttpCertificates(state: CertificateState): Promise<void>;
   _unreadyReasons(): Promise<readonly string[]>;
+  _cancelTimers: NonNullable<OwnNode['_cancelTimers']>;
   awaitPlaced(name: string, options?: WaitOptions): Promise<void>;
   awaitSwitch(call: EarlyCall, options: WaitOptions): Promise<void>;
   awaitMessages(command: SendingCommand, options: WaitOptions): Promise<void>;

@@ -66,6 +66,7 @@ const lines: Readonly<Record<string, object | string>> = {
   'rebuild 1 --node z --from a --confirm z': 'UNKNOWN_NODE',
   explain: { findings: [] },
   'upgrade status': { nodes: [] },
+  'upgrade cancel-timers shop remind': 'INVALID_ARGUMENT',
   'freeze @/none.ts': 'INVALID_ARGUMENT',
   profiles: { profiles: [] },
   'lock l --holder': { token: 0, owner: null },

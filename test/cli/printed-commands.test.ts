@@ -39,6 +39,7 @@ const cases: Readonly<Record<string, Case>> = {
   verify: {},
   upgrade: { refusal: /^Usage: kommander upgrade/ },
   'upgrade status': {},
+  'upgrade cancel-timers': { values: ['shop', 'add'], refusal: /"shop" has no builds/ },
   balance: {},
   'balance resume': {},
   profiles: {},

@@ -260,7 +260,7 @@ test('every command that a finding names exists, with its flags', () => {
     ...files
       .map(read)
       .join('')
-      .matchAll(/`(kommander(?: [a-z]+)+)([^`]*)/g),
+      .matchAll(/`(kommander(?: [a-z][a-z-]*)+)([^`]*)/g),
   ];
   assert.ok(named.length > 20);
   const commands = new Map(treeOf(buildProgram('')).map((each) => [pathOf(each), each]));

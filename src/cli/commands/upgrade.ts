@@ -1,18 +1,23 @@
-// `kommander upgrade status`. During an upgrade, only the upgraded nodes can answer it.
+// `kommander upgrade status` and `cancel-timers`. During an upgrade, only the upgraded nodes can
+// answer them.
 
 import type { Command } from 'commander';
 import { must } from '../../base/assert.ts';
 import { invalidArgument, isKommanderError, KommanderError } from '../../base/errors.ts';
-import type { NodeJson, UpgradeJson } from '../../http/operators/json/upgrade.ts';
+import type {
+  CancelledTimersJson,
+  NodeJson,
+  UpgradeJson,
+} from '../../http/operators/json/upgrade.ts';
 import { duration } from '../../server/options/values.ts';
 import { valueIn } from '../arguments.ts';
 import { addClusterCommand, addCommand } from '../command.ts';
-import { askedUrl, jsonOf } from '../remote/requests.ts';
+import { askedUrl, callRoute, jsonOf } from '../remote/requests.ts';
 import { type Target, targetOf } from '../remote/target.ts';
 import { waitUntil } from '../remote/waiting.ts';
 import { show } from '../terminal/output.ts';
 import { type Progress, withProgress } from '../terminal/progress.ts';
-import { restartText, upgradeText } from '../text/upgrade.ts';
+import { cancelledText, restartText, upgradeText } from '../text/upgrade.ts';
 
 const pollMs = 500;
 
@@ -34,6 +39,25 @@ export function addUpgradeCommand(program: Command): void {
     .option('--restart <NODE>', 'only say whether this node may be stopped; exit code 1 if not')
     .option('--wait <SECONDS>', 'with --restart: ask again for this long')
     .action(showStatus);
+  const cancelling = addCommand(upgrade, {
+    name: 'cancel-timers',
+    summary: 'give up the timers that block the switch to a build',
+    description:
+      'Has the pending switch of a frozen service cancel all timers of one command, also those that are set until then. ' +
+      'All members must have the same build. This cannot be undone.',
+    examples: {
+      'Roll back to a build without the command remind':
+        'kommander upgrade cancel-timers shop remind',
+    },
+  })
+    .argument('<SERVICE>', 'its name in the option machines, or stateMachine')
+    .argument('<COMMAND>', 'the command that the timers would fire');
+  cancelling.action(async (service: string, command: string) => {
+    const route = '/v1/upgrade/cancel-timers';
+    const body = { service, command };
+    const json = await callRoute<CancelledTimersJson>(targetOf(cancelling), route, { body });
+    show(cancelling, json, cancelledText);
+  });
 }
 
 async function showStatus(

@@ -2,6 +2,7 @@
 
 import { durationText } from '../../base/wording.ts';
 import type {
+  CancelledTimersJson,
   FeatureJson,
   MachineJson,
   NodeJson,
@@ -35,6 +36,13 @@ export function upgradeText(status: UpgradeJson): string {
 
 export function restartText(node: NodeJson): string {
   return linesText([`a restart of ${node.node} is ${verdictOf(node)}`]);
+}
+
+export function cancelledText({ service, command, build }: CancelledTimersJson): string {
+  return linesText([
+    `the next switch of ${service} to build ${build} cancels all timers of ${command}, also those that are set until then`,
+    'this cannot be undone; to follow the switch, run: kommander upgrade status',
+  ]);
 }
 
 function verdictOf({ restart: { isSafe, reason, unverified } }: NodeJson): string {
@@ -78,28 +86,19 @@ function runningLine({ node, partition, version, stage, elapsedMs, step }: Runni
   return `  ${node} ${doing} partition ${partition} to version ${version}, for ${durationText(elapsedMs)} so far${step === undefined ? '' : `; ${step}`}`;
 }
 
-function machineLines({
-  machine,
-  nodes,
-  versions,
-  heldBackBy,
-  progress,
-  neededVersion,
-  backupNeededVersion,
-  isBuiltIn,
-}: MachineJson): string[] {
-  const shares = versions.map(
-    ({ version, partitions: { length } }) =>
-      `${length} ${length === 1 ? 'partition' : 'partitions'} in ${version === 0 ? 'no known version' : `version ${version}`}`,
-  );
-  const codes = nodes.map(
-    ({ node, oldestVersion: from, newestVersion: to, heldVersion: held }) =>
-      `${node} has ${from === to ? to : `${from} to ${to}`}${held ? ` and holds ${held}` : ''}`,
-  );
-  const isDeletable = nodes.some(({ oldestVersion }) => oldestVersion < (neededVersion ?? 0));
-  const advice = isDeletable
-    ? `the code before version ${neededVersion} may be deleted; only backups from before the switch need it`
-    : `keep the code from version ${neededVersion} on`;
+function machineLines(json: MachineJson): string[] {
+  const { machine, nodes, versions, heldBackBy, progress, builds = [], isBuiltIn } = json;
+  const shares = versions.map(({ version, partitions: { length } }) => {
+    const { build } = builds.find((each) => each.version === version) ?? {};
+    const where = version === 0 ? 'no known version' : `version ${version}`;
+    return `${length} ${length === 1 ? 'partition' : 'partitions'} in ${where}${build ? ` (build ${build})` : ''}`;
+  });
+  const codes = nodes.map(({ node, oldestVersion: from, newestVersion: to, ...rest }) => {
+    const code = rest.build ? `build ${rest.build}` : from === to ? to : `${from} to ${to}`;
+    return `${node} has ${code}${rest.heldVersion ? ` and holds ${rest.heldVersion}` : ''}`;
+  });
+  const problems = nodes.flatMap(({ node, problem }) => (problem ? `"${node}" ${problem}` : []));
+  const hasBuilds = nodes.some(({ build }) => build !== undefined);
   return [
     '',
     `machine ${machine}: ${shares.join(', ')}; ${codes.join(', ')}`,
@@ -107,13 +106,30 @@ function machineLines({
       ? [`  trials: ${progress.passedCount} of ${progress.trialCount} have passed`]
       : []),
     ...(progress?.running ?? []).map(runningLine),
-    ...heldBackBy.map(({ message }) => `  held back: ${message}`),
-    ...(isBuiltIn
-      ? []
-      : [
-          `  ${neededVersion ? advice : 'delete no earlier code before all members have answered'}`,
-          ...backupLines(backupNeededVersion, neededVersion),
-        ]),
+    ...problems.map((problem) => `  not ready: ${problem}`),
+    ...heldBackBy.flatMap(({ message }) =>
+      problems.includes(message) ? [] : `  held back: ${message}`,
+    ),
+    ...(isBuiltIn ? [] : hasBuilds ? neededBuildLines(json) : neededCodeLines(json)),
+  ];
+}
+
+/** A node keeps the builds that it needs, so only a restore depends on what an image carries. */
+function neededBuildLines({ builds = [], backupNeededVersion = 0 }: MachineJson): string[] {
+  const needed = builds.filter(({ version }) => version >= backupNeededVersion);
+  if (backupNeededVersion === 0 || needed.length === 0) return [];
+  const names = needed.map(({ version, build }) => `${build} (version ${version})`);
+  return [`  the recovery points of the continuous backup need the builds ${names.join(', ')}`];
+}
+
+function neededCodeLines({ nodes, neededVersion, backupNeededVersion }: MachineJson): string[] {
+  const isDeletable = nodes.some(({ oldestVersion }) => oldestVersion < (neededVersion ?? 0));
+  const advice = isDeletable
+    ? `the code before version ${neededVersion} may be deleted; only backups from before the switch need it`
+    : `keep the code from version ${neededVersion} on`;
+  return [
+    `  ${neededVersion ? advice : 'delete no earlier code before all members have answered'}`,
+    ...backupLines(backupNeededVersion, neededVersion),
   ];
 }
 

@@ -1,4 +1,4 @@
-// The page of one service: its findings, version, size and timers, its consumers, and its calls.
+// The page of one service: its findings, version, size and timers, its builds, consumers and calls.
 
 import { html, nothing, type TemplateResult } from 'lit-html';
 import type { ClusterOverview, ServiceOverview } from '../../index.ts';
@@ -54,6 +54,7 @@ function serviceView(cluster: ClusterOverview, service: ServiceOverview): Templa
       Timers: timersView(service.timers),
     })}
     ${findingsView([...findingsOf(cluster, 'services', machine), ...(machine === 'workflows' ? findingsOf(cluster, 'workflows') : [])])}
+    ${service.builds ? buildsView(service.builds) : nothing}
     ${consumers.length > 0 ? consumersView(service) : nothing}
     ${callsView(calls)}`;
 }
@@ -76,6 +77,18 @@ function timersView({ count, dueInMs, failedCount }: ServiceOverview['timers']):
       : html`<small>${dueInMs === undefined ? '' : `next in ${age(dueInMs)}`}</small>`;
   const failed = html`<small class="marked warning">· ${whole(failedCount)} failed</small>`;
   return html`${whole(count)} ${next} ${failedCount > 0 ? failed : nothing}`;
+}
+
+function buildsView(items: NonNullable<ServiceOverview['builds']>): TemplateResult {
+  const columns: Column<(typeof items)[number]>[] = [
+    { title: 'Build', look: 'name', cell: ({ build }) => build },
+    { title: 'State', cell: ({ isRunning }) => (isRunning ? 'runs' : 'does not run yet') },
+    { title: 'Deployed on', cell: ({ nodeIds }) => nodeIds.join(', ') || undefined },
+  ];
+  return html`<section>
+    <header><h2>Builds</h2></header>
+    <div class="card">${listTable({ label: 'Builds', columns, items, keyOf: ({ build }) => build })}</div>
+  </section>`;
 }
 
 const look = 'number';

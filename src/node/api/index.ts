@@ -39,5 +39,6 @@ export { ticketMethods } from './sessions/tickets.ts';
 export { type Api, newApi } from './state/context.ts';
 export { timeMethods } from './timestamps.ts';
 export { apiTopics } from './topics.ts';
+export { cancelTimers } from './upgrade/cancel-timers.ts';
 export { requireVersion } from './upgrade/requiring.ts';
 export { upgradeStatus } from './upgrade/status.ts';

@@ -227,8 +227,13 @@ function switchTo(
   try {
     store.switchTo(version, new Context({ version, entry, ordinal: 0, key: '', timeMs }));
   } catch (cause) {
+    // A version always means the same build, so a corrected build would not be used for this entry.
+    const advice =
+      versions.builds === undefined
+        ? 'correct the definition and restart the node'
+        : 'if it fails on all replicas, skip the switch, correct the migration, and deploy it after `kommander freeze FILE --replace MIGRATION`';
     throw new FreeKommanderError(
-      `the state could not be brought to version ${number}: ${reasonOf(cause)}; correct the definition and restart the node. Nothing is lost`,
+      `the state could not be brought to version ${number}: ${reasonOf(cause)}; ${advice}. Nothing is lost`,
       { code: 'APPLY_FAILED', details: { version: number }, cause },
     );
   }

@@ -72,6 +72,7 @@ export function nodeProxy(parts: Parts): KommanderNode {
     _readLog: (range) => thread.call('_readLog', [range]),
     _noteHttpCertificates: (state) => thread.call('_noteHttpCertificates', [state]),
     _unreadyReasons: () => thread.call('_unreadyReasons', []),
+    _cancelTimers: (...given) => thread.call('_cancelTimers', given),
     _life: life,
     _lacksQuorum: (id) => view.lacksQuorum(id),
     // oxlint-disable-next-line typescript/no-deprecated -- This implements it.

@@ -7,6 +7,7 @@ import { awaitEntry } from '../../node/api/feed/feed.ts';
 import { awaitMessages } from '../../node/api/messages/waiting.ts';
 import { unreadyReasons } from '../../node/api/readiness/verdict.ts';
 import { routeAt } from '../../node/api/routing/route.ts';
+import { cancelTimers } from '../../node/api/upgrade/cancel-timers.ts';
 import { awaitPlaced } from '../../node/control/partitions/naming.ts';
 import type { Layers } from '../../node/layers.ts';
 import { leaveCluster } from '../../node/node.ts';
@@ -105,6 +106,7 @@ function methodsOf(parts: Parts): Methods {
     _readLog: (range) => layers.replicas.wal.read(range),
     _noteHttpCertificates: async (state) => noteHttpCertificates(layers.api, state),
     _unreadyReasons: async () => unreadyReasons(layers.api),
+    _cancelTimers: (timers, options) => cancelTimers(layers.api, timers, options),
     awaitPlaced: (name, options) => awaitPlaced(layers.control, name, options),
     awaitSwitch: (call, options) => awaitSwitch(layers.replicas, call, options),
     awaitMessages: (command, options) => awaitMessages(layers.api, command, options),

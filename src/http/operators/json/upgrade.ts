@@ -1,4 +1,4 @@
-// The answer of `GET /v1/upgrade`, as the commands read it.
+// The answers of the routes under `/v1/upgrade`, as the commands read them.
 
 import type {
   FeatureObstacle,
@@ -56,4 +56,11 @@ export interface UpgradeJson {
   readonly features: readonly FeatureJson[];
   readonly wayBack: WayBack;
   readonly machines?: readonly MachineJson[] | undefined;
+}
+
+export interface CancelledTimersJson {
+  readonly service: string;
+  readonly command: string;
+  /** The switch to this build cancels the timers. */
+  readonly build: string;
 }

@@ -1,6 +1,6 @@
 // The services in the overview of a cluster, from the reports of their replicas.
 
-import type { ServiceOverview } from '../../shared/index.ts';
+import type { MachineVersions, ServiceOverview } from '../../shared/index.ts';
 import type { Facts } from './facts.ts';
 import { consumersIn, delayMsOf, latestReports, stageOf } from './service-rules.ts';
 
@@ -14,7 +14,9 @@ export function serviceRows({
   const byMachine = Map.groupBy(latestReports(services), ({ machine }) => machine);
   return versions
     .filter(({ isBuiltIn }) => !isBuiltIn)
-    .map(({ machine, versions: groups, progress }) => {
+    .map((known) => {
+      const { machine, versions: groups, progress } = known;
+      const builds = buildRows(known);
       const reports = byMachine.get(machine) ?? [];
       const begun = groups.filter(({ version }) => version > 0);
       const begunCount = sum(begun, ({ partitionIds }) => partitionIds.length);
@@ -25,6 +27,7 @@ export function serviceRows({
       return {
         machine,
         versions: begun.map(({ version }) => version),
+        ...(builds.length > 0 && { builds }),
         ...(progress && { progress }),
         partitionCount: sum(groups, ({ partitionIds }) => partitionIds.length),
         unreportedCount: Math.max(0, begunCount - reports.length),
@@ -45,6 +48,21 @@ export function serviceRows({
         })),
       };
     });
+}
+
+function buildRows({
+  nodes,
+  versions,
+  builds = [],
+}: MachineVersions): NonNullable<ServiceOverview['builds']> {
+  const running = builds.flatMap(({ version, build }) =>
+    versions.some((each) => each.version === version) ? build : [],
+  );
+  return [...new Set([...running, ...nodes.flatMap(({ build }) => build ?? [])])].map((build) => ({
+    build,
+    isRunning: running.includes(build),
+    nodeIds: nodes.flatMap((each) => (each.build === build ? each.nodeId : [])),
+  }));
 }
 
 function sum<Item>(items: readonly Item[], measure: (item: Item) => number): number {

@@ -15,22 +15,74 @@ const expected: ReadonlySet<VersionObstacle['reason']> = new Set([
 ]);
 
 export function versionFindings({ versions = [] }: Facts): Finding[] {
-  return versions.filter(({ heldBackBy }) => heldBackBy.length > 0).map(heldBackFinding);
+  return [
+    ...versions.flatMap(refusedFindings),
+    ...versions.filter(({ heldBackBy }) => heldBackBy.length > 0).map(heldBackFinding),
+  ];
 }
 
-function heldBackFinding({ machine, nodes, versions, heldBackBy }: MachineVersions): Finding {
+function refusedFindings({ machine, nodes, versions }: MachineVersions): Finding[] {
+  return nodes
+    .filter(({ problem }) => problem !== undefined)
+    .map(({ nodeId, build, problem }) => ({
+      cause: 'build-refused',
+      severity: 'critical',
+      nodeId,
+      ...about(versions.flatMap(({ partitionIds }) => partitionIds)),
+      summary: `node ${nodeId} is not ready, because it cannot serve "${machine}" with its build ${build}`,
+      evidence: [`it ${problem}`],
+      nextStep: `Stop the deployment. Correct what the evidence names, or start ${nodeId} with the build that the cluster runs, which \`kommander upgrade status\` shows.`,
+    }));
+}
+
+function heldBackFinding(known: MachineVersions): Finding {
+  const { machine, nodes, versions, heldBackBy } = known;
   const newest = Math.max(...nodes.map(({ newestVersion }) => newestVersion));
   const behind = versions.filter(({ version }) => version < newest);
+  const { build } = nodes.find((each) => each.newestVersion === newest && each.build) ?? {};
+  const target = build === undefined ? `version ${newest}` : `build ${build}`;
   return {
     cause: 'version-held-back',
     severity: heldBackBy.every(({ reason }) => expected.has(reason)) ? 'info' : 'warning',
     ...about(behind.flatMap(({ partitionIds }) => partitionIds)),
-    summary: `the machine "${machine}" cannot switch to version ${newest} yet, so the calls that need it are refused`,
+    summary: `the machine "${machine}" cannot switch to ${target} yet, so the calls that need it are refused`,
     evidence: heldBackBy.map(({ message }) => message),
-    nextStep: heldBackBy.some(({ reason }) => reason === 'migration')
-      ? 'Correct the data with the commands of the present version, or correct `migrate`. The log event migration-failed has the stack. The trial is repeated by itself.'
-      : 'The partitions switch by themselves once none of this is left.',
+    nextStep: build === undefined ? stepByHand(heldBackBy) : stepOfBuilds(known),
   };
+}
+
+const byThemselves = 'The partitions switch by themselves once none of this is left.';
+
+function stepByHand(obstacles: readonly VersionObstacle[]): string {
+  return obstacles.some(({ reason }) => reason === 'migration')
+    ? 'Correct the data with the commands of the present version, or correct `migrate`. The log event migration-failed has the stack. The trial is repeated by itself.'
+    : byThemselves;
+}
+
+function stepOfBuilds({ machine, nodes, heldBackBy }: MachineVersions): string {
+  const steps = heldBackBy.flatMap((obstacle) => {
+    const { problem } = nodes.find(({ nodeId }) => nodeId === obstacle.nodeId) ?? {};
+    return problem === undefined
+      ? (stepFor(machine, obstacle) ?? [])
+      : 'See the finding build-refused.';
+  });
+  return [...new Set(steps), byThemselves].join(' ');
+}
+
+/** Undefined where the obstacle's own message says all. */
+function stepFor(machine: string, { nodeId, reason }: VersionObstacle): string | undefined {
+  if (reason === 'olderCode' || reason === 'otherCode')
+    return 'Deploy one build on all nodes: the new one, or the running one again.';
+  if (reason === 'noPrevious')
+    return 'Add the lacking build to the image with `kommander freeze FILE --keep BUILD`.';
+  if (reason === 'down')
+    return `Start ${nodeId}, or remove it with \`kommander members remove ${nodeId}\`.`;
+  if (reason !== 'migration') return undefined;
+  return [
+    `If a migration fails, correct the data, in SQLite with \`kommander sql ${machine}\` and \`--write\`; the dry run is repeated by itself, and the log event migration-failed has the stack.`,
+    'If the migration is wrong, or its switch was skipped, correct it, and deploy it after `kommander freeze FILE --replace MIGRATION`.',
+    `If a timer is in the way, deploy a build that can fire it, or run \`kommander upgrade cancel-timers ${machine} COMMAND\`.`,
+  ].join(' ');
 }
 
 /** The version of each partition that is known to have one. */

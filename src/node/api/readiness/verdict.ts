@@ -8,11 +8,13 @@ import { Role } from '../../../raft/types.ts';
 import { connectedIds, isGettingReplicas } from '../../peers/index.ts';
 import type { Partition } from '../../replica/index.ts';
 import {
+  buildProblemOf,
   hasOtherVoter,
   hasReplica,
   isDiskFull,
   isInDoubt,
   lacksMachine,
+  machineNameOf,
 } from '../../replica/index.ts';
 import type { Api } from '../state/context.ts';
 import { awaitsVote } from './catching-up.ts';
@@ -31,8 +33,10 @@ export function unreadyReasons(api: Api): string[] {
   );
   const owedIds = owedPartitionIds(api);
   const absence = absenceOf(api, owedIds.length > 0 || partitions.some(hasReplica));
-  if (absence !== undefined) return [absence];
+  const ofBuilds = buildReasons(api);
+  if (absence !== undefined) return [absence, ...ofBuilds].slice(0, readinessReasonsMax);
   const reasons = [
+    ...ofBuilds,
     ...partitions.flatMap((partition) => {
       const problem = problemOf(api, partition);
       return problem === undefined ? [] : `partition ${partition.id} ${problem}`;
@@ -66,6 +70,7 @@ export function isServing(api: Api): boolean {
   reviewReadiness(api);
   const isAwaited = readiness.started === undefined && !readiness.isFound && !isFirstStart(api);
   if (isAwaited || owedPartitionIds(api).length > 0) return false;
+  if (buildReasons(api).length > 0) return false;
   return [...replicas.partitions.values()].every((partition) => {
     if (partition.stopped !== undefined) return lacksMachine(replicas, partition.id);
     if (partition.trouble?.kind === 'locked') return false;
@@ -75,6 +80,22 @@ export function isServing(api: Api): boolean {
     const isAlone = !hasOtherVoter(partition) && !awaitsVote(partition);
     return (!isBehind || isAlone) && !hasLostState(partition);
   });
+}
+
+/** A node that joins, or has lost its disk, learns only after its start what the cluster runs. */
+function buildReasons({ replicas, cluster }: Api): string[] {
+  const reasons = new Set<string>();
+  for (const partition of replicas.partitions.values()) {
+    const facts = partition.versioning?.facts._build;
+    if (buildProblemOf(facts) === undefined || !cluster.map.entries.has(partition.id)) continue;
+    const what = facts?.isRefused
+      ? 'has a build that cannot work on its state'
+      : facts?.problem === undefined
+        ? `runs build ${facts?.lastBuild}, which this node lacks`
+        : 'has a build that this node cannot store';
+    reasons.add(`the service ${machineNameOf(replicas, partition)} ${what}`);
+  }
+  return [...reasons];
 }
 
 function problemOf(api: Api, partition: Partition): string | undefined {

@@ -5,6 +5,7 @@ import { historyOf } from '../../../cluster/builds.ts';
 import { machineField, spaceOf } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import {
+  buildProblemOf,
   machineNameOf,
   planSwitch,
   runningMigrations,
@@ -111,12 +112,14 @@ function versionsOf(found: Survey, machine: string, ids: readonly PartitionId[])
       const code = facts?.get(ids.find((id) => facts.get(id)?.newestVersion) ?? 0);
       if (code === undefined) return [];
       const { oldestVersion, newestVersion, heldVersion, offer } = code;
+      const problem = buildProblemOf(offer);
       return {
         nodeId,
         oldestVersion,
         newestVersion,
         heldVersion,
         ...(offer && { build: offer.build }),
+        ...(problem && { problem }),
       };
     }),
     versions: [...Map.groupBy(plans, ({ version }) => version)]

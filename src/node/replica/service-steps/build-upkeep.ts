@@ -7,6 +7,7 @@ import type { PartitionMap } from '../../../cluster/partition-map.ts';
 import { isAvailable } from '../../peers/index.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
+import { buildProblemOf } from '../versions/build-problem.ts';
 import {
   buildNewsOf,
   machineNameOf,
@@ -48,7 +49,9 @@ function attend(
 ): void {
   const { ofBuilds } = replicas.serviceSteps;
   const [first] = all;
-  const { build, problem, isRefused, lastNumber = 0 } = first.versioning?.facts._build ?? {};
+  const facts = first.versioning?.facts._build;
+  const { build, isRefused, lastNumber = 0 } = facts ?? {};
+  const problem = buildProblemOf(facts);
   const before = ofBuilds.get(space);
   const neededVersion = all.reduce(
     (least, each) => Math.min(least, storedVersionOf(replicas, each) ?? least),
@@ -60,7 +63,8 @@ function attend(
     replicas.observe({ level: 'error', name: 'build-refused', fields });
   }
   // Such a problem, a full disk for example, may have passed.
-  if (problem !== undefined && !isRefused) for (const each of all) reviewVersion(replicas, each);
+  if (facts?.problem !== undefined && !isRefused)
+    for (const each of all) reviewVersion(replicas, each);
   if (neededVersion > (before?.neededVersion ?? 0)) reviewVersion(replicas, first, neededVersion);
   const ofFirst = all.find(({ versioning: { facts } = {} }) => {
     return facts !== undefined && facts.version === facts._build?.adoption?.version.number;

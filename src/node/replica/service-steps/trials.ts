@@ -183,8 +183,7 @@ async function verdictOf(
   // nothing, and might hang as the switch did.
   if (replicas.skips.decided.get(partitionId)?.entries.some((each) => each.switchTo === version))
     return {
-      failure:
-        'an operator has skipped the switch to this version; correct its migration, and deploy it with a further version',
+      failure: `an operator has skipped the switch to this version; correct its migration, and deploy it ${partition.versioning?.facts._build ? 'as another build' : 'with a further version'}`,
     };
   const passed = { failure: undefined };
   try {

@@ -56,6 +56,7 @@ export const findingCauses = [
   'runs-failed',
   'run-ids-dropped',
   'service-unhealthy',
+  'build-refused',
   'version-held-back',
   'edit-not-frozen',
   'state-lacks-fields',

@@ -113,6 +113,13 @@ export interface ServiceOverview {
   readonly machine: string;
   /** Several during a switch, and none before the first command. */
   readonly versions: readonly number[];
+  /** Present if the service is frozen: the builds that run, and those that the nodes have. */
+  readonly builds?: readonly {
+    readonly build: string;
+    readonly isRunning: boolean;
+    /** The nodes that were deployed with it. */
+    readonly nodeIds: readonly NodeId[];
+  }[];
   /** Of a migration that is under way, as in the status of an upgrade. */
   readonly progress?: NonNullable<MachineVersions['progress']>;
   readonly partitionCount: number;

@@ -534,6 +534,11 @@ export interface OwnNode extends KommanderNode {
   readonly _noteHttpCertificates?: (state: CertificateState) => Promise<void>;
   /** For the port: why the node is not ready; empty if it is. */
   readonly _unreadyReasons?: () => Promise<readonly string[]>;
+  /** For the port: has the pending switch cancel these timers, and tells the build it leads to. */
+  readonly _cancelTimers?: (
+    timers: { readonly machine: string; readonly command: string },
+    options?: WaitOptions,
+  ) => Promise<string>;
   /** For what must end with the node. */
   readonly _life?: Life;
   /**

@@ -55,6 +55,8 @@ export interface MachineVersions {
     readonly heldVersion: number | undefined;
     /** Present if the service is frozen: the hash of the build that the node was deployed with. */
     readonly build?: string;
+    /** Present if the node is not ready because of its builds. It continues the node's name. */
+    readonly problem?: string;
   }[];
   /** Present if the service is frozen: the build of each version from `neededVersion` on. */
   readonly builds?: readonly { readonly version: number; readonly build: string }[];
