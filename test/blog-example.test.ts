@@ -15,6 +15,7 @@ import {
   isReady,
   type NodeId,
   nodeIds,
+  stepsOf,
   untilSwitched,
   type Visits,
   versionsOf,
@@ -178,16 +179,7 @@ async function assertWhole(blog: Blog, { slugs }: Visits): Promise<void> {
 const limit = { timeout: 900_000 };
 
 test('the blog loses and doubles nothing through a working day', limit, async (t) => {
-  /** Each step builds on the one before, so the first failure ends the day. */
-  async function step(name: string, work: () => Promise<unknown>): Promise<void> {
-    let isDone = false;
-    await t.test(name, { timeout: 280_000 }, async () => {
-      await work();
-      isDone = true;
-    });
-    assert.ok(isDone, name);
-  }
-
+  const step = stepsOf(t);
   await inDirectory(async (directory) => {
     await using blog = await blogIn(directory);
     await blog.kommander('freeze', 'blog.ts', '--check');

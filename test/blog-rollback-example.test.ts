@@ -12,6 +12,7 @@ import {
   beginVisits,
   blogIn,
   nodeIds,
+  stepsOf,
   untilSwitched,
   type Visits,
   versionsOf,
@@ -51,8 +52,9 @@ async function likesOf(blog: Blog, slug: string): Promise<unknown> {
 
 const name = 'the blog rolls back over an added column and forward again without a failed call';
 
-test(name, { timeout: 280_000 }, () =>
+test(name, { timeout: 900_000 }, (t) =>
   inDirectory(async (directory) => {
+    const step = stepsOf(t);
     await using blog = await blogIn(directory);
     await copyImage(blog, '.', 'images/old');
     await Promise.all(nodeIds.map((nodeId) => blog.start(nodeId)));
@@ -62,26 +64,26 @@ test(name, { timeout: 280_000 }, () =>
     await copyImage(blog, '.', 'images/new');
     const visits = beginVisits(blog, 6, 10);
     try {
-      await rollOut(blog, visits, 'images/new');
+      await step('the column is added', () => rollOut(blog, visits, 'images/new'));
       await untilSwitched(blog, 2);
       const [liked = ''] = visits.slugs;
       await blog.kommander('call', 'blog', 'like', `"${liked}"`, '--url', blog.operators.c);
 
-      await rollOut(blog, visits, 'images/old');
+      await step('the old image comes back', () => rollOut(blog, visits, 'images/old'));
       await untilSwitched(blog, 3);
       assert.equal(await likesOf(blog, liked), undefined);
       await visits.more(20);
       const withoutColumn = visits.slugs.at(-1) ?? '';
 
-      await rollOut(blog, visits, 'images/new');
+      await step('the new image comes again', () => rollOut(blog, visits, 'images/new'));
       await untilSwitched(blog, 4);
       await visits.more(20);
       assert.deepEqual([await likesOf(blog, liked), await likesOf(blog, withoutColumn)], [1, 0]);
       assert.deepEqual(visits.failures, []);
 
       // While no majority runs, a call may fail for that reason, but never for its version.
-      await restartAll(blog, visits, 'images/new');
-      await restartAll(blog, visits, 'images/old');
+      await step('all are killed at once', () => restartAll(blog, visits, 'images/new'));
+      await step('all come back with the old image', () => restartAll(blog, visits, 'images/old'));
       await untilSwitched(blog, 5);
       await visits.more(20);
       assert.doesNotMatch(visits.failures.join(), /MACHINE_VERSION/);
