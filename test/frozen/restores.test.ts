@@ -4,8 +4,9 @@
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
+import { defineMachine } from '../../src/index.ts';
 import { checkDeployment } from '../../src/testing/index.ts';
-import { code, TestBuilds } from '../support/builds.ts';
+import { type AnyService, code, TestBuilds } from '../support/builds.ts';
 import { runCommand } from '../support/command-line.ts';
 import { adding, hostsFor, multiplying, succeeded } from '../support/deployed-builds.ts';
 import { until } from '../support/until.ts';
@@ -156,4 +157,25 @@ test('checkDeployment replays a backup with the numbers of its cluster', limit, 
   assert.deepEqual(await outcomes({ from: earlier, to: from, backup: then }), [
     ['add', { result: 11 }, { result: 101 }],
   ]);
+});
+
+test('checkDeployment replays a backup of code that was not frozen yet', limit, async (t) => {
+  const builds = new TestBuilds();
+  const [first, next] = [builds.add('first', adding(1)), builds.add('next', adding(10))];
+  const unfrozen = defineMachine(adding(1) as never) as object as AnyService;
+  const hosts = await hostsFor(t, ['a']);
+  const backup = hosts.at('backup');
+  const a = await hosts.start('a', unfrozen, { backup: { to: backup } });
+  await a.reached(1);
+  await until(() => a.node.status().backup?.newestCutMs !== undefined, 20);
+  await a.call('add');
+  await hosts.stop('a');
+  for (const from of [unfrozen, builds.image(first, { first })]) {
+    const { differences } = await checkDeployment({
+      from,
+      to: builds.image(next, { first }),
+      backup,
+    });
+    assert.partialDeepStrictEqual(differences, [{ from: { result: 1 }, to: { result: 10 } }]);
+  }
 });
