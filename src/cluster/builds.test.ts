@@ -45,8 +45,8 @@ test('a number goes to one build, however often and however late it is proposed'
     numbering(2, { cancelled: ['c'] }),
     numbering(4),
   ])
-    assert.match(String(nextBuilds(builds, stale)), /another build has become version 2/);
-  assert.match(String(nextBuilds(builds, numbering(3, { migrationCount: 1 }))), /does not fit/);
+    assert.match(nextBuilds(builds, stale) as string, /another build has become version 2/);
+  assert.match(nextBuilds(builds, numbering(3, { migrationCount: 1 })) as string, /does not fit/);
 });
 
 test('a migration that gets its SQL keeps its place, also in the stored map', () => {

@@ -2,17 +2,16 @@
 // Slow: every case runs esbuild several times.
 
 import assert from 'node:assert/strict';
+import { createRequire } from 'node:module';
 import { test } from 'node:test';
-import { pathToFileURL } from 'node:url';
+import { load } from '../../src/frozen/builds/script.ts';
 import { counter, importOf, Project } from './project.ts';
 
 /** The `step` of the counter, as the bundle has it. */
 async function frozenStep(project: Project): Promise<unknown> {
   await project.freeze();
-  const { service } = (await import(pathToFileURL(project.path('shop.versions/1.mjs')).href)) as {
-    service: { definition: { commands: { add(state: object): unknown } } };
-  };
-  return service.definition.commands.add({ total: '' });
+  const { written } = load(project.builds().current, createRequire(project.path('shop.ts')));
+  return written.commands?.add?.({ total: '' }, undefined, undefined as never);
 }
 
 test('classes and functions keep their names, also if two modules use one name', async (t) => {
@@ -47,33 +46,6 @@ test('code that would do something else in a bundle is refused', async (t) => {
   await project.refuses(/step\.ts:1 imports a module that a bundle would lack/);
 });
 
-test('a version of 0.5.0, whose bundle keeps no names, is unchanged, and its migrate is known', async (t) => {
-  const project = new Project(t, counter);
-  const migrate = `migrate(state) {
-    const twice = (text) => String(text, "x") + ')'; function half() {} class Box {}
-    state.limits = [twice, half, Box].length; },`;
-  project.edit('shop.ts', '...versions,', `...versions, ${migrate}`);
-  const esbuild = JSON.stringify(import.meta.resolve('esbuild'));
-  project.write(
-    'node_modules/esbuild/index.js',
-    `const real = require(require('node:url').fileURLToPath(${esbuild}));
-    const build = ({ keepNames, conditions, ...options }) => real.build(options);
-    module.exports = { ...real, build };`,
-  );
-  await project.freeze();
-  assert.doesNotMatch(project.read('shop.versions/1.mjs'), /__name/);
-
-  const upgraded = new Project(t);
-  for (const name of ['1.mjs', 'index.js', 'versions.json'].map((each) => `shop.versions/${each}`))
-    upgraded.write(name, project.read(name));
-  for (const name of Object.keys(counter)) upgraded.write(name, project.read(name));
-  await upgraded.freeze('--check');
-  upgraded.edit('step.ts', '1', '2');
-  await upgraded.refuses(/still has the migrate of version 1/);
-  upgraded.edit('shop.ts', '"x"', '"y"');
-  assert.equal(await upgraded.freeze(), 'shop is frozen as version 2');
-});
-
 test('a bundle ends with the licences of its packages, which are no change of its code', async (t) => {
   const folder = 'node_modules/@acme/steps';
   const project = new Project(t, {
@@ -86,7 +58,7 @@ test('a bundle ends with the licences of its packages, which are no change of it
     [`${folder}/license.js`]: 'code',
   });
   assert.equal(await frozenStep(project), '1');
-  const text = project.read('shop.versions/1.mjs');
+  const { text } = project.builds().current;
   assert.match(text, /A legal comment/);
   const lines = [
     '== @acme/steps 1.2.3 (MIT) ==',

@@ -5,14 +5,12 @@ import assert from 'node:assert/strict';
 import { existsSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { test } from 'node:test';
 import { loadEsbuild } from '../../src/frozen/freezing/esbuild.ts';
-import { scriptedNode } from '../cli/support.ts';
 import { startCommand } from '../support/command-line.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { counter, importOf, Project, tables } from './project.ts';
 
 const withSql = ['--migrations', '@/sql'];
-const bundlesOf = (project: Project): string[] =>
-  readdirSync(project.path('shop.versions')).filter((name) => name.endsWith('.mjs'));
+const frozen = /^shop is frozen as build [\da-f]{16}$/;
 
 /** The counter, whose step comes from a package in CommonJS. */
 function withPackage(text: string): Record<string, string> {
@@ -24,23 +22,27 @@ function withPackage(text: string): Record<string, string> {
   };
 }
 
-test('an edit of any module is a new version, and --check names it and writes nothing', async (t) => {
+test('an edit of any module is a new build, and --check names it and writes nothing', async (t) => {
   const project = new Project(t, counter);
   await project.refuses(/shop has changes that are not frozen/, '--check');
   assert.equal(existsSync(project.path('shop.versions')), false);
-  assert.equal(await project.freeze(), 'shop is frozen as version 1');
-  assert.equal(await project.freeze(), 'shop stays at version 1');
-  const first = project.read('shop.versions/1.mjs');
+  assert.match(await project.freeze(), frozen);
+  const first = project.builds().current;
+  assert.equal(await project.freeze(), `shop stays at build ${first.id}`);
 
   project.edit('step.ts', '1', '2');
   await project.refuses(/not frozen, in \S*step\.ts; run kommander freeze/, '--check');
-  assert.deepEqual(bundlesOf(project), ['1.mjs']);
+  assert.deepEqual(project.builds().ids, [first.id]);
   const { services } = JSON.parse(await project.freeze('--output', 'json')) as {
     services: unknown;
   };
-  assert.partialDeepStrictEqual(services, [{ service: 'shop', version: 2, isNew: true }]);
-  assert.equal(project.read('shop.versions/1.mjs'), first);
-  assert.equal(await project.freeze('--check'), 'shop is as it was frozen in version 2');
+  const { current: build, earlier } = project.builds().head;
+  assert.partialDeepStrictEqual(services, [{ service: 'shop', build, version: 2, isNew: true }]);
+  assert.deepEqual(earlier, [first.id]);
+  assert.equal(await project.freeze('--check'), `shop is as it was frozen in build ${build}`);
+
+  project.edit('step.ts', '2', '1');
+  assert.equal(await project.freeze(), `shop is frozen as build ${first.id}`);
 });
 
 test('comments, line endings, the folder and the place of a package are no change', async (t) => {
@@ -66,24 +68,20 @@ test('comments, line endings, the folder and the place of a package are no chang
 test('another esbuild, which writes another text, is no change, and still sees an edit', async (t) => {
   const project = new Project(t, counter);
   await project.freeze();
-  const [version] = project.record().versions;
-  project.edit(
-    'shop.versions/versions.json',
-    `"code": "${version?.hashes.code}"`,
-    '"code": "other"',
-  );
+  const { code, esbuild } = project.builds().current.made;
+  project.edit('shop.versions/builds.json', `"code":"${code}"`, '"code":"other"');
   await project.refuses(/not frozen/, '--check');
-  project.edit('shop.versions/versions.json', `"${version?.esbuild}"`, '"0.18.0"');
+  project.edit('shop.versions/builds.json', `"${esbuild}"`, '"0.18.0"');
   await project.freeze('--check');
   project.edit('step.ts', '1', '2');
-  assert.equal(await project.freeze(), 'shop is frozen as version 2');
+  assert.match(await project.freeze(), frozen);
 });
 
-test('an edit of types alone makes no version', async (t) => {
+test('an edit of types alone makes no build', async (t) => {
   const project = new Project(t, counter);
   await project.freeze();
   project.edit('step.ts', ': number', '');
-  assert.equal(await project.freeze(), 'shop stays at version 1');
+  assert.match(await project.freeze(), /^shop stays at build/);
   await project.freeze('--check');
 });
 
@@ -233,38 +231,23 @@ test('a frozen migration can neither change nor go, and a wrong one is not froze
   project.write('sql/0001_age.sql', 'ALTER TABLE user ADD age integer');
   await project.refuses(/0001_age\.sql: no such table: user: ALTER TABLE/);
   project.edit('sql/0001_age.sql', 'user', 'users');
-  assert.equal(await project.freeze(), 'shop is frozen as version 2');
+  assert.match(await project.freeze(), frozen);
+  const [, { hash } = assert.fail()] = project.builds().current.migrations;
 
   project.edit('sql/0001_age.sql', 'integer', 'real');
-  await project.refuses(/0001_age\.sql has changed, but version 2 has it/);
+  await project.refuses(/0001_age\.sql has changed, but it is frozen.* --replace 0001_age\.sql/);
   await project.refuses(/0001_age\.sql has changed/, '--check');
+  await project.refuses(/no frozen migration age .* 0001_age\.sql/, '--replace', 'age');
+  await project.freeze('--replace', '0001_age.sql');
+  project.edit('shop.ts', 'Rome', 'Oslo');
+  await project.freeze();
+  assert.deepEqual(project.builds().current.migrations[1]?.replaces, [hash]);
+
   rmSync(project.path('sql/0001_age.sql'));
-  await project.refuses(/0001_age\.sql is missing, but version 2 has it/);
-  await project.refuses(/no frozen version 3/, '--replace', '3');
-  assert.equal(await project.freeze('--replace', '2'), 'shop stays at version 1; removed: 2');
-  assert.deepEqual(bundlesOf(project), ['1.mjs']);
-});
-
-test('a replaced version keeps its id whatever the layout, unless its commands differ', async (t) => {
-  const project = new Project(t, counter);
-  await project.freeze();
-  const migrate = 'migrate(state) { state.limits = { most: 1 }; },';
-  project.edit('shop.ts', '...versions,', `...versions, ${migrate}`);
-  await project.freeze();
-  const replacedId = async (): Promise<unknown> => {
-    await project.freeze('--replace', '2');
-    return project.record().versions[1]?.id;
-  };
-  const id = project.record().versions[1]?.id;
-  assert.ok(id !== undefined);
-
-  project.edit('shop.ts', 'most: 1', 'most: 2');
-  project.edit('shop.ts', 'commands: { add', 'commands: {\n// Counts.\nadd');
-  renameSync(project.path('step.ts'), project.path('amount.ts'));
-  project.edit('shop.ts', 'step.ts', 'amount.ts');
-  assert.equal(await replacedId(), id);
-  project.edit('shop.ts', '+= step', '-= step');
-  assert.notEqual(await replacedId(), id);
+  await project.refuses(/0001_age\.sql is missing, but it is frozen/);
+  await project.refuses(/no frozen version 9/, '--replace', '9');
+  await project.freeze('--replace', '2');
+  assert.equal(project.builds().current.migrations.length, 1);
 });
 
 test('freeze names the migrations that it takes, and takes no down section', async (t) => {
@@ -281,7 +264,7 @@ test('freeze names the migrations that it takes, and takes no down section', asy
     services: unknown;
   };
   assert.partialDeepStrictEqual(services, [{ migrations: ['0001_tags.sql'] }]);
-  assert.equal(project.record().migrations[1]?.sql, 'CREATE TABLE tags (name);\n');
+  assert.equal(project.builds().current.migrations[1]?.sql, 'CREATE TABLE tags (name);\n');
   assert.equal((await project.run()).stderr, '');
 });
 
@@ -292,70 +275,44 @@ test('a folder of migrations cannot be added to versions that had none', async (
   await project.refuses(/was frozen without a folder of migrations/, ...withSql);
 });
 
-test('what belongs to one version must be deleted before the next', async (t) => {
+test('a migration in code is frozen once, and stays when it has left the source', async (t) => {
   const project = new Project(t, counter);
   await project.freeze();
-  const once = {
-    migrate: 'migrate(state) { state.total *= 100; },',
-    migrateTimer: 'migrateTimer: ({ command, input }) => ({ command, input: input * 100 }),',
-  };
+  const before = project.builds().current.id;
+  const migrate = 'migrate(state) { state.total *= 100; },';
+  project.edit('shop.ts', '...versions,', `...versions, ${migrate}`);
+  assert.match((await project.run()).stderr, /^shop takes the migration migrate-\w{8}\n$/);
+  const {
+    id: build,
+    migrations: [{ name, hash } = assert.fail()],
+  } = project.builds().current;
   const lasting = 'migrateTimer: () => undefined,';
-  project.edit('shop.ts', '...versions,', `...versions, ${once.migrate} ${once.migrateTimer}`);
-  await project.freeze();
-  project.edit('step.ts', '1', '2');
-  await project.refuses(/still has the migrate of version 2/);
-  project.edit('shop.ts', once.migrate, '');
-  await project.refuses(/still has the migrateTimer of version 2/);
-  project.edit('shop.ts', once.migrateTimer, lasting);
-  await project.freeze();
-  project.edit('step.ts', '2', '3');
-  assert.equal(await project.freeze(), 'shop is frozen as version 4');
-  project.edit('shop.ts', lasting, 'version: 5,');
+  for (const [from, to] of [
+    [migrate, `${migrate} ${lasting}`],
+    [migrate, ''],
+  ] as const) {
+    project.edit('shop.ts', from, to);
+    assert.equal((await project.run()).stderr, '');
+    assert.deepEqual(project.builds().current.migrations, [
+      { name, hash, serial: 2, before, build },
+    ]);
+  }
+
+  project.edit('shop.ts', lasting, migrate.replace('100', '1000'));
+  await project.freeze('--replace', name);
+  const [corrected, ...others] = project.builds().current.migrations;
+  assert.deepEqual(
+    [corrected?.name, corrected?.replaces, corrected?.before, others],
+    [name, [hash], before, []],
+  );
+  project.edit('shop.ts', '...versions,', '...versions, version: 5,');
   await project.refuses(/has version, which \.\.\.versions gives it now/);
 });
 
-test('a folder that was edited or merged badly is refused', async (t) => {
+test('a build that cannot follow the last one is not frozen', async (t) => {
   const project = new Project(t, counter);
+  project.edit('shop.ts', '...versions,', "...versions, name: 'shop',");
   await project.freeze();
-  const spoilt = (name: string, text?: string): Project => {
-    const copy = project.copy();
-    if (text === undefined) rmSync(copy.path(`shop.versions/${name}`));
-    else copy.write(`shop.versions/${name}`, text + copy.read(`shop.versions/${name}`));
-    return copy;
-  };
-  await spoilt('1.mjs', ';').refuses(/1\.mjs has changed since it was frozen/);
-  await spoilt('1.mjs').refuses(/1\.mjs is missing/);
-  await spoilt('versions.json').refuses(/versions\.json is missing/);
-  await spoilt('versions.json', '<<<<<<< HEAD\n').refuses(/If two branches have frozen/);
-  await spoilt('index.js', '<<<<<<< HEAD\n').refuses(/not frozen, in \S*index\.js/, '--check');
-  project.edit('shop.versions/versions.json', '"migrationCount": 0', '"migrationCount": 1');
-  await project.refuses(/is not as kommander freeze has written it/);
-  project.edit('shop.versions/versions.json', '"format": 1', '"format": 2');
-  await project.refuses(/a later release of Kommander/);
-});
-
-test('--prune keeps what the cluster or its backup needs, or may need', async (t) => {
-  const project = new Project(t, counter);
-  for (let step = 2; step <= 5; step++) {
-    await project.freeze();
-    project.edit('step.ts', `${step - 1}`, `${step}`);
-  }
-  let machine = {};
-  const url = await scriptedNode(t, (_, response) =>
-    response.end(JSON.stringify({ machines: [{ machine: 'shop', ...machine }] })),
-  );
-  const keptFor = async (needs: object): Promise<number[]> => {
-    machine = needs;
-    await project.freeze('--prune', '--url', url);
-    return bundlesOf(project).map((name) => Number.parseInt(name, 10));
-  };
-  assert.deepEqual(await keptFor({}), [1, 2, 3, 4, 5]);
-  assert.deepEqual(await keptFor({ neededVersion: 4, backupNeededVersion: 0 }), [1, 2, 3, 4, 5]);
-  assert.deepEqual(await keptFor({ neededVersion: 4, backupNeededVersion: 2 }), [2, 3, 4, 5]);
-  assert.deepEqual(await keptFor({ neededVersion: 3, backupNeededVersion: 4 }), [3, 4, 5]);
-  assert.deepEqual(await keptFor({ neededVersion: 9 }), [5]);
-  await project.freeze('--check');
-  await project.refuses(/the one before it is gone/, '--replace', '5');
-  machine = { machine: 'store' };
-  await project.refuses(/has no service "shop"/, '--prune', '--url', url);
+  project.edit('shop.ts', "name: 'shop'", "name: 'store'");
+  await project.refuses(/cannot be frozen: .*name of a machine must be "shop"/);
 });

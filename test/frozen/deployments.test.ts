@@ -74,15 +74,14 @@ for (const worker of [false, true]) {
     await start(project, async (node, shop, warnings) => {
       assert.equal(await call(node, shop, 'add'), 10);
       assert.ok(warnings.includes('edit-not-frozen'));
-      const { findings } = await node.explain();
-      const finding = findings.find(({ cause }) => cause === 'edit-not-frozen');
-      assert.match(String(finding?.evidence), /step\.ts has changed/);
+      // A node asks its services for their findings from time to time.
+      const finding = async () =>
+        (await node.explain()).findings.find(({ cause }) => cause === 'edit-not-frozen');
+      await until(async () => (await finding()) !== undefined, 20);
+      assert.match(String((await finding())?.evidence), /step\.ts has changed/);
     });
     project.edit('shop.ts', 'commands: {', 'commands: { clear: () => 0,');
-    await assert.rejects(
-      start(project, adding(2)),
-      /"clear", which is not in its frozen version 2/,
-    );
+    await assert.rejects(start(project, adding(2)), /"clear", which is not frozen/);
     await project.freeze();
     project.edit('step.ts', 'export', '// A comment.\nexport');
     await start(project, async (node, shop, warnings) => {
@@ -158,56 +157,49 @@ for (const [kind, files, flags, file, texts] of [
   ['memory', counter, [], 'step.ts', ['1', '2', '3']],
   ['SQLite', tables, withSql, 'shop.ts', ['Rome', 'Oslo', 'Lima']],
 ] as const) {
-  test(`a state in ${kind} refuses another branch's version and an old commit, and rolls forward`, async (t) => {
-    const start = starter(t, deployedNode);
-    const old = new Project(t, files);
-    await old.freeze(...flags);
-    const [main, branch] = [old.copy(), old.copy()];
-    main.edit(file, texts[0], texts[1]);
-    branch.edit(file, texts[0], texts[2]);
-    for (const each of [main, branch]) await each.freeze();
-    await start(old, adding(1));
-    await start(main, adding(2));
-
-    await assert.rejects(start(branch, adding(2)), /made by another version 2/);
-    await assert.rejects(start(old, adding(1)), /freeze that as a new version/);
-    main.write(file, old.read(file));
-    await main.freeze();
-    const record = main.record();
-    const pruned = main.copy();
-    const versions = record.versions.slice(2);
-    pruned.write('shop.versions/versions.json', JSON.stringify({ ...record, versions }));
-    await assert.rejects(start(pruned, adding(3)), /the frozen versions begin at 3/);
-    assert.equal(await start(main, adding(3)), kind === 'memory' ? 1 + 2 + 1 : 1);
-  });
+  for (const worker of [false, true])
+    test(`a state in ${kind} takes another branch and an old commit${worker ? ', in a worker thread' : ''}`, async (t) => {
+      const start = starter(t, { ...deployedNode, worker });
+      const old = new Project(t, files);
+      await old.freeze(...flags);
+      const [main, branch] = [old.copy(), old.copy()];
+      main.edit(file, texts[0], texts[1]);
+      branch.edit(file, texts[0], texts[2]);
+      for (const each of [main, branch]) await each.freeze();
+      for (const [at, project] of [old, main, branch, old].entries())
+        await start(project, adding(at + 1));
+      const asked = kind === 'memory' ? (['state'] as const) : (['rows', 'users'] as const);
+      const found = await start(old, (node, shop) => call(node, shop, asked[0], asked[1]));
+      const cities = ['Rome', 'Oslo', 'Lima', 'Rome'].map((city) => ({ city }));
+      assert.partialDeepStrictEqual(found, kind === 'memory' ? { total: 1 + 2 + 3 + 1 } : cities);
+    });
 }
 
-test('a cluster does not switch while its nodes have different code under one number', async (t) => {
-  const old = new Project(t, counter);
-  await old.freeze();
-  const [main, branch] = [old.copy(), old.copy()];
-  main.edit('step.ts', '1', '20');
-  branch.edit('step.ts', '1', '30');
-  for (const each of [main, branch]) await each.freeze();
-  // The branch has gone on, so only the version before its newest collides.
-  branch.edit('step.ts', '30', '40');
-  await branch.freeze();
-  const [first, second] = [await old.deployed(), await main.deployed()];
-  await using cluster = await testCluster({ machines: first });
-  await call(cluster.node(), first.shop, 'add');
-  await cluster.restart('c', { machines: await branch.deployed() });
-  for (const id of ['a', 'b']) await cluster.restart(id, { machines: second });
-  await cluster.advance(10_000);
-  assert.equal(await call(cluster.node('a'), second.shop, 'add'), 2);
-  const [status] = (await cluster.node('a').upgradeStatus()).machines ?? [];
-  assert.equal(status?.heldBackBy.find(({ reason }) => reason === 'otherCode')?.nodeId, 'c');
-
-  await cluster.restart('c', { machines: second });
-  await cluster.advance(10_000);
-  assert.equal(await call(cluster.node('a'), second.shop, 'add'), 22);
+test('the stack of a bug names the line of the source', async (t) => {
+  const project = new Project(t, counter);
+  project.write(
+    'step.ts',
+    '\n// A comment.\nexport function step(): number {\n  return null.step;\n}',
+  );
+  project.edit('shop.ts', '+= step', '+= step()');
+  project.edit('shop.ts', '(state) => state }', '() => step() }');
+  await project.freeze();
+  project.edit('step.ts', '// A comment.', '// A longer\n// comment.');
+  await project.freeze();
+  const stacks: unknown[] = [];
+  const logger: StartOptions['logger'] = ({ fields }) =>
+    stacks.push((fields?.error as Error | undefined)?.stack);
+  const { shop } = await project.deployed();
+  const data = temporaryDirectory(t);
+  await using node = await openNode({ ...deployedNode, data, machines: { shop }, logger });
+  for (const name of ['add', 'state']) await assert.rejects(call(node, shop, name));
+  const located = stacks.filter((stack) =>
+    /at step \(step\.ts:5\)\n.*shop\.ts:[78]/.test(String(stack)),
+  );
+  assert.equal(located.length, 2, stacks.join('\n'));
 });
 
-test('several versions are deployed at once, with each migration run once, and old ones can go', async (t) => {
+test('several builds are skipped, with each migration run once, and old ones can go', async (t) => {
   const project = new Project(t, counter);
   await project.freeze();
   const start = starter(t, { ...deployedNode, http: { listen: '127.0.0.1:0' } });
@@ -222,12 +214,11 @@ test('several versions are deployed at once, with each migration run once, and o
   await project.freeze();
   const expected = { total: 101, limits: { daily: 5 }, refunds: 3 };
   await start(project, async (node, shop) => {
-    await adding(4)(node, shop);
+    await adding(2)(node, shop);
     assert.deepEqual(await call(node, shop, 'state'), expected);
-    assert.match(
-      await project.freeze('--prune', '--url', `${node.http?.url}`),
-      /removed: 1, 2, 3$/,
-    );
+    await project.freeze('--prune', '--url', `${node.http?.url}`);
+    assert.partialDeepStrictEqual(project.builds().head, { earlier: [] });
+    assert.equal(project.builds().head.first, undefined);
   });
   assert.deepEqual(await start(project, (node, shop) => call(node, shop, 'state')), expected);
 });
@@ -276,7 +267,7 @@ test('a folder of migrations gives a new cluster the same rows as an old one, al
   ]);
 });
 
-test('a migration that fails on the real rows is replaced, and keeps its id', async (t) => {
+test('a migration that fails on the real rows is replaced', async (t) => {
   const project = new Project(t, tables);
   await project.freeze(...withSql);
   const first = await project.deployed();
@@ -289,17 +280,11 @@ test('a migration that fails on the real rows is replaced, and keeps its id', as
   const statusNow = async () => (await cluster.node().upgradeStatus()).machines?.[0];
   assert.equal((await statusNow())?.heldBackBy[0]?.reason, 'migration');
 
-  const idNow = (): unknown => project.record().versions[1]?.id;
-  const id = idNow();
   project.edit('sql/0001_city.sql', 'UNIQUE ', '');
-  assert.equal(await project.freeze('--replace', '2'), 'shop is frozen as version 2');
-  assert.equal(idNow(), id);
+  await project.freeze('--replace', '0001_city.sql');
   await cluster.restart('a', { machines: await project.deployed() });
   await cluster.advance(10_000);
   assert.equal((await statusNow())?.versions[0]?.version, 2);
-  project.edit('shop.ts', 'Rome', 'Oslo');
-  await project.freeze('--replace', '2');
-  assert.notEqual(idNow(), id);
 });
 
 test('versions by hand become the first frozen one, with a codec that all share', async (t) => {
@@ -323,7 +308,7 @@ test('versions by hand become the first frozen one, with a codec that all share'
     'shop.ts': `${importOf('versions', 'shop.versions/index.mjs')}${byHand}`,
   });
   project.edit('shop.ts', 'version: 2', '...versions, version: 2');
-  assert.equal(await project.freeze(), 'shop is frozen as version 2');
+  await project.freeze();
   project.edit(
     'shop.ts',
     'version: 2, previous: first, migrate(state) { state.total *= 10; },',
@@ -357,7 +342,7 @@ test('services of one module send each other messages, and a migration of one le
   await project.refuses(/begin it with one of bank=, shop=/, ...withSql);
   await project.freeze('--migrations', 'shop=@/sql');
   project.write('sql/1.sql', 'ALTER TABLE orders ADD note TEXT');
-  assert.equal(await project.freeze(), 'bank stays at version 1\nshop is frozen as version 2');
+  assert.match(await project.freeze(), /^bank stays at build \w+\nshop is frozen as build/);
   await project.freeze('--check');
   rmSync(project.path('sql'), { recursive: true });
 
@@ -411,7 +396,7 @@ test('one partition without keys becomes several with keys, and keeps its rows',
   assert.equal(await call(cluster.node(), second.shop, 'add', 'ada'), 1);
 });
 
-test('checkDeployment takes the frozen version before the newest', async (t) => {
+test('checkDeployment takes the build before the current one', async (t) => {
   const project = new Project(t, counter);
   await project.freeze();
   project.edit('step.ts', '1', '2');

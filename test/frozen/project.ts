@@ -2,10 +2,19 @@
 // built package: `npm test` builds first.
 
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type { TestContext } from 'node:test';
 import { pathToFileURL } from 'node:url';
+import {
+  type Build,
+  type BuildsFile,
+  buildsIn,
+  type Head,
+  headsIn,
+} from '../../src/frozen/builds/format.ts';
+import { exactHash } from '../../src/frozen/hashes.ts';
 import type { VersionsRecord } from '../../src/frozen/record.ts';
 import type { Service } from '../../src/index.ts';
 import { type Outcome, runCommand } from '../support/command-line.ts';
@@ -49,9 +58,34 @@ export class Project {
     );
   }
 
-  /** The file `versions.json`. */
+  /** The file `versions.json` of release 0.5.0. */
   record(): VersionsRecord {
     return JSON.parse(this.read('shop.versions/versions.json')) as VersionsRecord;
+  }
+
+  /** What `builds.json` has: its head, the current build, and the ids of all builds. */
+  builds(): { readonly head: Head; readonly current: Build; readonly ids: string[] } {
+    const file = JSON.parse(this.read('shop.versions/builds.json')) as BuildsFile;
+    const [head = assert.fail('no head')] = headsIn(file);
+    const all = buildsIn(file);
+    return {
+      head,
+      current: all.get(head.current) ?? assert.fail('no build'),
+      ids: [...all.keys()],
+    };
+  }
+
+  /** Runs Git in the project, which `init` makes a repository of its own. */
+  git(...given: string[]): string {
+    const options = [
+      '-c',
+      'user.name=Test',
+      '-c',
+      'user.email=test@example.com',
+      '-C',
+      this.folder,
+    ];
+    return execFileSync('git', [...options, ...given], { encoding: 'utf8', stdio: 'pipe' });
   }
 
   /** Another checkout, or a branch. */
@@ -84,6 +118,22 @@ export class Project {
   async deployed<Name extends string = 'shop'>(): Promise<Record<Name, AnyService>> {
     return (await import(pathToFileURL(this.copy().path('shop.ts')).href)) as never;
   }
+}
+
+/** The services `shop` and `tally`, of which release 0.5.0 has frozen two versions each. */
+export function releasedProject(t: TestContext): Project {
+  const project = new Project(t);
+  const archive = path.join(root, 'test/fixtures/releases/9068625/library-segment.tar.xz');
+  const wanted = ['--strip-components=2', 'library-segment/project'];
+  execFileSync('tar', ['-xJf', archive, '-C', project.folder, ...wanted]);
+  // Without it, the project is a part of this package, and imports that by its name.
+  rmSync(project.path('package.json'));
+  // The archive's bundles lack the helpers of esbuild, so they have other hashes than at first.
+  for (const { number, hashes } of project.record().versions) {
+    const present = exactHash(project.read(`shop.versions/${number}.mjs`));
+    project.edit('shop.versions/versions.json', hashes.file, present);
+  }
+  return project;
 }
 
 /** A line that imports from a file of the project. */

@@ -4,8 +4,9 @@ import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { migrationsAfter } from '../../src/frozen/freezing/migrations.ts';
-import type { Migration, VersionsRecord } from '../../src/frozen/record.ts';
+import { filesOf } from '../../src/frozen/builds/format.ts';
+import { withFiles } from '../../src/frozen/freezing/migrations.ts';
+import type { Migration } from '../../src/frozen/record.ts';
 import { upSectionOf } from '../../src/frozen/sql-sections.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
@@ -24,7 +25,8 @@ function taken(t: TestContext, files: Files, migrations: Migration[] = []): Migr
     mkdirSync(path.dirname(path.join(folder, name)), { recursive: true });
     writeFileSync(path.join(folder, name), content);
   }
-  return migrationsAfter({ migrations, versions: [] } as object as VersionsRecord, folder);
+  const frozen = migrations.map((each) => ({ ...each, hash: '', serial: 1 }));
+  return filesOf(withFiles({ frozen, isReplaced: () => false, serial: 2 }, folder));
 }
 
 test('migrations are in the order of the journal, or else of their numbers', (t) => {

@@ -9,6 +9,8 @@ import { readDemoOptions } from '../../src/cli/demo/options.ts';
 import { parsePeerUrls } from '../../src/cli/remote/log-peers.ts';
 import { parseProfiles } from '../../src/cli/remote/profiles.ts';
 import { keyLines } from '../../src/client/protocol/key-lines.ts';
+import { checksumOf } from '../../src/frozen/builds/format.ts';
+import { parseBuilds } from '../../src/frozen/freezing/builds-file.ts';
 import { parseRecord } from '../../src/frozen/freezing/folder.ts';
 import { parseBatch } from '../../src/http/batch.ts';
 import { parseIdempotency } from '../../src/http/idempotency.ts';
@@ -426,6 +428,15 @@ export const serverDecoders: readonly Decoder[] = [
     bytesPerByte: 200,
   }),
   decoderOf({
+    name: 'frozen-builds',
+    covers: ['frozen/freezing/builds-file.ts#parseBuilds'],
+    form: 'text',
+    samples: [textSample(buildsSample())],
+    decode: (bytes) => parseBuilds(textOf(bytes)),
+    throws: [],
+    bytesPerByte: 200,
+  }),
+  decoderOf({
     name: 'peer-urls',
     covers: ['cli/remote/log-peers.ts#parsePeerUrls'],
     form: 'text',
@@ -436,3 +447,17 @@ export const serverDecoders: readonly Decoder[] = [
     bytesPerByte: 200,
   }),
 ];
+
+/** With the marker of a conflict. */
+function buildsSample(): string {
+  const id = '0123456789abcdef';
+  const head = { current: id, serial: 1, earlier: [id], module: '../a.ts', sources: { a: '0' } };
+  const build = {
+    ...{ id, hasFolder: true, imports: ['kommander'], text: 'exports' },
+    migrations: [{ name: '1.sql', hash: '1', serial: 1, sql: '' }],
+    made: { esbuild: '0.28.2', code: '2', inputs: '3' },
+    places: { files: ['a.ts'], lines: [1, 0, 1] },
+  };
+  const lines = [head, { ...build, checksum: checksumOf(build) }].map((it) => JSON.stringify(it));
+  return `[\n${lines.join(',\n=======\n')},\nnull]\n`;
+}

@@ -126,7 +126,9 @@ recipeTest(
 );
 
 test('version 1 ignores the fields of a command that 0.2.0 ignores', () => {
-  const { definition } = versionsIn(recipeMachine.definition as object as AnyDefinition).oldest;
+  const [{ definition } = assert.fail()] = versionsIn(
+    recipeMachine.definition as object as AnyDefinition,
+  ).all;
   const { apply } = definition as { apply: (...given: unknown[]) => unknown };
   const state = emptyState();
   const run = (kind: string, fields: object) => apply(state, { kind, ...fields }, { index: 1 });

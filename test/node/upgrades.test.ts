@@ -102,6 +102,7 @@ test('the status names the generation of each node, and who holds each feature b
       'trials bcde',
       'workflows3 bcde',
       'importCycles bcde',
+      'builds bcde',
     ],
   );
 });
@@ -125,6 +126,7 @@ test('the status names every feature whose first use would end the way back', as
       'workflows',
       'workflows3',
       'importCycles',
+      'builds',
     ],
   );
 });
@@ -253,6 +255,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'backups c:hold',
     'workflows3 c:hold',
     'importCycles c:hold',
+    'builds c:hold',
   ]);
   assert.deepEqual([status.wayBack.generation, status.nodes[2]?.holdGeneration], [1, 1]);
 
@@ -277,6 +280,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'backups c:hold',
     'workflows3 c:hold',
     'importCycles c:hold',
+    'builds c:hold',
   ]);
 });
 

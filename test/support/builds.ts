@@ -58,7 +58,10 @@ export class TestBuilds {
    * The service as an application with this build exports it.
    * @param folder by default it carries no other build than those that the migrations need
    */
-  image(current: string, folder: { carried?: readonly string[]; first?: string } = {}): AnyService {
+  image(
+    current: string,
+    folder: { carried?: readonly string[]; first?: string | undefined } = {},
+  ): AnyService {
     const { carried = [], first } = folder;
     const pinned = [current, ...carried].flatMap((id) =>
       (this.#builds.get(id)?.migrations ?? []).flatMap(({ build, before }) => [build, before]),

@@ -176,7 +176,7 @@ async function withoutUnneeded(plans: readonly Plan[], command: Command): Promis
     const version = neededVersionOf(machine);
     if (version === 0)
       note(command, `${name} keeps all builds: a member or the backup has not told what it needs`);
-    const { builds = [], versions = [] } = machine;
+    const { builds = [], versions } = machine;
     const idsOf = (isWanted: (version: number) => boolean): string[] =>
       builds.flatMap((each) => (isWanted(each.version) ? each.build : []));
     const running = idsOf((number) => versions.some((each) => each.version === number));

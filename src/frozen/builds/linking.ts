@@ -35,7 +35,7 @@ type Keys = Readonly<Record<string, string>>;
 type Initial = AnyDefinition['initial'];
 
 /** The number by which a call or a message names a build. */
-export function aliasOf(id: string): number {
+function aliasOf(id: string): number {
   return aliasMin + Number.parseInt(id.slice(0, 12), 16);
 }
 
@@ -72,7 +72,7 @@ function schemaOf(own: readonly BuildMigration[], run: readonly KnownMigration[]
 }
 
 function tablesOf({ require }: Linker, schema: string, keys?: Keys): Initial {
-  const { sqlite } = require('kommander/sqlite') as { sqlite(options: SqliteOptions): Initial };
+  const { sqlite } = require('kommander/sqlite') as { sqlite: (options: SqliteOptions) => Initial };
   return sqlite({ schema, ...(keys && { keys }), _isHistory: true } as SqliteOptions);
 }
 

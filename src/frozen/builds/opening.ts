@@ -87,5 +87,5 @@ function requireOf(modules: BuildsFolder['modules']): Require {
   return (name) =>
     modules[name] ??
     process.getBuiltinModule(name) ??
-    process.getBuiltinModule('node:module').createRequire(import.meta.url)(name);
+    (process.getBuiltinModule('node:module').createRequire(import.meta.url)(name) as unknown);
 }

@@ -1,8 +1,8 @@
 // Runs the bundle of a build. It resolves no path and is no file, so it also works in a bundled
 // application and on a volume that is mounted with `noexec`.
 
-import { types } from 'node:util';
 import { compileFunction } from 'node:vm';
+import { isError } from '../../typed/commands/thrown.ts';
 import type { AnyDefinition } from '../../typed/definition.ts';
 import type { Bundled } from '../chain.ts';
 import type { Build } from './format.ts';
@@ -25,11 +25,12 @@ export function load(build: Build, require: Require): Loaded {
   const module = { exports: {} };
   // The source is ES modules, which are strict.
   const text = `'use strict';${build.text}`;
-  compileFunction(text, ['module', 'require'], { filename })(module, require);
+  const run = compileFunction(text, ['module', 'require'], { filename });
+  (run as (own: object, require: Require) => void)(module, require);
   const { definition: written } = (module.exports as { readonly service: Bundled }).service;
   const frame = new RegExp(`${filename}:(\\d+):\\d+`, 'g');
   const locate = (error: unknown): void => {
-    if (!types.isNativeError(error)) return;
+    if (!isError(error)) return;
     // The application may have frozen its error, or given it a `stack` of its own.
     const { value, get } = Reflect.getOwnPropertyDescriptor(error, 'stack') ?? {};
     const stack: unknown = get === nativeStack ? error.stack : value;

@@ -3,7 +3,7 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import { assert } from '../../base/assert.ts';
-import { messageOf } from '../../base/thrown.ts';
+import { asError, messageOf } from '../../base/thrown.ts';
 import type { BuildFacts, BuildHistory, BuildNews, BuildProposal } from '../../ports/builds.ts';
 import type { AnyDefinition } from '../../typed/definition.ts';
 import type { Builds, BuildsHome, Version, Versions } from '../../typed/service/versions.ts';
@@ -53,7 +53,7 @@ export class BuildVersions implements Versions, Builds {
   /** @throws why the node's own build cannot follow the last version */
   check(): void {
     const { refusal, cause } = this.#numbering.candidate ?? {};
-    if (refusal !== undefined) throw cause ?? new Error(`it ${refusal}`);
+    if (refusal !== undefined) throw asError(cause ?? `it ${refusal}`);
   }
 
   on(home: BuildsHome): Versions {

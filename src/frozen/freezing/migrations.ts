@@ -33,7 +33,7 @@ export function inheritedFromRecord({ migrations, versions }: VersionsRecord): B
 /** The frozen migrations, and what may become of them. */
 export interface Inheritance {
   readonly frozen: readonly BuildMigration[];
-  isReplaced(migration: BuildMigration): boolean;
+  readonly isReplaced: (migration: BuildMigration) => boolean;
   /** That of the new build. */
   readonly serial: number;
 }

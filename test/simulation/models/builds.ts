@@ -1,7 +1,7 @@
 // Random builds are deployed, abandoned and rolled back under faults. They have random subsets of
 // some migrations that add tables, columns or fields; one that fails wherever there are rows; and
 // some that cannot be undone, and make the unit of all counts ten times smaller. An image carries
-// only the builds that its node's disk has never had. The simulator's own rules compare the replicas.
+// only the builds that its node's disk has never had. The simulator compares the replicas.
 
 import { standstillMsMax } from '../../../src/base/log-time.ts';
 import { sqlOfFiles } from '../../../src/base/migration-files.ts';
@@ -189,8 +189,8 @@ const keyCount = 12;
 export const model: Model<StateMachine, keyof typeof counters> = {
   profiles: ['elastic', 'ranges', 'fleet', 'snapshots', 'pauses', 'idle'],
   counters,
-  // A switch needs all replicas at once, so the faults are further apart than usual. The simulator's
-  // own stores would read a state before its machine has heard of any build.
+  // A switch needs all replicas at once, so the faults are further apart than usual. The
+  // simulator's own stores would read a state before its machine has heard of any build.
   cluster: (random, profile) => ({
     faults: { ...profiles[profile], gapMs: [400, 800, 1_500] },
     machines: 'inMemory',
@@ -232,7 +232,10 @@ export const model: Model<StateMachine, keyof typeof counters> = {
     return {
       ...serviceParts((nodeId) => running.get(nodeId)?.service as never),
       nodeOptions(nodeId) {
-        const disk = disks.get(run.diskOf(nodeId)) ?? { kept: new Map(), had: new Set<string>() };
+        const disk: Disk = disks.get(run.diskOf(nodeId)) ?? {
+          kept: new Map(),
+          had: new Set<string>(),
+        };
         disks.set(run.diskOf(nodeId), disk);
         for (const key of disk.kept.keys()) disk.had.add(key.replace(/.*\//, ''));
         const { id } = wanted();

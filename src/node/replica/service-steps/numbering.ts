@@ -98,7 +98,7 @@ export async function prepareNumber(
       nodeId,
       ...connectedIds(replicas.peers).filter((each) => holders.includes(each)),
     ]);
-    await Promise.all([...asked].map((each) => askForNumbers(replicas, each)));
+    await Promise.all([...asked].flatMap((each) => askForNumbers(replicas, each) ?? []));
     const facts = versioning?.facts;
     const isNumbered = facts?._build !== undefined && version <= facts._build.lastNumber;
     if (!isNumbered || codeIdAt(facts, version) !== id || !hasNumbers(replicas, nodeId))
