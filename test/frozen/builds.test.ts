@@ -1,5 +1,6 @@
 // Deployments of builds on a cluster: which can follow which, and what becomes of the calls, timers
 // and messages that are under way.
+// Slow: every case restarts a cluster several times.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -343,7 +344,8 @@ test('a message waits for the build that has its command, and fails after a roll
   const sent = async (): Promise<unknown> => {
     await shop.cluster.node().service(sender).send(undefined);
     await shop.cluster.advance(3_000);
-    return ((await shop.at().state?.()) as { total: number }).total;
+    const state = await shop.at().state?.();
+    return (state as { total: number }).total;
   };
   await shop.at().add?.();
   await shop.deploy(builds.image(next), { holdVersions: { shop: 1 } });
