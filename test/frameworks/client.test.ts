@@ -59,3 +59,10 @@ test('a handle can decorate Fastify (slow)', () => {
   };
   assert.ok(Reflect.get(fastify().decorate('notes', notes), 'notes') === notes);
 });
+
+test('a query that is called getter can still be called', async () => {
+  const handle = createServiceClient({ urls }).service('notes') as object as {
+    getter(input: unknown, options: object): Promise<unknown>;
+  };
+  await assert.rejects(handle.getter(undefined, { timeoutMs: -1 }), { code: 'INVALID_OPTION' });
+});

@@ -2,6 +2,7 @@
 
 import { backupBugs } from './backup-bugs.ts';
 import type { SeededBug } from './bug.ts';
+import { buildBugs } from './build-bugs.ts';
 import { databaseBugs } from './database-bugs.ts';
 import { messageBugs } from './message-bugs.ts';
 import { modelBugs } from './model-bugs.ts';
@@ -14,6 +15,7 @@ export const bugsOfModels: readonly SeededBug[] = [
   ...recipeBugs,
   ...messageBugs,
   ...skipBugs,
+  ...buildBugs,
   ...backupBugs,
   ...databaseBugs,
   ...workflowBugs,

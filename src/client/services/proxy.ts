@@ -64,8 +64,6 @@ const probedNames: ReadonlySet<string> = new Set([
   ...['onModuleDestroy', 'beforeApplicationShutdown', 'onApplicationShutdown'],
   // Angular
   'ngOnDestroy',
-  // Fastify's `decorate`
-  ...['getter', 'setter'],
   // Jest and Vitest
   'asymmetricMatch',
 ]);
@@ -75,17 +73,30 @@ function isProbed(name: string): boolean {
 }
 
 function newProxy(remote: Remote, readers: StreamReaders): object {
-  const method = remembering((name) => methodOf(remote, name, readers));
-  return new Proxy(Object.freeze({}), {
+  const method = remembering((name) => {
+    const call = methodOf(remote, name, readers);
+    if (name !== 'getter') return call;
+    // Fastify's `decorate` makes this method the getter of a property of its own instance.
+    function getter(this: unknown, ...given: unknown[]): unknown {
+      return this === undefined || this === proxy ? Reflect.apply(call, proxy, given) : proxy;
+    }
+    return Object.assign(getter, call);
+  });
+  const proxy: object = new Proxy(Object.freeze({}), {
     get: (target, name) =>
       typeof name === 'symbol' || name in target || isProbed(name)
         ? (Reflect.get(target, name) as unknown)
         : method(name),
   });
+  return proxy;
 }
 
 /** Everything that a command or a query offers, since the name may be either. */
-function methodOf(remote: Remote, name: string, readers: StreamReaders): object {
+function methodOf(
+  remote: Remote,
+  name: string,
+  readers: StreamReaders,
+): (given: unknown, options?: Options) => unknown {
   const method = (given: unknown, options?: Options) => call(remote, name, given, options);
   const attempt: typeof method = (given, options) => attempted(method(given, options));
   const live = (given: unknown, options?: FollowOptions) =>

@@ -3,7 +3,9 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import { invalidOption } from '../../../base/errors.ts';
+import { developmentId } from '../../../base/node-limits.ts';
 import type { PartitionMap } from '../../../cluster/partition-map.ts';
+import { beginAnew } from '../../../typed/service/versions.ts';
 import { isAvailable } from '../../peers/index.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
@@ -100,6 +102,7 @@ export async function checkBuilds(replicas: Replicas): Promise<void> {
     if (facts !== undefined) seen.add(space);
     if (facts?._build?.isRefused !== true) continue;
     const name = machineNameOf(replicas, partition);
-    throw invalidOption('machines', `has "${name}", which ${facts._build.problem}`);
+    const hint = replicas.settings.nodeId === developmentId ? `. ${beginAnew}` : '';
+    throw invalidOption('machines', `has "${name}", which ${facts._build.problem}${hint}`);
   }
 }
