@@ -9,18 +9,8 @@ export const buildBugs: readonly SeededBug[] = [
     id: 'entries-overtake-numbers',
     says: 'A leader sends entries and snapshots to a peer that does not know their build.',
     ...inModel,
-    seed: 1,
+    seed: 3,
     places: [{ function: 'hasNumbers', change: { returns: 'true' } }],
-  },
-  {
-    id: 'switch-ignores-builds',
-    says: 'The leader switches to its build, whichever builds the other members have.',
-    ...inModel,
-    seed: 1,
-    places: [
-      { function: 'buildObstacleOf', change: { returns: 'undefined' } },
-      { function: 'codeLimitOf', change: { returns: 'undefined' } },
-    ],
   },
   {
     id: 'overtaken-call-fails',

@@ -247,6 +247,7 @@ export const model: Model<StateMachine, keyof typeof counters> = {
         const { node, random } = process;
         const id = running.get(node.nodeId)?.id ?? '';
         opened.set(node.nodeId, { process, id });
+        disks.get(run.diskOf(node.nodeId))?.had.add(id);
         for (
           await process.sleep(random.below(100));
           ;
