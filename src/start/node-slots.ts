@@ -5,8 +5,9 @@
 
 import process from 'node:process';
 import { sharedValue } from '../base/copies.ts';
-import { invalidOption, KommanderError } from '../base/errors.ts';
+import { KommanderError } from '../base/errors.ts';
 import { developmentId } from '../base/node-limits.ts';
+import { usageError } from '../base/usage-error.ts';
 import { waitUnless } from '../base/wait-unless.ts';
 import type { KommanderNode } from '../node/shared/api/node.ts';
 import { guardedObserver } from '../ports/observer.ts';
@@ -33,6 +34,9 @@ export function slotFor(given: Omit<Evaluation, 'openNode'>): NodeSlot {
   const slot = slots.get(given.options.data) ?? new NodeSlot(evaluation);
   slots.set(given.options.data, slot);
   slot.offer(evaluation);
+  // The development servers of Next.js and Vite set this variable. Tests open many directories.
+  if (process.env.NODE_ENV === 'development')
+    for (const other of slots.values()) slot.waitFor(other.giveWayTo(given.options));
   return slot;
 }
 
@@ -45,6 +49,10 @@ export class NodeSlot {
   /** Resolves when every earlier node has released the directory. */
   #released: Promise<unknown> = Promise.resolve();
   #closing: Promise<void> | undefined;
+  /** The directory whose node has taken the place of this one. */
+  #successor: string | undefined;
+  /** True while the module that has just named this directory is still being evaluated. */
+  #isJustNamed = false;
   #hasWarned = false;
 
   constructor(first: Evaluation) {
@@ -55,17 +63,49 @@ export class NodeSlot {
     // A production server evaluates the same code for each kind of route.
     if (process.env.NODE_ENV === 'production') return;
     this.#closing = undefined;
+    this.#successor = undefined;
+    this.#isJustNamed = true;
+    queueMicrotask(() => {
+      this.#isJustNamed = false;
+    });
     const { options } = this.#present?.of ?? {};
     const obstacle = options && obstacleIn(options);
     if (options === undefined || obstacle === undefined) this.#wanted = evaluation;
     else if (process.env.NODE_ENV === 'development') this.#warnOnce(options, obstacle);
   }
 
+  /**
+   * Closes the node if `next` gives its machines another directory. Otherwise its live queries
+   * would look current for good. Its handles fail and do not follow, because a call that was meant
+   * for one directory must never reach another.
+   */
+  giveWayTo(next: StartOptions): Promise<void> | undefined {
+    const { options } = this.#wanted;
+    if (this.#isJustNamed || !isSameNode(options, next)) return undefined;
+    const obstacle = obstacleIn(options);
+    if (obstacle !== undefined) {
+      this.#warnOnce(options, obstacle);
+      return undefined;
+    }
+    this.#successor = next.data;
+    return this.close();
+  }
+
+  /** The next node opens only after this, because it may need the same port. */
+  waitFor(closing: Promise<void> | undefined): void {
+    if (closing === undefined) return;
+    this.#released = Promise.allSettled([this.#released, closing]).then(() => {});
+  }
+
   /** @throws NODE_CLOSED, INVALID_OPTION during a build, and what `openNode` throws */
   open(): Promise<KommanderNode> {
     if (this.#closing !== undefined) {
       const details = { code: 'NODE_CLOSED', mayHaveCommitted: false } as const;
-      return Promise.reject(new KommanderError('the node was closed', details));
+      const why =
+        this.#successor === undefined
+          ? ''
+          : `, because sharedNode has moved its machines to ${this.#successor}; if these are two nodes, give their machines different names, or use openNode`;
+      return Promise.reject(new KommanderError(`the node was closed${why}`, details));
     }
     if (this.#present?.of === this.#wanted) return this.#present.node;
     // The failure of the earlier node to close shows in the opening of the next, if it matters.
@@ -116,6 +156,11 @@ export class NodeSlot {
   }
 }
 
+function isSameNode(one: StartOptions, other: StartOptions): boolean {
+  const namesIn = ({ machines }: StartOptions) => String(Object.keys(machines ?? {}).sort());
+  return one.nodeId === other.nodeId && namesIn(one) !== '' && namesIn(one) === namesIn(other);
+}
+
 /** The option by which other nodes, or a restore, may run this node's log with their own code. */
 function obstacleIn(options: StartOptions): string | undefined {
   return (['nodeId', 'listen', 'backup'] as const).find((name) => options[name] !== undefined);
@@ -124,9 +169,9 @@ function obstacleIn(options: StartOptions): string | undefined {
 async function opened({ options, onOpen, openNode }: Evaluation): Promise<KommanderNode> {
   const advice = adviceInBuild();
   if (advice !== undefined)
-    throw invalidOption(
-      'data',
-      `is not opened during a build, whose pages would show old data for good. ${advice}`,
+    throw usageError(
+      `no node is opened during a build, whose pages would show old data for good. ${advice}`,
+      { option: 'data' },
     );
   const node = await openNode(options);
   try {

@@ -118,6 +118,47 @@ test('a member of a cluster keeps its code at a reload, and says so once', async
   assert.equal(named('reload-ignored').length, 1);
 });
 
+test('in development, another data closes the earlier node and its live queries', async (t) => {
+  setVariable(t, 'NODE_ENV', 'development');
+  const { evaluate, folder } = newProject(t);
+  const first = evaluate(1);
+  await first.counter.add();
+  const totals = first.counter.total.live();
+  await totals.next();
+  const closed = { code: 'NODE_CLOSED', message: /moved its machines to .*other/ };
+  const second = evaluate(10, { data: join(folder, 'other') });
+  await assert.rejects(first.counter.add(), closed);
+  await assert.rejects(totals.next(), closed);
+  assert.equal(await second.counter.add(), 10);
+  assert.equal(await evaluate(100).counter.add(), 101);
+  await assert.rejects(second.counter.add(), { code: 'NODE_CLOSED' });
+});
+
+test('nodes of one evaluation, or with other machines, do not close each other', async (t) => {
+  setVariable(t, 'NODE_ENV', 'development');
+  const { evaluate, folder } = newProject(t);
+  const other = evaluate(0, { data: join(folder, 'other'), machines: { other: counterOf(1) } });
+  const node = await other.node.open();
+  for (const total of [1, 2]) {
+    const both = ['eu', 'us'].map((name) => evaluate(1, { data: join(folder, name) }));
+    for (const { counter } of both) assert.equal(await counter.add(), total);
+  }
+  assert.equal(await other.node.open(), node);
+});
+
+test('outside development, nodes with the same machines run side by side', async (t) => {
+  const { evaluate, folder } = newProject(t);
+  const first = evaluate(1);
+  await first.counter.add();
+  await evaluate(1, { data: join(folder, 'other') }).counter.add();
+  assert.equal(await first.counter.add(), 2);
+});
+
+test('a mounted handler without tokens is not told to listen on loopback', async (t) => {
+  const { node } = newProject(t).evaluate(1, { http: { path: '/kommander' } });
+  await assert.rejects(node.open(), { message: /give http.tokens[^;]*; or give http.insecure/ });
+});
+
 test('an edit that cannot open fails its calls, and the next edit finds the data', async (t) => {
   const { evaluate } = newProject(t);
   function withTable(schema: string) {
@@ -143,7 +184,7 @@ test('an opening that has failed is tried again, and leaves nothing open', async
 });
 
 for (const [name, value, advice] of [
-  ['NEXT_PHASE', 'phase-production-build', /await connection\(\)/],
+  ['NEXT_PHASE', 'phase-production-build', /^no node is opened.*await connection\(\)/],
   ['SVELTEKIT_FORK', 'true', /Do not prerender/],
 ] as const) {
   test(`a build opens no node: ${name}`, async (t) => {

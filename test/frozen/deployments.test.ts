@@ -5,6 +5,7 @@ import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
 import type { KommanderNode, StartOptions } from '../../src/index.ts';
+import type { ObservedEvent } from '../../src/ports/observer.ts';
 import { readServeOptions } from '../../src/server/options/serve.ts';
 import { openServer } from '../../src/server/serve/serve.ts';
 import { freePorts } from '../support/ports.ts';
@@ -271,7 +272,9 @@ test('a migration that fails on the real rows is replaced', async (t) => {
   const project = new Project(t, tables);
   await project.freeze(...withSql);
   const first = await project.deployed();
-  await using cluster = await testCluster({ nodes: 1, machines: first });
+  const advice = new Map<string, unknown>();
+  const logger = ({ name, fields }: ObservedEvent): void => void advice.set(name, fields.advice);
+  await using cluster = await testCluster({ nodes: 1, machines: first, logger });
   for (const name of ['ada', 'bob']) await call(cluster.node(), first.shop, 'add', name);
   project.write('sql/0001_city.sql', 'CREATE UNIQUE INDEX by_city ON users (city)');
   await project.freeze();
@@ -279,6 +282,7 @@ test('a migration that fails on the real rows is replaced', async (t) => {
   await cluster.advance(10_000);
   const statusNow = async () => (await cluster.node().upgradeStatus()).machines?.[0];
   assert.equal((await statusNow())?.heldBackBy[0]?.reason, 'migration');
+  assert.match(String(advice.get('migration-failed')), /earlier build.*freeze FILE --replace/);
 
   project.edit('sql/0001_city.sql', 'UNIQUE ', '');
   await project.freeze('--replace', '0001_city.sql');

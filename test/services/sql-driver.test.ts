@@ -208,3 +208,21 @@ test('each write takes effect once through the loss of a leader', async () => {
   assert.equal(new Set((await adding).map(({ rows }) => rows[0]?.id)).size, 50);
   assert.deepEqual((await driver.execute('SELECT count(*) AS n FROM users')).rows, [{ n: 51 }]);
 });
+
+test('the habits of other drivers are refused with what to do instead', async () => {
+  const named = local.execute('SELECT :a', { a: 1 } as never);
+  await assert.rejects(named, invalid(/as a list.*named parameters/));
+  const db = drizzle(...local.drizzle);
+  const query = db.select().from(sqliteTable('users', { id: integer() }));
+  await assert.rejects(local.batch([query as never]), invalid(/Drizzle's own db.batch/));
+  const migrator = local.execute('CREATE TABLE IF NOT EXISTS "__drizzle_migrations" (id)');
+  await assert.rejects(migrator, invalid(/no library's migrator.*kommander freeze/));
+  await assert.rejects(local.execute('BEGIN'), invalid(/option for transactions off/));
+});
+
+test('a blob may have 780 KB, and a larger one is told the option', async () => {
+  const add = 'INSERT INTO users (data) VALUES (?)';
+  await remote.execute(add, [new Uint8Array(780_000)]);
+  const tooLarge = { code: 'ENTRY_TOO_LARGE', message: /raise the limit entryBytesMax/ };
+  await assert.rejects(local.execute(add, [new Uint8Array(800_000)]), tooLarge);
+});

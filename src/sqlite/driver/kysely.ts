@@ -30,7 +30,7 @@ type Execute = (
 ) => Promise<{ rows: unknown[]; changes: number; lastInsertRowid?: number | bigint }>;
 
 export const noTransactions: string =
-  'an interactive transaction would hold up every other write, and is not supported; run the statements as one batch, or write a command';
+  'an interactive transaction would hold up every other write, and is not supported; run the statements as one batch, or write a command; in a library such as Better Auth, turn its option for transactions off';
 
 /** @throws INVALID_ARGUMENT */
 export function kyselyDialect<Module extends KyselyModule>(

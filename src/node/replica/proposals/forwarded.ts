@@ -147,7 +147,7 @@ export function checkForwardedSizes(
   if (tooLong === undefined) return;
   const bytes = tooLong.data.byteLength;
   throw new KommanderError(
-    `the data has ${bytes} bytes, but the limit of the leader is ${entryBytesMax}; split it, or raise the limit on all nodes`,
+    `the data has ${bytes} bytes, but the limit of the leader is ${entryBytesMax}; split it, or raise the limit entryBytesMax on all nodes`,
     { code: 'ENTRY_TOO_LARGE', details: { bytes, bytesMax: entryBytesMax, entryBytesMax } },
   );
 }

@@ -172,6 +172,11 @@ function costMs({ settings }: Replicas, trial: Trial | undefined): number {
   return durationMs > settings.tickMs ? durationMs + settings.electionMs : durationMs;
 }
 
+const adviceForBuilds =
+  'The earlier build goes on answering, so no edit takes effect, even in development. Correct the rows, and the dry run is repeated by itself; or correct the migration, and run kommander freeze FILE --replace MIGRATION.';
+const adviceByHand =
+  'The earlier version goes on answering. Correct the data, and the dry run is repeated by itself; or correct migrate.';
+
 /** Undefined if the trial was cut short, and says nothing about the migration. */
 async function verdictOf(
   replicas: Replicas,
@@ -200,7 +205,8 @@ async function verdictOf(
       replicas.observe({ level: 'warn', name: 'migration-not-tried', fields });
       return passed;
     }
-    replicas.observe({ level: 'error', name: 'migration-failed', fields });
+    const advice = partition.versioning?.facts._build ? adviceForBuilds : adviceByHand;
+    replicas.observe({ level: 'error', name: 'migration-failed', fields: { ...fields, advice } });
     return { failure: messageOf(error).slice(0, failureLengthMax).toWellFormed() };
   }
 }
