@@ -133,11 +133,11 @@ test('the migrations of two branches run in the order in which they are deployed
   const [left, right] = ['left', 'right'].map((name) =>
     file(name, `ALTER TABLE items ADD ${name}s`),
   );
-  await using shop = await Shop.open(builds.image(withTables(builds, 'right', right as never)), {
-    nodes: 1,
-  });
+  const first = withTables(builds, 'right', right as never);
+  await using shop = await Shop.open(builds.image(first, { first }), { nodes: 1 });
   await shop.at().add?.('x');
-  await shop.deploy(builds.image(withTables(builds, 'merged', left as never, right as never)));
+  const merged = withTables(builds, 'merged', left as never, right as never);
+  await shop.deploy(builds.image(merged, { first }));
   assert.deepEqual(Object.keys((await shop.at().get?.('x')) as object), [
     'id',
     'price',

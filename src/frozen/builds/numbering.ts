@@ -27,7 +27,7 @@ export interface Setting {
   readonly linker: Linker;
   /** Gives a definition of the node's own build what it takes from the source. */
   readonly withSource: (frozen: AnyDefinition) => AnyDefinition;
-  /** The versions that were made so far, by number and id. */
+  /** The versions that were made so far, by all that their numbers mean. */
   readonly made: Map<string, Version>;
 }
 
@@ -139,8 +139,9 @@ export class Numbering {
 
   #versionOf(meaning: Meaning): Version | undefined {
     const { image, library, linker, withSource, made } = this.#setting;
-    const { number, build, migrationCount, isFirst } = meaning.version;
-    const key = `${number} ${idOf(meaning.version)} ${migrationCount} ${isFirst}`;
+    const { number, build, keys, isFirst } = meaning.version;
+    const names = meaning.migrations.map(({ name }) => name);
+    const key = JSON.stringify([number, idOf(meaning.version), isFirst, keys, names]);
     const loaded = made.has(key) ? undefined : library.load(build);
     if (loaded === undefined) return made.get(key);
     const frozen = definitionOf(linker, loaded, meaning);
@@ -191,7 +192,7 @@ export class Numbering {
     const cancelled = cancelledFor(build, history);
     // It serves the node's own calls with their schemas, but no partition ever gets it.
     const alone = {
-      version: { ...plainVersion(build, lastNumber + 1), cancelled, migrationCount: -1 },
+      version: { ...plainVersion(build, lastNumber + 1), cancelled },
       migrations: build.migrations.map(knownOf),
     };
     const refusal = history && refusalOf(build, history);
