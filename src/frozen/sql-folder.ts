@@ -46,9 +46,8 @@ export function differenceOf(folder: string, frozen: readonly Migration[]): Diff
   const missing: Migration[] = [];
   for (const migration of frozen) {
     const isSame = ({ sql, text }: SqlFile): boolean => [sql, text].includes(migration.sql);
-    // `drizzle-kit up` moves each file into a folder with another name.
-    const isMoved = (file: SqlFile): boolean =>
-      file.name.endsWith('/migration.sql') && !frozenNames.has(file.name) && isSame(file);
+    // `drizzle-kit up` moves each file into a folder, and people renumber files after a merge.
+    const isMoved = (file: SqlFile): boolean => !frozenNames.has(file.name) && isSame(file);
     const file = files.get(migration.name) ?? [...files.values()].find(isMoved);
     if (file === undefined) missing.push(migration);
     else if (!isSame(file)) changed.push(migration);

@@ -24,14 +24,25 @@ const columnsSql = `SELECT list.name AS "table", part.name,
 const advice =
   'Put the earlier source back beside the later migrations, add one that restores what it needs, and freeze that';
 
-/** Why code for `own` cannot work on `present`. */
-export function misfitOf(own: Schema, present: Schema): string | undefined {
+/** An insert that names no columns, as it stands in JavaScript, where quotes may be escaped. */
+const positionalInsert =
+  /\b(?:insert(?:\s+or\s+\w+)?|replace)\s+into\s+[\\"`[]*(\w+)[\\"`\]]*(?:\s|\\n)+(?:values|select)\b/gi;
+
+/** Why this code, which was written for `own`, cannot work on `present`. */
+export function misfitOf(own: Schema, present: Schema, code: string): string | undefined {
   const [known, found] = [columnsOf(own), columnsOf(present)];
   const titleOf = ({ table, name }: Column): string => `${table}.${name}`.toLowerCase();
   const [knownTitles, foundTitles] = [known, found].map((all) => new Set(all.map(titleOf)));
   const gone = known.find((each) => !foundTitles?.has(titleOf(each)));
   if (gone !== undefined)
     return `it needs the column ${gone.table}.${gone.name}, which a later migration has removed. ${advice}`;
+  const namesIn = (all: readonly Column[], table: string): string =>
+    all
+      .flatMap((each) => (each.table.toLowerCase() === table.toLowerCase() ? each.name : []))
+      .join();
+  for (const [, table = ''] of code.matchAll(positionalInsert))
+    if (namesIn(known, table) !== '' && namesIn(known, table) !== namesIn(found, table))
+      return `it inserts into ${table} without naming the columns, which are now ${namesIn(found, table)}. Name them in that INSERT, and freeze that`;
   const tables = new Set(known.map(({ table }) => table.toLowerCase()));
   const unfilled = found.find(
     (each) =>

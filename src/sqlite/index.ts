@@ -52,7 +52,7 @@ export function sqlite(options: SqliteOptions): () => Database {
     canSplit,
     schema,
     tables: schema.tables.map(({ name }) => name),
-    misfitWith: (other) => misfitOf(schema, (other as SqliteStorage).schema),
+    misfitWith: (other, code) => misfitOf(schema, (other as SqliteStorage).schema, code),
     check(versions) {
       checkSqlCalls(versions.newest);
       checkMigration(versions);

@@ -140,6 +140,8 @@ function effectOf(tokens: readonly Token[]): SqlStatement['effect'] {
 function problemOf({ tokens, effect }: SqlStatement, role: Role): string | undefined {
   const verb = wordOf(tokens[0]);
   if (effect === 'none' && role === 'migration') return undefined;
+  if (transactionVerbs.includes(verb) && role === 'migration')
+    return 'every migration is a transaction already; leave this out, or use db.transaction() in a function';
   if (transactionVerbs.includes(verb))
     return 'every command is a transaction already; use db.transaction() for a part of it';
   if (effect === 'define' && role !== 'migration')

@@ -165,6 +165,24 @@ for (const [what, migration, reason] of [
     await shop.restart('c', next);
   });
 
+test('a build is refused if it would run a renamed file again, or lacks an option or the names of columns', async () => {
+  const builds = new TestBuilds();
+  const added = file('2.sql', 'ALTER TABLE items ADD note');
+  await using shop = await Shop.open(builds.image(withTables(builds, 'next', added)), { nodes: 1 });
+  await shop.at().add?.('x');
+  const renamed = withTables(builds, 'renamed', { ...added, name: '3.sql' });
+  const commands = { add: () => 0 };
+  const unkeyed = builds.add('unkeyed', { commands }, [items, added]);
+  const source = "db.run('INSERT OR IGNORE INTO `items`\\n  VALUES (?, 1)')";
+  const positional = builds.add('positional', { commands }, [items], source);
+  for (const [id, reason] of [
+    [renamed, /has 3\.sql, which the cluster has run as 2\.sql/],
+    [unkeyed, /lacks the option keys/],
+    [positional, /inserts into items without naming the columns, which are now id,price,note/],
+  ] as const)
+    await assert.rejects(shop.restart('a', builds.image(id)), reason);
+});
+
 test('a build with another text of a migration that has run is refused, unless it replaces that', async () => {
   const builds = new TestBuilds();
   const times = (factor: number, replaced?: BuildMigration) =>
@@ -374,7 +392,7 @@ test('a timer whose schema transforms lets the same schema of another build foll
   await shop.deploy(builds.image(withTimer('last', 'other')));
   const { versions, why } = await shop.status();
   assert.deepEqual(versions, [2]);
-  assert.match(why, /would change; .* `kommander upgrade cancel-timers shop fire`/);
+  assert.match(why, /would change; .* `kommander upgrade cancel-timers shop fire --force`/);
 });
 
 test('a new node gets no replica until its image carries the running build', async () => {

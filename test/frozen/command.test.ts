@@ -309,6 +309,27 @@ test('a migration in code is frozen once, and stays when it has left the source'
   await project.refuses(/has version, which \.\.\.versions gives it now/);
 });
 
+test('a migration in other words does not run again, and one that has stayed is not edited', async (t) => {
+  const project = new Project(t, tables);
+  await project.freeze(...withSql);
+  const takes = async (from: string, to: string): Promise<boolean> => {
+    project.edit('shop.ts', from, to);
+    const { code, stderr } = await project.run();
+    assert.equal(code, 0, stderr);
+    return stderr.includes('takes the migration');
+  };
+  const sql = `migrate: "UPDATE users SET city = 'A'",`;
+  const reworded = `migrate: "update users\\n set city='A'; -- All of them.",`;
+  const method = "migrate(db) { const city = 'B'; db.run('UPDATE users SET city = ?', city); },";
+  assert.equal(await takes('...versions,', `...versions, ${sql}`), true);
+  assert.equal(await takes(sql, reworded), false);
+  project.edit('shop.ts', "city='A'", "city='a'");
+  await project.refuses(/has changed, and would run again.* --replace migrate-/);
+  assert.equal(await takes(reworded.replace('A', 'a'), '/* none */'), false);
+  assert.equal(await takes('/* none */', method), true);
+  assert.equal(await takes(method, method.replaceAll('db', 'state')), false);
+});
+
 test('a build that cannot follow the last one is not frozen', async (t) => {
   const project = new Project(t, counter);
   project.edit('shop.ts', '...versions,', "...versions, name: 'shop',");

@@ -148,7 +148,7 @@ test('a version of 0.5.0 whose migration fails is replaced by a build', async (t
   project.edit('migrations/0002_tables.sql', '+ 1', '+ 2');
   await project.refuses(/--replace 0002_tables\.sql/);
   assert.match(
-    await project.freeze('--replace', 'shop=0002_tables.sql'),
+    await project.freeze('--replace', '0002_tables.sql'),
     /^shop is frozen as build \w+; removed: 2$/m,
   );
   assert.equal(existsSync(project.path('shop.versions/2.mjs')), false);

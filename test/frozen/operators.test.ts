@@ -43,6 +43,7 @@ for (const worker of [false, true]) {
     try {
       const { nextStep } = await a.finding('version-held-back', /cancel-timers shop remind/);
       assert.match(nextStep, /kommander upgrade cancel-timers shop COMMAND/);
+      refused(await cancel('shop', 'add'), /has the command "add" too.*--force/s);
       refused(await cancel('shop', 'remnid'), /no command "remnid"; it has add, order, remind/);
       refused(await cancel('shop', 'x'.repeat(257)), /must be the name of a command/);
       refused(await cancel('shoe', 'remind'), /no service "shoe"; it has shop.*INVALID_ARGUMENT/s);

@@ -113,8 +113,9 @@ test('what an earlier release has frozen stays, with its down sections and stray
   assert.throws(() => taken(t, { ...files, '1.sql': up }, frozen), /1\.sql has changed/);
 });
 
-test('a frozen file that drizzle-kit has moved into a folder does not run again', (t) => {
+test('a frozen file that was moved or renumbered does not run again', (t) => {
   const frozen = [{ name: '0000_a.sql', sql: up }];
+  assert.deepEqual(taken(t, { '0003_a.sql': up }, frozen), frozen);
   const files = { '2025_a/migration.sql': up, '2026_b/migration.sql': down };
   assert.deepEqual(taken(t, files, frozen), [
     ...frozen,

@@ -36,8 +36,16 @@ export class TestBuilds {
   readonly #definitions = new Map<string, object>();
   readonly #builds = new Map<string, Build>();
 
-  /** @returns the id, which follows from the title */
-  add(title: string, definition: object, migrations: readonly BuildMigration[] = []): string {
+  /**
+   * @param source a line that the bundle has in a comment
+   * @returns the id, which follows from the title
+   */
+  add(
+    title: string,
+    definition: object,
+    migrations: readonly BuildMigration[] = [],
+    source = '',
+  ): string {
     const id = exactHash(title);
     const build = {
       id,
@@ -47,7 +55,7 @@ export class TestBuilds {
       imports: [],
       made: { esbuild: '', code: id, inputs: id },
       places: { files: [], lines: [] },
-      text: `module.exports.service = { definition: require('definitions')('${id}') };`,
+      text: `module.exports.service = { definition: require('definitions')('${id}') }; // ${source}`,
     };
     this.#definitions.set(id, definition);
     this.#builds.set(id, { ...build, checksum: checksumOf(build) });

@@ -83,7 +83,13 @@ async function freeze(files: readonly string[], flags: Flags, command: Command):
   const { lostTriggers } = await import('../../sqlite/migrations/lost-triggers.ts');
   const { lostCounter } = await import('../../sqlite/migration-counters.ts');
   const esbuild = loadEsbuild([...files.map((file) => resolve(file)), import.meta.url]);
-  const orders = ordersOf(await servicesIn(esbuild, files), flags);
+  const { ownerOf } = await import('../../frozen/freezing/start.ts');
+  const found = await servicesIn(esbuild, files);
+  const replace = flags.replace?.map((name) => {
+    const owner = ownerOf(found, name);
+    return owner === undefined ? name : `${owner}=${name}`;
+  });
+  const orders = ordersOf(found, { ...flags, ...(replace && { replace }) });
   const planned = await plansFor({ esbuild, searches: { lostTriggers, lostCounter } }, orders);
   const needed = flags.prune ? await withoutUnneeded(planned, command) : planned;
   const plans = await withKept(needed, flags.keep ?? []);

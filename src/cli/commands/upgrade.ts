@@ -51,10 +51,11 @@ export function addUpgradeCommand(program: Command): void {
     },
   })
     .argument('<SERVICE>', 'its name in the option machines, or stateMachine')
-    .argument('<COMMAND>', 'the command that the timers would fire');
-  cancelling.action(async (service: string, command: string) => {
+    .argument('<COMMAND>', 'the command that the timers would fire')
+    .option('--force', 'although the new build has that command');
+  cancelling.action(async (service: string, command: string, { force }: { force?: true }) => {
     const route = '/v1/upgrade/cancel-timers';
-    const body = { service, command };
+    const body = { service, command, force };
     const json = await callRoute<CancelledTimersJson>(targetOf(cancelling), route, { body });
     show(cancelling, json, cancelledText);
   });

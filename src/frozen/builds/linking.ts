@@ -1,12 +1,13 @@
 // Makes definitions of builds: that of a version, with the tables that all its migrations lead to,
 // and that of the step from one version to another.
 
-import { sqlOfFiles } from '../../base/migration-files.ts';
+import { hasFiles, sqlOfFiles } from '../../base/migration-files.ts';
 import type { KnownMigration, NumberedBuild } from '../../ports/builds.ts';
 import type { Database, SqliteOptions } from '../../sqlite/api.ts';
 import type { AnyDefinition } from '../../typed/definition.ts';
 import { storageOf } from '../../typed/service/store.ts';
 import { aliasMin } from '../../typed/service/versions.ts';
+import { canSplit } from '../../typed/validation.ts';
 import {
   addingFields,
   type Codecs,
@@ -93,12 +94,14 @@ export function foreignKeysOf(
   { build, written }: Loaded,
   given: { readonly migrations: Meaning['migrations']; last(): AnyDefinition | undefined },
 ): NumberedBuild['keys'] {
-  const names = new Set(build.migrations.map(({ name }) => name));
-  if (!build.hasFolder || given.migrations.every(({ name }) => names.has(name))) return [];
-  const storageFor = (schema: string) => storageOf({ initial: tablesOf(linker, schema) });
-  const present = storageFor(schemaOf(build.migrations, given.migrations));
-  const misfit =
-    present && storageFor(sqlOfFiles(filesOf(build.migrations)))?.misfitWith?.(present);
+  const schema = schemaOf(build.migrations, given.migrations);
+  const ownSchema = sqlOfFiles(filesOf(build.migrations));
+  if (!build.hasFolder || schema === ownSchema) return [];
+  const storageFor = (sql: string) => storageOf({ initial: tablesOf(linker, sql) });
+  const present = storageFor(schema);
+  // The bundle may have the migrations themselves, as its `schema`.
+  const code = build.text.split('\n').filter((line) => !hasFiles(line));
+  const misfit = present && storageFor(ownSchema)?.misfitWith?.(present, code.join('\n'));
   if (misfit !== undefined) throw new Error(misfit);
   const own = keysOf(written.initial);
   if (own === undefined) return [];
@@ -127,6 +130,11 @@ export function stepOf(
   }: { readonly from: AnyDefinition; readonly to: AnyDefinition; readonly own: Loaded },
   due: readonly Due[],
 ): AnyDefinition {
+  const lost = lostOptionOf(from, to);
+  if (lost !== undefined)
+    throw new Error(
+      `it lacks the option ${lost}, which the service must keep once it has had it. Add that option, and freeze`,
+    );
   const alone = { previous: undefined, migrate: undefined, migrateTimer: undefined };
   const previous = define({
     ...withCodecs(from, codecs),
@@ -140,6 +148,12 @@ export function stepOf(
   if (keepsTimers(own.written)) ofTimers.push(() => undefined);
   const migrateTimer = ofTimers.length === 0 ? undefined : inTurn(ofTimers);
   return define({ ...to, previous, migrate, migrateTimer }).definition;
+}
+
+/** `defineMachine` refuses these too, but in the words of versions by hand. */
+function lostOptionOf(from: AnyDefinition, to: AnyDefinition): string | undefined {
+  if (canSplit(from) && !canSplit(to)) return storageOf(to) ? 'keys' : 'keyed or split';
+  return (['name', 'authorize'] as const).find((name) => from[name] && !to[name]);
 }
 
 type Migrate = (state: object) => object | void;

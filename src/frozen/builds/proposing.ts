@@ -20,8 +20,12 @@ const forward =
 /** Why the build must never run on a state with this history. It continues "the build". */
 export function refusalOf(build: Build, { migrations }: BuildHistory): string | undefined {
   const own = new Map(build.migrations.map((each) => [each.name, each]));
+  const run = new Set(migrations.map(({ name }) => name));
   for (const { name, hash, isReversible } of migrations) {
     const found = own.get(name);
+    const renamed = !found && build.migrations.find((it) => it.hash === hash && !run.has(it.name));
+    if (renamed)
+      return `has ${renamed.name}, which the cluster has run as ${name} and would run again. Give it that name back`;
     if (found === undefined && !isReversible)
       return `lacks the migration ${name}, which has changed the data in a way that this build does not know. ${forward}`;
     if (found !== undefined && found.hash !== hash && !found.replaces?.includes(hash))

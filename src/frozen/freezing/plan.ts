@@ -28,9 +28,10 @@ import type { Esbuild } from './esbuild.ts';
 import { type Contents, contentsOf, hasIndex, storedIn } from './folder.ts';
 import { checkRebuilds, type RebuildSearches, withCode } from './migrations.ts';
 import { refusal, shown } from './refusal.ts';
+import { sourceMigrationOf } from './rewording.ts';
 import type { Service } from './services.ts';
 import { inheritanceOf, type Order, type Start, startOf } from './start.ts';
-import { checkDefinition, loaded, migrationHashOf, tryBuild } from './trial.ts';
+import { checkDefinition, loaded, tryBuild } from './trial.ts';
 
 /** What freezing makes of one service. */
 export interface Plan {
@@ -60,7 +61,9 @@ export async function plansFor(
     const start = starts.find(({ order }) => order.folder === folder);
     const files = filesOf(start?.migrations ?? inheritanceOf(storedIn(folder)));
     if (files.length > 0) return sqlOfFiles(files);
-    throw refusal(`${shown(folder)} has no schema; name a folder of SQL files with --migrations`);
+    throw refusal(
+      `${shown(folder)} has no schema. If the service was frozen before, restore that folder from your version control; otherwise name a folder of SQL files with --migrations`,
+    );
   };
   const plans: Plan[] = [];
   for (const start of starts) plans.push(await planFor({ ...tools, schemaIn }, start));
@@ -160,9 +163,10 @@ async function newBuild(
   await checkEnvironment(service, bundle, module);
   await checkDefinition(start, definition);
   const isInMemory = migrationsFolder === undefined && !storageOf({ initial: definition.initial });
+  const hash = await sourceMigrationOf(esbuild, start, definition);
   const migrations = withCode(
     { ...start, frozen: start.migrations },
-    { hash: migrationHashOf(definition), before: isInMemory ? currents[0]?.id : undefined },
+    { hash, before: isInMemory ? currents[0]?.id : undefined },
   );
   const { imports, places, text } = await scriptOf(esbuild, service, bundle);
   const named = migrations.map((each) => [

@@ -115,3 +115,11 @@ function recordBefore(
   if (record.versions[0]?.id === undefined) return undefined;
   throw refusal(`version ${number} of "${name}" cannot be replaced: the one before it is gone`);
 }
+
+/** The name of the only service that has frozen this migration. @throws INVALID_ARGUMENT */
+export function ownerOf(services: readonly Service[], migration: string): string | undefined {
+  const owners = services.filter(({ folder }) =>
+    inheritanceOf(storedIn(folder)).some(({ name }) => name === migration),
+  );
+  return owners.length === 1 ? owners[0]?.name : undefined;
+}

@@ -114,8 +114,14 @@ export async function tryBuild(start: Start, { head, builds, record }: Contents)
 
 /** Tells the options `migrate` and `migrateTimer` from others; undefined without a migration. */
 export function migrationHashOf(definition: Partial<AnyDefinition>): string | undefined {
-  const steps = [definition.migrate, keepsTimers(definition) ? undefined : definition.migrateTimer];
+  const steps = migrationStepsOf(definition);
   return steps.some(Boolean) ? exactHash(JSON.stringify(steps.map(wordsOf))) : undefined;
+}
+
+export function migrationStepsOf(
+  definition: Partial<AnyDefinition>,
+): AnyDefinition['migrate' | 'migrateTimer'][] {
+  return [definition.migrate, keepsTimers(definition) ? undefined : definition.migrateTimer];
 }
 
 function problemOf(next: Partial<AnyDefinition>, hasSql: boolean): string | undefined {
@@ -156,7 +162,7 @@ function wordsOf(step: unknown): string {
 }
 
 /** Without the calls that keep the names of functions and classes. Bundles of 0.5.0 lack them. */
-function withoutNaming(source: string): string {
+export function withoutNaming(source: string): string {
   const statement =
     /static \{\s*__name\d*\(this, "[^"]*"\);\s*\}|^ *__name\d*\([\w$]+, "[^"]*"\);$/gm;
   const piece =

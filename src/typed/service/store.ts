@@ -170,8 +170,8 @@ export interface Storage {
   readonly tools?: () => Promise<TableTools>;
   /** The names of its tables. */
   readonly tables?: readonly string[];
-  /** Why code for this state cannot work on the other, to which migrations have led from it. */
-  misfitWith?(other: Storage): string | undefined;
+  /** Why the code for this state cannot work on the other, to which other migrations have led. */
+  misfitWith?(other: Storage, code: string): string | undefined;
   /** Called when the newest version is defined. @throws INVALID_OPTION */
   check(versions: Versions): void;
   /** A node completes `instance` after this call, and before it uses the store. */

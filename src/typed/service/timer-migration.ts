@@ -82,10 +82,11 @@ export async function checkTimers(
       timer &&= migrated(version, timer);
       const problem = timer && problemOf(timer, version, formerOf(versions, version));
       if (problem === undefined) continue;
+      const force = version.commands.has(first.command) ? ' --force' : '';
       const advice =
         versions.builds === undefined
           ? `give version ${version.number} a migrateTimer that changes or cancels such timers`
-          : `freeze a migrateTimer for such timers, or run \`kommander upgrade cancel-timers ${version.definition.name ?? 'SERVICE'} ${first.command}\``;
+          : `freeze a migrateTimer for such timers, or run \`kommander upgrade cancel-timers ${version.definition.name ?? 'SERVICE'} ${first.command}${force}\``;
       throw new Error(`the timer "${first.id}" of the key "${first.key}" ${problem}; ${advice}`);
     }
   }
