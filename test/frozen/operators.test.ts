@@ -26,7 +26,10 @@ for (const worker of [false, true]) {
     let [a] = await Promise.all([start('a', next), start('b', next)]);
     await a.call('order', 'first');
     const cancel = (...words: string[]) => a.kommander('upgrade', 'cancel-timers', ...words);
-    refused(await cancel('shop', 'remind'), /no partition of "shop" waits .*REQUEST_REFUSED/s);
+    refused(
+      await cancel('shop', 'remind', '--force'),
+      /no partition of "shop" waits .*REQUEST_REFUSED/s,
+    );
 
     a = await start('a', back);
     await start('b', old);
