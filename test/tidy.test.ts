@@ -328,6 +328,20 @@ test('messages are built on routing, and a service on its instance', () => {
   expectNone(upwardImports('src/typed', ['service', 'instance.ts', 'call.ts']));
 });
 
+test('version 1 of the workflows imports nothing that may change', () => {
+  const folder = 'src/workflows/service/v1/';
+  const stable = ['src/index.ts', 'src/base/assert.ts'];
+  const offenders = code
+    .filter((file) => file.path.startsWith(folder))
+    .flatMap((file) =>
+      importsOf(file).filter(({ target }) => {
+        const imported = resolveImport(file, target);
+        return target.startsWith('../') && !stable.includes(imported);
+      }),
+    );
+  expectNone(offenders.map(({ at, target }) => `${at}: ${target}`));
+});
+
 test('the migrations of SQLite are built on the open database, and that on the schema', () => {
   const order = ['store.ts', 'migrations', 'database-file.ts', 'open-database.ts', 'schema.ts'];
   expectNone(upwardImports('src/sqlite', order));

@@ -5,6 +5,7 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import type { Socket } from 'node:net';
 import type { WebSocket } from 'ws';
+import { assert } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import {
   type Carried,
@@ -174,6 +175,7 @@ export class SocketConnection {
       this.#send(['unbegun', id]);
       return;
     }
+    assert(!this.#exchanges.has(id), 'each open request of a socket has its own id');
     const exchange = new Exchange(id);
     this.#begunCount += 1;
     this.#exchanges.set(id, exchange);
@@ -220,6 +222,7 @@ export class SocketConnection {
             continue;
           }
           const part = piece.subarray(at, at + Math.min(exchange.credit, pieceBytesMax));
+          assert(part.length > 0 && part.length <= exchange.credit, 'a piece is within its credit');
           this.#send(['piece', id], part);
           exchange.credit -= part.length;
           exchange.stall = undefined;

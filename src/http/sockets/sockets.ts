@@ -5,6 +5,7 @@
 
 import type { IncomingHttpHeaders, IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { WebSocketServer } from 'ws';
+import { assert } from '../../base/assert.ts';
 import { invalidArgument, KommanderError } from '../../base/errors.ts';
 import { type Carried, offerHeader, socketPath } from '../../client/protocol/socket.ts';
 import { streamPath } from '../../client/protocol/streams.ts';
@@ -95,6 +96,7 @@ export class Sockets {
     });
     const server = serverOf(socket);
     this.#open.set(connection, server?.listening ? server : undefined);
+    assert(this.#open.size <= limits.connectionsMax, 'no socket is opened beyond the limit');
     webSocket.once('close', () => this.#open.delete(connection));
     this.#timer ??= systemClock.setTimer(sweepMs, () => this.#sweep());
   }

@@ -26,7 +26,7 @@ import {
   shardOf,
   type Turn,
 } from './state.ts';
-import { firstVersion } from './v1/machine.ts';
+import { firstDefinition } from './v1/machine.ts';
 import { publishedOf } from './views.ts';
 import { answer, due, reply } from './waits.ts';
 import { check, late, renew, review, save, take } from './working.ts';
@@ -126,6 +126,7 @@ function definitionOf(version: number, own: typeof inputs) {
   } as const;
 }
 
+const firstVersion = defineMachine({ ...firstDefinition, health: healthOf, queries });
 const secondVersion = defineMachine({ ...definitionOf(2, inputs), previous: firstVersion });
 const machine = defineMachine({
   ...definitionOf(serviceVersion, laterInputs),

@@ -1,16 +1,21 @@
 // The state of the service. Runs are spread over a fixed number of shards, which are the service's
 // keys. A shard has the indexes of its own runs, so that one command takes or renews many of them.
 
-import { crc32 } from 'node:zlib';
 import { must } from '../../base/assert.ts';
 import { type CommandContext, type Schema, unchecked } from '../../index.ts';
 import { type Problem, problemSizeOf } from '../problems.ts';
 import type { Ids } from './ids.ts';
+import { keyOf, nameOf, type RunName, serviceName, undoPrefix } from './v1/keys.ts';
 
-/**
- * The name by which messages and clients address the service, and its key in the option `machines`.
- */
-export const serviceName = 'workflows';
+export {
+  keyOf,
+  nameOf,
+  type RunName,
+  serviceName,
+  shardKeys,
+  shardOf,
+  undoPrefix,
+} from './v1/keys.ts';
 
 /**
  * The present version of the service. It shares its code with version 2, which must go on computing
@@ -21,7 +26,6 @@ export const serviceVersion = 3;
 
 /** Logs are replayed with these numbers, so they change only with a new version of the service. */
 export const limits = {
-  shardCount: 32,
   /** Bytes of one run's history and unread signals. Undos may go beyond it. */
   runSizeMax: 16 * 1_048_576,
   /** The bytes that are counted for an entry besides its name and value. */
@@ -481,34 +485,6 @@ export function shardIn(state: State, key: string): Shard {
   state.set(key, shard);
   return shard;
 }
-
-/** The prefix lets an access token of the HTTP port cover the workflows and nothing else. */
-export const shardKeys = Array.from({ length: limits.shardCount }, (_, at) => `workflows:${at}`);
-
-/** The key of the shard that has a run or a place. It must never change. */
-export function shardOf(text: string): string {
-  return must(shardKeys[crc32(text) % limits.shardCount], 'every remainder has a shard');
-}
-
-/** How callers name a run. */
-export interface RunName {
-  readonly workflow: string;
-  readonly id: string;
-}
-
-/** `WORKFLOW/ID`. */
-export function keyOf({ workflow, id }: RunName): string {
-  return `${workflow}/${id}`;
-}
-
-/** The reverse of `keyOf`: the name of a workflow has no slash. */
-export function nameOf(key: string): RunName {
-  const at = key.indexOf('/');
-  return { workflow: key.slice(0, at), id: key.slice(at + 1) };
-}
-
-/** Begins the name of a step's undo. */
-export const undoPrefix = 'undo:';
 
 /** The key that an access token needs to read what one run publishes. No shard has such a key. */
 export function tokenKeyOf(name: RunName): string {

@@ -3,6 +3,7 @@
 // leader is, but appends do. If no append comes, as while a snapshot is being prepared, a
 // linearizable read finds out.
 
+import { assert } from '../../../base/assert.ts';
 import { isKommanderError } from '../../../base/errors.ts';
 import { termAt } from '../../../raft/log.ts';
 import { isJoint } from '../../../raft/membership.ts';
@@ -97,8 +98,10 @@ export function askSilentLeader(api: Api, partition: Partition, catchUp: CatchUp
 
 /** Rejects only on a bug. */
 async function read(api: Api, partition: Partition, catchUp: CatchUp): Promise<void> {
+  assert(catchUp.read === 'none', 'a replica that catches up has one read at a time');
   catchUp.read = 'running';
   api.readiness.readCount += 1;
+  assert(api.readiness.readCount <= catchUpReadsMax, 'the reads for readiness are bounded');
   try {
     await waited<ReadResult>(limitsOf(api, {}), (wait) =>
       submitRead(api.replicas, partition, wait),

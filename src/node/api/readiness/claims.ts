@@ -3,6 +3,7 @@
 // has no log at all, and a node can be made a voter before it has a log. Only the other replicas
 // know, so this node asks for their reports. Asking wakes no partition.
 
+import { assert } from '../../../base/assert.ts';
 import { memberNamed } from '../../../cluster/roster.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { otherMembers, tryInquire } from '../../peers/index.ts';
@@ -46,6 +47,7 @@ export async function examineClaims(api: Api): Promise<void> {
   const ids = [...readiness.claims.keys()];
   for (let at = 0; at < ids.length; at += pagePartitionsMax)
     await examinePage(api, ids.slice(at, at + pagePartitionsMax));
+  assert(readiness.inquiryTick === Number.POSITIVE_INFINITY, 'one inquiry runs at a time');
   const isUnanswered = [...readiness.claims.values()].some(({ isOwed }) => isOwed === undefined);
   readiness.inquiryTick = node.tickCount + (isUnanswered ? 0 : settings.electionTicks);
 }

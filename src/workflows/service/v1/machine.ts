@@ -1,10 +1,8 @@
 // Version 1 of the service, as release 0.4.0 has it. Stored logs are replayed with the code of this
 // folder, and it runs beside nodes of that release, so what it computes must never change. Queries
-// and findings write nothing, and are shared with the present version.
+// and findings write nothing, so `../machine.ts` adds those of the present version.
 
-import { command, defineMachine, type Refusal } from '../../../index.ts';
-import { healthOf } from '../health.ts';
-import { queries } from '../queries.ts';
+import { command, type Refusal } from '../../../index.ts';
 import { inputs } from './inputs.ts';
 import {
   type Answer,
@@ -53,8 +51,8 @@ function runIn(state: State, key: string): Run | undefined {
   return state.get(shardOf(key))?.runs.get(key);
 }
 
-/** The `previous` of version 2. */
-export const firstVersion = defineMachine({
+/** The definition of version 1, without its queries and findings. */
+export const firstDefinition = {
   name: serviceName,
   initial: (): State => new Map(),
   keyed: true,
@@ -62,7 +60,6 @@ export const firstVersion = defineMachine({
   publicEvents: ['ready', 'arrived', 'ended'],
   // A listener that falls behind begins again with the state.
   journal: { keptMs: 5_000 },
-  health: healthOf,
   commands: {
     start: command(inputs.start, inShard(start)),
     signal: command(inputs.signal, withRun(signal)),
@@ -88,5 +85,4 @@ export const firstVersion = defineMachine({
     enter: command({ key: ({ place }: Entering) => shardOf(place) }, inShard(enter)),
     leave: command({ key: ({ place }: Leaving) => shardOf(place) }, inShard(leave)),
   },
-  queries,
-});
+} as const;

@@ -205,7 +205,7 @@ export {
   shardKeys,
   shardOf,
   undoPrefix,
-} from '../state.ts';
+} from './keys.ts';
 
 export function isEnd(status: string): status is EndStatus {
   return status === 'completed' || status === 'failed' || status === 'cancelled';
