@@ -15,13 +15,13 @@ import {
   isReady,
   type NodeId,
   nodeIds,
-  stepsOf,
   untilSwitched,
   type Visits,
   versionsOf,
 } from './support/blog.ts';
 import { inDirectory } from './support/pages.ts';
 import { freePorts } from './support/ports.ts';
+import { stepsOf } from './support/steps.ts';
 import { until } from './support/until.ts';
 
 const authorCount = 100;

@@ -12,12 +12,12 @@ import {
   beginVisits,
   blogIn,
   nodeIds,
-  stepsOf,
   untilSwitched,
   type Visits,
   versionsOf,
 } from './support/blog.ts';
 import { inDirectory } from './support/pages.ts';
+import { stepsOf } from './support/steps.ts';
 
 const imageFiles = ['blog.ts', 'tables.ts', 'drizzle', 'blog.versions'];
 

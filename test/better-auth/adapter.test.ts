@@ -16,6 +16,7 @@ import { must } from '../../src/base/assert.ts';
 import { eventually } from '../server/support.ts';
 import { root } from '../support/pages.ts';
 import { freePorts } from '../support/ports.ts';
+import { stepsOf } from '../support/steps.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const run = promisify(execFile);
@@ -67,6 +68,8 @@ async function runSuites(t: TestContext, cwd: string, plan: object): Promise<str
   return tests.map(({ status, title }) => `${status}: ${title}`);
 }
 
+type Cluster = Awaited<ReturnType<typeof startCluster>>;
+
 async function startCluster(t: TestContext, schemaFile: string) {
   const children = new Map<string, ChildProcess>();
   async function kill(nodeId: string): Promise<void> {
@@ -103,14 +106,8 @@ async function startCluster(t: TestContext, schemaFile: string) {
   return { urls, killLeader };
 }
 
-test("Better Auth's adapter suites pass through killed leaders", {
-  timeout: 280_000,
-}, async (t) => {
-  const folder = await installed();
-  const schemaFile = join(temporaryDirectory(t), 'schemas.json');
-  const expected = await runSuites(t, folder, { schemaFile });
-
-  const { urls, killLeader } = await startCluster(t, schemaFile);
+/** @returns the status and the title of each test */
+async function runThroughKills(t: TestContext, folder: string, { urls, killLeader }: Cluster) {
   const kills: Promise<void>[] = [];
   const killer = createServer(({ url = '' }, response) => {
     kills.push(killLeader(url.slice(1)).finally(() => response.end()));
@@ -118,16 +115,37 @@ test("Better Auth's adapter suites pass through killed leaders", {
   const [port] = await freePorts(1);
   await once(killer.listen(port, '127.0.0.1'), 'listening');
   t.after(() => killer.close().closeAllConnections());
-
   const outcomes = await runSuites(t, folder, { urls, killUrl: `http://127.0.0.1:${port}` });
   await Promise.all(kills);
-  const others = outcomes.filter((each) => !each.startsWith('passed'));
-  t.diagnostic(`${outcomes.length - others.length} have passed, through ${kills.length} kills`);
-  assert.deepEqual(outcomes, expected);
-  assert.match(others.join('\n'), /^skipped: .* should rollback failing transaction$/);
-  assert.ok(outcomes.length >= testCountMin, `${outcomes.length} tests`);
+  t.diagnostic(`${outcomes.length} tests have run, through ${kills.length} kills`);
   assert.ok(kills.length > 0, 'a leader was killed');
-  const verifying = { method: 'POST', body: '{"timeoutMs":50000}' };
-  const verdict = await (await fetch(`${urls[0]}/v1/verify`, verifying)).json();
-  assert.partialDeepStrictEqual(verdict, { outcome: 'equal' });
+  return outcomes;
+}
+
+test("Better Auth's adapter suites pass through killed leaders", {
+  timeout: 900_000,
+}, async (t) => {
+  const step = stepsOf(t);
+  const schemaFile = join(temporaryDirectory(t), 'schemas.json');
+  let folder = '';
+  let expected: string[] = [];
+  let cluster: Cluster;
+  await step('they pass on plain SQLite', async () => {
+    folder = await installed();
+    expected = await runSuites(t, folder, { schemaFile });
+    const others = expected.filter((each) => !each.startsWith('passed'));
+    assert.match(others.join('\n'), /^skipped: .* should rollback failing transaction$/);
+    assert.ok(expected.length >= testCountMin, `${expected.length} tests`);
+  });
+  await step('three nodes start with their schemas', async () => {
+    cluster = await startCluster(t, schemaFile);
+  });
+  await step('they pass on the cluster', async () => {
+    assert.deepEqual(await runThroughKills(t, folder, cluster), expected);
+  });
+  await step('the replicas are equal', async () => {
+    const verifying = { method: 'POST', body: '{"timeoutMs":50000}' };
+    const verdict = await (await fetch(`${cluster.urls[0]}/v1/verify`, verifying)).json();
+    assert.partialDeepStrictEqual(verdict, { outcome: 'equal' });
+  });
 });

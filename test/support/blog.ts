@@ -7,7 +7,6 @@ import { cp, readFile, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import type { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
-import type { TestContext } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { MachineJson, UpgradeJson } from '../../src/http/operators/json/upgrade.ts';
 import { endOf, root, withFreePorts } from './pages.ts';
@@ -137,18 +136,6 @@ export function untilSwitched(blog: Blog, version: number): Promise<void> {
     const { versions, progress } = (await versionsOf(blog)) ?? {};
     return versions?.[0]?.version === version && !progress;
   }, 200);
-}
-
-/** Each step builds on the one before, so the first failure ends the test. */
-export function stepsOf(t: TestContext) {
-  return async (name: string, work: () => Promise<unknown>): Promise<void> => {
-    let isDone = false;
-    await t.test(name, { timeout: 280_000 }, async () => {
-      await work();
-      isDone = true;
-    });
-    assert.ok(isDone, name);
-  };
 }
 
 /** Whether the port of a node says so. */
