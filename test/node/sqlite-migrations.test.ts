@@ -456,7 +456,8 @@ test('a migration that fails names its file, in a process and on the event loop'
     { name: '1.sql', sql: users },
     { name: '2.sql', sql: 'BEGIN' },
   ]);
-  assert.throws(() => sqlite({ schema }), { message: /2\.sql: every command .* it: BEGIN$/ });
+  const message = /2\.sql: every migration is a transaction already; .*: BEGIN$/;
+  assert.throws(() => sqlite({ schema }), { message });
 });
 
 test('a dry run fails if a rebuild would give an id twice, but the switch does what it always did', async () => {
