@@ -93,8 +93,12 @@ async function deploy(t: TestContext, browser: Browser, cwd: string): Promise<vo
   const servers = ids.map(start);
   await Promise.all(servers.map(untilReady));
   const urls = servers.map(({ url }) => `${url}/kommander`);
-  const { partitions } = await createClient({ urls, token: shared.TOKEN }).status();
-  const leader = servers.find(({ id }) => id === partitions.at(-1)?.leader) ?? assert.fail();
+  const client = createClient({ urls, token: shared.TOKEN });
+  // A ready node may be between two leaders, if starting Next.js has held up its event loop.
+  const leader = await eventually(async () => {
+    const { partitions } = await client.status();
+    return servers.find(({ id }) => id === partitions.at(-1)?.leader);
+  }, 'the service has a leader');
   const [first = leader, second = leader] = servers.filter((server) => server !== leader);
 
   const atLeader = await signUp(t, browser, { url: leader.url, email: 'ada@example.com' });
@@ -158,7 +162,7 @@ function itemsOf(page: Page): Promise<string[]> {
   return page.locator('li span').allTextContents();
 }
 
-function shows(page: Page, items: readonly string[]): Promise<void> {
+async function shows(page: Page, items: readonly string[]): Promise<void> {
   const isShown = async (): Promise<boolean> => isDeepStrictEqual(await itemsOf(page), items);
-  return eventually(isShown, `${page.url()} shows ${items.join()}`);
+  await eventually(isShown, `${page.url()} shows ${items.join()}`);
 }

@@ -66,16 +66,20 @@ export function serve(
   return { url: `http://127.0.0.1:${port}`, output: () => output, end };
 }
 
-export function untilReady({ url }: Server): Promise<void> {
-  return eventually(async () => (await fetch(`${url}/kommander/readyz`)).ok, `${url} is ready`);
+export async function untilReady({ url }: Server): Promise<void> {
+  await eventually(async () => (await fetch(`${url}/kommander/readyz`)).ok, `${url} is ready`);
 }
 
-/** Asks until the answer is true. An error counts as false, until the time is over. */
-export async function eventually(isSo: () => unknown, what: string): Promise<void> {
+/** Returns the first truthy answer. An error counts as false, until the time is over. */
+export async function eventually<Value>(
+  ask: () => Value | Promise<Value>,
+  what: string,
+): Promise<NonNullable<Value>> {
   let cause: unknown;
   for (const endMs = performance.now() + waitMsMax; performance.now() < endMs; await sleep(200)) {
     try {
-      if (await isSo()) return;
+      const answer = await ask();
+      if (answer) return answer;
     } catch (error) {
       cause = error;
     }
