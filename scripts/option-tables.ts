@@ -14,7 +14,7 @@ import {
   redisOptionTable,
 } from '../src/discovery/registry/options.ts';
 import { nodeOptionTable } from '../src/node/shared/options.ts';
-import { directoryOptionTable, servingOptionTable } from '../src/start/options.ts';
+import { directoryOptionTable, servingOptionTable } from '../src/open/options.ts';
 import { transportOptionTable } from '../src/transport/shared/transport-options.ts';
 import { fail, root } from './bootstrap.mjs';
 import { tableOf, withTable } from './options-reference.ts';
@@ -38,7 +38,7 @@ const options = 'docs/reference/options.md';
 const referenceTables: readonly ReferenceTable[] = [
   {
     page: options,
-    source: 'src/start/options.ts',
+    source: 'src/open/options.ts',
     sets: [
       { table: directoryOptionTable, types: ['DirectoryOptions'] },
       { table: servingOptionTable, types: ['ServingOptions'] },

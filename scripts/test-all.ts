@@ -24,10 +24,10 @@ const [oldestNode, newestNode] = ['22.18.0', '26.15.1'];
 
 /** The tests of services, SQLite, workflows and logs, which rely most on what Node.js does. */
 const runtimeFiles = [
-  /^src\/(?:sqlite|typed|wal|workflows)\//,
-  /^test\/workflows\//,
-  /^test\/node\/.*(?:consumer|mistakes|refusals|service|sqlite|subscription|timer|typed|version)/,
-  /^test\/(?:user-paths|wal-processes)\./,
+  /^src\/(?:services|sqlite|wal|workflows)\//,
+  /^test\/(?:services|sqlite|workflows)\//,
+  /^test\/(?:backup\/cluster|recipes)\/.*(?:services|versions)\./,
+  /^test\/.*\/(?:killed-writers|mistakes|user-paths)\./,
 ];
 
 /** Tests that fail on one of those versions of Node.js, and are left out there. */
@@ -54,7 +54,7 @@ const parts: readonly Part[] = [
   onNode(oldestNode, '--import=./test/support/using-declarations.ts'),
   onNode(newestNode, watchdogOption),
   { name: 'accidents', isBeside: true, command: () => own('scripts/accidents.ts') },
-  { name: 'tabs', isBeside: true, command: () => own('test/tabs/main.ts') },
+  { name: 'tabs', isBeside: true, command: () => own('test/client/tabs/main.ts') },
   { name: 'next-app', isBeside: true, command: () => own('test/frameworks/next-app.ts') },
   {
     name: 'upgrades',

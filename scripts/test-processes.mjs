@@ -14,18 +14,26 @@ export const slowMark = /\(slow\)/;
 const slowFileMark = /^\/\/ Slow: /m;
 
 /**
- * Folders whose test files leave nothing behind in their process. Those that take long are first.
+ * Folders whose test files leave nothing behind in their process. Those of one row load about the
+ * same sources, and share processes. Those that take long are first.
  */
 const sharingFolders = [
-  'test/node',
-  'test/simulation',
-  'src',
-  'test/server',
-  'test/wal-tools',
-  'test/cli',
-  'test/fuzz',
-  'test/hazards',
-  'test/paper',
+  [
+    'test/node',
+    'test/services',
+    'test/sqlite',
+    'test/backup/cluster',
+    'test/recipes',
+    'test/key-value',
+  ],
+  ['test/simulation'],
+  ['src'],
+  ['test/server'],
+  ['test/offline'],
+  ['test/cli'],
+  ['test/fuzz'],
+  ['test/raft/hazards'],
+  ['test/raft/paper'],
 ];
 /** What makes a file of those folders run alone. */
 const reasonsToRunAlone = [
@@ -82,11 +90,11 @@ export function slowTestCount(file) {
  * @returns {readonly string[]}
  */
 export function testProcesses(files, runName) {
-  const groups = sharingFolders.flatMap((folder) =>
-    groupsOf(files.filter((file) => file.startsWith(`${folder}/`) && !runsAlone(file))).map(
-      (group) => ({ folder, group }),
-    ),
-  );
+  const groups = sharingFolders.flatMap((folders) => {
+    const inside = files.filter((file) => folders.some((each) => file.startsWith(`${each}/`)));
+    const shared = groupsOf(inside.filter((file) => !runsAlone(file)));
+    return shared.map((group) => ({ folder: folders[0], group }));
+  });
   const sharing = new Set(groups.flatMap(({ group }) => group));
   // The runner sorts by path. `test/support/warning-check.ts` looks at the folder.
   const importers = groups.map(({ folder, group }, at) =>

@@ -6,8 +6,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import process from 'node:process';
 import { Command, InvalidArgumentError, Option } from 'commander';
-import { checkOut, releases } from '../test/upgrades/releases.ts';
-import { makeRoundTrip } from '../test/upgrades/round-trip.ts';
+import { checkOut, releases } from '../test/compatibility/upgrades/releases.ts';
+import { makeRoundTrip } from '../test/compatibility/upgrades/round-trip.ts';
 
 const {
   from,

@@ -3,7 +3,7 @@
 // entry does not load the other entries.
 
 import type * as adapters from './adapters.ts';
-import { findingsMetric as presentFindingsMetric } from './node/api/metrics/collecting.ts';
+import { findingsMetric as presentFindingsMetric } from './node/api/metrics/current-values.ts';
 import { parseCrashReport } from './node/replica/crash-reports/crash-report-file.ts';
 import { backupFailure as presentBackupFailure } from './node/shared/formats/backup.ts';
 import {
@@ -17,9 +17,9 @@ import { decodeRun as presentDecodeRun, encodeRuns as presentEncodeRuns } from '
 import { serviceStepOf as presentServiceStepOf } from './ports/service-steps.ts';
 import { Lane as presentLane } from './ports/transport.ts';
 import { payloadOf as presentPayloadOf } from './raft/types.ts';
+import type * as definition from './services/definition.ts';
+import type * as machine from './services/machine.ts';
 import type * as tools from './tools.ts';
-import type * as definition from './typed/definition.ts';
-import type * as machine from './typed/machine.ts';
 
 /** @deprecated Use `findingsMetric` of `kommander/tools`. */
 export const findingsMetric: typeof presentFindingsMetric = presentFindingsMetric;

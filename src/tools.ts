@@ -1,7 +1,7 @@
 // `kommander/tools`: what `kommander serve` and the command line need beyond a node, for programs
 // like them. These functions describe stored data, replay crash reports and skip entries.
 
-export { findingsMetric } from './node/api/metrics/collecting.ts';
+export { findingsMetric } from './node/api/metrics/current-values.ts';
 export {
   type CrashReport,
   type CrashReportFailure,
@@ -22,5 +22,5 @@ export {
   type CrashReportStep,
   replayCrashReport,
 } from './offline/replay.ts';
-export { skipEntry } from './offline/skipping.ts';
+export { skipEntry } from './offline/skip-entry.ts';
 export { type Agenda, type ServiceStep, serviceStepOf } from './ports/service-steps.ts';

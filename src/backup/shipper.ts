@@ -19,7 +19,7 @@ import { checkMayBegin, checkOwn } from './ownership.ts';
 import { checkPlace, isRefusal } from './place.ts';
 import { beginNeeded, draftRecord, hasEndedUpload, isRenewalDue } from './records.ts';
 import { freeRoom, keepUp } from './upkeep.ts';
-import { keepProbing, keepVerifying, type Reporting } from './verifying.ts';
+import { keepProbing, keepVerifying, type Reporting } from './verification.ts';
 import { type KnownBases, reviewVersions } from './versions.ts';
 
 /** How far a shipper has come. */

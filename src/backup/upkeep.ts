@@ -1,12 +1,12 @@
 // Looks after the store while records are shipped: sweeps it (`retention.ts`) and merges its
-// records (`merging.ts`), never both at once. Shipping depends on neither, so failures are only
-// logged.
+// records (`record-merges.ts`), never both at once. Shipping depends on neither, so failures are
+// only logged.
 
 import { pause } from '../ports/pauses.ts';
 import type { Chain, Head } from './chain.ts';
 import { recordName } from './format.ts';
-import { merge, mergeLimits, newMerging } from './merging.ts';
 import type { Objects } from './objects.ts';
+import { merge, mergeLimits, newMerging } from './record-merges.ts';
 import { deleteBefore, floorOf, missingObject, oldSequenceOf, tailSequence } from './retention.ts';
 
 const sweepMsMax = 3_600_000;

@@ -1,5 +1,5 @@
 // The decisions of the client, against scripted servers: whom it asks, what it repeats, and what
-// its errors promise. Real servers are in test/client-servers.test.ts.
+// its errors promise. Real servers are in test/client/real-servers.test.ts.
 
 import assert from 'node:assert/strict';
 import { getEventListeners, once } from 'node:events';
@@ -16,7 +16,7 @@ import {
 import { hashOfKey } from '../cluster/hash-ranges.ts';
 import type { Client } from './api.ts';
 import { callsMax, periodMs, trialCallsMax } from './core/admission.ts';
-import { patienceMs } from './core/calling.ts';
+import { patienceMs } from './core/call-attempts.ts';
 import { avoidedMsMax } from './core/servers.ts';
 import { createClient } from './with-recipes.ts';
 

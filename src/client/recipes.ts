@@ -3,7 +3,7 @@
 
 import { isKommanderError, KommanderError } from '../base/errors.ts';
 import { newContext, waitedMsOf } from '../recipes/calls/context.ts';
-import { followingLink, type RemoteLink } from '../recipes/calls/following.ts';
+import { followingLink, type RemoteLink } from '../recipes/calls/long-polls.ts';
 import { jsonTextOf, type OperationCall } from '../recipes/operation.ts';
 import { type SharedRecipes, sharedRecipes } from '../recipes/shared.ts';
 import {
@@ -17,7 +17,7 @@ import type { CallOptions, Client } from './api.ts';
 import { whenAdmitted } from './core/admission.ts';
 import { aText, callRules, checkOptions, getRules, writeRules } from './core/arguments.ts';
 import type { Request } from './core/attempts.ts';
-import { callServers } from './core/calling.ts';
+import { callServers } from './core/call-attempts.ts';
 import { tokenThrew } from './core/credentials.ts';
 import { recipesKey } from './core/key-leaders.ts';
 import { stopwatch, webClock } from './core/runtime.ts';

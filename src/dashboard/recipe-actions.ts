@@ -1,7 +1,7 @@
 // The actions on queues, jobs and schedules. Their confirmations name no counts, because those
 // change all the time.
 
-import type { FoundItem } from '../recipes/jobs/finding.ts';
+import type { FoundItem } from '../recipes/jobs/job-search.ts';
 import type { Drained } from '../recipes/queues/control.ts';
 import type { JobState } from '../recipes/queues/types.ts';
 import type { Action } from './actions.ts';

@@ -4,12 +4,12 @@
 import { invalidOption } from '../base/errors.ts';
 import { sqlOfFiles } from '../base/migration-files.ts';
 import { isObject } from '../base/plain-object.ts';
+import { copyOf } from '../services/data/copy.ts';
+import type { AnyDefinition } from '../services/definition.ts';
+import { defineMachine } from '../services/machine.ts';
+import { storageOf } from '../services/service/store.ts';
+import { type AbsentField, absentFields } from '../services/state/absent-fields.ts';
 import type { Database, SqliteOptions } from '../sqlite/api.ts';
-import { copyOf } from '../typed/data/copy.ts';
-import type { AnyDefinition } from '../typed/definition.ts';
-import { defineMachine } from '../typed/machine.ts';
-import { storageOf } from '../typed/service/store.ts';
-import { type AbsentField, absentFields } from '../typed/state/absent-fields.ts';
 import { bundleName, type VersionsRecord } from './record.ts';
 
 /** A result of `defineMachine`. */

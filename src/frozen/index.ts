@@ -4,12 +4,12 @@
 import { invalidOption } from '../base/errors.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
 import type { PartitionId } from '../ports/wal.ts';
-import type { AnyDefinition } from '../typed/definition.ts';
-import { type Deployed, deployedKey } from '../typed/deployed.ts';
-import { instanceOf } from '../typed/machine.ts';
-import { placedCommands } from '../typed/service/messages/addresses.ts';
+import type { AnyDefinition } from '../services/definition.ts';
+import { type Deployed, deployedKey } from '../services/deployed.ts';
+import { instanceOf } from '../services/machine.ts';
+import { placedCommands } from '../services/service/messages/addresses.ts';
 import { buildsFormat } from './builds/format.ts';
-import { type BuildsFolder, openBuilds } from './builds/opening.ts';
+import { type BuildsFolder, openBuilds } from './builds/open-versions.ts';
 import { chainOf, type Defined, define, draftOf, type Parts } from './chain.ts';
 import { editedFiles } from './edits.ts';
 import { joinedSql, recordFormat } from './record.ts';

@@ -5,7 +5,7 @@
 import { KommanderError } from '../base/errors.ts';
 import { isThenable, watch } from '../base/thenables.ts';
 import type { NodeCalls, ProposeCall } from '../ports/calls.ts';
-import { isForOperators } from '../typed/service/answering.ts';
+import { isForOperators } from '../services/service/answer-query.ts';
 import { isServing } from './api/index.ts';
 import type { Layers } from './layers.ts';
 import type { Partition } from './replica/index.ts';

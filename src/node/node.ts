@@ -112,7 +112,7 @@ import { statusOf } from './status.ts';
 /** The default timeout of `setMembers`. New replicas may need many gigabytes. */
 const setMembersMsMax = 600_000;
 
-/** Opens a node in this thread. The public function is in `start/open.ts`. */
+/** Opens a node in this thread. The public function is in `open/open.ts`. */
 export async function openNode(options: NodeOptions): Promise<KommanderNode> {
   return nodeOf(await openLayers(options, nodeOf));
 }

@@ -4,7 +4,7 @@
 // closes them.
 
 import { invalidOption, KommanderError } from '../base/errors.ts';
-import type { StoreHome } from '../typed/instance.ts';
+import type { StoreHome } from '../services/instance.ts';
 import type { Layers } from './layers.ts';
 import { ownReplicaId } from './peers/index.ts';
 import { partitionOf } from './replica/index.ts';

@@ -9,9 +9,9 @@ import { type Codec, decode, encode, flag, list, record, text, whole } from '../
 import { isKommanderError } from '../base/errors.ts';
 import { partitionIdMax } from '../cluster/hash-ranges.ts';
 import type { LogIndex } from '../raft/types.ts';
-import { type Outcomes, refusedCountMin } from '../typed/commands/recent-outcomes.ts';
-import type { Instance } from '../typed/instance.ts';
-import { instanceOf } from '../typed/machine.ts';
+import { type Outcomes, refusedCountMin } from '../services/commands/recent-outcomes.ts';
+import type { Instance } from '../services/instance.ts';
+import { instanceOf } from '../services/machine.ts';
 import type { CheckpointProgress, Partition, Replicas } from './replica/index.ts';
 import {
   checkpointProgressOf,

@@ -32,9 +32,9 @@ import type { Endpoint, NodeId } from '../ports/transport.ts';
 import type { LogBase, PartitionId } from '../ports/wal.ts';
 import { ConfChangeKind, decodeConfChange } from '../raft/conf-change.ts';
 import { type Entry, EntryKind, payloadOf, type ReplicaId } from '../raft/types.ts';
-import type { Call } from '../typed/call.ts';
-import { callType, decodeCall } from '../typed/service/formats.ts';
-import { aliasMin } from '../typed/service/versions.ts';
+import type { Call } from '../services/call.ts';
+import { callType, decodeCall } from '../services/service/formats.ts';
+import { aliasMin } from '../services/service/versions.ts';
 
 /** The metadata of a node's store. */
 export interface NodeFacts {

@@ -1,6 +1,6 @@
 // Rules of the switchboard that need a whole replica: what a late answer of the store or the state
 // machine may still change, and who is told of a later term. Whole elections and replication are
-// tested in test/paper.
+// tested in test/raft/paper.
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';

@@ -27,13 +27,6 @@ import {
 import { tryRestore } from './follower.ts';
 import { hexOf, hollowInstallSnapshot, hollowSnapshot } from './hollow.ts';
 import { shrinkInflights } from './inflights.ts';
-import { abortTransfer } from './leader-transfer.ts';
-import { compactTo, trimTail } from './log.ts';
-import { changedConfState, isVoter } from './membership.ts';
-import { confirmRounds, forwardReadIndex, handleReadIndex } from './read-index.ts';
-import { endLease } from './read-index-state.ts';
-import type { Ready } from './ready.ts';
-import { recordedConfig, unrecordedConfig } from './recorded-config.ts';
 import {
   Code,
   forgetInputs,
@@ -50,7 +43,14 @@ import {
   recordStorageAppended,
   recordStorageApplied,
   recordTick,
-} from './recording.ts';
+} from './input-recorder.ts';
+import { abortTransfer } from './leader-transfer.ts';
+import { compactTo, trimTail } from './log.ts';
+import { changedConfState, isVoter } from './membership.ts';
+import { confirmRounds, forwardReadIndex, handleReadIndex } from './read-index.ts';
+import { endLease } from './read-index-state.ts';
+import type { Ready } from './ready.ts';
+import { recordedConfig, unrecordedConfig } from './recorded-config.ts';
 import {
   confChangeRefusal,
   handleSnapshotProgress,
@@ -419,8 +419,8 @@ export function shrink(raft: Raft): void {
   if (recording !== undefined) forgetInputs(recording);
 }
 
+export type { Raft } from './input-recorder.ts';
 export { checkInvariants } from './invariants.ts';
-export type { Raft } from './recording.ts';
 export { raftStatus } from './status.ts';
 export { hasReady } from './take-ready.ts';
 export { confChangeRefusal, hasRoomFor, isCampaignDue, successors };

@@ -1,8 +1,8 @@
 // Records the random numbers and the store's answers that a core gets.
 
 import type { Random } from '../base/random.ts';
+import { type Recording, recordDrawn, recordEntries, recordSnapshot } from './input-recorder.ts';
 import type { LogStorage } from './log.ts';
-import { type Recording, recordDrawn, recordEntries, recordSnapshot } from './recording.ts';
 import type { RaftConfig } from './state.ts';
 import type { Entry, LogIndex, Snapshot } from './types.ts';
 

@@ -1,5 +1,5 @@
-// Reads a recording that `recording.ts` wrote: the initial state, every input since then with the
-// answers that the core got while handling it, and the current state, as plain JSON values.
+// Reads a recording that `input-recorder.ts` wrote: the initial state, every input since then with
+// the answers that the core got while handling it, and the current state, as plain JSON values.
 
 import { assert, must } from '../base/assert.ts';
 import type { CoreAnswer, CoreInput } from './core-input.ts';
@@ -17,7 +17,7 @@ import {
   type RecordedObject,
   type Recording,
   type Segment,
-} from './recording.ts';
+} from './input-recorder.ts';
 import type { ReplicaId, Term } from './types.ts';
 
 /** One input, and the answers that the core got while handling it. */

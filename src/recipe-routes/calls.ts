@@ -20,8 +20,8 @@ import { whileWaiting } from '../http/waits.ts';
 import type { ReadOptions } from '../index.ts';
 import { type Answer, jsonOf, parseInteger, parseQuery } from '../net/index.ts';
 import { idOf } from '../recipes/node/partition.ts';
-import { awaitChange, checkedCall } from '../recipes/node/serving.ts';
-import { addAll, type NewJob } from '../recipes/queues/adding.ts';
+import { awaitChange, checkedCall } from '../recipes/node/remote-recipes.ts';
+import { addAll, type NewJob } from '../recipes/queues/add-commands.ts';
 import { checkNumbers } from './numbers.ts';
 import type { RecipeService } from './request.ts';
 

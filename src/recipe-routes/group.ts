@@ -1,7 +1,7 @@
 // The routes of the recipes. A port has them if its node has the machine of the recipes.
 
 import type { RouteGroup } from '../http/group.ts';
-import { serveRecipes } from '../recipes/node/serving.ts';
+import { serveRecipes } from '../recipes/node/remote-recipes.ts';
 import { callAlone, recipeOperations } from './calls.ts';
 import type { RecipeService } from './request.ts';
 import { recipeRoutes } from './routes.ts';

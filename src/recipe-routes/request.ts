@@ -8,7 +8,7 @@ import { consistencyNames, parseConsistency } from '../http/parameters.ts';
 import type { ReadOptions, WriteOptions } from '../index.ts';
 import { jsonAnswer, parseInteger, parseQuery, percentDecoded } from '../net/index.ts';
 import type { NodeContext } from '../recipes/node/partition.ts';
-import type { ServedRecipes } from '../recipes/node/serving.ts';
+import type { ServedRecipes } from '../recipes/node/remote-recipes.ts';
 import type { Operation } from '../recipes/operation.ts';
 
 export interface RecipeService extends Served {

@@ -11,7 +11,7 @@ import { type LeaseId, leaseLost, release, renew } from '../recipes/leases/table
 import { type ElectedLeader, electionOf, nextLeader } from '../recipes/locks/election.ts';
 import { lockOf } from '../recipes/locks/lock.ts';
 import type { Operation } from '../recipes/operation.ts';
-import { add } from '../recipes/queues/adding.ts';
+import { add } from '../recipes/queues/add-commands.ts';
 import * as control from '../recipes/queues/control.ts';
 import * as queue from '../recipes/queues/operations.ts';
 import { queueOf } from '../recipes/queues/queue.ts';

@@ -3,7 +3,6 @@
 
 import { recipeMachine as machine } from './node/machine.ts';
 
-export type { KeepOptions, KeptEntry } from './maps/keeping.ts';
 export type {
   MapChange,
   MapEntry,
@@ -12,6 +11,7 @@ export type {
   ReplicatedMap,
   WatchOptions,
 } from './maps/map.ts';
+export type { KeepOptions, KeptEntry } from './maps/renewed-entries.ts';
 export type { LeaderTask, LeaderTaskOptions, Task } from './node/leader-task.ts';
 export { openRecipes, type Recipes, type RecipesOptions } from './recipes.ts';
 export type * from './shared-types.ts';

@@ -10,6 +10,7 @@ import {
 } from '../index.ts';
 import { ask } from './calls/context.ts';
 import { mapOf, type ReplicatedMap } from './maps/map.ts';
+import { startRunning } from './node/background-work.ts';
 import {
   type LeaderTask,
   type LeaderTaskOptions,
@@ -18,7 +19,6 @@ import {
 } from './node/leader-task.ts';
 import { recipeMachine } from './node/machine.ts';
 import { linkOf, partitionOf } from './node/partition.ts';
-import { startRunning } from './node/running.ts';
 import { names } from './schedules/table.ts';
 import { type SharedRecipes, sharedRecipes } from './shared.ts';
 import { type ListMethods, listMethods, pageReaders } from './watching/lists.ts';

@@ -1,7 +1,7 @@
 // The public types that `kommander/recipes` and `kommander/client` both export.
 
 export type { RecipeWriteOptions } from './calls/context.ts';
-export type { PatienceOptions } from './calls/waiting.ts';
+export type { PatienceOptions } from './calls/state-waits.ts';
 export type { Lease } from './leases/lease.ts';
 export type { LeaseOptions } from './leases/request.ts';
 export type { ElectedLeader, Election } from './locks/election.ts';

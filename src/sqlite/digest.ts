@@ -5,7 +5,7 @@
 
 import type { SQLOutputValue } from 'node:sqlite';
 import { crc32 } from 'node:zlib';
-import { Hash } from '../typed/data/hash.ts';
+import { Hash } from '../services/data/hash.ts';
 import { type Connection, rowsOf } from './connection.ts';
 import { keyedTables, type Summary } from './own-tables.ts';
 import { rowid, type Table } from './schema.ts';

@@ -17,7 +17,7 @@ import { constants, tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import process from 'node:process';
 import type { SnapshotData } from '../ports/state-machine.ts';
-import { type Instance, storeFileName } from '../typed/instance.ts';
+import { type Instance, storeFileName } from '../services/instance.ts';
 import { backgroundDisk, type Disk, inlineDisk } from './disk.ts';
 
 export interface Files {

@@ -4,8 +4,8 @@
 
 import { MalformedBytesError } from '../base/bytes.ts';
 import { isError } from '../base/thrown.ts';
-import { reasonOf } from '../typed/commands/thrown.ts';
-import { type Instance, type StoreTrouble, troubleKinds } from '../typed/instance.ts';
+import { reasonOf } from '../services/commands/thrown.ts';
+import { type Instance, type StoreTrouble, troubleKinds } from '../services/instance.ts';
 import { sqliteCodeOf } from '../wal/directory/node-sqlite.ts';
 import { type Files, isOutOfRoom, takesBytes } from './files.ts';
 import { corruptCode, fullCode } from './result-codes.ts';

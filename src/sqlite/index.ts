@@ -2,12 +2,12 @@
 
 import { type OptionTable, settingsOf } from '../base/option-table.ts';
 import { isObject } from '../base/plain-object.ts';
-import { storageKey } from '../typed/service/store.ts';
+import { storageKey } from '../services/service/store.ts';
 import type { Database, SqliteOptions, SqlParameters } from './api.ts';
 import { databaseOf } from './database.ts';
 import { checkSqlCalls } from './driver/calls.ts';
-import { misfitOf } from './fitting.ts';
 import { checkedSchema, checkMigration, type SqliteStorage } from './schema.ts';
+import { misfitOf } from './schema-compatibility.ts';
 import { SqliteStore } from './store.ts';
 
 export type {

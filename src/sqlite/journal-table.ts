@@ -1,9 +1,9 @@
 // The journal of a state in SQLite. The table has the same columns as in earlier releases, so the
 // kind of a record is only in its JSON.
 
-import { recordBytes } from '../typed/service/journal.ts';
-import { JournalTally, type RecordKind } from '../typed/service/journal-tally.ts';
-import type { JournalRecord, JournalTable } from '../typed/service/store.ts';
+import { recordBytes } from '../services/service/journal.ts';
+import { JournalTally, type RecordKind } from '../services/service/journal-tally.ts';
+import type { JournalRecord, JournalTable } from '../services/service/store.ts';
 import { type Connection, rowsOf } from './connection.ts';
 
 const kindOfRow = "json ->> 'kind'";

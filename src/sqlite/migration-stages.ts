@@ -4,8 +4,8 @@
 
 import { notesOf } from '../base/error-notes.ts';
 import { failedAfter, namingFile } from '../base/migration-files.ts';
-import { reasonOf } from '../typed/commands/thrown.ts';
-import type { Sources } from '../typed/service/store.ts';
+import { reasonOf } from '../services/commands/thrown.ts';
+import type { Sources } from '../services/service/store.ts';
 import type { Database } from './api.ts';
 import type { Connection } from './connection.ts';
 import { databaseOf } from './database.ts';

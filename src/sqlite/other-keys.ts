@@ -2,9 +2,9 @@
 // a split takes that row away. The command keeps its effect, but counts as a bug, and its partition
 // is not split while it runs this version of the service.
 
-import type { CommandEntry } from '../typed/definition.ts';
-import type { Instance } from '../typed/instance.ts';
-import { noteChangeOfAnyKey } from '../typed/service/changes.ts';
+import type { CommandEntry } from '../services/definition.ts';
+import type { Instance } from '../services/instance.ts';
+import { noteChangeOfAnyKey } from '../services/service/changes.ts';
 import type { OpenDatabase } from './open-database.ts';
 import type { Summary } from './own-tables.ts';
 

@@ -2,8 +2,8 @@
 // merged, and the migrations that must lead to it.
 
 import { FreeKommanderError, invalidOption } from '../base/errors.ts';
-import { reasonOf } from '../typed/commands/thrown.ts';
-import { type Sources, type Storage, storageOf } from '../typed/service/store.ts';
+import { reasonOf } from '../services/commands/thrown.ts';
+import { type Sources, type Storage, storageOf } from '../services/service/store.ts';
 import {
   beginAnew,
   formerOf,
@@ -11,7 +11,7 @@ import {
   type Versions,
   versionAt,
   versionsBetween,
-} from '../typed/service/versions.ts';
+} from '../services/service/versions.ts';
 import type { SqliteOptions } from './api.ts';
 import { Connection } from './connection.ts';
 import { Changes, type KeySide, type Reference } from './migration-changes.ts';

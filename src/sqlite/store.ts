@@ -5,11 +5,11 @@ import { FreeKommanderError } from '../base/errors.ts';
 import { type MigrationKind, serviceStepType } from '../ports/service-steps.ts';
 import type { Codec, CommittedEntry, KeyRange, SnapshotData } from '../ports/state-machine.ts';
 import type { LogIndex } from '../raft/types.ts';
-import type { CommandContext, QueryContext } from '../typed/commands/operations.ts';
-import { Failure, outcomeCodec } from '../typed/commands/outcome.ts';
-import { reasonOf } from '../typed/commands/thrown.ts';
-import type { Instance } from '../typed/instance.ts';
-import type { Header } from '../typed/service/header.ts';
+import type { CommandContext, QueryContext } from '../services/commands/operations.ts';
+import { Failure, outcomeCodec } from '../services/commands/outcome.ts';
+import { reasonOf } from '../services/commands/thrown.ts';
+import type { Instance } from '../services/instance.ts';
+import type { Header } from '../services/service/header.ts';
 import type {
   JournalTable,
   OutcomeOf,
@@ -18,12 +18,12 @@ import type {
   Sources,
   StoreMethods,
   TimerTable,
-} from '../typed/service/store.ts';
-import type { RowChanges, SqlPage, SqlRequest } from '../typed/service/tables.ts';
-import { comparesReplicas, type Version, type Versions } from '../typed/service/versions.ts';
-import { decodeFocus } from '../typed/state/outline.ts';
-import { tableStore } from '../typed/state/state-store.ts';
-import { dataCodec } from '../typed/table/data-codec.ts';
+} from '../services/service/store.ts';
+import type { RowChanges, SqlPage, SqlRequest } from '../services/service/tables.ts';
+import { comparesReplicas, type Version, type Versions } from '../services/service/versions.ts';
+import { decodeFocus } from '../services/state/outline.ts';
+import { tableStore } from '../services/state/state-store.ts';
+import { dataCodec } from '../services/table/data-codec.ts';
 import type { Database } from './api.ts';
 import { abandon, Connection, type Scope } from './connection.ts';
 import { shrinkable } from './copies.ts';
@@ -35,7 +35,7 @@ import * as disk from './files.ts';
 import { isFull, isLocked } from './health.ts';
 import { Migrator } from './migrations/migrator.ts';
 import * as open from './open-database.ts';
-import { changeRows } from './operators/changing.ts';
+import { changeRows } from './operators/row-changes.ts';
 import { reportOtherKey, splitObstacleOf } from './other-keys.ts';
 import { OwnTables } from './own-tables.ts';
 import { describedStatement } from './plans.ts';

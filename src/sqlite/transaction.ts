@@ -9,7 +9,7 @@ import { FreeKommanderError } from '../base/errors.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { CommittedEntry } from '../ports/state-machine.ts';
 import type { LogIndex } from '../raft/types.ts';
-import type { Instance } from '../typed/instance.ts';
+import type { Instance } from '../services/instance.ts';
 import { sqliteCodeOf } from '../wal/directory/node-sqlite.ts';
 import { CommitPace } from './commit-pace.ts';
 import { abandon, SpoiledTransaction } from './connection.ts';

@@ -3,7 +3,7 @@
 
 import { nextTurn } from '../base/sleep.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
-import type { StoreHome } from '../typed/instance.ts';
+import type { StoreHome } from '../services/instance.ts';
 import { checkPages, readerOf } from './copies.ts';
 import { type Health, isDamage, isFull } from './health.ts';
 import type { OpenDatabase } from './open-database.ts';

@@ -3,7 +3,7 @@
 // database, as if a query had met it. Any error of a write ends it too, so that such an error never
 // becomes the result of a command.
 
-import type { JournalTable, TimerTable } from '../typed/service/store.ts';
+import type { JournalTable, TimerTable } from '../services/service/store.ts';
 import type { OpenDatabase } from './open-database.ts';
 
 export interface Tables {

@@ -4,7 +4,7 @@ import { byName, type Workflow } from './definition.ts';
 import type { Link } from './link.ts';
 import { isUndo, type RunName } from './service/state.ts';
 import type { RunSummary } from './service/views.ts';
-import { changedInputOf } from './worker/accounting.ts';
+import { changedInputOf } from './worker/history-check.ts';
 import type { Records } from './worker/records.ts';
 import { Replay } from './worker/replay.ts';
 

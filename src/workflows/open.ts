@@ -11,7 +11,7 @@ import { type Calls, Link } from './link.ts';
 import { aFlag, checkOptions, msOf, type Rule, whole } from './options.ts';
 import { Results } from './results.ts';
 import type { Start } from './service/inputs.ts';
-import type { Started } from './service/operating.ts';
+import type { Started } from './service/run-commands.ts';
 import { keyOf, nameOf, type RunName } from './service/state.ts';
 import { invalid, stored } from './values.ts';
 import { RunWorker } from './worker/worker.ts';

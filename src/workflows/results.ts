@@ -5,7 +5,7 @@ import { isKommanderError, KommanderError } from '../index.ts';
 import type { WaitOptions } from './api.ts';
 import { type Link, type News, pauseMs } from './link.ts';
 import { errorOf } from './problems.ts';
-import type { Started } from './service/operating.ts';
+import type { Started } from './service/run-commands.ts';
 import { type Ending, nameOf } from './service/state.ts';
 import { stored } from './values.ts';
 

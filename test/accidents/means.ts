@@ -7,7 +7,7 @@ import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { networkInterfaces } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
-import { signCertificate } from '../../src/cli/certificates/signing.ts';
+import { signCertificate } from '../../src/cli/certificates/x509.ts';
 import { allReady, type NodeProcess, openProcesses } from '../server/node-process.ts';
 import { statusOf } from '../server/support.ts';
 import type { CertificatesOf } from '../support/certificates.ts';

@@ -5,15 +5,15 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { bundleCodec, bundleOf, listBundles } from '../../src/backup/bundles.ts';
 import { type BackupRecord, recordCodec, recordName } from '../../src/backup/format.ts';
-import { type Merging, merge, mergeLimits, newMerging } from '../../src/backup/merging.ts';
 import { type Objects, putObject } from '../../src/backup/objects.ts';
+import { type Merging, merge, mergeLimits, newMerging } from '../../src/backup/record-merges.ts';
 import { RecordReader } from '../../src/backup/record-reader.ts';
 import { deleteBefore, missingObject } from '../../src/backup/retention.ts';
 import { fromCut } from '../../src/backup/spans.ts';
 import { must } from '../../src/base/assert.ts';
 import { encode } from '../../src/base/codec.ts';
 import { seededRandom } from '../../src/base/random.ts';
-import { checkBackup } from '../../src/offline/backup/checking.ts';
+import { checkBackup } from '../../src/offline/backup/restorable-times.ts';
 import { opened, write } from '../support/backups.ts';
 import { type MemoryStore, memoryStore } from '../support/memory-store.ts';
 import {

@@ -5,12 +5,12 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { allHashes } from '../../src/base/hash-spans.ts';
 import { type CommandContext, defineMachine } from '../../src/index.ts';
+import { callType, encodeCall, encodeValue } from '../../src/services/service/formats.ts';
+import { encodeMessageStep, messagesType } from '../../src/services/service/messages/formats.ts';
+import { sqlCall } from '../../src/services/service/tables.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
-import { hashOf } from '../../src/sqlite/operators/changing.ts';
+import { hashOf } from '../../src/sqlite/operators/row-changes.ts';
 import { checkDeployment } from '../../src/testing/index.ts';
-import { callType, encodeCall, encodeValue } from '../../src/typed/service/formats.ts';
-import { encodeMessageStep, messagesType } from '../../src/typed/service/messages/formats.ts';
-import { sqlCall } from '../../src/typed/service/tables.ts';
 import { memoryStore } from '../support/memory-store.ts';
 import { testCluster } from '../support/seeded-cluster.ts';
 

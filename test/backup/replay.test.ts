@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { before, describe, test } from 'node:test';
 import * as v from 'valibot';
 import { type CommandContext, command, defineMachine, saveBackup } from '../../src/index.ts';
-import { listBackup } from '../../src/offline/backup/checking.ts';
+import { listBackup } from '../../src/offline/backup/restorable-times.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
 import { checkDeployment } from '../../src/testing/index.ts';
 import { type MemoryStore, memoryStore } from '../support/memory-store.ts';

@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { recordName } from '../../src/backup/format.ts';
 import { markLimits } from '../../src/backup/marks.ts';
 import { KommanderError } from '../../src/base/errors.ts';
-import { checkBackup, listBackup } from '../../src/offline/backup/checking.ts';
+import { checkBackup, listBackup } from '../../src/offline/backup/restorable-times.ts';
 import { opened, write } from '../support/backups.ts';
 import { backupOf, findingAt, lower, settingsFor, textsAt } from '../support/continuous-backups.ts';
 import { type MemoryStore, memoryStore } from '../support/memory-store.ts';

@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { statesPrefix } from '../../src/backup/format.ts';
-import { checkBackup, listBackup } from '../../src/offline/backup/checking.ts';
+import { checkBackup, listBackup } from '../../src/offline/backup/restorable-times.ts';
 import { compressInline } from '../support/inline-zlib.ts';
 import { memoryStore } from '../support/memory-store.ts';
 import { newScript, restoredCount, scriptedShipper } from '../support/scripted-backup.ts';

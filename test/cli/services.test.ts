@@ -13,12 +13,12 @@ import { createClient } from '../../src/client/with-recipes.ts';
 import type { PlanJson } from '../../src/http/operators/services/sql.ts';
 import { statementsMax } from '../../src/http/operators/services/sql.ts';
 import { command, defineMachine, query, unchecked } from '../../src/index.ts';
+import { encodeRequest } from '../../src/services/service/formats.ts';
+import { shownValuesMax } from '../../src/services/service/state-values.ts';
+import { sqlCall, sqlLimits } from '../../src/services/service/tables.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
 import { pageLimits } from '../../src/sqlite/operators/pages.ts';
 import { readerLimits, readers } from '../../src/sqlite/processes/readers.ts';
-import { encodeRequest } from '../../src/typed/service/formats.ts';
-import { shownValuesMax } from '../../src/typed/service/state-values.ts';
-import { sqlCall, sqlLimits } from '../../src/typed/service/tables.ts';
 import { type Outcome, runCommand } from '../support/command-line.ts';
 import { type PortCluster, portCluster, portTokens } from '../support/port-cluster.ts';
 

@@ -9,7 +9,7 @@ import { OutgoingPayload } from '../../src/node/shared/index.ts';
 import { describeEntry } from '../../src/offline/inspection.ts';
 import { serviceStepCodec } from '../../src/ports/service-steps.ts';
 import { EntryKind } from '../../src/raft/types.ts';
-import { encodeCall } from '../../src/typed/service/formats.ts';
+import { encodeCall } from '../../src/services/service/formats.ts';
 
 function shown(type: string, data: Uint8Array): unknown {
   const payload = new OutgoingPayload(utf8Bytes(type), data);

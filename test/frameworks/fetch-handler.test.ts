@@ -10,7 +10,7 @@ import { ResponseStreams } from '../../src/http/response-streams.ts';
 import { command, defineMachine, query, unchecked } from '../../src/index.ts';
 import { streamedBody } from '../../src/net/http/request-body.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
-import { fullToken, openPorts, type Ports } from '../services/support.ts';
+import { fullToken, openPorts, type Ports } from '../http/services/support.ts';
 import { until } from '../support/until.ts';
 
 const keyed = { input: unchecked<string>(), key: (key: string) => key, public: true } as const;

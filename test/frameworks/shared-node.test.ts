@@ -18,7 +18,7 @@ import {
 } from '../../src/index.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
 import { durableWal } from '../../src/wal/durable.ts';
-import { openPorts } from '../services/support.ts';
+import { openPorts } from '../http/services/support.ts';
 
 /** One evaluation of the module of a service, in which a command adds `step`. */
 function counterOf(step: number, more: { name?: string; version?: number } = {}) {

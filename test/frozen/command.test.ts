@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { existsSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { test } from 'node:test';
-import { loadEsbuild } from '../../src/frozen/freezing/esbuild.ts';
+import { loadEsbuild } from '../../src/frozen/freeze/esbuild.ts';
 import { startCommand } from '../support/command-line.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { counter, importOf, Project, tables } from './project.ts';

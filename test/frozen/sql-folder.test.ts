@@ -5,7 +5,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { filesOf } from '../../src/frozen/builds/format.ts';
-import { withFiles } from '../../src/frozen/freezing/migrations.ts';
+import { withFiles } from '../../src/frozen/freeze/migrations.ts';
 import type { Migration } from '../../src/frozen/record.ts';
 import { upSectionOf } from '../../src/frozen/sql-sections.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';

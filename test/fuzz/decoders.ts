@@ -44,7 +44,7 @@ export const notFuzzed: Readonly<Record<string, string>> = {
   'node/control/members/readmission.ts#readmissionOf': 'not from bytes: what is under way',
   'node/control/members/readmission.ts#readmissionPayload': 'not from bytes: makes a payload',
   'node/control/members/readmission.ts#readmissionResult': 'not from bytes: what callers are told',
-  'node/replica/lag/lagging.ts#readFloor': 'not from bytes: the index that a read must see',
+  'node/replica/lag/lagging-replica.ts#readFloor': 'not from bytes: the index that a read must see',
   'node/peers/clocks.ts#readPeerClocks': 'not from bytes: it asks the peers',
   'node/replica/calls/requests.ts#readHere': 'not from bytes: a read of a replica',
   'node/replica/calls/requests.ts#readAndUse': 'not from bytes: a read of a replica',
@@ -63,7 +63,7 @@ export const notFuzzed: Readonly<Record<string, string>> = {
   'node/api/messages/relay.ts#read': 'not from bytes: it asks a query',
   'node/api/routing/service-access.ts#parsedInput': 'not from bytes: it runs a schema',
   'node/api/routing/queries.ts#read': 'not from bytes: it asks a query',
-  'typed/commands/schema.ts#parsed': 'not from bytes: it runs a schema of the application',
+  'services/commands/schema.ts#parsed': 'not from bytes: it runs a schema of the application',
   'wal/engine/damage.ts#decoded': 'only gives an error its type; its callers are fuzzed',
   'wal/files/files.ts#readingAhead': 'reads bytes and gives them on as they are',
   'wal/rocksdb/entries.ts#decodedRun': 'only gives an error its type; runs are fuzzed',
@@ -71,13 +71,13 @@ export const notFuzzed: Readonly<Record<string, string>> = {
     'joins runs, which are fuzzed; src/wal/rocksdb/entries.test.ts',
   'wal/rocksdb/entries.ts#readValue': 'reads a row and gives it on as it is',
   'wal/rocksdb/reader.ts#readRocksDbStore':
-    'the files are those of RocksDB; its rows are fuzzed one by one, damaged files are in test/wal-tools/reader.test.ts',
+    'the files are those of RocksDB; its rows are fuzzed one by one, damaged files are in test/offline/reader.test.ts',
   'wal/rocksdb/record.ts#decodeRecord': 'chooses between decoders that are fuzzed',
   'wal/segment/entries.ts#readEntries':
     'joins runs, which are fuzzed; src/testing/contracts/wal/contract.ts',
   'wal/segment/store.ts#readFrom': 'reads bytes and gives them on as they are',
   'wal/sqlite/reader.ts#readSqliteStore':
-    'the file is that of SQLite; its records are fuzzed one by one, damaged files are in test/wal-tools/sqlite-reader.test.ts',
+    'the file is that of SQLite; its records are fuzzed one by one, damaged files are in test/offline/sqlite-reader.test.ts',
   'wal/sqlite/scan.ts#readBatchMark': 'reads a row, whose record is fuzzed',
   'wal/sqlite/store.ts#readRuns': 'reads rows and gives them on as they are',
 };

@@ -1,8 +1,8 @@
 // The decoders of sessions and tickets.
 
-import { enter } from '../../src/node/replica/ledger/bookkeeping.ts';
-import { decodeLedger, encodeLedger } from '../../src/node/replica/ledger/ledger-format.ts';
-import { newLedger } from '../../src/node/replica/state/ledger.ts';
+import { decodeLedger, encodeLedger } from '../../src/node/replica/sessions/table-format.ts';
+import { enter } from '../../src/node/replica/sessions/table-updates.ts';
+import { newLedger } from '../../src/node/replica/state/sessions.ts';
 import {
   decodeLedgerRequest,
   type LedgerRequest,
@@ -46,7 +46,7 @@ export const ledgerDecoders: readonly Decoder[] = [
   decoderOf({
     ...shared,
     name: 'ledger',
-    covers: ['node/replica/ledger/ledger-format.ts#decodeLedger'],
+    covers: ['node/replica/sessions/table-format.ts#decodeLedger'],
     samples: [Buffer.concat([...encodeLedger(ledger)])],
     decode: (bytes) => [...decodeLedger(bytes)].at(-1) ?? newLedger(),
     encode: (value) => Buffer.concat([...encodeLedger(value)]),

@@ -10,8 +10,8 @@ import { parsePeerUrls } from '../../src/cli/remote/log-peers.ts';
 import { parseProfiles } from '../../src/cli/remote/profiles.ts';
 import { keyLines } from '../../src/client/protocol/key-lines.ts';
 import { checksumOf } from '../../src/frozen/builds/format.ts';
-import { parseBuilds } from '../../src/frozen/freezing/builds-file.ts';
-import { parseRecord } from '../../src/frozen/freezing/folder.ts';
+import { parseBuilds } from '../../src/frozen/freeze/builds-file.ts';
+import { parseRecord } from '../../src/frozen/freeze/folder.ts';
 import { parseBatch } from '../../src/http/batch.ts';
 import { parseIdempotency } from '../../src/http/idempotency.ts';
 import { parseConsistency, parseForward } from '../../src/http/parameters.ts';
@@ -19,7 +19,7 @@ import { parseTokens } from '../../src/http/token-lines.ts';
 import { parsePreconditions } from '../../src/net/http/preconditions.ts';
 import { parseInteger, parseQuery, parseTarget } from '../../src/net/http/request-target.ts';
 import { jsonOf } from '../../src/net/index.ts';
-import { checkedCall } from '../../src/recipes/node/serving.ts';
+import { checkedCall } from '../../src/recipes/node/remote-recipes.ts';
 import {
   commandOf,
   parseGroup,
@@ -416,7 +416,7 @@ export const serverDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'frozen-versions',
-    covers: ['frozen/freezing/folder.ts#parseRecord'],
+    covers: ['frozen/freeze/folder.ts#parseRecord'],
     form: 'text',
     samples: [
       textSample(
@@ -429,7 +429,7 @@ export const serverDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'frozen-builds',
-    covers: ['frozen/freezing/builds-file.ts#parseBuilds'],
+    covers: ['frozen/freeze/builds-file.ts#parseBuilds'],
     form: 'text',
     samples: [textSample(buildsSample())],
     decode: (bytes) => parseBuilds(textOf(bytes)),

@@ -2,8 +2,8 @@
 
 import { createHmac } from 'node:crypto';
 import { packValue } from '../../src/client/protocol/values.ts';
+import { givenIn } from '../../src/http/services/admitted-call.ts';
 import { parseGroup } from '../../src/http/services/command-groups.ts';
-import { givenIn } from '../../src/http/services/running.ts';
 import { claimsOf } from '../../src/http/signed-tokens.ts';
 import { jsonOf } from '../../src/net/index.ts';
 import { type Decoder, decoderOf, textSample } from './decoder.ts';

@@ -2,16 +2,11 @@
 
 import { evenSpans } from '../../src/base/hash-spans.ts';
 import { formatCursor, parseCursor } from '../../src/node/api/events/cursor.ts';
-import { extractsFor } from '../../src/sqlite/operators/gathering.ts';
-import { readingIn } from '../../src/sqlite/operators/statements.ts';
-import { decodeResults, decodeSummary } from '../../src/sqlite/own-tables.ts';
-import { checkedSchema } from '../../src/sqlite/schema.ts';
-import { snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
-import type { Call } from '../../src/typed/call.ts';
-import { failureOf, outcomeCodec } from '../../src/typed/commands/outcome.ts';
-import { jsonCodec } from '../../src/typed/data/json-codec.ts';
-import { finished } from '../../src/typed/data/steps.ts';
-import { encodeSections, readSections } from '../../src/typed/memory/sections.ts';
+import type { Call } from '../../src/services/call.ts';
+import { failureOf, outcomeCodec } from '../../src/services/commands/outcome.ts';
+import { jsonCodec } from '../../src/services/data/json-codec.ts';
+import { finished } from '../../src/services/data/steps.ts';
+import { encodeSections, readSections } from '../../src/services/memory/sections.ts';
 import {
   decodeCall,
   decodeRequest,
@@ -20,20 +15,28 @@ import {
   encodeCall,
   encodeRequest,
   encodeValue,
-} from '../../src/typed/service/formats.ts';
-import { firstHeader } from '../../src/typed/service/header.ts';
-import { parseImportStep } from '../../src/typed/service/imports.ts';
-import { decodeMessageStep, encodeMessageStep } from '../../src/typed/service/messages/formats.ts';
-import { parseRowChanges } from '../../src/typed/service/tables.ts';
+} from '../../src/services/service/formats.ts';
+import { firstHeader } from '../../src/services/service/header.ts';
+import { parseImportStep } from '../../src/services/service/imports.ts';
+import {
+  decodeMessageStep,
+  encodeMessageStep,
+} from '../../src/services/service/messages/formats.ts';
+import { parseRowChanges } from '../../src/services/service/tables.ts';
 import {
   decodeFocus,
   decodeOutline,
   jsonBytes,
   narrowed,
   rootFocus,
-} from '../../src/typed/state/outline.ts';
-import { outlineOf } from '../../src/typed/state/state-outline.ts';
-import { dataCodec, tableIn } from '../../src/typed/table/data-codec.ts';
+} from '../../src/services/state/outline.ts';
+import { outlineOf } from '../../src/services/state/state-outline.ts';
+import { dataCodec, tableIn } from '../../src/services/table/data-codec.ts';
+import { extractsFor } from '../../src/sqlite/operators/needed-rows.ts';
+import { readingIn } from '../../src/sqlite/operators/statements.ts';
+import { decodeResults, decodeSummary } from '../../src/sqlite/own-tables.ts';
+import { checkedSchema } from '../../src/sqlite/schema.ts';
+import { snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
 import { type Decoder, decoderOf } from './decoder.ts';
 
 const shared = { list: [1n, undefined, new Date(1), Uint8Array.of(1)], holes: new Array(2) };
@@ -89,7 +92,7 @@ export const typedDecoders: readonly Decoder[] = [
   decoderOf({
     ...facts,
     name: 'row-changes',
-    covers: ['typed/service/tables.ts#parseRowChanges'],
+    covers: ['services/service/tables.ts#parseRowChanges'],
     samples: [
       Buffer.from(
         JSON.stringify({
@@ -110,7 +113,7 @@ export const typedDecoders: readonly Decoder[] = [
   decoderOf({
     ...facts,
     name: 'import-step',
-    covers: ['typed/service/imports.ts#parseImportStep'],
+    covers: ['services/service/imports.ts#parseImportStep'],
     samples: [
       Buffer.from(
         '{"before":[],"after":[{"id":"a","target":"b","firstDigest":1,"fromHash":0,"endHash":9,"rowCount":2,"digest":3,"isLast":true}],"skipBy":["id"]}',
@@ -178,14 +181,14 @@ export const typedDecoders: readonly Decoder[] = [
   decoderOf({
     ...facts,
     name: 'service-call',
-    covers: ['typed/service/formats.ts#decodeCall'],
+    covers: ['services/service/formats.ts#decodeCall'],
     samples: calls.map(encodeCall),
     decode: decodeCall,
   }),
   decoderOf({
     ...facts,
     name: 'binary-call',
-    covers: ['typed/data/binary-json.ts#decodeBinary'],
+    covers: ['services/data/binary-json.ts#decodeBinary'],
     form: 'bytes',
     samples: [...calls, { ...calls[0], inputs: [['hamlet', 'é', -0.5, null, true]] }].flatMap(
       (call) => encodeBinaryCall(call as Call) ?? [],
@@ -195,7 +198,7 @@ export const typedDecoders: readonly Decoder[] = [
   decoderOf({
     ...facts,
     name: 'message-step',
-    covers: ['typed/service/messages/formats.ts#decodeMessageStep'],
+    covers: ['services/service/messages/formats.ts#decodeMessageStep'],
     samples: [
       encodeMessageStep({ kind: 'forget', messages: [[2, 'ada', 'receive', 'bob', 7, 5]] }),
       encodeMessageStep({
@@ -233,7 +236,7 @@ export const typedDecoders: readonly Decoder[] = [
   decoderOf({
     ...facts,
     name: 'service-request',
-    covers: ['typed/service/formats.ts#decodeRequest'],
+    covers: ['services/service/formats.ts#decodeRequest'],
     form: 'bytes',
     samples: calls.flatMap((call) => [encodeRequest(call, 5), encodeRequest(call, 5, true)]),
     decode: decodeRequest,
@@ -241,7 +244,7 @@ export const typedDecoders: readonly Decoder[] = [
   decoderOf({
     ...facts,
     name: 'service-value',
-    covers: ['typed/service/formats.ts#decodeValue'],
+    covers: ['services/service/formats.ts#decodeValue'],
     form: 'bytes',
     samples: [state, { list: [1] }].map((value) => Buffer.from(encodeValue(value))),
     decode: (bytes) => decodeValue(Buffer.from(bytes).toString()),
@@ -249,7 +252,7 @@ export const typedDecoders: readonly Decoder[] = [
   decoderOf({
     ...facts,
     name: 'service-sections',
-    covers: ['typed/memory/sections.ts#readSections'],
+    covers: ['services/memory/sections.ts#readSections'],
     form: 'bytes',
     samples: [Buffer.concat([...encodeSections([one, other], () => rootFocus)])],
     async decode(bytes) {
@@ -278,14 +281,14 @@ export const typedDecoders: readonly Decoder[] = [
   decoderOf({
     ...facts,
     name: 'typed-focus',
-    covers: ['typed/state/outline.ts#decodeFocus'],
+    covers: ['services/state/outline.ts#decodeFocus'],
     samples: [rootFocus, listFocus, groupFocus],
     decode: (focus) => narrowed(focus, outlineAt(lists[0] as object, focus), other),
   }),
   decoderOf({
     ...facts,
     name: 'typed-outline',
-    covers: ['typed/state/outline.ts#decodeOutline'],
+    covers: ['services/state/outline.ts#decodeOutline'],
     samples: [one, outlineAt(lists[0] as object, groupFocus)],
     decode(bytes) {
       narrowed(rootFocus, bytes, other);

@@ -252,7 +252,7 @@ test('every command that a finding names exists, with its flags', () => {
     [
       'src/node/api/diagnosis/*.ts',
       'src/{base,node/shared}/wording.ts',
-      'src/http/operators/starting.ts',
+      'src/http/operators/startup-diagnosis.ts',
     ],
     { cwd: root },
   );

@@ -5,7 +5,7 @@ import { generateKeyPairSync, type KeyObject, sign, X509Certificate } from 'node
 import { writeFileSync } from 'node:fs';
 import { AsnConvert, OctetString } from '@peculiar/asn1-schema';
 import * as x509 from '@peculiar/asn1-x509';
-import { type CertificateContent, signCertificate } from '../../src/cli/certificates/signing.ts';
+import { type CertificateContent, signCertificate } from '../../src/cli/certificates/x509.ts';
 import type { TlsFiles } from '../../src/ports/tls-files.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
 

@@ -6,7 +6,7 @@ import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type { TestContext } from 'node:test';
 import { writeCertificates } from '../../src/cli/certificates/certificates.ts';
-import { type CertificateContent, signCertificate } from '../../src/cli/certificates/signing.ts';
+import { type CertificateContent, signCertificate } from '../../src/cli/certificates/x509.ts';
 import type { TlsFiles } from '../../src/ports/tls-files.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
 import { temporaryDirectory } from './temporary-directory.ts';

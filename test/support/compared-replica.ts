@@ -1,18 +1,18 @@
 // The replica "a" of one partition, with just what the comparison reads and writes. Nothing runs by
 // itself and no peer is called, so a test gives it outcomes, answers and verdicts in any order.
 
-import { recordOutcomes } from '../../src/node/replica/comparison/trail.ts';
-import { verdictTopic } from '../../src/node/replica/comparison/verdicts.ts';
-import { newComparisons } from '../../src/node/replica/state/comparison.ts';
+import { recordOutcomes } from '../../src/node/replica/divergence/outcome-history.ts';
+import { verdictTopic } from '../../src/node/replica/divergence/verdicts.ts';
 import type { Replicas } from '../../src/node/replica/state/context.ts';
+import { newComparisons } from '../../src/node/replica/state/divergence.ts';
 import { newNodeOutcomes, newOutcomes } from '../../src/node/replica/state/outcomes.ts';
 import type { Partition } from '../../src/node/replica/state/partition.ts';
 import type { ObservedEvent } from '../../src/ports/observer.ts';
 import type { CommittedEntry } from '../../src/ports/state-machine.ts';
 import { Role } from '../../src/raft/types.ts';
+import { instanceKey } from '../../src/services/machine.ts';
+import { markBits, statuses } from '../../src/services/service/outcome-hashes.ts';
 import { type VirtualClock, virtualClock } from '../../src/testing/virtual-clock.ts';
-import { instanceKey } from '../../src/typed/machine.ts';
-import { markBits, statuses } from '../../src/typed/service/outcome-hashes.ts';
 
 export const { success, refusal, bug, unknown } = statuses;
 export const { told, misfit } = markBits;

@@ -4,7 +4,7 @@
 import { must } from '../../src/base/assert.ts';
 import { ownGeneration } from '../../src/base/release.ts';
 import { staticDiscovery } from '../../src/discovery/static.ts';
-import { buildLayers } from '../../src/node/building.ts';
+import { buildLayers } from '../../src/node/build-layers.ts';
 import { firstStateOf } from '../../src/node/control/joining/first-state.ts';
 import type { Layers } from '../../src/node/layers.ts';
 import { tryNoteConnected } from '../../src/node/peers/contact.ts';

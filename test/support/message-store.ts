@@ -2,18 +2,18 @@
 // run: a test says what each returns.
 
 import type { CommittedEntry } from '../../src/ports/state-machine.ts';
+import { command } from '../../src/services/commands/operations.ts';
+import type { AnyDefinition } from '../../src/services/definition.ts';
+import type { Instance } from '../../src/services/instance.ts';
+import { MemoryStore } from '../../src/services/memory/memory-store.ts';
+import type { Occasion } from '../../src/services/service/context.ts';
+import { encodeValue } from '../../src/services/service/formats.ts';
+import { upgradeMarks } from '../../src/services/service/journal-watermarks.ts';
+import type { Arrival } from '../../src/services/service/messages/delivery.ts';
+import type { Relayed } from '../../src/services/service/messages/formats.ts';
+import type { Timer } from '../../src/services/service/store.ts';
+import { type Versions, versionsOf } from '../../src/services/service/versions.ts';
 import { timestampAt } from '../../src/time/timestamp.ts';
-import { command } from '../../src/typed/commands/operations.ts';
-import type { AnyDefinition } from '../../src/typed/definition.ts';
-import type { Instance } from '../../src/typed/instance.ts';
-import { MemoryStore } from '../../src/typed/memory/memory-store.ts';
-import type { Occasion } from '../../src/typed/service/context.ts';
-import { encodeValue } from '../../src/typed/service/formats.ts';
-import { upgradeMarks } from '../../src/typed/service/marks.ts';
-import type { Relayed } from '../../src/typed/service/messages/formats.ts';
-import type { Arrival } from '../../src/typed/service/messages/receiving.ts';
-import type { Timer } from '../../src/typed/service/store.ts';
-import { type Versions, versionsOf } from '../../src/typed/service/versions.ts';
 
 export interface MessageStore extends Arrival {
   readonly versions: Versions;

@@ -2,7 +2,7 @@
 
 import type { KommanderNode } from '../../src/node/shared/api/node.ts';
 import type { NodeOptions } from '../../src/node/shared/api/options.ts';
-import { defineMachine, type Machine } from '../../src/typed/machine.ts';
+import { defineMachine, type Machine } from '../../src/services/machine.ts';
 import { type NodeCluster, type NodeClusterOptions, nodeCluster } from './node-cluster.ts';
 
 type Counts = Map<string, number>;

@@ -1,8 +1,8 @@
 // The decisions of a worker for one run, without a service: a test gives the code and the history,
 // and sees what the worker would write.
 
+import { defineMachine } from '../../src/services/machine.ts';
 import { virtualClock } from '../../src/testing/virtual-clock.ts';
-import { defineMachine } from '../../src/typed/machine.ts';
 import { defineWorkflow, type Flow, type Workflow } from '../../src/workflows/definition.ts';
 import type { Late } from '../../src/workflows/service/inputs.ts';
 import { serviceVersion } from '../../src/workflows/service/state.ts';

@@ -11,7 +11,7 @@ import { draftRecord } from '../../src/backup/records.ts';
 import { keepUp } from '../../src/backup/upkeep.ts';
 import { must } from '../../src/base/assert.ts';
 import { genesisState } from '../../src/cluster/system-state.ts';
-import { openSource } from '../../src/offline/backup/opening.ts';
+import { openSource } from '../../src/offline/backup/open-backup.ts';
 import { checkedContents } from '../../src/offline/backup/source.ts';
 import type { BackupStore } from '../../src/ports/backup-store.ts';
 import type { Clock } from '../../src/ports/clock.ts';

@@ -4,14 +4,14 @@ import { encode } from '../../src/base/codec.ts';
 import { type CommittedEntry, command, query, type StateMachine } from '../../src/index.ts';
 import type { Clock } from '../../src/ports/clock.ts';
 import { serviceStepCodec, serviceStepType } from '../../src/ports/service-steps.ts';
+import { resultOf } from '../../src/services/commands/outcome.ts';
+import { instanceOf } from '../../src/services/machine.ts';
+import { encodeRequest } from '../../src/services/service/formats.ts';
+import { dataCodec } from '../../src/services/table/data-codec.ts';
 import type { Database } from '../../src/sqlite/index.ts';
 import { bytesOfSnapshot } from '../../src/testing/snapshot-bytes.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
 import { timestampAt } from '../../src/time/timestamp.ts';
-import { resultOf } from '../../src/typed/commands/outcome.ts';
-import { instanceOf } from '../../src/typed/machine.ts';
-import { encodeRequest } from '../../src/typed/service/formats.ts';
-import { dataCodec } from '../../src/typed/table/data-codec.ts';
 
 const replicaTimeMs: number = Date.UTC(2030, 0, 2, 3, 4, 5, 678);
 

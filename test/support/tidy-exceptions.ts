@@ -1,4 +1,4 @@
-// The exceptions to two rules of `test/tidy.test.ts`, each with its reason.
+// The exceptions to two rules of `test/repository/tidy.test.ts`, each with its reason.
 
 const ofReplicatedState =
   'keeps what one replica knows of a replicated state, where a field would be replicated too';
@@ -9,10 +9,10 @@ export const weakTableExceptions: Readonly<Record<string, string>> = {
   'src/recipes/jobs/ages.ts': ofReplicatedState,
   'src/recipes/maps/history.ts': ofReplicatedState,
   'src/recipes/node/health.ts': ofReplicatedState,
-  'src/sqlite/operators/gathering.ts': 'is a cache by a table of a schema, which never changes',
+  'src/sqlite/operators/needed-rows.ts': 'is a cache by a table of a schema, which never changes',
   'src/sqlite/store.ts': 'is a cache by the versions of a service, which never change',
-  'src/typed/data/rows.ts': "remembers a count for a user's objects, which must get no field",
-  'src/typed/state/heap-needs.ts': "remembers an estimate for a user's state, likewise",
+  'src/services/data/rows.ts': "remembers a count for a user's objects, which must get no field",
+  'src/services/state/heap-needs.ts': "remembers an estimate for a user's state, likewise",
 };
 
 /** Files that may look into the text of a message, mostly because others have written it. */
@@ -29,8 +29,8 @@ export const messageTextExceptions: Readonly<Record<string, string>> = {
   'src/node/api/diagnosis/replica-report.ts': 'shows a cause only once',
   'src/node/peers/contact.ts': "looks for the system's code in what any transport says",
   'src/server/input/written-object.ts': 'shortens a message of the JSON parser',
-  'src/sqlite/operators/selecting.ts': 'reads a message of SQLite',
+  'src/sqlite/operators/select.ts': 'reads a message of SQLite',
   'src/sqlite/store.ts': 'reads a message of SQLite',
-  'src/typed/service/commands.ts': 'reads messages of V8',
+  'src/services/service/commands.ts': 'reads messages of V8',
   'src/wal/rocksdb/': 'reads messages of RocksDB',
 };

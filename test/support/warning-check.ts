@@ -12,7 +12,7 @@ import { isMainThread } from 'node:worker_threads';
 import { unexpectedAtEnd } from './warnings.ts';
 
 /** A file that imports the tests of a shared process has their folder in its path. */
-const checkedFiles = /\/test\/(?:server\/.*\.(?:test\.ts|mjs)|(?:docs-|.*example)[^/]*\.test\.ts)$/;
+const checkedFiles = /\/test\/(?:server|docs|examples)\/.*\.(?:test\.ts|mjs)$/;
 const shownMax = 5;
 
 if (isMainThread && checkedFiles.test(process.argv[1]?.replaceAll(sep, '/') ?? '')) {

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { must } from '../../src/base/assert.ts';
 import { utf8Text } from '../../src/base/bytes.ts';
-import type { SweepContext } from '../../src/server/keys/leases/sweeping.ts';
+import type { SweepContext } from '../../src/server/keys/leases/expired-keys.ts';
 import { commandEntryType, encodeCommand } from '../../src/server/keys/store/command.ts';
 import type { KeyValueResult } from '../../src/server/keys/store/machine.ts';
 import { watchedMachines } from '../../src/server/keys/watch/machines.ts';

@@ -20,7 +20,7 @@ import {
   sizeOf,
 } from '../../src/workflows/service/state.ts';
 import { detailsOf, type RunDetails } from '../../src/workflows/service/views.ts';
-import type { Saved, Taken } from '../../src/workflows/service/working.ts';
+import type { Saved, Taken } from '../../src/workflows/service/worker-commands.ts';
 import { stored } from '../../src/workflows/values.ts';
 
 interface Sent {

@@ -8,7 +8,7 @@ import { createClient } from '../../src/client/with-recipes.ts';
 import { systemClock } from '../../src/index.ts';
 import { defineWorkflow, openWorkflows, workflowMachine } from '../../src/workflows/index.ts';
 import { errorOf, isBug, problemLimits, problemOf } from '../../src/workflows/problems.ts';
-import { Reporter, warningLimits } from '../../src/workflows/worker/reporting.ts';
+import { Reporter, warningLimits } from '../../src/workflows/worker/error-reports.ts';
 import { eventually } from '../server/support.ts';
 import { portCluster, portTokens } from '../support/port-cluster.ts';
 import { reached, sharedStage } from './support.ts';

@@ -13,7 +13,7 @@ import type {
 import type { Clock } from '../../ports/clock.ts';
 import { directoryStore } from './directory.ts';
 import { encryptedStore, plainStore } from './encryption.ts';
-import type { Probing } from './probing.ts';
+import type { Probing } from './store-probes.ts';
 
 export interface Opening {
   readonly location: BackupLocation;

@@ -13,7 +13,7 @@ import { backoffMs, pause } from '../../ports/pauses.ts';
 import { drawSeed } from '../../time/seed.ts';
 import type { S3Address } from './s3-address.ts';
 import { isPassing, refusalText, type S3Answer } from './s3-answers.ts';
-import { type Dialect, signed } from './s3-signing.ts';
+import { type Dialect, signed } from './s3-signature.ts';
 
 /** Attempts of one request. */
 export const attemptsMax = 4;

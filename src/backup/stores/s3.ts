@@ -14,12 +14,12 @@ import type {
 } from '../../ports/backup-store.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { piecesOf } from './pieces.ts';
-import type { Probing } from './probing.ts';
 import { addressOf, type Environment, type S3Address } from './s3-address.ts';
 import { codeOf, parseListing, type S3Answer } from './s3-answers.ts';
 import { ask, attemptsMax, failed, type S3Link, type S3Request } from './s3-requests.ts';
 import { type Role, roleOf } from './s3-roles.ts';
-import type { Dialect } from './s3-signing.ts';
+import type { Dialect } from './s3-signature.ts';
+import type { Probing } from './store-probes.ts';
 
 /**
  * The object that the probe writes. No object of a backup has such a name, so listings leave it

@@ -19,7 +19,7 @@ import { writtenPem } from '../../base/written-text.ts';
 import type { Clock } from '../../index.ts';
 import { belongsTo } from '../../net/index.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import { type CertificateContent, signCertificate } from './signing.ts';
+import { type CertificateContent, signCertificate } from './x509.ts';
 
 export interface CertificateOrder {
   /** Created if it does not exist. */

@@ -3,9 +3,9 @@
 import { resolve } from 'node:path';
 import { type Command, Option } from 'commander';
 import { invalidArgument } from '../../base/errors.ts';
-import type { Plan } from '../../frozen/freezing/plan.ts';
-import type { Service } from '../../frozen/freezing/services.ts';
-import type { Order } from '../../frozen/freezing/start.ts';
+import type { Order } from '../../frozen/freeze/base-history.ts';
+import type { Plan } from '../../frozen/freeze/plan.ts';
+import type { Service } from '../../frozen/freeze/services.ts';
 import type { MachineJson, UpgradeJson } from '../../http/operators/json/upgrade.ts';
 import { badOption } from '../arguments.ts';
 import { addClusterCommand } from '../command.ts';
@@ -76,14 +76,14 @@ export function addFreezeCommand(program: Command): void {
 }
 
 async function freeze(files: readonly string[], flags: Flags, command: Command): Promise<void> {
-  const { loadEsbuild } = await import('../../frozen/freezing/esbuild.ts');
-  const { servicesIn } = await import('../../frozen/freezing/services.ts');
-  const { plansFor } = await import('../../frozen/freezing/plan.ts');
-  const { writeFolder } = await import('../../frozen/freezing/folder.ts');
+  const { loadEsbuild } = await import('../../frozen/freeze/esbuild.ts');
+  const { servicesIn } = await import('../../frozen/freeze/services.ts');
+  const { plansFor } = await import('../../frozen/freeze/plan.ts');
+  const { writeFolder } = await import('../../frozen/freeze/folder.ts');
   const { lostTriggers } = await import('../../sqlite/migrations/lost-triggers.ts');
   const { lostCounter } = await import('../../sqlite/migration-counters.ts');
   const esbuild = loadEsbuild([...files.map((file) => resolve(file)), import.meta.url]);
-  const { ownerOf } = await import('../../frozen/freezing/start.ts');
+  const { ownerOf } = await import('../../frozen/freeze/base-history.ts');
   const found = await servicesIn(esbuild, files);
   const replace = flags.replace?.map((name) => {
     const owner = ownerOf(found, name);
@@ -149,7 +149,7 @@ function byService(
 }
 
 async function withKept(planned: readonly Plan[], ids: readonly string[]): Promise<Plan[]> {
-  const { keeping } = await import('../../frozen/freezing/carrying.ts');
+  const { keeping } = await import('../../frozen/freeze/carried-builds.ts');
   let plans = [...planned];
   for (const id of ids) {
     if (!/^[\da-f]{16}$/.test(id)) throw badOption('--keep', id, 'expected the hash of a build');
@@ -169,7 +169,7 @@ const whereFrom =
   'Fetch the whole history; or, if the folder is not committed, freeze the deployed commit first';
 
 async function withoutUnneeded(plans: readonly Plan[], command: Command): Promise<Plan[]> {
-  const { pruned } = await import('../../frozen/freezing/carrying.ts');
+  const { pruned } = await import('../../frozen/freeze/carried-builds.ts');
   const { machines = [] } = await jsonOf<UpgradeJson>(targetOf(command), '/v1/upgrade');
   return plans.map((plan) => {
     const { name } = plan.service;

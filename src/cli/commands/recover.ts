@@ -3,8 +3,8 @@
 import { type Command, Option } from 'commander';
 import { walNames } from '../../server/options/serve-table.ts';
 import { addClusterCommand, addCommand, choosing } from '../command.ts';
-import type { ApplyFlags } from '../recover/applying.ts';
-import type { PlanFlags } from '../recover/planning.ts';
+import type { ApplyFlags } from '../recover/apply.ts';
+import type { PlanFlags } from '../recover/plan.ts';
 
 const planExample = {
   'Plan a new cluster from the directory of the only survivor':
@@ -40,7 +40,7 @@ export function addRecoverCommands(program: Command): void {
     .requiredOption('--out <FILE>', 'file to create for the plan')
     .option('--attempt <N>', 'raise it to recover the same directories again (default: 1)')
     .action(async (paths: string[], flags: PlanFlags, command: Command) => {
-      await (await import('../recover/planning.ts')).runPlan(command, paths, flags);
+      await (await import('../recover/plan.ts')).runPlan(command, paths, flags);
     });
 
   const engines = walNames.filter((name) => name !== 'memory');
@@ -69,7 +69,7 @@ export function addRecoverCommands(program: Command): void {
       ),
     )
     .action(async (file: string, flags: ApplyFlags, command: Command) => {
-      await (await import('../recover/applying.ts')).runApply(command, file, flags);
+      await (await import('../recover/apply.ts')).runApply(command, file, flags);
     });
 
   addClusterCommand(recover, {
@@ -86,6 +86,6 @@ export function addRecoverCommands(program: Command): void {
     .argument('<FILE>')
     .argument('[DIR...]')
     .action(async (file: string, paths: string[], _flags: unknown, command: Command) => {
-      await (await import('../recover/verifying.ts')).runVerify(command, file, paths);
+      await (await import('../recover/verify.ts')).runVerify(command, file, paths);
     });
 }

@@ -3,10 +3,10 @@
 
 import type { Command } from 'commander';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
-import { ownPosition } from '../../processes/index.ts';
 import { readServeOptions, type ServeOptions } from '../../server/options/serve.ts';
 import { configOption, serveOptionTable } from '../../server/options/serve-table.ts';
 import { backupOf } from '../../server/serve/backup.ts';
+import { ownPosition } from '../../supervisor/index.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { badOption } from '../arguments.ts';
 import { addCommand, addOptions } from '../command.ts';
@@ -78,7 +78,7 @@ export function addServeCommand(program: Command, entryFile: string): void {
     }
     if (several !== undefined) process.exit(await several.runNodes(options, nodes, entryFile));
     if (options.watch) {
-      const { isWatched, runWatched } = await import('../../server/serve/watching.ts');
+      const { isWatched, runWatched } = await import('../../server/serve/watch-mode.ts');
       const say = (line: string): void => note(command, line);
       if (!isWatched(process.env)) process.exit(await runWatched(entryFile, say));
     }

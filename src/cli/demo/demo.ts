@@ -11,7 +11,7 @@ import { onEndSignals } from '../../server/serve/signals.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { pause, waitUntil } from '../remote/waiting.ts';
 import { Cluster, mustBecomeHealthy } from './cluster.ts';
-import { fill } from './filling.ts';
+import { fill } from './fill-data.ts';
 import { findFreePorts, type NodePorts } from './free-ports.ts';
 import { growAndShrink, growingIds } from './growth.ts';
 import { type Load, startLoad } from './load.ts';
@@ -29,7 +29,7 @@ import {
   tableLines,
 } from './report.ts';
 import { makeRunDirectory } from './run-directory.ts';
-import { type Pauses, splitAndSpread } from './splitting.ts';
+import { type Pauses, splitAndSpread } from './split-scenario.ts';
 import { verify } from './verify.ts';
 
 const usualIds = ['a', 'b', 'c'] as const;

@@ -4,7 +4,7 @@
 import { closeSync, mkdirSync, openSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { messageOf } from '../../base/thrown.ts';
-import { forkNode, type NodeChild, type NodeExit } from '../../processes/index.ts';
+import { forkNode, type NodeChild, type NodeExit } from '../../supervisor/index.ts';
 import { systemClock as clock } from '../../time/system-clock.ts';
 import { ErrorOfLines } from '../terminal/failure.ts';
 import type { NodePorts } from './free-ports.ts';

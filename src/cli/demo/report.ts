@@ -6,7 +6,7 @@ import type { RecordableHistogram } from 'node:perf_hooks';
 import type { Cluster } from './cluster.ts';
 import { type Load, readBackEvery } from './load.ts';
 import type { DemoOptions } from './options.ts';
-import type { Pauses } from './splitting.ts';
+import type { Pauses } from './split-scenario.ts';
 
 /** The figures of a run. */
 export interface Summary {

@@ -28,7 +28,7 @@ import { checkDirectory } from './directory.ts';
 import { checkMemory } from './memory.ts';
 import { givenPeers, judgeReplies, withoutFormer } from './peers.ts';
 import { checkLoopback, checkPorts } from './ports.ts';
-import { examineRunning } from './running.ts';
+import { examineRunning } from './running-node.ts';
 import { judgeFiles } from './verdicts.ts';
 
 export async function examineLocally(options: ServeOptions): Promise<Examination> {

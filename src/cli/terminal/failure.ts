@@ -4,7 +4,7 @@ import { type Command, CommanderError } from 'commander';
 import { FreeKommanderError, KommanderError } from '../../base/errors.ts';
 import { errorBody } from '../../base/http-errors.ts';
 import { stackOf } from '../../base/thrown.ts';
-import { lastingExitCodes } from '../../processes/index.ts';
+import { lastingExitCodes } from '../../supervisor/index.ts';
 import { isAllJson, printError } from './output.ts';
 import { linesText } from './table.ts';
 

@@ -1,6 +1,6 @@
 // One attempt of a call at one server: in a batch or in a request of its own, and without its
 // idempotency key where the cluster cannot take one. When to make which attempt is decided in
-// calling.ts.
+// call-attempts.ts.
 
 import { FreeKommanderError, isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { ClientOptions } from '../api.ts';
@@ -10,10 +10,10 @@ import type { Admission, Limits } from './admission.ts';
 import type { Batcher, joinBatch } from './batching.ts';
 import type { RenewToken } from './credentials.ts';
 import { explainedFailure } from './hidden-answers.ts';
-import type { Holding } from './holding.ts';
+import { type Reply, send } from './request-transport.ts';
 import { alarm, stopwatch } from './runtime.ts';
-import { type Reply, send } from './sending.ts';
 import { type Server, takesBatches } from './servers.ts';
+import type { Holding } from './slow-query-failover.ts';
 
 /** What the calls of a client share. */
 export interface Caller extends Batcher, Pick<ClientOptions, 'token'> {
@@ -92,7 +92,7 @@ export class ServerAttempt {
   isUnsafe = false;
   /** The node has run the operation, whose outcome was too large for the answer to a batch. */
   hasRun = false;
-  /** Its server is to end the query after a moment (`holding.ts`). */
+  /** Its server is to end the query after a moment (`slow-query-failover.ts`). */
   isBrief = false;
   /** Its server has said that it works on the query, and keeps saying so. */
   isWorking = false;

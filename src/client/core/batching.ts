@@ -1,6 +1,6 @@
 // Attempts that begin in one turn of the event loop, for the same server and with the same token,
 // share a request. Each keeps its own outcome, time limit and signal. What to repeat is up to
-// calling.ts.
+// call-attempts.ts.
 
 import { utf8Text } from '../../base/bytes.ts';
 import { KommanderError } from '../../base/errors.ts';
@@ -17,8 +17,8 @@ import {
 import { batchLimits, type OutcomeLine, type Part } from '../protocol/batch.ts';
 import type { CommandGroup } from '../protocol/services.ts';
 import { explainedFailure } from './hidden-answers.ts';
+import { type Sending, send } from './request-transport.ts';
 import { afterTurn, alarm, stopwatch } from './runtime.ts';
-import { type Sending, send } from './sending.ts';
 import type { Server, Servers } from './servers.ts';
 
 /**

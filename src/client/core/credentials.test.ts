@@ -11,7 +11,7 @@ import {
   virtualTime,
 } from '../../../test/support/scripted-client.ts';
 import { createToken } from '../services/tokens.ts';
-import { renewalsMax } from './calling.ts';
+import { renewalsMax } from './call-attempts.ts';
 
 const urls = ['http://a.invalid'];
 const refused = failing('NOT_AUTHENTICATED', { reason: 'expired-token' });

@@ -5,9 +5,9 @@ import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { noAnswer } from '../protocol/answers.ts';
 import type { Limits } from './admission.ts';
 import type { Caller, Request } from './attempts.ts';
-import { callServers, pauseMsOf } from './calling.ts';
+import { callServers, pauseMsOf } from './call-attempts.ts';
+import type { Reply } from './request-transport.ts';
 import { alarm, stopwatch } from './runtime.ts';
-import type { Reply } from './sending.ts';
 import type { Server } from './servers.ts';
 
 /**

@@ -9,9 +9,9 @@ import { type Fields, fieldsIn } from '../protocol/answers.ts';
 import { batchLimits, type Operation } from '../protocol/batch.ts';
 import { keyPath, type Query } from '../protocol/paths.ts';
 import type { Caller, Request } from './attempts.ts';
-import { callServers } from './calling.ts';
+import { callServers } from './call-attempts.ts';
+import type { Reply } from './request-transport.ts';
 import { randomId } from './runtime.ts';
-import type { Reply } from './sending.ts';
 
 export interface Writer extends Caller {
   /**

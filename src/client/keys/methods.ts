@@ -8,11 +8,11 @@ import type { Client, ListOptions } from '../api.ts';
 import { checkedValue } from '../core/arguments.ts';
 import { closeSockets } from '../core/servers.ts';
 import type { Writer } from '../core/sessions.ts';
-import { closeLeases, grantLease, type Lessee } from './leasing.ts';
-import { exportKeys, getStatus, getValue, listKeys } from './reading.ts';
+import { closeLeases, grantLease, type Lessee } from './lease-renewal.ts';
+import { exportKeys, getStatus, getValue, listKeys } from './reads.ts';
 import { deleteRange, transact } from './transactions.ts';
-import { watchKeys } from './watching.ts';
-import { importLines, writeOnce } from './writing.ts';
+import { watchKeys } from './watch.ts';
+import { importLines, writeOnce } from './writes.ts';
 
 export type KeyClient = Omit<
   Client,

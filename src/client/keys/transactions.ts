@@ -13,8 +13,8 @@ import type {
 import { whenAdmitted } from '../core/admission.ts';
 import { checkOptions, transactionRules } from '../core/arguments.ts';
 import type { Request } from '../core/attempts.ts';
-import { callServers } from '../core/calling.ts';
-import type { Reply } from '../core/sending.ts';
+import { callServers } from '../core/call-attempts.ts';
+import type { Reply } from '../core/request-transport.ts';
 import { base64Of, inSession, onceHeaders, type Writer } from '../core/sessions.ts';
 import { bytesIn, type Fields, fieldsIn, withText } from '../protocol/answers.ts';
 import { type Query, queryOf, unboundedDelete } from '../protocol/paths.ts';

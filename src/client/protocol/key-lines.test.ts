@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { KommanderError } from '../../base/errors.ts';
 import type { ImportSource } from '../api.ts';
-import { importKeys } from './importing.ts';
+import { importKeys } from './key-import.ts';
 import { importBatch, type KeyLine, keyLines } from './key-lines.ts';
 import { keyValueLimits } from './limits.ts';
 import { lineBytesMax } from './text-lines.ts';

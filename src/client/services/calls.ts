@@ -3,11 +3,11 @@
 import { FreeKommanderError, isKommanderError, type KommanderError } from '../../base/errors.ts';
 import type { CallOptions } from '../api.ts';
 import type { Request } from '../core/attempts.ts';
-import { callServers } from '../core/calling.ts';
-import type { Limits } from '../core/grouping.ts';
-import { Holding, type Suspicion } from '../core/holding.ts';
+import { callServers } from '../core/call-attempts.ts';
 import { stopwatch } from '../core/runtime.ts';
 import { inSession, type Writer } from '../core/sessions.ts';
+import { Holding, type Suspicion } from '../core/slow-query-failover.ts';
+import type { Limits } from '../core/write-groups.ts';
 import { errorOf, type Fields, fieldsIn } from '../protocol/answers.ts';
 import { batchLimits } from '../protocol/batch.ts';
 import type { CommandGroup, ServiceOperation, ServiceOutcome } from '../protocol/services.ts';

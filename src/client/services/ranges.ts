@@ -2,8 +2,8 @@
 // the node checks.
 
 import { type Hashes, hashEnd, hashOfKey, type KeyRouting } from '../../cluster/hash-ranges.ts';
-import type { Gathering } from '../core/grouping.ts';
 import { rangePattern } from '../core/key-leaders.ts';
+import type { Gathering } from '../core/write-groups.ts';
 import type { LeaderHint } from '../protocol/batch.ts';
 import { keyAt, type ServiceOutcome } from '../protocol/services.ts';
 

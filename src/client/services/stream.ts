@@ -5,7 +5,7 @@
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { Caller } from '../core/attempts.ts';
-import { credentialsOf } from '../core/calling.ts';
+import { credentialsOf } from '../core/call-attempts.ts';
 import { tokenOf, withToken } from '../core/credentials.ts';
 import {
   awaitsToken,
@@ -16,8 +16,8 @@ import {
   sentEvents,
 } from '../core/event-stream.ts';
 import { LongRequest } from '../core/long-requests.ts';
+import { send } from '../core/request-transport.ts';
 import { afterTurn, alarm, jittered, pause, stopwatch, tab } from '../core/runtime.ts';
-import { send } from '../core/sending.ts';
 import { noteFailure, type Server } from '../core/servers.ts';
 import { errorIn, fieldsIn, timePassed } from '../protocol/answers.ts';
 import { mayPass, type Source, type StreamRequest, streamPath } from '../protocol/streams.ts';

@@ -1,7 +1,7 @@
 // The page of one job, by its id or its unique id.
 
 import { html, type TemplateResult } from 'lit-html';
-import type { FoundItem } from '../../recipes/jobs/finding.ts';
+import type { FoundItem } from '../../recipes/jobs/job-search.ts';
 import { hrefOf } from '../address.ts';
 import { itemButtons } from '../item-list.ts';
 import type { Page } from '../page.ts';

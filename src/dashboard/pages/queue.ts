@@ -1,7 +1,7 @@
 // The page of one queue: its jobs by state, in their order.
 
 import { html, type TemplateResult } from 'lit-html';
-import type { FoundItem } from '../../recipes/jobs/finding.ts';
+import type { FoundItem } from '../../recipes/jobs/job-search.ts';
 import type { JobState } from '../../recipes/queues/types.ts';
 import type { Overview } from '../../recipes/watching/overview.ts';
 import { actionButton } from '../action-dialog.ts';

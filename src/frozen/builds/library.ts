@@ -2,7 +2,7 @@
 // A bundle runs only when a state needs it.
 
 import { assert } from '../../base/assert.ts';
-import type { AnyDefinition } from '../../typed/definition.ts';
+import type { AnyDefinition } from '../../services/definition.ts';
 import { type Build, checksumOf, pinnedBy } from './format.ts';
 import { type Loaded, load, type Require } from './script.ts';
 import type { BuildStore } from './store.ts';

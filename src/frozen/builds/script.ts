@@ -2,8 +2,8 @@
 // application and on a volume that is mounted with `noexec`.
 
 import { compileFunction } from 'node:vm';
-import { isError } from '../../typed/commands/thrown.ts';
-import type { AnyDefinition } from '../../typed/definition.ts';
+import { isError } from '../../services/commands/thrown.ts';
+import type { AnyDefinition } from '../../services/definition.ts';
 import type { Bundled } from '../chain.ts';
 import type { Build } from './format.ts';
 

@@ -5,12 +5,12 @@ import { isDeepStrictEqual } from 'node:util';
 import { assert } from '../../base/assert.ts';
 import { asError, messageOf } from '../../base/thrown.ts';
 import type { BuildFacts, BuildHistory, BuildNews, BuildProposal } from '../../ports/builds.ts';
-import type { AnyDefinition } from '../../typed/definition.ts';
-import type { Builds, BuildsHome, Version, Versions } from '../../typed/service/versions.ts';
+import type { AnyDefinition } from '../../services/definition.ts';
+import type { Builds, BuildsHome, Version, Versions } from '../../services/service/versions.ts';
 import { codecsOf, draftOf } from '../chain.ts';
 import { type Image, Library } from './library.ts';
-import { Numbering, type Setting } from './numbering.ts';
 import { BuildStore } from './store.ts';
+import { Numbering, type Setting } from './version-list.ts';
 
 export class BuildVersions implements Versions, Builds {
   readonly builds: Builds = this;

@@ -16,7 +16,7 @@ import type {
   Explanation,
 } from '../../node/shared/api/diagnosis.ts';
 import type { HttpRoute, Served } from '../group.ts';
-import { startingFindings } from './starting.ts';
+import { startingFindings } from './startup-diagnosis.ts';
 
 const acceptsGzip = /\bgzip\b(?!\s*;\s*q=0(?:\.0*)?\s*(?:,|$))/i;
 

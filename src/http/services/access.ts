@@ -15,8 +15,8 @@ import {
   validKey,
 } from '../../node/api/routing/service-access.ts';
 import { accessOf } from '../../node/api/routing/service-handles.ts';
-import type { Parsed } from '../../typed/commands/schema.ts';
-import type { AnyDefinition, PublicCall } from '../../typed/definition.ts';
+import type { Parsed } from '../../services/commands/schema.ts';
+import type { AnyDefinition, PublicCall } from '../../services/definition.ts';
 import type { Caller } from '../caller.ts';
 import type { Served } from '../group.ts';
 import { writeTimeoutMs } from '../idempotency.ts';

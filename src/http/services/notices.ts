@@ -7,8 +7,8 @@ import { harmless } from '../../base/shown-json.ts';
 import { type Notice, type Source, streamLimits } from '../../client/protocol/streams.ts';
 import { packValue } from '../../client/protocol/values.ts';
 import { type SharedAnswer, valueIn } from '../../node/api/events/live.ts';
+import { answerText, queryFailed } from './admitted-call.ts';
 import { plainJson } from './plain.ts';
-import { answerText, queryFailed } from './running.ts';
 import type { Parts } from './stream.ts';
 
 const { noticeCharsMax } = streamLimits;

@@ -6,7 +6,7 @@ import { harmless } from '../../base/shown-json.ts';
 import { consistencies } from '../../client/protocol/batch.ts';
 import { type Answer, parseQuery } from '../../net/index.ts';
 import type { Method } from '../../node/api/routing/service-access.ts';
-import { reasonOf } from '../../typed/commands/thrown.ts';
+import { reasonOf } from '../../services/commands/thrown.ts';
 import type { HttpContext } from '../group.ts';
 import { needsFullAccess, type ServedServices } from './access.ts';
 import { bigintPattern } from './plain-input.ts';

@@ -5,9 +5,9 @@
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { errorFields } from '../../base/http-errors.ts';
 import { harmless } from '../../base/shown-json.ts';
-import { versionAt } from '../../node/api/routing/asking.ts';
+import { versionAt } from '../../node/api/routing/encoded-queries.ts';
 import type { Timer } from '../../ports/clock.ts';
-import { isQueryError } from '../../typed/service/query-errors.ts';
+import { isQueryError } from '../../services/service/query-errors.ts';
 import type { Admitted, ServedServices } from './access.ts';
 
 export const slowQueryLimits = {

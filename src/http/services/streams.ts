@@ -11,10 +11,10 @@ import { packValue } from '../../client/protocol/values.ts';
 import { type Answer, jsonAnswer, jsonOf, parseQuery, percentDecoded } from '../../net/index.ts';
 import { type SharedAnswer, sharedAnswersOf } from '../../node/api/events/live.ts';
 import type { InnerOptions } from '../../node/api/events/subscribe-options.ts';
+import { reasonOf } from '../../services/commands/thrown.ts';
+import { beginnings } from '../../services/service/pages.ts';
+import { isQueryError } from '../../services/service/query-errors.ts';
 import { drawNonce } from '../../time/seed.ts';
-import { reasonOf } from '../../typed/commands/thrown.ts';
-import { beginnings } from '../../typed/service/pages.ts';
-import { isQueryError } from '../../typed/service/query-errors.ts';
 import type { Caller } from '../caller.ts';
 import { checkFields } from '../fields.ts';
 import type { HttpContext } from '../group.ts';
@@ -28,10 +28,10 @@ import {
   type ServedServices,
   serviceNamed,
 } from './access.ts';
+import { answerText, givenIn, queryFailed, refusalIn } from './admitted-call.ts';
 import { checkAnswerSize, Encodings, noticeText } from './notices.ts';
 import { inputIn } from './plain.ts';
 import { admitPlain } from './plain-input.ts';
-import { answerText, givenIn, queryFailed, refusalIn } from './running.ts';
 import { type Feeder, type Parts, type Sender, Stream, type StreamPort } from './stream.ts';
 import { admitEach, StreamBudget, sourcesPerTurnMax } from './stream-limits.ts';
 

@@ -3,7 +3,7 @@
 import type { Topic } from '../peers/index.ts';
 import { clockTopic } from '../peers/index.ts';
 import { balanceTopics } from './balance/balancer.ts';
-import { commitTopic, mapTopic, mapVersionTopic } from './map/committing.ts';
+import { commitTopic, mapTopic, mapVersionTopic } from './map/map-commands.ts';
 import { machinesTopic } from './partitions/machine-calls.ts';
 import { replicaTopic, splitObstacleTopic, stepTopic } from './partitions/range-calls.ts';
 import type { Control } from './state/context.ts';

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { connect, layersOf } from '../../../test/support/layers.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import { replicaTopic } from '../control/partitions/range-calls.ts';
-import { sampleTopic } from '../replica/comparison/sampling.ts';
+import { sampleTopic } from '../replica/divergence/state-sample.ts';
 import { callPeer, failCalls } from './calls.ts';
 import type { CallRoom } from './context.ts';
 

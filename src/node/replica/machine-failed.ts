@@ -1,7 +1,7 @@
 // The error with which a replica stops when its state machine fails.
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
-import { isQueryError } from '../../typed/service/query-errors.ts';
+import { isQueryError } from '../../services/service/query-errors.ts';
 import type { Partition } from './state/partition.ts';
 
 export function machineFailed(

@@ -1,12 +1,12 @@
 // Takes what the store of a service reports about itself. A replica whose store is damaged keeps
 // its log and its vote, so the partition has no fewer voters. If the store is unusable, the replica
 // skips the entries of the machine and leaves its callers to the leader, until a copy replaces its
-// state (`api/comparison/healing.ts`).
+// state (`api/divergence/automatic-rebuild.ts`).
 
 import { KommanderError } from '../../base/errors.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { successors } from '../../raft/raft.ts';
-import type { StoreTrouble } from '../../typed/instance.ts';
+import type { StoreTrouble } from '../../services/instance.ts';
 import { stopPartition } from './failure.ts';
 import { transferTo } from './leadership/handing-over.ts';
 import { observeMassEvent } from './mass-events.ts';

@@ -2,7 +2,7 @@
 // `base/wording.ts`.
 
 import type { NodeId } from '../../ports/transport.ts';
-import { reasonOf } from '../../typed/commands/thrown.ts';
+import { reasonOf } from '../../services/commands/thrown.ts';
 import type { Finding } from './api/diagnosis.ts';
 
 /** A state machine may throw a text of any length. */

@@ -1,5 +1,5 @@
 // Restores a backup as a new cluster: checks the options, and gives the backup as a source
-// (`source.ts`) to the store of one first member (`filling.ts`).
+// (`source.ts`) to the store of one first member (`first-member-store.ts`).
 
 import { invalidOption } from '../../base/errors.ts';
 import { machineField } from '../../cluster/partition-map.ts';
@@ -11,7 +11,7 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { Wal } from '../../ports/wal.ts';
 import { buildsFrom, type NeededBuilds } from './builds.ts';
 import { checkedSingle } from './directory.ts';
-import { fillStore } from './filling.ts';
+import { fillStore } from './first-member-store.ts';
 import type { ChosenSource } from './source.ts';
 import { type NeededVersions, notingVersions } from './versions.ts';
 
@@ -106,7 +106,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRes
     return fill(await checkedSingle(directory, onProgress));
   if (directory !== undefined && from !== undefined)
     throw invalidOption('directory', 'is given and from too: leave one of them out');
-  const { keptAlive, openSource } = await import('./opening.ts');
+  const { keptAlive, openSource } = await import('./open-backup.ts');
   const { members: _, ...access } = others;
   const place = { ...access, from: from ?? directory ?? '', at };
   return keptAlive(async () => fill(await openSource(place, onProgress)));

@@ -3,7 +3,7 @@
 
 import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
 import { dirname, join, relative } from 'node:path';
-import { buildsFolderName } from '../../typed/deployed.ts';
+import { buildsFolderName } from '../../services/deployed.ts';
 import { stateFolderName, syncDirectory } from '../../wal/directory/store-directory.ts';
 import { unlessMissing } from '../../wal/files/files.ts';
 

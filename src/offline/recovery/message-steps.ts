@@ -3,12 +3,12 @@
 import { hasPayload } from '../../node/shared/formats/ledger-entries.ts';
 import { decodePayload, payloadType } from '../../node/shared/formats/payload.ts';
 import type { Entry } from '../../raft/types.ts';
-import { decodeValue } from '../../typed/service/formats.ts';
+import { decodeValue } from '../../services/service/formats.ts';
 import {
   decodeMessageStep,
   type MessageStep,
   messagesType,
-} from '../../typed/service/messages/formats.ts';
+} from '../../services/service/messages/formats.ts';
 import { type Contents, logItems } from './contents.ts';
 import type { NewLog } from './layout.ts';
 

@@ -7,7 +7,7 @@ import { hasPayload } from '../../node/shared/formats/ledger-entries.ts';
 import { payloadTimestamp } from '../../node/shared/formats/payload.ts';
 import type { Timestamp } from '../../ports/clock.ts';
 import type { PartitionId } from '../../ports/wal.ts';
-import { propertyOf } from '../../typed/commands/thrown.ts';
+import { propertyOf } from '../../services/commands/thrown.ts';
 import {
   type Batch,
   type Delivered,
@@ -15,7 +15,7 @@ import {
   type LostMessage,
   type MessageStep,
   type Relayed,
-} from '../../typed/service/messages/formats.ts';
+} from '../../services/service/messages/formats.ts';
 import type { Contents } from './contents.ts';
 import type { NewLog } from './layout.ts';
 import { keptEntries, messageStepIn, valueIn } from './message-steps.ts';

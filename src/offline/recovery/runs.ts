@@ -1,7 +1,7 @@
 // Names the run of a workflow to which a message belongs. The service of the workflows has a fixed
 // name, and its messages name their run in one of a few fields.
 
-import { propertyOf } from '../../typed/commands/thrown.ts';
+import { propertyOf } from '../../services/commands/thrown.ts';
 
 /** That service's key in the option `machines`. */
 export const workflowsName = 'workflows';

@@ -7,7 +7,7 @@ import { metaKeys } from '../../node/shared/formats/meta.ts';
 import { storedSkips, withoutSkipped } from '../../node/shared/formats/skips.ts';
 import type { StoreItem } from '../../ports/store-items.ts';
 import type { PartitionId } from '../../ports/wal.ts';
-import { metadataIn } from '../skipping.ts';
+import { metadataIn } from '../skip-entry.ts';
 
 type Items = (only?: PartitionId) => AsyncIterable<StoreItem>;
 

@@ -2,7 +2,7 @@
 // and those that it skips.
 
 import { entryName, stopText, storedSkips } from '../../node/shared/formats/skips.ts';
-import { evidenceIn, metadataIn, skipEntry, stopsIn } from '../skipping.ts';
+import { evidenceIn, metadataIn, skipEntry, stopsIn } from '../skip-entry.ts';
 import { withClosedStore } from './engines.ts';
 
 export interface ListedEntry {

@@ -17,7 +17,7 @@ import {
   sleep,
   whileReachable,
 } from '../calls/context.ts';
-import { checkPatience } from '../calls/waiting.ts';
+import { checkPatience } from '../calls/state-waits.ts';
 import { onAbort, type Timer, type WaitOptions } from '../library.ts';
 import { elapsedMs, type Moment, momentOf } from './moments.ts';
 import { type LeaseRequest, leaseLost, release, renew } from './table.ts';

@@ -10,12 +10,12 @@ import {
   send,
   writeOptions,
 } from '../calls/context.ts';
-import { waitFor } from '../calls/waiting.ts';
+import { waitFor } from '../calls/state-waits.ts';
 import { KommanderError, type ReadOptions } from '../library.ts';
 import { anOption, optionsCheck } from '../operation.ts';
 import type { StoredChange } from '../state.ts';
 import type { ChangesPage } from './history.ts';
-import { type KeepOptions, type KeptEntry, keepAlive } from './keeping.ts';
+import { type KeepOptions, type KeptEntry, keepAlive } from './renewed-entries.ts';
 import { get, list, remove, set, setExpiring, since } from './table.ts';
 
 /** A key of a map with its value, and the revision to pass as `ifRevision`. */

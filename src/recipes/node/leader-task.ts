@@ -4,7 +4,7 @@
 
 import * as v from 'valibot';
 import { pollMs, sleep } from '../calls/context.ts';
-import { waitFor } from '../calls/waiting.ts';
+import { waitFor } from '../calls/state-waits.ts';
 import type { Lease } from '../leases/lease.ts';
 import type { LeaseOptions } from '../leases/request.ts';
 import { errorText, onAbort } from '../library.ts';

@@ -9,7 +9,7 @@ import {
   type TypedPartition,
 } from '../../index.ts';
 import { type Context, type Link, type RecipeWriteOptions, waitedMsOf } from '../calls/context.ts';
-import { ofEarlierRelease } from '../calls/switching.ts';
+import { ofEarlierRelease } from '../calls/version-check.ts';
 import { jsonTextOf, type OperationCall, type Version } from '../operation.ts';
 import type { State } from '../state.ts';
 import { idle, type Queries, versionOf } from './machine.ts';

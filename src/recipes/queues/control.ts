@@ -2,8 +2,8 @@
 // changes what workers get.
 
 import * as v from 'valibot';
-import { type FoundItem, findJob, jobsIn } from '../jobs/finding.ts';
-import { drainJobs, removeJob } from '../jobs/removing.ts';
+import { drainJobs, removeJob } from '../jobs/job-removal.ts';
+import { type FoundItem, findJob, jobsIn } from '../jobs/job-search.ts';
 import { dropItem, enqueue, type Place, placeOf } from '../jobs/store.ts';
 import {
   aName,

@@ -3,7 +3,7 @@
 // gets a signal of its own only if its handler asks for one.
 
 import { type Context, send } from '../calls/context.ts';
-import { waitFor } from '../calls/waiting.ts';
+import { waitFor } from '../calls/state-waits.ts';
 import type { Holding, Lease } from '../leases/lease.ts';
 import type { LeaseRequest } from '../leases/table.ts';
 import { errorText, onAbort } from '../library.ts';

@@ -1,7 +1,7 @@
 // The commands and queries of a queue, except those that have a file of their own beside this one.
 // Those that version 1 has must do there exactly what they did in earlier releases.
 
-import { switched } from '../calls/switching.ts';
+import { switched } from '../calls/version-check.ts';
 import { anError } from '../error-text.ts';
 import {
   countOffered,
@@ -20,7 +20,7 @@ import { addLease, aLeaseId, aLeaseRequest, checkLeaseRoom, leaseOf } from '../l
 import type { Log, Operation, Operations } from '../operation.ts';
 import { aName, aNumber, laterOperation, operation } from '../operation.ts';
 import type { State, StoredFailure, StoredItem, StoredQueue } from '../state.ts';
-import { add, addAll, push } from './adding.ts';
+import { add, addAll, push } from './add-commands.ts';
 import { exchange, usualRetries } from './exchange.ts';
 import type { QueueCounts, QueueSize } from './types.ts';
 

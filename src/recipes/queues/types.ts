@@ -1,7 +1,7 @@
 // The public types of a queue.
 
 import type { RecipeWriteOptions } from '../calls/context.ts';
-import type { PatienceOptions } from '../calls/waiting.ts';
+import type { PatienceOptions } from '../calls/state-waits.ts';
 import type { Lease } from '../leases/lease.ts';
 import type { BackoffOptions, ReadOptions, WaitOptions } from '../library.ts';
 

@@ -2,9 +2,9 @@
 
 import * as v from 'valibot';
 import { ask, type Context, type RecipeWriteOptions } from '../calls/context.ts';
-import { stopPatiently } from '../calls/stopping.ts';
-import { sendIfSwitched } from '../calls/switching.ts';
-import type { PatienceOptions } from '../calls/waiting.ts';
+import { stopPatiently } from '../calls/graceful-stop.ts';
+import type { PatienceOptions } from '../calls/state-waits.ts';
+import { sendIfSwitched } from '../calls/version-check.ts';
 import { type LeaseOptions, leaseRequest } from '../leases/request.ts';
 import type { ReadOptions } from '../library.ts';
 import { errorText } from '../library.ts';

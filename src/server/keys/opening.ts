@@ -8,7 +8,7 @@ import { startResizing } from '../../resizing/resizing.ts';
 import { systemClock as clock } from '../../time/system-clock.ts';
 import { usualPartitionCount } from '../options/cluster.ts';
 import type { ServeOptions } from '../options/serve.ts';
-import { startSweeping } from './leases/sweeping.ts';
+import { startSweeping } from './leases/expired-keys.ts';
 import { resizedKeys } from './resizing.ts';
 import type { KeyStore } from './routes/state.ts';
 import { surveySizes } from './store/key-partitions.ts';

@@ -15,7 +15,7 @@ import {
   type Position,
   positionsOf,
   shiftedEndpoint,
-} from '../../processes/index.ts';
+} from '../../supervisor/index.ts';
 import { nameAmong } from '../input/spellings.ts';
 import { checkVariables, clientVariables, plainText } from '../input/variables.ts';
 import { parseWrittenObject } from '../input/written-object.ts';

@@ -6,7 +6,7 @@ import { millisecondsIn } from '../../base/durations.ts';
 import { endpointProblem, isNodeId, nodeIdRule } from '../../base/endpoint.ts';
 import { servedRows } from '../../base/node-limits.ts';
 import type { Endpoint, NodeId } from '../../index.ts';
-import { type NodeCount, nodeCountMax } from '../../processes/index.ts';
+import { type NodeCount, nodeCountMax } from '../../supervisor/index.ts';
 import {
   booleanIn,
   bytesIn,

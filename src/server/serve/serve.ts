@@ -16,7 +16,7 @@ import {
   openNode,
   type Wal,
 } from '../../index.ts';
-import { announceReady, inputEnd } from '../../processes/index.ts';
+import { announceReady, inputEnd } from '../../supervisor/index.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { choiceEvent, chooseEngine, durableEngines, type EngineChoice } from '../../wal/durable.ts';
 import { memoryWal } from '../../wal/memory.ts';
@@ -32,7 +32,7 @@ import { reloader } from './reload.ts';
 import { httpSecurityOf, openTransport, prepareCredentials, type ServerPorts } from './security.ts';
 import { importMachines, ofKeyStore, warningsOf, workFor } from './services.ts';
 import { onOtherSignals, waitForStop } from './signals.ts';
-import { asEdited, fitDirectory } from './watching.ts';
+import { asEdited, fitDirectory } from './watch-mode.ts';
 
 /** Milliseconds after which an orderly shutdown is abandoned. */
 const closeMsMax = 20_000;

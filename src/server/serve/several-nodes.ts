@@ -9,7 +9,7 @@ import {
   positionsOf,
   positionVariable,
   superviseNodes,
-} from '../../processes/index.ts';
+} from '../../supervisor/index.ts';
 import { systemClock as clock } from '../../time/system-clock.ts';
 import { type OptionSources, readServeOptions, type ServeOptions } from '../options/serve.ts';
 import { openLog } from './log.ts';

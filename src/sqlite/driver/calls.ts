@@ -8,10 +8,10 @@ import { FreeKommanderError, invalidOption } from '../../base/errors.ts';
 import type { Schema } from '../../base/operation-types.ts';
 import { aFlag, settingsOf } from '../../base/option-table.ts';
 import { isObject } from '../../base/plain-object.ts';
-import { type Command, command, type Query, query } from '../../typed/commands/operations.ts';
-import { reasonOf } from '../../typed/commands/thrown.ts';
-import { isExhaustion } from '../../typed/service/commands.ts';
-import type { Version } from '../../typed/service/versions.ts';
+import { type Command, command, type Query, query } from '../../services/commands/operations.ts';
+import { reasonOf } from '../../services/commands/thrown.ts';
+import { isExhaustion } from '../../services/service/commands.ts';
+import type { Version } from '../../services/service/versions.ts';
 import type { Database, SqlInput, SqlValue } from '../api.ts';
 
 /** One statement, with a value for each `?`. */

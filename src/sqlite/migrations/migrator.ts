@@ -13,15 +13,15 @@ import {
   serviceStepType,
 } from '../../ports/service-steps.ts';
 import type { CommittedEntry } from '../../ports/state-machine.ts';
-import { systemClock } from '../../time/system-clock.ts';
-import type { Instance } from '../../typed/instance.ts';
-import { holding } from '../../typed/service/holding.ts';
+import type { Instance } from '../../services/instance.ts';
+import { holding } from '../../services/service/blocked-loop.ts';
 import {
   lastNumberOf,
   type Version,
   type Versions,
   versionsBetween,
-} from '../../typed/service/versions.ts';
+} from '../../services/service/versions.ts';
+import { systemClock } from '../../time/system-clock.ts';
 import type { DatabaseFile, Opened } from '../database-file.ts';
 import { isLocked } from '../health.ts';
 import { tryVersion } from '../open-database.ts';
@@ -31,8 +31,8 @@ import { statementsOf } from '../sql.ts';
 import { canFailOnRows } from './hazards.ts';
 import type { Job } from './in-place.ts';
 import { type RemoteConnection, withRemote } from './remote.ts';
+import { MigrationTiming } from './step-durations.ts';
 import { type StandIn, switchRemotely } from './switch.ts';
-import { MigrationTiming } from './timing.ts';
 import { tryRemotely } from './trial.ts';
 
 export const migratorLimits = {

@@ -3,8 +3,8 @@
 
 import { failedAfter, namingFile, noteFile } from '../../base/migration-files.ts';
 import type { Timer } from '../../ports/clock.ts';
+import type { CommandEntry } from '../../services/definition.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import type { CommandEntry } from '../../typed/definition.ts';
 import { sqliteCodeOf } from '../../wal/directory/node-sqlite.ts';
 import { migrationProgram } from '../generated/programs.ts';
 import { type Check, type CheckedRow, type Stage, statementFailed } from '../migration-stages.ts';

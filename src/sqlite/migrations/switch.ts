@@ -6,8 +6,8 @@
 import { assert, must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import type { CommittedEntry } from '../../ports/state-machine.ts';
-import type { Sources, Timer, TimerTable } from '../../typed/service/store.ts';
-import { migrateTimers } from '../../typed/service/timer-migration.ts';
+import type { Sources, Timer, TimerTable } from '../../services/service/store.ts';
+import { migrateTimers } from '../../services/service/timer-migration.ts';
 import { noteSums, unwatch, watch } from '../digest.ts';
 import { begin, type OpenDatabase, tablesOf } from '../open-database.ts';
 import { ownStatements, type Summary, timerRow } from '../own-tables.ts';

@@ -1,8 +1,8 @@
 // Describes the tables and views of a version for the dashboard. SQLite is asked in an empty
 // database, so that no replica is needed.
 
-import type { TableDescription } from '../../typed/service/tables.ts';
-import type { Version } from '../../typed/service/versions.ts';
+import type { TableDescription } from '../../services/service/tables.ts';
+import type { Version } from '../../services/service/versions.ts';
 import { sqliteCodeOf } from '../../wal/directory/node-sqlite.ts';
 import { Connection } from '../connection.ts';
 import { schemaOf } from '../schema.ts';

@@ -4,10 +4,15 @@
 
 import { KommanderError } from '../../base/errors.ts';
 import type { Timer } from '../../ports/clock.ts';
+import type {
+  ExportScope,
+  ExportStep,
+  SqlPage,
+  SqlPartition,
+} from '../../services/service/tables.ts';
+import type { Version } from '../../services/service/versions.ts';
 import { drawNonce } from '../../time/seed.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import type { ExportScope, ExportStep, SqlPage, SqlPartition } from '../../typed/service/tables.ts';
-import type { Version } from '../../typed/service/versions.ts';
 import { exportProgram } from '../generated/programs.ts';
 import type { OpenDatabase } from '../open-database.ts';
 import type { Thrown } from '../processes/protocol.ts';

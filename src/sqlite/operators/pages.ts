@@ -2,8 +2,8 @@
 // they are kept for a moment, and fetched in pages.
 
 import type { Timer } from '../../ports/clock.ts';
+import type { SqlPage, SqlRequest, SqlRows } from '../../services/service/tables.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import type { SqlPage, SqlRequest, SqlRows } from '../../typed/service/tables.ts';
 import type { OpenDatabase } from '../open-database.ts';
 import { exportPageOf } from './exports.ts';
 import { runJob } from './process.ts';

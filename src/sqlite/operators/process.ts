@@ -1,8 +1,8 @@
 // Runs the statements of operators in the reader processes, which can be killed within a statement.
 
 import { isKommanderError } from '../../base/errors.ts';
+import type { Selection, SqlRows } from '../../services/service/tables.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import type { Selection, SqlRows } from '../../typed/service/tables.ts';
 import type { Thrown } from '../processes/protocol.ts';
 import { readers, watched } from '../processes/readers.ts';
 import { ProcessFailure } from '../processes/sql-process.ts';

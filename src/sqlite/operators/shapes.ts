@@ -1,12 +1,12 @@
 // Describes the columns of a table for an import, which must give each value the right type.
 
-import type { ColumnShape, TableShape } from '../../typed/service/tables.ts';
-import type { Version } from '../../typed/service/versions.ts';
+import type { ColumnShape, TableShape } from '../../services/service/tables.ts';
+import type { Version } from '../../services/service/versions.ts';
 import type { Connection } from '../connection.ts';
 import { rowid, type Schema, schemaOf, type Table } from '../schema.ts';
 import { quoted, statementsOf, wordOf } from '../sql.ts';
 import { describeColumns, lowerCase } from './columns.ts';
-import { columnsOf } from './gathering.ts';
+import { columnsOf } from './needed-rows.ts';
 import { isNamed, refusal } from './statements.ts';
 
 /** Two columns of the foreign key `id`. */

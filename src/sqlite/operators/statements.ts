@@ -3,7 +3,7 @@
 
 import { notesOf } from '../../base/error-notes.ts';
 import { KommanderError } from '../../base/errors.ts';
-import { reasonOf } from '../../typed/commands/thrown.ts';
+import { reasonOf } from '../../services/commands/thrown.ts';
 import {
   checkAllowed,
   refusedKind,

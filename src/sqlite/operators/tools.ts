@@ -1,10 +1,10 @@
 // What the HTTP port loads when an operator first sends SQL.
 
-import type { TableTools } from '../../typed/service/tables.ts';
+import type { TableTools } from '../../services/service/tables.ts';
+import { planChanges } from './change-plan.ts';
 import { describeTables } from './descriptions.ts';
 import { exportPartition } from './exports.ts';
-import { planChanges } from './planning.ts';
-import { definitionsOf, selectEach, selectWhole } from './selecting.ts';
+import { definitionsOf, selectEach, selectWhole } from './select.ts';
 import { shapeOf } from './shapes.ts';
 
 export const tableTools: TableTools = {

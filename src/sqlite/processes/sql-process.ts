@@ -5,7 +5,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { assert } from '../../base/assert.ts';
 import { sizeText } from '../../base/wording.ts';
-import { reasonOf } from '../../typed/commands/thrown.ts';
+import { reasonOf } from '../../services/commands/thrown.ts';
 
 /** Why a process has given no answer. */
 export class ProcessFailure extends Error {

@@ -3,7 +3,7 @@
 
 import { isUtf8 } from 'node:buffer';
 import { DatabaseSync } from 'node:sqlite';
-import type { ExportScope } from '../../typed/service/tables.ts';
+import type { ExportScope } from '../../services/service/tables.ts';
 import { replaceFunctions } from '../functions.ts';
 import { thrownOf } from '../processes/protocol.ts';
 import { ownPrefix, quoted } from '../sql.ts';

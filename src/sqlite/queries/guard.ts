@@ -1,7 +1,7 @@
 // Runs the statements of a query on the event loop, and stops them when the query has had its time.
 // A query plan does not tell a slow statement from a quick one, so each is tried. It runs with
-// ticks: conditions that `ticks.ts` adds, at which it can be stopped. A statement that cannot be
-// stopped is not even begun, unless it is known to be quick.
+// ticks: conditions that `interrupt-points.ts` adds, at which it can be stopped. A statement that
+// cannot be stopped is not even begun, unless it is known to be quick.
 
 import type { StatementSync } from 'node:sqlite';
 import { assert, must } from '../../base/assert.ts';
@@ -11,9 +11,15 @@ import { sqliteCodeOf } from '../../wal/directory/node-sqlite.ts';
 import type { Connection, Prepared } from '../connection.ts';
 import { planOf } from '../plans.ts';
 import { bytesOf, rowMaker, type Select, type SelectRunner, setTo } from '../rows.ts';
+import {
+  type Relation,
+  rowFunction,
+  rowsPerTick,
+  tickFunction,
+  withTicks,
+} from './interrupt-points.ts';
+import { type Trust, trustLimits } from './known-quick-statements.ts';
 import { type CheckHeap, memoryLimits, shortageOf } from './memory.ts';
-import { type Relation, rowFunction, rowsPerTick, tickFunction, withTicks } from './ticks.ts';
-import { type Trust, trustLimits } from './trust.ts';
 
 export const guardLimits = {
   /** The time that the statements of a query may take in one piece. */

@@ -5,18 +5,18 @@ import { assert, must } from '../../base/assert.ts';
 import { sleep } from '../../base/sleep.ts';
 import { thresholds } from '../../base/thresholds.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { Unmovable } from '../../typed/incidents.ts';
-import type { Instance } from '../../typed/instance.ts';
-import { queryTooLarge } from '../../typed/service/query-errors.ts';
-import type { QueryJob, QueryRun } from '../../typed/service/store.ts';
+import type { Unmovable } from '../../services/incidents.ts';
+import type { Instance } from '../../services/instance.ts';
+import { queryTooLarge } from '../../services/service/query-errors.ts';
+import type { QueryJob, QueryRun } from '../../services/service/store.ts';
 import type { Connection, Scope } from '../connection.ts';
 import { describedStatement } from '../plans.ts';
 import { readers } from '../processes/readers.ts';
 import { Guard } from './guard.ts';
+import type { Trust } from './known-quick-statements.ts';
 import { type CheckHeap, memoryLimits, shortageOf } from './memory.ts';
 import { type Fetched, Replay, type Stop, type Wanted } from './replay.ts';
 import type { Session } from './session.ts';
-import type { Trust } from './trust.ts';
 
 export const queryLimits = {
   /**

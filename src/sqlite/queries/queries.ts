@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { assert } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
-import { reasonOf } from '../../typed/commands/thrown.ts';
+import { reasonOf } from '../../services/commands/thrown.ts';
 import {
   briefMs,
   queryGivenUp,
@@ -17,8 +17,8 @@ import {
   queryQueueFull,
   queryTimedOut,
   queryTooLarge,
-} from '../../typed/service/query-errors.ts';
-import type { QueryJob, QueryRun } from '../../typed/service/store.ts';
+} from '../../services/service/query-errors.ts';
+import type { QueryJob, QueryRun } from '../../services/service/store.ts';
 import { sqliteCodeOf } from '../../wal/directory/node-sqlite.ts';
 import type { Connection, Scope } from '../connection.ts';
 import type { DatabaseFile } from '../database-file.ts';
@@ -27,9 +27,9 @@ import type { OpenDatabase } from '../open-database.ts';
 import { readers, watched } from '../processes/readers.ts';
 import { ProcessFailure, processObstacle, type SqlProcess } from '../processes/sql-process.ts';
 import { Guard, guardLimits } from './guard.ts';
+import { Trust } from './known-quick-statements.ts';
 import { CannotMove, MovedQuery, type Runner, type Start } from './moved-query.ts';
 import { awaitGap, Session } from './session.ts';
-import { Trust } from './trust.ts';
 
 /** What the queries need of their store. */
 export interface Host extends Runner {

@@ -9,7 +9,7 @@ import type { Clock } from '../../ports/clock.ts';
 import { errorOf, type Thrown } from '../processes/protocol.ts';
 import { bytesOf, rowMaker, type Select, type SelectRunner } from '../rows.ts';
 import { type Guard, guardLimits, stopped } from './guard.ts';
-import { trustLimits } from './trust.ts';
+import { trustLimits } from './known-quick-statements.ts';
 
 /** `iterate` reads so many rows ahead, and this many times more whenever they are used up. */
 const aheadCount = 1_024;

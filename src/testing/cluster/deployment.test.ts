@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { defineMachine } from '../../typed/machine.ts';
+import { defineMachine } from '../../services/machine.ts';
 import { checkDeployment, type DeploymentCheck } from './deployment.ts';
 
 const initial = () => ({ total: 0 });

@@ -6,12 +6,12 @@ import { messageOf } from '../../base/thrown.ts';
 import type { CommittedEntry, StateMachine } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
-import { Failure } from '../../typed/commands/outcome.ts';
-import type { AnyDefinition } from '../../typed/definition.ts';
-import { defineMachine, instanceOf } from '../../typed/machine.ts';
-import { Context, Refused } from '../../typed/service/context.ts';
-import { decodeValue } from '../../typed/service/formats.ts';
-import { type Versions, versionFrom } from '../../typed/service/versions.ts';
+import { Failure } from '../../services/commands/outcome.ts';
+import type { AnyDefinition } from '../../services/definition.ts';
+import { defineMachine, instanceOf } from '../../services/machine.ts';
+import { Context, Refused } from '../../services/service/context.ts';
+import { decodeValue } from '../../services/service/formats.ts';
+import { type Versions, versionFrom } from '../../services/service/versions.ts';
 
 /** What a command or timer has done. It has only the fields that apply. A timer has no result. */
 export interface CommandOutcome {

@@ -13,16 +13,16 @@ import { encode } from '../../base/codec.ts';
 import { invalidOption, isKommanderError } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
 import { machinePart } from '../../node/shared/formats/snapshot-descriptor.ts';
-import { keptAlive } from '../../offline/backup/opening.ts';
+import { keptAlive } from '../../offline/backup/open-backup.ts';
 import type { SourceCopy } from '../../offline/backup/source.ts';
 import { type ServiceStep, serviceStepCodec, serviceStepType } from '../../ports/service-steps.ts';
 import type { CommittedEntry, SnapshotBytes, StateMachine } from '../../ports/state-machine.ts';
+import { commandOf, isConsumerStep } from '../../services/service/calls.ts';
+import { isRowChange } from '../../services/service/corrections.ts';
+import { inputAt } from '../../services/service/formats.ts';
+import { messagesType } from '../../services/service/messages/formats.ts';
+import { aliasMin, type Versions } from '../../services/service/versions.ts';
 import { timestampWallMs } from '../../time/timestamp.ts';
-import { commandOf, isConsumerStep } from '../../typed/service/calls.ts';
-import { isRowChange } from '../../typed/service/corrections.ts';
-import { inputAt } from '../../typed/service/formats.ts';
-import { messagesType } from '../../typed/service/messages/formats.ts';
-import { aliasMin, type Versions } from '../../typed/service/versions.ts';
 import {
   type Applied,
   type CommandOutcome,

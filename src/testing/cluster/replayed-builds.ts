@@ -5,8 +5,8 @@ import { assert } from '../../base/assert.ts';
 import { invalidOption } from '../../base/errors.ts';
 import { historyOf, nextBuilds } from '../../cluster/builds.ts';
 import type { BuildNews } from '../../ports/builds.ts';
-import type { AnyDefinition } from '../../typed/definition.ts';
-import { type Builds, type Versions, versionsOf } from '../../typed/service/versions.ts';
+import type { AnyDefinition } from '../../services/definition.ts';
+import { type Builds, type Versions, versionsOf } from '../../services/service/versions.ts';
 import type { BackupCheck } from './traffic.ts';
 
 /** What can be refused before the backup is read. @throws INVALID_OPTION */

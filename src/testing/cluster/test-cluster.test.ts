@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { testCluster } from '../../../test/support/seeded-cluster.ts';
 import type { KommanderNode } from '../../node/shared/api/node.ts';
-import { defineMachine } from '../../typed/machine.ts';
+import { defineMachine } from '../../services/machine.ts';
 
 const counter = defineMachine({
   initial: () => ({ total: 0 }),

@@ -15,7 +15,7 @@ import type { Endpoint, NodeId } from '../../ports/transport.ts';
 import type { PartitionId, Wal } from '../../ports/wal.ts';
 import { type MemoryNetwork, memoryNetwork } from '../../transport/memory.ts';
 import { memoryWal } from '../../wal/memory.ts';
-import { advance } from './advancing.ts';
+import { advance } from './advance-time.ts';
 import {
   ownOptions,
   type TestCluster,

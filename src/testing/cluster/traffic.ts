@@ -7,7 +7,7 @@ import { originalEntry } from '../../node/shared/formats/gaps.ts';
 import { applicationEntries, hasPayload } from '../../node/shared/formats/ledger-entries.ts';
 import { decodePayload, payloadTimestamp, payloadType } from '../../node/shared/formats/payload.ts';
 import { type HistoryContent, historyContents } from '../../offline/backup/history.ts';
-import { millisecondsOf, openSource } from '../../offline/backup/opening.ts';
+import { millisecondsOf, openSource } from '../../offline/backup/open-backup.ts';
 import {
   checkedContents,
   type RestoreSource,

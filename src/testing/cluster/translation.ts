@@ -2,17 +2,17 @@
 
 import { messageOf } from '../../base/thrown.ts';
 import type { CommittedEntry } from '../../ports/state-machine.ts';
-import type { Call } from '../../typed/call.ts';
-import { parsed } from '../../typed/commands/schema.ts';
-import { isConsumerStep, keyOf, sameSince } from '../../typed/service/calls.ts';
-import { callType, decodeCall, encodeCall, inputAt } from '../../typed/service/formats.ts';
+import type { Call } from '../../services/call.ts';
+import { parsed } from '../../services/commands/schema.ts';
+import { isConsumerStep, keyOf, sameSince } from '../../services/service/calls.ts';
+import { callType, decodeCall, encodeCall, inputAt } from '../../services/service/formats.ts';
 import {
   decodeMessageStep,
   encodeMessageStep,
   messagesType,
-} from '../../typed/service/messages/formats.ts';
-import { awaited, parsing } from '../../typed/service/messages/parsing.ts';
-import { isMeantFor, type Versions } from '../../typed/service/versions.ts';
+} from '../../services/service/messages/formats.ts';
+import { awaited, parsing } from '../../services/service/messages/receiver-input.ts';
+import { isMeantFor, type Versions } from '../../services/service/versions.ts';
 import type { Applied } from './recorded-outcomes.ts';
 
 /**

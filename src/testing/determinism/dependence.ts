@@ -4,7 +4,7 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import type { CommittedEntry, StateMachine } from '../../ports/state-machine.ts';
-import { instanceOf } from '../../typed/machine.ts';
+import { instanceOf } from '../../services/machine.ts';
 import { differenceOf, type Specimen, shown } from './differences.ts';
 import { type Disguise, disguised, newDisguise, type Source } from './disguises.ts';
 

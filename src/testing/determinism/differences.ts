@@ -3,7 +3,7 @@
 import { inspect, isDeepStrictEqual } from 'node:util';
 import { crc32 } from 'node:zlib';
 import type { StateMachine } from '../../ports/state-machine.ts';
-import { instanceOf } from '../../typed/machine.ts';
+import { instanceOf } from '../../services/machine.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../snapshot-bytes.ts';
 
 /** A kind of machine under test. */

@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { randomBytes, randomInt, randomUUID } from 'node:crypto';
 import { test } from 'node:test';
 import type { StateMachine } from '../../ports/state-machine.ts';
-import { defineMachine, type Machine } from '../../typed/machine.ts';
+import { defineMachine, type Machine } from '../../services/machine.ts';
 import { checkMachine } from '../contracts/state-machine/check-machine.ts';
 import { stateMachineContract } from '../contracts/state-machine/contract.ts';
 import { simulate } from '../simulation/run/simulate.ts';

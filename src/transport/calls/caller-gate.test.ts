@@ -1,4 +1,5 @@
-// The bounds around the hook `authenticate`. test/node/authenticate.test.ts uses it on real nodes.
+// The bounds around the hook `authenticate`. test/node/security/authenticate.test.ts uses it on
+// real nodes.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

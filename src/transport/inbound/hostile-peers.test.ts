@@ -1,6 +1,6 @@
 // How much memory and time an unauthenticated caller can take from a node, with every kind of
 // security. Invalid bytes are in grpc-garbage.test.ts, and a cluster under all of this at once in
-// test/hostile-cluster.test.ts.
+// test/transport/hostile-cluster.test.ts.
 
 import assert from 'node:assert/strict';
 import { type EventEmitter, once } from 'node:events';

@@ -1,5 +1,6 @@
 // Which address of a peer's name is tried, when it has several, when it moves, and when name
-// servers do not answer. With real name servers the same is tried in `test/network-peers.test.ts`.
+// servers do not answer. With real name servers the same is tried in
+// `test/transport/network-peers.test.ts`.
 
 import assert from 'node:assert/strict';
 import type { LookupAddress } from 'node:dns';

@@ -13,9 +13,9 @@ import {
   sendAnswer,
   sendRelease,
 } from './messages.ts';
-import { cancel, newRun, remove, resume } from './operating.ts';
-import { remainingOf } from './remaining.ts';
-import { hasFailedUndos, obstacleToRetry } from './rewinding.ts';
+import { remainingOf } from './remaining-effects.ts';
+import { hasFailedUndos, obstacleToRetry } from './retry-history.ts';
+import { cancel, newRun, remove, resume } from './run-commands.ts';
 import { type End, endRun, keep, reopen, setStatus, unkeep } from './runs.ts';
 import { runAt } from './shard-runs.ts';
 import { isEnd, keyOf, type Run, type RunName, type Turn } from './state.ts';

@@ -6,7 +6,7 @@
 // - A wait has followed if it ended after the undone step had begun, because a signal can overtake
 //   the result of the step that caused it. So has every signal that is still unread.
 
-import { type Account, accountsOf } from './remaining.ts';
+import { type Account, accountsOf } from './remaining-effects.ts';
 import { type Entry, isEffectNote, isOutcome, isStop, isUndo, type Run, stepOf } from './state.ts';
 
 /** Something that has followed an undone step. */

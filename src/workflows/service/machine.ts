@@ -7,10 +7,10 @@ import { abandon, release, startChild, undoChild } from './children.ts';
 import { healthOf } from './health.ts';
 import { type Forcible, inputs, laterInputs, type Retry } from './inputs.ts';
 import type { Entering, Leaving } from './messages.ts';
-import { cancel, free, retry, start } from './operating.ts';
 import { enter, leave } from './places.ts';
 import { ofRun, queries, timelineQuery } from './queries.ts';
 import { confirmPlace, type Recovered, recovered } from './recovery.ts';
+import { cancel, free, retry, start } from './run-commands.ts';
 import { runAt, sweep, withOpenRuns } from './shard-runs.ts';
 import { signal, signalOnce } from './signals.ts';
 import {
@@ -29,7 +29,7 @@ import {
 import { firstDefinition } from './v1/machine.ts';
 import { publishedOf } from './views.ts';
 import { answer, due, reply } from './waits.ts';
-import { check, late, renew, review, save, take } from './working.ts';
+import { check, late, renew, review, save, take } from './worker-commands.ts';
 
 type Handler<Input, Result> = (state: State, input: Input, context: Context) => Result;
 

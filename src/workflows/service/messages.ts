@@ -2,8 +2,8 @@
 // parent and its limit of concurrency. All of it travels as messages, and so happens once.
 
 import { ownProblem, type Problem, problemOf } from '../problems.ts';
-import { remainingOf, worstOf } from './remaining.ts';
-import { firstKeptOf, obstacleToRetry } from './rewinding.ts';
+import { remainingOf, worstOf } from './remaining-effects.ts';
+import { firstKeptOf, obstacleToRetry } from './retry-history.ts';
 import {
   type Address,
   type Change,

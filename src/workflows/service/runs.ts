@@ -14,7 +14,7 @@ import {
   releaseChildren,
   stopChildren,
 } from './messages.ts';
-import { isUnsettled } from './remaining.ts';
+import { isUnsettled } from './remaining-effects.ts';
 import { indexedRun } from './shard-runs.ts';
 import {
   type Change,

@@ -13,7 +13,7 @@ import {
   waitFor,
 } from '../../../test/support/workflow-service.ts';
 import { type Change, limits, shardOf } from './state.ts';
-import type { Saved } from './working.ts';
+import type { Saved } from './worker-commands.ts';
 
 function started(): WorkflowService {
   const flows = new WorkflowService();

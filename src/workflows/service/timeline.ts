@@ -2,7 +2,7 @@
 // attempts. It is not public, and unlike `inspect` its answer does not grow with the history.
 
 import type { Problem } from '../problems.ts';
-import { refusalOfRetry } from './operating.ts';
+import { refusalOfRetry } from './run-commands.ts';
 import {
   type AnyShard,
   type Entry,

@@ -5,7 +5,7 @@ import type { Outcome } from './ids.ts';
 import type { Listing } from './inputs.ts';
 import { keyBaseOf } from './key-base.ts';
 import { statusOf, uidOf } from './packed-runs.ts';
-import { remainingOf, targetOf } from './remaining.ts';
+import { remainingOf, targetOf } from './remaining-effects.ts';
 import { indexedRun } from './shard-runs.ts';
 import {
   type AnyShard,

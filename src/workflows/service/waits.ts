@@ -12,7 +12,7 @@ import {
   stopChildren,
   unavailable,
 } from './messages.ts';
-import { targetOf } from './remaining.ts';
+import { targetOf } from './remaining-effects.ts';
 import {
   arrive,
   dropEarlyCalls,

@@ -5,7 +5,7 @@
 import { must } from '../../base/assert.ts';
 import { type Change, noteOf } from '../service/state.ts';
 import { isSameValue } from '../values.ts';
-import { changedInputOf } from './accounting.ts';
+import { changedInputOf } from './history-check.ts';
 import { hasLost } from './listeners.ts';
 import type { Loan } from './loans.ts';
 import { Replay } from './replay.ts';

@@ -11,13 +11,13 @@ import { problemOf } from '../problems.ts';
 import type { Save } from '../service/inputs.ts';
 import { isEnd, noteOf } from '../service/state.ts';
 import { type Claim, type Tail, versionIn } from '../service/views.ts';
-import type { Saved } from '../service/working.ts';
+import type { Saved } from '../service/worker-commands.ts';
 import { unreadNotesOf } from './borrowed-signals.ts';
+import { errorAt } from './error-reports.ts';
 import type { Hold, Host } from './hold.ts';
 import { lostStepsOf, otherLostStepsOf } from './lost-steps.ts';
 import { type Next, Planner } from './planner.ts';
 import { Replay } from './replay.ts';
-import { errorAt } from './reporting.ts';
 import { Steps } from './steps.ts';
 import { Unsaved } from './unsaved.ts';
 

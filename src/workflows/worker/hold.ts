@@ -3,7 +3,7 @@
 
 import type { Link } from '../link.ts';
 import type { Claim } from '../service/views.ts';
-import type { Reporter } from './reporting.ts';
+import type { Reporter } from './error-reports.ts';
 
 /** What an execution needs of its worker. */
 export interface Host {

@@ -15,7 +15,7 @@ import type { RecipeRequest, RecipeService } from '../../../src/recipe-routes/re
 import { send } from '../../../src/recipes/calls/context.ts';
 import { recipeMachine } from '../../../src/recipes/index.ts';
 import { release } from '../../../src/recipes/leases/table.ts';
-import { serveRecipes } from '../../../src/recipes/node/serving.ts';
+import { serveRecipes } from '../../../src/recipes/node/remote-recipes.ts';
 import { memoryNetwork } from '../../../src/transport/memory.ts';
 import { memoryWal } from '../../../src/wal/memory.ts';
 

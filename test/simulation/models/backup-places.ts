@@ -6,8 +6,8 @@
 // mishap that passes leaves no gap.
 
 import { recordsPrefix } from '../../../src/backup/format.ts';
-import { mergeLimits } from '../../../src/backup/merging.ts';
 import { newestRecord } from '../../../src/backup/objects.ts';
+import { mergeLimits } from '../../../src/backup/record-merges.ts';
 import { spanAt } from '../../../src/backup/spans.ts';
 import { messageOf } from '../../../src/base/thrown.ts';
 import { continuousSource, findCut } from '../../../src/offline/backup/continuous-source.ts';

@@ -12,19 +12,19 @@ import { singleSource } from '../../../src/offline/backup/single-source.ts';
 import { checkedContents, type RestoreSource } from '../../../src/offline/backup/source.ts';
 import { serviceStepCodec, serviceStepType } from '../../../src/ports/service-steps.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
-import { commandsIn } from '../../../src/testing/cluster/traffic.ts';
-import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
-import { snapshotDataOf } from '../../../src/testing/snapshot-bytes.ts';
-import type { Answer } from '../../../src/typed/instance.ts';
-import { hashRange } from '../../../src/typed/service/deliveries.ts';
-import { encodeRequest } from '../../../src/typed/service/formats.ts';
+import type { Answer } from '../../../src/services/instance.ts';
+import { hashRange } from '../../../src/services/service/deliveries.ts';
+import { encodeRequest } from '../../../src/services/service/formats.ts';
 import {
   encodeMessageStep,
   type MessageStep,
   messagesType,
-} from '../../../src/typed/service/messages/formats.ts';
-import { type OutboxPage, outboxCall } from '../../../src/typed/service/messages/outbox.ts';
-import { dataCodec } from '../../../src/typed/table/data-codec.ts';
+} from '../../../src/services/service/messages/formats.ts';
+import { type OutboxPage, outboxCall } from '../../../src/services/service/messages/outbox.ts';
+import { dataCodec } from '../../../src/services/table/data-codec.ts';
+import { commandsIn } from '../../../src/testing/cluster/traffic.ts';
+import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
+import { snapshotDataOf } from '../../../src/testing/snapshot-bytes.ts';
 import { type Account, audit, bankIn } from '../../support/bank.ts';
 import { received } from './backups.ts';
 import { type Model, type ModelProcess, type ModelRun, within } from './support/model.ts';

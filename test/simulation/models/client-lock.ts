@@ -6,11 +6,15 @@
 import { FreeKommanderError } from '../../../src/base/errors.ts';
 import { onAbort } from '../../../src/base/on-abort.ts';
 import { newContext, sleep } from '../../../src/recipes/calls/context.ts';
-import { followingLink } from '../../../src/recipes/calls/following.ts';
+import { followingLink } from '../../../src/recipes/calls/long-polls.ts';
 import { type Lease, recipeMachine, type SharedRecipes } from '../../../src/recipes/index.ts';
 import type { WaitOptions } from '../../../src/recipes/library.ts';
 import type { NodeContext } from '../../../src/recipes/node/partition.ts';
-import { awaitChange, checkedCall, serveRecipes } from '../../../src/recipes/node/serving.ts';
+import {
+  awaitChange,
+  checkedCall,
+  serveRecipes,
+} from '../../../src/recipes/node/remote-recipes.ts';
 import { sharedRecipes } from '../../../src/recipes/shared.ts';
 import type { Model, ModelProcess } from './support/model.ts';
 import { expectFault, patience } from './support/recipe-model.ts';

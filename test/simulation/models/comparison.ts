@@ -5,7 +5,7 @@
 import { must } from '../../../src/base/assert.ts';
 import { utf8Bytes } from '../../../src/base/bytes.ts';
 import { isKommanderError } from '../../../src/base/errors.ts';
-import { comparisonDelayMs } from '../../../src/node/replica/comparison/schedule.ts';
+import { comparisonDelayMs } from '../../../src/node/replica/divergence/schedule.ts';
 import type { CommittedEntry } from '../../../src/ports/state-machine.ts';
 import type { NodeId } from '../../../src/ports/transport.ts';
 import type { PartitionId } from '../../../src/ports/wal.ts';

@@ -5,8 +5,8 @@
 
 import { gapMsMin, recordsPrefix, stateName } from '../../../src/backup/format.ts';
 import { newestRecord } from '../../../src/backup/objects.ts';
-import { checkSpans } from '../../../src/offline/backup/checking.ts';
 import { continuousSource, findCut } from '../../../src/offline/backup/continuous-source.ts';
+import { checkSpans } from '../../../src/offline/backup/restorable-times.ts';
 import type { KeyValueMachine } from '../../../src/testing/simulation/clients/key-value-workload.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
 import { memoryStore } from '../../support/memory-store.ts';

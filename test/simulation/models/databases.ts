@@ -6,10 +6,10 @@
 import { closeSync, openSync, writeSync } from 'node:fs';
 import { command, defineMachine, query } from '../../../src/index.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
+import { instanceOf } from '../../../src/services/machine.ts';
 import type { DatabaseFile, Opened } from '../../../src/sqlite/database-file.ts';
 import { sqlite } from '../../../src/sqlite/index.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
-import { instanceOf } from '../../../src/typed/machine.ts';
 import type { Model, ModelClient, ModelProcess, ModelRun } from './support/model.ts';
 import { answerOf } from './support/play.ts';
 import { serviceParts } from './support/service-model.ts';

@@ -12,7 +12,7 @@ import {
   timestampWallMs,
 } from '../../../src/index.ts';
 import { readLease } from '../../../src/server/keys/leases/calls.ts';
-import { startSweeping } from '../../../src/server/keys/leases/sweeping.ts';
+import { startSweeping } from '../../../src/server/keys/leases/expired-keys.ts';
 import { queryKey, writeKey } from '../../../src/server/keys/routes/calls.ts';
 import { writeExtended } from '../../../src/server/keys/routes/extended-writes.ts';
 import {

@@ -3,8 +3,8 @@
 
 import { command, defineMachine } from '../../../src/index.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
+import { callType, decodeCall, encodeCall } from '../../../src/services/service/formats.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
-import { callType, decodeCall, encodeCall } from '../../../src/typed/service/formats.ts';
 import { type Model, within } from './support/model.ts';
 
 const counters = {

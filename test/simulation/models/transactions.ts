@@ -7,7 +7,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { assert, must } from '../../../src/base/assert.ts';
 import { utf8Bytes, utf8Text } from '../../../src/base/bytes.ts';
 import type { CommittedEntry } from '../../../src/ports/state-machine.ts';
-import { commitTransaction } from '../../../src/server/keys/routes/transacting.ts';
+import { commitTransaction } from '../../../src/server/keys/routes/transaction-routing.ts';
 import { listEntries } from '../../../src/server/keys/store/entry-listing.ts';
 import {
   decodeExtended,

@@ -6,7 +6,7 @@ import { must } from '../../../src/base/assert.ts';
 import { advanceTime } from '../../../src/base/log-time.ts';
 import type { CommittedEntry } from '../../../src/ports/state-machine.ts';
 import { type Queue, type RunningJob, recipeMachine } from '../../../src/recipes/index.ts';
-import type { NewJob } from '../../../src/recipes/queues/adding.ts';
+import type { NewJob } from '../../../src/recipes/queues/add-commands.ts';
 import type { Exchange, Grant } from '../../../src/recipes/queues/exchange.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
 import { timestampWallMs } from '../../../src/time/timestamp.ts';

@@ -1,8 +1,8 @@
 // `GET /metrics`. It answers from what this node knows, also before there is a node.
 
-import { findingsMetric } from '../../../node/api/metrics/collecting.ts';
+import { findingsMetric } from '../../../node/api/metrics/current-values.ts';
 import type { HttpRoute } from '../../group.ts';
-import { startingFindings } from '../starting.ts';
+import { startingFindings } from '../startup-diagnosis.ts';
 import { metricsAnswer } from './exposition.ts';
 
 export const metricsRoute: HttpRoute = {

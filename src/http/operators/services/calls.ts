@@ -12,13 +12,13 @@ import {
 import { shownJson } from '../../../base/shown-json.ts';
 import { callBytesMax } from '../../../client/protocol/services.ts';
 import type { Answer } from '../../../net/index.ts';
-import { isKey, keyLengthMax } from '../../../typed/service/formats.ts';
-import { valueCall } from '../../../typed/service/state-values.ts';
-import { storageOf } from '../../../typed/service/store.ts';
+import { isKey, keyLengthMax } from '../../../services/service/formats.ts';
+import { valueCall } from '../../../services/service/state-values.ts';
+import { storageOf } from '../../../services/service/store.ts';
 import type { HttpContext, Served } from '../../group.ts';
 import { onceOptions } from '../../idempotency.ts';
+import { answerText } from '../../services/admitted-call.ts';
 import { inputIn, plainJson } from '../../services/plain.ts';
-import { answerText } from '../../services/running.ts';
 import { optionsOf, someNumber, someText } from '../options.ts';
 import { askOwn, serviceFor } from './lookup.ts';
 

@@ -4,7 +4,7 @@
 import { KommanderError } from '../../../base/errors.ts';
 import { clientError, errorBody } from '../../../base/http-errors.ts';
 import type { Answer } from '../../../net/index.ts';
-import type { SqlCell, TableShape } from '../../../typed/service/tables.ts';
+import type { SqlCell, TableShape } from '../../../services/service/tables.ts';
 import type { HttpContext, Served } from '../../group.ts';
 import { optionsOf, someNumber, someText } from '../options.ts';
 import { type Statement, withStatement } from './sql.ts';

@@ -4,10 +4,10 @@
 
 import type { Answer } from '../../../net/index.ts';
 import type { FailedMessage } from '../../../node/shared/api/events.ts';
-import type { AnyDefinition } from '../../../typed/definition.ts';
+import type { AnyDefinition } from '../../../services/definition.ts';
 import type { HttpContext, Served } from '../../group.ts';
+import { answerText } from '../../services/admitted-call.ts';
 import { plainJson } from '../../services/plain.ts';
-import { answerText } from '../../services/running.ts';
 import { optionsOf, someNumber, someText } from '../options.ts';
 import { serviceFor } from './lookup.ts';
 

@@ -5,16 +5,16 @@
 import { KommanderError } from '../../../base/errors.ts';
 import type { KeyRouting } from '../../../cluster/hash-ranges.ts';
 import { type Answer, jsonAnswer } from '../../../net/index.ts';
-import { type ImportMark, importCall } from '../../../typed/service/imports.ts';
-import type { TableShape } from '../../../typed/service/tables.ts';
+import { type ImportMark, importCall } from '../../../services/service/imports.ts';
+import type { TableShape } from '../../../services/service/tables.ts';
 import type { HttpContext, Served } from '../../group.ts';
 import { optionsOf, someText } from '../options.ts';
 import { askOwn } from './lookup.ts';
 import { type PlanPart, withStatement } from './sql.ts';
 
-export type { ImportMark } from '../../../typed/service/imports.ts';
-export type { ColumnShape, TableShape } from '../../../typed/service/tables.ts';
-export { sqlLimits } from '../../../typed/service/tables.ts';
+export type { ImportMark } from '../../../services/service/imports.ts';
+export type { ColumnShape, TableShape } from '../../../services/service/tables.ts';
+export { sqlLimits } from '../../../services/service/tables.ts';
 
 /** A range of the service, in the form in which a batch names it. */
 export interface ImportRange extends Omit<PlanPart, 'changes'> {

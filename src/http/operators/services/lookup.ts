@@ -2,12 +2,12 @@
 
 import { invalidArgument, KommanderError } from '../../../base/errors.ts';
 import { shownJson } from '../../../base/shown-json.ts';
-import { ask } from '../../../node/api/routing/asking.ts';
+import { ask } from '../../../node/api/routing/encoded-queries.ts';
 import type { ServiceAccess } from '../../../node/api/routing/service-access.ts';
 import { accessOf } from '../../../node/api/routing/service-handles.ts';
 import type { ReadOptions } from '../../../node/shared/api/calls.ts';
 import type { Route } from '../../../node/shared/api/routing.ts';
-import type { AnyDefinition } from '../../../typed/definition.ts';
+import type { AnyDefinition } from '../../../services/definition.ts';
 import type { Served } from '../../group.ts';
 
 /** @throws INVALID_ARGUMENT */

@@ -5,11 +5,11 @@ import * as v from 'valibot';
 import { invalidArgument, isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { listed, sizeText } from '../../../base/wording.ts';
 import { type Answer, jsonAnswer } from '../../../net/index.ts';
-import { versionAt } from '../../../node/api/routing/asking.ts';
+import { versionAt } from '../../../node/api/routing/encoded-queries.ts';
 import type { MachineRange } from '../../../node/api/routing/machine-keys.ts';
 import type { ServiceAccess } from '../../../node/api/routing/service-access.ts';
 import { aborted } from '../../../node/shared/wait.ts';
-import { storageOf } from '../../../typed/service/store.ts';
+import { storageOf } from '../../../services/service/store.ts';
 import {
   type ChangePlan,
   type RowChanges,
@@ -20,13 +20,13 @@ import {
   sqlCall,
   sqlLimits,
   type TableTools,
-} from '../../../typed/service/tables.ts';
-import { findVersion } from '../../../typed/service/versions.ts';
+} from '../../../services/service/tables.ts';
+import { findVersion } from '../../../services/service/versions.ts';
 import type { HttpContext, Served } from '../../group.ts';
 import { optionsOf, someFlag, someNumber, someText } from '../options.ts';
 import { askOwn, serviceFor } from './lookup.ts';
 
-export type { SqlCell, TableDescription } from '../../../typed/service/tables.ts';
+export type { SqlCell, TableDescription } from '../../../services/service/tables.ts';
 
 /**
  * The most statements that run through one node at a time. Each may take several times

@@ -1,7 +1,7 @@
 // Logs and counts the bugs that a typed machine's `apply` has shown, and remembers the last one of
 // each partition.
 
-import type { ApplyBug } from '../../../typed/instance.ts';
+import type { ApplyBug } from '../../../services/instance.ts';
 import { observeMassEvent } from '../../replica/index.ts';
 import { messageText, nowMs } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';

@@ -7,8 +7,8 @@ import type { CertificateProblem, CertificateState } from '../../../ports/certif
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import type { Incident, SlowStatement } from '../../../typed/incidents.ts';
-import type { Troubles } from '../../../typed/service/answering.ts';
+import type { Incident, SlowStatement } from '../../../services/incidents.ts';
+import type { Troubles } from '../../../services/service/answer-query.ts';
 import type { Unreached } from '../../replica/index.ts';
 import type {
   MachineVersions,

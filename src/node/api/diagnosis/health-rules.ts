@@ -1,8 +1,8 @@
-// The findings that machines report of themselves (`typed/health.ts`), and their format.
+// The findings that machines report of themselves (`services/health.ts`), and their format.
 
 import { type Codec, choice, list, record, text } from '../../../base/codec.ts';
 import { few } from '../../../base/wording.ts';
-import { type Health, healthLimits, type MachineFinding } from '../../../typed/health.ts';
+import { type Health, healthLimits, type MachineFinding } from '../../../services/health.ts';
 import { type Finding, findingCauses } from '../../shared/index.ts';
 import type { ServiceReport } from './facts.ts';
 import { about } from './partition-rules.ts';

@@ -3,7 +3,7 @@
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText, listed } from '../../../base/wording.ts';
-import type { Unmovable } from '../../../typed/incidents.ts';
+import type { Unmovable } from '../../../services/incidents.ts';
 import type { Finding } from '../../shared/index.ts';
 import type { Facts, IncidentReport } from './facts.ts';
 import { about } from './partition-rules.ts';

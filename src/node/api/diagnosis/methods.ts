@@ -20,8 +20,8 @@ import type {
 import { badArgument, checkOpen, clusterIdOf, spaceOfName } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 import { explainPartition } from './answers.ts';
-import { collectFacts, ownFacts } from './collecting.ts';
 import { bestReplica, type Facts, lagOf, leaderAmong } from './facts.ts';
+import { collectFacts, ownFacts } from './member-facts.ts';
 import { findingsAbout, findingsOf, shortened, wholeFindingsOf } from './rules.ts';
 import { serviceRows } from './service-rows.ts';
 import { versionsById } from './version-rules.ts';

@@ -4,8 +4,8 @@
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText, few } from '../../../base/wording.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { Troubles } from '../../../typed/service/answering.ts';
-import type { Backlog } from '../../../typed/service/backlogs.ts';
+import type { Troubles } from '../../../services/service/answer-query.ts';
+import type { Backlog } from '../../../services/service/backlogs.ts';
 import { type Finding, messageText } from '../../shared/index.ts';
 import type { Facts, ServiceReport } from './facts.ts';
 import { healthFindings } from './health-rules.ts';

@@ -15,9 +15,9 @@ import {
   update,
 } from '../../../base/hash-spans.ts';
 import { nextTurn } from '../../../base/sleep.ts';
-import { cursorGone } from '../../../typed/service/consumers.ts';
-import { deliveryLimits, hashRange } from '../../../typed/service/deliveries.ts';
-import { passGaps, type Stretch } from '../../../typed/service/marks.ts';
+import { cursorGone } from '../../../services/service/consumers.ts';
+import { deliveryLimits, hashRange } from '../../../services/service/deliveries.ts';
+import { passGaps, type Stretch } from '../../../services/service/journal-watermarks.ts';
 import {
   batchOf,
   failureOf,

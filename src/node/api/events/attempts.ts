@@ -3,9 +3,9 @@
 
 import { pauseAfterAttempt } from '../../../base/backoff.ts';
 import { spanAt } from '../../../base/hash-spans.ts';
-import { type FailureReport, hashRange } from '../../../typed/service/deliveries.ts';
-import type { Stretch } from '../../../typed/service/marks.ts';
-import type { JournalRecord } from '../../../typed/service/store.ts';
+import { type FailureReport, hashRange } from '../../../services/service/deliveries.ts';
+import type { Stretch } from '../../../services/service/journal-watermarks.ts';
+import type { JournalRecord } from '../../../services/service/store.ts';
 import type { WorkSettings } from './subscribe-options.ts';
 import type { ReadPage } from './subscription.ts';
 

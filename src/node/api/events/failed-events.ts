@@ -1,8 +1,8 @@
 // Lists, retries and removes the events at which all attempts of a consumer have failed.
 
 import { allHashes } from '../../../base/hash-spans.ts';
-import type { Failed, FailedRequest } from '../../../typed/service/deliveries.ts';
-import type { JournalRecord } from '../../../typed/service/store.ts';
+import type { Failed, FailedRequest } from '../../../services/service/deliveries.ts';
+import type { JournalRecord } from '../../../services/service/store.ts';
 import type { MachineRange } from '../routing/machine-keys.ts';
 import { contentOf } from './items.ts';
 import type { Journals } from './journals.ts';

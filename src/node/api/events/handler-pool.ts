@@ -3,8 +3,8 @@
 // claim.
 
 import type { Spans } from '../../../base/hash-spans.ts';
-import type { FailureReport } from '../../../typed/service/deliveries.ts';
-import type { Stretch } from '../../../typed/service/marks.ts';
+import type { FailureReport } from '../../../services/service/deliveries.ts';
+import type { Stretch } from '../../../services/service/journal-watermarks.ts';
 import type { MachineRange } from '../routing/machine-keys.ts';
 import type { WorkSettings } from './subscribe-options.ts';
 import type { Subscription } from './subscription.ts';

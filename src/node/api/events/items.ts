@@ -1,9 +1,9 @@
 // Makes the items of subscribers from the records of a journal.
 
 import { type SpanRange, type Spans, spanAt } from '../../../base/hash-spans.ts';
-import { causeIn } from '../../../typed/commands/kept-cause.ts';
-import { decodeValue } from '../../../typed/service/formats.ts';
-import type { JournalRecord } from '../../../typed/service/store.ts';
+import { causeIn } from '../../../services/commands/kept-cause.ts';
+import { decodeValue } from '../../../services/service/formats.ts';
+import type { JournalRecord } from '../../../services/service/store.ts';
 import type { ServiceAccess } from '../routing/service-access.ts';
 
 /** The hash under which a record of the page is read, and the id of that record. */

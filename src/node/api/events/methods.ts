@@ -3,18 +3,18 @@
 
 import { allHashes } from '../../../base/hash-spans.ts';
 import { isName } from '../../../base/option-table.ts';
-import type { ConsumerProgress } from '../../../typed/service/consumers.ts';
-import { failedName } from '../../../typed/service/messages/formats.ts';
+import type { ConsumerProgress } from '../../../services/service/consumers.ts';
+import { failedName } from '../../../services/service/messages/formats.ts';
 import type { EventMethods, SubscribeOptions, WaitOptions } from '../../shared/index.ts';
 import { badArgument, checkedOptions } from '../../shared/index.ts';
 import { checkRetry, failedMessageOf } from '../messages/failed.ts';
 import type { MachineRange } from '../routing/machine-keys.ts';
 import { accessTo } from '../routing/service-access.ts';
 import type { Owner } from '../routing/typed-handles.ts';
-import { consume, type Work } from './consuming.ts';
+import { consume, type Work } from './consume.ts';
 import { failedEventOf, listFailed, settleFailed } from './failed-events.ts';
-import { itemsOf } from './following.ts';
 import { Journals } from './journals.ts';
+import { itemsOf } from './live-records.ts';
 import { consumeSettings, subscriptionSettings } from './subscribe-options.ts';
 
 /** @param ownerOf is not called before the node is complete */

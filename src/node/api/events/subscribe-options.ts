@@ -12,20 +12,20 @@ import {
   timerMsMax,
 } from '../../../base/option-table.ts';
 import { isObject } from '../../../base/plain-object.ts';
-import type { Call } from '../../../typed/call.ts';
-import { parsed } from '../../../typed/commands/schema.ts';
+import type { Call } from '../../../services/call.ts';
+import { parsed } from '../../../services/commands/schema.ts';
 import {
   type Asked,
   buildSpanOf,
   keyOf,
   refusedArgument,
   sameSince,
-} from '../../../typed/service/calls.ts';
-import { leaseMsMax } from '../../../typed/service/consumers.ts';
-import { deliveryLimits, hashRange } from '../../../typed/service/deliveries.ts';
-import { isKey, keyLengthMax } from '../../../typed/service/formats.ts';
-import { type Beginning, beginnings } from '../../../typed/service/pages.ts';
-import type { Versions } from '../../../typed/service/versions.ts';
+} from '../../../services/service/calls.ts';
+import { leaseMsMax } from '../../../services/service/consumers.ts';
+import { deliveryLimits, hashRange } from '../../../services/service/deliveries.ts';
+import { isKey, keyLengthMax } from '../../../services/service/formats.ts';
+import { type Beginning, beginnings } from '../../../services/service/pages.ts';
+import type { Versions } from '../../../services/service/versions.ts';
 import type { ConsumeOptions, SubscribeOptions } from '../../shared/index.ts';
 import { checkedOptions } from '../../shared/index.ts';
 import type { ServiceAccess } from '../routing/service-access.ts';

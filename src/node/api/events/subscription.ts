@@ -16,22 +16,22 @@ import {
   update,
 } from '../../../base/hash-spans.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import type { Call } from '../../../typed/call.ts';
-import type { Answer } from '../../../typed/instance.ts';
-import { versionFailure } from '../../../typed/service/applying.ts';
-import { cursorGone } from '../../../typed/service/consumers.ts';
-import { passGaps } from '../../../typed/service/marks.ts';
-import type { Loss, Page, PageRequest } from '../../../typed/service/pages.ts';
+import type { Call } from '../../../services/call.ts';
+import type { Answer } from '../../../services/instance.ts';
+import { versionFailure } from '../../../services/service/apply-entry.ts';
+import { cursorGone } from '../../../services/service/consumers.ts';
+import { passGaps } from '../../../services/service/journal-watermarks.ts';
+import type { Loss, Page, PageRequest } from '../../../services/service/pages.ts';
 import { aborted } from '../../shared/index.ts';
 import type { MachineRange } from '../routing/machine-keys.ts';
 import { queryInBuild } from '../routing/mixed-calls.ts';
 import type { ServiceAccess } from '../routing/service-access.ts';
 import { Alarms } from './alarms.ts';
-import { configure } from './configuring.ts';
+import { configure } from './consumer-configuration.ts';
 import { type Cursor, emptyCursor, formatCursor } from './cursor.ts';
 import { contentOf, placeOf } from './items.ts';
 import { Journals, retryPauseMs } from './journals.ts';
-import type { PlacedRecord } from './sharing.ts';
+import type { PlacedRecord } from './shared-reads.ts';
 import type { StateCall, SubscriptionSettings } from './subscribe-options.ts';
 
 /** A named consumer acknowledges at least this often, between two items. */

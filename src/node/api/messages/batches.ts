@@ -8,10 +8,10 @@ import { doubled } from '../../../base/backoff.ts';
 import { advance, evenSpans, update } from '../../../base/hash-spans.ts';
 import { messageOf } from '../../../base/thrown.ts';
 import { hashEnd } from '../../../cluster/hash-ranges.ts';
-import { Failure, outcomeCodec } from '../../../typed/commands/outcome.ts';
-import type { Answer } from '../../../typed/instance.ts';
-import { hashRange } from '../../../typed/service/deliveries.ts';
-import { encodeRequest } from '../../../typed/service/formats.ts';
+import { Failure, outcomeCodec } from '../../../services/commands/outcome.ts';
+import type { Answer } from '../../../services/instance.ts';
+import { hashRange } from '../../../services/service/deliveries.ts';
+import { encodeRequest } from '../../../services/service/formats.ts';
 import {
   type Batch,
   type BatchReport,
@@ -20,8 +20,8 @@ import {
   messageLimits,
   messagesType,
   type Relayed,
-} from '../../../typed/service/messages/formats.ts';
-import { dataCodec } from '../../../typed/table/data-codec.ts';
+} from '../../../services/service/messages/formats.ts';
+import { dataCodec } from '../../../services/table/data-codec.ts';
 import { obstaclesOf, retry, whenMisrouted } from '../../peers/index.ts';
 import {
   awaitSwitch,

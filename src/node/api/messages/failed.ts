@@ -2,12 +2,12 @@
 // their sender, and checks their retries. They are stored in the same way as failed events.
 
 import { invalidArgument } from '../../../base/errors.ts';
-import { causeIn } from '../../../typed/commands/kept-cause.ts';
-import { decodeValue } from '../../../typed/service/formats.ts';
-import { convertedTwice, type Message } from '../../../typed/service/messages/formats.ts';
-import type { FailedMessageData } from '../../../typed/service/messages/receiving.ts';
-import { isConverted } from '../../../typed/service/messages/schema-runner.ts';
-import type { JournalRecord } from '../../../typed/service/store.ts';
+import { causeIn } from '../../../services/commands/kept-cause.ts';
+import { decodeValue } from '../../../services/service/formats.ts';
+import type { FailedMessageData } from '../../../services/service/messages/delivery.ts';
+import { convertedTwice, type Message } from '../../../services/service/messages/formats.ts';
+import { isConverted } from '../../../services/service/messages/schema-runner.ts';
+import type { JournalRecord } from '../../../services/service/store.ts';
 import type { FailedMessage } from '../../shared/index.ts';
 import type { ServiceAccess } from '../routing/service-access.ts';
 

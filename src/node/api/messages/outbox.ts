@@ -1,16 +1,16 @@
 // Asks the state machine of a relay's partition for its unsent messages. The machine may be in
 // another thread.
 
-import type { Answer } from '../../../typed/instance.ts';
-import { encodeRequest } from '../../../typed/service/formats.ts';
-import type { Parsed, Relayed } from '../../../typed/service/messages/formats.ts';
+import type { Answer } from '../../../services/instance.ts';
+import { encodeRequest } from '../../../services/service/formats.ts';
+import type { Parsed, Relayed } from '../../../services/service/messages/formats.ts';
 import {
   type OutboxPage,
   type OutboxRequest,
   outboxCall,
   type PendingRequest,
-} from '../../../typed/service/messages/outbox.ts';
-import { dataCodec } from '../../../typed/table/data-codec.ts';
+} from '../../../services/service/messages/outbox.ts';
+import { dataCodec } from '../../../services/table/data-codec.ts';
 import { isAtVersion, partitionMoved, routedVersion } from '../../replica/index.ts';
 import type { Api } from '../state/context.ts';
 import type { Relay } from '../state/messages.ts';

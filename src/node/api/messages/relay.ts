@@ -11,14 +11,14 @@ import {
   plainHashes,
   spaceOfHash,
 } from '../../../cluster/hash-ranges.ts';
-import { instanceOf } from '../../../typed/machine.ts';
+import { instanceOf } from '../../../services/machine.ts';
 import {
   encodeMessageStep,
   messageLimits,
   messagesType,
   type Relayed,
-} from '../../../typed/service/messages/formats.ts';
-import type { OutboxPage, Receiver } from '../../../typed/service/messages/outbox.ts';
+} from '../../../services/service/messages/formats.ts';
+import type { OutboxPage, Receiver } from '../../../services/service/messages/outbox.ts';
 import {
   checkedWrite,
   isLed,

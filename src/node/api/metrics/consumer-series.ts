@@ -1,6 +1,6 @@
 // The metrics of consumers. Their names are labels, because a machine has only a few.
 
-import type { Backlog } from '../../../typed/service/backlogs.ts';
+import type { Backlog } from '../../../services/service/backlogs.ts';
 import { serviceReports } from '../diagnosis/service-report.ts';
 import { consumersIn } from '../diagnosis/service-rules.ts';
 import type { Api } from '../state/context.ts';

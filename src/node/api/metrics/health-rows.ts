@@ -1,7 +1,7 @@
-// The metrics whose values machines report of themselves (`typed/health.ts`). They cover the
+// The metrics whose values machines report of themselves (`services/health.ts`). They cover the
 // replicas on this node, as of the last call of `watchServices`.
 
-import type { Gauge } from '../../../typed/health.ts';
+import type { Gauge } from '../../../services/health.ts';
 import { serviceReports } from '../diagnosis/service-report.ts';
 import type { Api } from '../state/context.ts';
 

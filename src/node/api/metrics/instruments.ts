@@ -8,7 +8,7 @@
 import type { BatchObservableResult, Histogram, Meter, Observable } from '@opentelemetry/api';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { Instruments, Metric, MetricPoint } from '../../shared/index.ts';
-import { bucketBoundsSeconds } from './collecting.ts';
+import { bucketBoundsSeconds } from './current-values.ts';
 import { type HistogramRow, metricTable } from './table.ts';
 
 export const heldDurationsMax = 256;

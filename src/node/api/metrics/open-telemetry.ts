@@ -6,7 +6,7 @@ import type { ContextManager, MeterProvider, TracerProvider } from '@opentelemet
 import { releaseVersion } from '../../../base/release.ts';
 import type { Metric, Observed } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
-import { metricsOf } from './collecting.ts';
+import { metricsOf } from './current-values.ts';
 import { openInstruments } from './instruments.ts';
 import { writeTracer } from './write-spans.ts';
 

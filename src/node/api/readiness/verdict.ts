@@ -17,8 +17,8 @@ import {
   machineNameOf,
 } from '../../replica/index.ts';
 import type { Api } from '../state/context.ts';
+import { isCutOff, isFirstStart, owedPartitionIds, reviewReadiness } from './catch-up-triggers.ts';
 import { awaitsVote } from './catching-up.ts';
-import { isCutOff, isFirstStart, owedPartitionIds, reviewReadiness } from './watching.ts';
 
 export const readinessReasonsMax = 100;
 

@@ -3,10 +3,10 @@
 
 import { hash } from 'node:crypto';
 import { isKommanderError } from '../../../base/errors.ts';
-import type { Call } from '../../../typed/call.ts';
-import { Failure } from '../../../typed/commands/outcome.ts';
-import { callIn } from '../../../typed/service/calls.ts';
-import type { Builds } from '../../../typed/service/versions.ts';
+import type { Call } from '../../../services/call.ts';
+import { Failure } from '../../../services/commands/outcome.ts';
+import { callIn } from '../../../services/service/calls.ts';
+import type { Builds } from '../../../services/service/versions.ts';
 import type { CallOptions, WaitOptions } from '../../shared/index.ts';
 import type { CallTime } from './call-time.ts';
 import { type Method, sameCall } from './service-access.ts';

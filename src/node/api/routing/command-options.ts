@@ -1,7 +1,7 @@
 // Turns the options of a command's call into those of its write.
 
-import type { Call } from '../../../typed/call.ts';
-import { encodeCall } from '../../../typed/service/formats.ts';
+import type { Call } from '../../../services/call.ts';
+import { encodeCall } from '../../../services/service/formats.ts';
 import type { CallOptions, HandleOptions } from '../../shared/index.ts';
 import { copyUnknownOptions } from '../../shared/index.ts';
 

@@ -4,8 +4,8 @@
 import { passGuards } from '../../../base/command-guards.ts';
 import { isThenable, watch } from '../../../base/thenables.ts';
 import { asError } from '../../../base/thrown.ts';
-import { resultOf } from '../../../typed/commands/outcome.ts';
-import type { Parsed } from '../../../typed/commands/schema.ts';
+import { resultOf } from '../../../services/commands/outcome.ts';
+import type { Parsed } from '../../../services/commands/schema.ts';
 import type { CallOptions, RoutedCommit } from '../../shared/index.ts';
 import { checkedOptions, noOptions } from '../../shared/index.ts';
 import type { Ending } from '../state/sessions.ts';

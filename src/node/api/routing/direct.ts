@@ -3,7 +3,7 @@
 // answer. Each call has one promise.
 
 import { isKommanderError } from '../../../base/errors.ts';
-import { callType } from '../../../typed/service/formats.ts';
+import { callType } from '../../../services/service/formats.ts';
 import { whenMisrouted } from '../../peers/index.ts';
 import type { DirectQuery } from '../../replica/index.ts';
 import {
@@ -16,7 +16,7 @@ import {
 } from '../../replica/index.ts';
 import type { HandleOptions, ReadOptions } from '../../shared/index.ts';
 import { nowMs, restMs, writeProbe } from '../../shared/index.ts';
-import { writeOnce } from '../sessions/gathering.ts';
+import { writeOnce } from '../sessions/pending-writes.ts';
 import type { Api } from '../state/context.ts';
 import type { Destination, Ending } from '../state/sessions.ts';
 

@@ -6,8 +6,8 @@
 
 import { invalidArgument } from '../../../base/errors.ts';
 import { hashEnd } from '../../../cluster/hash-ranges.ts';
-import type { Operation } from '../../../typed/commands/operations.ts';
-import { keyOf } from '../../../typed/service/calls.ts';
+import type { Operation } from '../../../services/commands/operations.ts';
+import { keyOf } from '../../../services/service/calls.ts';
 import type { MachineKeys, MachineRange } from './machine-keys.ts';
 
 export interface Draw {

@@ -3,7 +3,7 @@
 // calls go ahead, in whichever version it has, so a rolling deployment does not slow them down.
 
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { Versions } from '../../../typed/service/versions.ts';
+import type { Versions } from '../../../services/service/versions.ts';
 import { type EarlyCall, versionRefusal } from '../../replica/index.ts';
 import type { Route, WaitOptions } from '../../shared/index.ts';
 import { CallTime } from './call-time.ts';

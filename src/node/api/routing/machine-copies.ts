@@ -5,7 +5,7 @@
 import process from 'node:process';
 import { invalidArgument } from '../../../base/errors.ts';
 import { partOf } from '../../../base/parts.ts';
-import type { AnyDefinition } from '../../../typed/definition.ts';
+import type { AnyDefinition } from '../../../services/definition.ts';
 import { nameOfMachine } from '../../shared/index.ts';
 import type { Owner } from './typed-handles.ts';
 

@@ -13,8 +13,8 @@ import {
 import type { PartitionMap } from '../../../cluster/partition-map.ts';
 import type { ProposalInput, StateMachine } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { AnyDefinition } from '../../../typed/definition.ts';
-import { instanceOf } from '../../../typed/machine.ts';
+import type { AnyDefinition } from '../../../services/definition.ts';
+import { instanceOf } from '../../../services/machine.ts';
 import type { WriteArguments } from '../../replica/index.ts';
 import { checkedKey } from '../../replica/index.ts';
 import type { NodeSettings, Route, WaitOptions } from '../../shared/index.ts';

@@ -5,7 +5,7 @@ import { must } from '../../../base/assert.ts';
 import { partitionRefused } from '../../../cluster/map-commands.ts';
 import type { MachineFactory } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { TypedMachine } from '../../../typed/machine.ts';
+import type { TypedMachine } from '../../../services/machine.ts';
 import type {
   ChangesById,
   KommanderNode,

@@ -3,16 +3,16 @@
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { sleep } from '../../../base/sleep.ts';
-import type { Call } from '../../../typed/call.ts';
-import { parsed } from '../../../typed/commands/schema.ts';
-import { versionFailure } from '../../../typed/service/applying.ts';
-import { type Asked, callIn, keyOf } from '../../../typed/service/calls.ts';
-import { lastNumberOf } from '../../../typed/service/versions.ts';
+import type { Call } from '../../../services/call.ts';
+import { parsed } from '../../../services/commands/schema.ts';
+import { versionFailure } from '../../../services/service/apply-entry.ts';
+import { type Asked, callIn, keyOf } from '../../../services/service/calls.ts';
+import { lastNumberOf } from '../../../services/service/versions.ts';
 import { type EarlyCall, versionRefusal } from '../../replica/index.ts';
 import type { CallOptions, ReadOptions, Route, WaitOptions } from '../../shared/index.ts';
-import { versionAt } from './asking.ts';
 import { buildCallAt } from './build-calls.ts';
 import { CallTime } from './call-time.ts';
+import { versionAt } from './encoded-queries.ts';
 import { inTime, type Method, roundsMax, type ServiceAccess, sameCall } from './service-access.ts';
 
 export interface Pending<Options> {

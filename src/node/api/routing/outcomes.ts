@@ -4,10 +4,14 @@
 import { isKommanderError } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { noOutcomes, type Outcomes, wasRefused } from '../../../typed/commands/recent-outcomes.ts';
-import type { Answer, Instance } from '../../../typed/instance.ts';
-import { encodeRequest } from '../../../typed/service/formats.ts';
-import { dataCodec } from '../../../typed/table/data-codec.ts';
+import {
+  noOutcomes,
+  type Outcomes,
+  wasRefused,
+} from '../../../services/commands/recent-outcomes.ts';
+import type { Answer, Instance } from '../../../services/instance.ts';
+import { encodeRequest } from '../../../services/service/formats.ts';
+import { dataCodec } from '../../../services/table/data-codec.ts';
 import type { KommanderNode, TypedEntry } from '../../shared/index.ts';
 
 /** Log indexes for which a feed does not ask again, after a question has failed. */

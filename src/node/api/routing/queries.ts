@@ -5,14 +5,14 @@ import { KommanderError } from '../../../base/errors.ts';
 import { isThenable, watch } from '../../../base/thenables.ts';
 import { asError } from '../../../base/thrown.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { Call } from '../../../typed/call.ts';
-import type { Parsed } from '../../../typed/commands/schema.ts';
-import { versionFailure } from '../../../typed/service/applying.ts';
-import { decodeCall, encodeBinaryCall, encodeCall } from '../../../typed/service/formats.ts';
+import type { Call } from '../../../services/call.ts';
+import type { Parsed } from '../../../services/commands/schema.ts';
+import { versionFailure } from '../../../services/service/apply-entry.ts';
+import { decodeCall, encodeBinaryCall, encodeCall } from '../../../services/service/formats.ts';
 import type { CallOptions, ReadOptions, Route, WaitOptions } from '../../shared/index.ts';
 import { checkedOptions } from '../../shared/index.ts';
-import { ask } from './asking.ts';
 import { CallTime, withWorkTime } from './call-time.ts';
+import { ask } from './encoded-queries.ts';
 import { mixedCall, type Pending } from './mixed-calls.ts';
 import {
   asCaller,

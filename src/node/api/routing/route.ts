@@ -32,7 +32,7 @@ import {
 } from '../../replica/index.ts';
 import type { Probe, ReadOptions, Route, RoutedAnswer, RoutedCommit } from '../../shared/index.ts';
 import { badArgument, probed, writeProbe } from '../../shared/index.ts';
-import { sendGathered, writeOnce } from '../sessions/gathering.ts';
+import { sendGathered, writeOnce } from '../sessions/pending-writes.ts';
 import type { Api } from '../state/context.ts';
 
 /** The package's entry exports it from here, because the entry may not import `cluster`. */

@@ -5,8 +5,8 @@
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { sleep } from '../../../base/sleep.ts';
-import { Failure } from '../../../typed/commands/outcome.ts';
-import { callType } from '../../../typed/service/formats.ts';
+import { Failure } from '../../../services/commands/outcome.ts';
+import { callType } from '../../../services/service/formats.ts';
 import type { CallOptions, HandleOptions, RoutedCommit, WaitOptions } from '../../shared/index.ts';
 import { badArgument } from '../../shared/index.ts';
 import { afterRefusal, isOvertaken } from './build-calls.ts';

@@ -11,7 +11,7 @@ import type { RoutedCommit, WriteId, WriteRequest, WriteTrace } from '../../shar
 import { aborted, unpackResults } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 import type { OwnSession, SentGroup, SessionWrite } from '../state/sessions.ts';
-import { Submission } from './retrying.ts';
+import { Submission } from './retries.ts';
 import { addCommands, firstStamp, giveBack, takeSession, writeAlone } from './sessions.ts';
 
 /** Answers each of the calls, which are alike in partition, range and way of routing. */

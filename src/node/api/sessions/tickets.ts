@@ -29,8 +29,8 @@ import {
   retryingMs,
 } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
-import { sendAllGathered } from './gathering.ts';
-import { commitOf, Submission } from './retrying.ts';
+import { sendAllGathered } from './pending-writes.ts';
+import { commitOf, Submission } from './retries.ts';
 
 export function ticketMethods(api: Api): TicketMethods {
   return {

@@ -15,7 +15,7 @@ import { newOwnSessions, type OwnSessions } from './sessions.ts';
 
 /**
  * The attempts to rebuild one damaged replica. Times are on the monotonic clock.
- * @owner api/comparison
+ * @owner api/divergence
  */
 export interface Healing {
   count: number;
@@ -37,9 +37,9 @@ export interface Api extends Shared {
   readonly readiness: Readiness;
   readonly backups: Backups;
   readonly sessions: OwnSessions;
-  /** The partitions whose replica on this node is being rebuilt. @owner api/comparison */
+  /** The partitions whose replica on this node is being rebuilt. @owner api/divergence */
   readonly rebuilding: Set<PartitionId>;
-  /** @owner api/comparison */
+  /** @owner api/divergence */
   readonly healings: Map<PartitionId, Healing>;
   /** @owner api/messages */
   readonly relays: Map<PartitionId, Relay>;

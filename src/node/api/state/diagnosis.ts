@@ -4,8 +4,8 @@
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
-import type { Incident } from '../../../typed/incidents.ts';
-import type { Troubles } from '../../../typed/service/answering.ts';
+import type { Incident } from '../../../services/incidents.ts';
+import type { Troubles } from '../../../services/service/answer-query.ts';
 
 /** Measures how long one index takes to get where another one was. */
 export interface Delay {

@@ -4,7 +4,7 @@
 
 import type { Site } from '../../../cluster/hosts.ts';
 import type { PartitionMap, Policy } from '../../../cluster/partition-map.ts';
-import { commitMap } from '../map/committing.ts';
+import { commitMap } from '../map/map-commands.ts';
 import { leadsSystem, type Operation } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 

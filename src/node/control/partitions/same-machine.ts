@@ -4,7 +4,7 @@
 import { partitionRefused } from '../../../cluster/map-commands.ts';
 import { machineField } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { instanceOf } from '../../../typed/machine.ts';
+import { instanceOf } from '../../../services/machine.ts';
 import { partitionOf } from '../../replica/index.ts';
 import type { Control } from '../state/context.ts';
 

@@ -8,11 +8,11 @@ import {
   stopStrandedSources,
   storeRanges,
 } from '../../replica/index.ts';
-import { fetchMap, followMap } from '../map/committing.ts';
+import { fetchMap, followMap } from '../map/map-commands.ts';
 import type { Control } from '../state/context.ts';
-import { abandonChanges } from './abandoning.ts';
-import { driveChanges } from './driving.ts';
-import { tickNaming } from './naming.ts';
+import { abandonChanges } from './abandoned-changes.ts';
+import { tickNaming } from './named-partitions.ts';
+import { driveChanges } from './split-merge-phases.ts';
 import { examineStrays } from './strays.ts';
 
 /** Called at every tick. */

@@ -7,9 +7,9 @@ import { EntryKind, payloadOf, type ReplicaId } from '../../../raft/types.ts';
 import { systemTypes } from '../../shared/index.ts';
 import { isAtVersion, partitionMoved } from '../range-versions.ts';
 import type { Replicas } from '../state/context.ts';
-import { hasReceipt } from '../state/ledger.ts';
 import type { Partition } from '../state/partition.ts';
 import type { Proposal } from '../state/proposals.ts';
+import { hasReceipt } from '../state/sessions.ts';
 
 /** @throws PARTITION_MOVED, PROPOSAL_DROPPED */
 export function checkAppendable(

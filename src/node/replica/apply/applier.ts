@@ -18,19 +18,19 @@ import {
   storedName,
   systemTypes,
 } from '../../shared/index.ts';
-import { forgetOutcomes } from '../comparison/doubts.ts';
-import { compareAtCheckpoint, noteChanged } from '../comparison/schedule.ts';
+import { forgetOutcomes } from '../divergence/divergences.ts';
+import { compareAtCheckpoint, noteChanged } from '../divergence/schedule.ts';
 import { failCallersOfRemoved } from '../failure.ts';
 import { machineFailed } from '../machine-failed.ts';
 import { settleMembershipWaits } from '../membership/changes.ts';
 import { noteVotersChanged } from '../membership/two-voters.ts';
-import { replayCountMax } from '../memory/fitting.ts';
+import { replayCountMax } from '../memory/restore-limit.ts';
 import { countBeforePause, runDuePause } from '../pauses.ts';
 import { settleApplied, settleSkipped } from '../proposals/proposals.ts';
 import { tryApplyStep } from '../ranges/steps.ts';
 import { settleReads } from '../reads/reads.ts';
-import { announcingSwitch } from '../service-steps/blocking.ts';
-import { noteServiceChanged } from '../service-steps/firing.ts';
+import { noteServiceChanged } from '../service-steps/due-timers.ts';
+import { announcingSwitch } from '../service-steps/migration-cost.ts';
 import { forgetPassedStop } from '../skips/stops.ts';
 import { takeCheckpoint } from '../snapshots/bases.ts';
 import {
@@ -55,8 +55,8 @@ import { enterStage, resumeAfter } from '../units/stages.ts';
 import { noteSwitch, reviewVersion } from '../versions/own-version.ts';
 import { batchCount } from './batch-size.ts';
 import { deliverPlain, deliverWithLedger } from './delivery.ts';
-import { skipUnit, usesStore } from './skipping.ts';
 import { trimCache } from './tail-cache.ts';
+import { skipUnit, usesStore } from './unusable-store.ts';
 
 /**
  * Executes the queued units until the queue is empty, a unit is asynchronous, or the node's time

@@ -18,14 +18,14 @@ import {
   packedResult,
   writeIdCodec,
 } from '../../shared/index.ts';
-import { noteShown } from '../lag/lagging.ts';
+import { noteShown } from '../lag/lagging-replica.ts';
 import { callLeader, ledPartition } from '../leadership/leader-calls.ts';
-import { receiptCodec } from '../ledger/ledger-format.ts';
-import { type LedgerAttempt, submitAttempt } from '../ledger/submitting.ts';
 import { checkForwardedSizes } from '../proposals/forwarded.ts';
+import { type LedgerAttempt, submitAttempt } from '../sessions/requests.ts';
+import { receiptCodec } from '../sessions/table-format.ts';
 import type { Replicas } from '../state/context.ts';
-import type { Outcome } from '../state/ledger.ts';
 import type { Partition } from '../state/partition.ts';
+import type { Outcome } from '../state/sessions.ts';
 import { type Addressed, addressed, addressOf } from './remote.ts';
 import { checkServing } from './requests.ts';
 

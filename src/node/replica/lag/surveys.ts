@@ -20,7 +20,7 @@ import { isRunning, type Partition } from '../state/partition.ts';
 import { isSwitching } from '../state/service-steps.ts';
 import type { PulseExchange } from '../state/ticks/quiet.ts';
 import { ownTimeoutMs } from '../ticks/timeouts.ts';
-import { cannotStore, committedIndex, notePeerPositions } from './lagging.ts';
+import { cannotStore, committedIndex, notePeerPositions } from './lagging-replica.ts';
 
 export const lagLimits = {
   /** Election timeouts for the answer of a peer. */

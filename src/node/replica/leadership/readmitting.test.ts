@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { connect, layersOf } from '../../../../test/support/layers.ts';
-import { hasCaughtUp } from '../membership/readmitting.ts';
+import { hasCaughtUp } from '../membership/readmission-leader.ts';
 import type { Partition } from '../state/partition.ts';
 
 test('a learner has not caught up before it has stored the present members', async () => {

@@ -3,10 +3,10 @@
 import type { FrameItem, NodeId } from '../../../ports/transport.ts';
 import type { PeerMessage } from '../../../raft/types.ts';
 import { isUnheard, noteReceiving } from '../../peers/index.ts';
-import { noteLeaderPosition } from '../lag/lagging.ts';
+import { noteLeaderPosition } from '../lag/lagging-replica.ts';
 import { showsLostLog } from '../membership/denials.ts';
 import { handlePropose, handleProposeResponse, refuseStray } from '../proposals/forwarded.ts';
-import { screenAppend } from '../ranges/screening.ts';
+import { screenAppend } from '../ranges/message-filter.ts';
 import { breaksPromise } from '../reads/promises.ts';
 import { passesGate } from '../skip-gate.ts';
 import {
@@ -15,8 +15,8 @@ import {
   handleFetchRefusal,
   handleSnapshotPiece,
 } from '../snapshots/receiving.ts';
+import { handleSnapshotPieceRequest } from '../snapshots/send-for-leader.ts';
 import { handleSnapshotProgress } from '../snapshots/sending.ts';
-import { handleSnapshotPieceRequest } from '../snapshots/serving.ts';
 import type { Replicas } from '../state/context.ts';
 import { isInDoubt, isUnusable, type Partition } from '../state/partition.ts';
 import { isDiskFull, isQueueFull } from '../storage/queue.ts';

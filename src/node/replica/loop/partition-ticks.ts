@@ -4,10 +4,10 @@
 
 import { forgetLeader, hasReady, isCampaignDue, shrink, tick } from '../../../raft/raft.ts';
 import { nowMs } from '../../shared/index.ts';
-import { cannotStore, needsSurvey } from '../lag/lagging.ts';
+import { cannotStore, needsSurvey } from '../lag/lagging-replica.ts';
 import { repeatHandOver } from '../leadership/handing-over.ts';
 import { expireLeaderWaits } from '../leadership/leadership.ts';
-import { advanceReadmissions, noteCommitIndex } from '../membership/readmitting.ts';
+import { advanceReadmissions, noteCommitIndex } from '../membership/readmission-leader.ts';
 import { timedOut } from '../proposals/errors.ts';
 import { expireProposals } from '../proposals/proposals.ts';
 import { awaitsPromise } from '../reads/promises.ts';

@@ -23,8 +23,8 @@ import { submitRead } from '../reads/reads.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { guard } from '../turns.ts';
+import { hasCaughtUp, returningNodes } from './readmission-leader.ts';
 import { formerReplicas } from './readmission-step.ts';
-import { hasCaughtUp, returningNodes } from './readmitting.ts';
 
 /** The members as their leader knows them. Node ids, ascending. */
 export interface LeaderAnswer {

@@ -13,10 +13,10 @@ import type { MemoryLimit } from '../../shared/index.ts';
 import { typeText } from '../../shared/index.ts';
 import type { Write } from '../proposals/write.ts';
 import type { Replicas } from '../state/context.ts';
-import { hasReceipt, keyPrefix } from '../state/ledger.ts';
 import type { Shortage } from '../state/memory.ts';
 import type { Partition } from '../state/partition.ts';
-import { measureMemory, roomBytesOf } from './measuring.ts';
+import { hasReceipt, keyPrefix } from '../state/sessions.ts';
+import { measureMemory, roomBytesOf } from './memory-usage.ts';
 import { holdsState, needsMemory } from './state-sizes.ts';
 
 /**

@@ -9,11 +9,11 @@ import type { Entry } from '../../../raft/types.ts';
 import { decodePayload, isNodeStopped, originalEntry } from '../../shared/index.ts';
 import { stopPartition } from '../failure.ts';
 import { moveOf } from '../feed/moves.ts';
-import { splitLedger } from '../ledger/replica.ts';
 import { machineFailed } from '../machine-failed.ts';
 import { settleApplied } from '../proposals/proposals.ts';
 import { stepIn } from '../range-versions.ts';
-import { stepNaming } from '../skips/naming.ts';
+import { splitLedger } from '../sessions/replica.ts';
+import { stepNaming } from '../skips/failing-entry.ts';
 import { missingMethods, replaceRange } from '../snapshots/range-machine.ts';
 import type { Replicas } from '../state/context.ts';
 import { isUnusable, type Partition } from '../state/partition.ts';
@@ -23,10 +23,10 @@ import { markDirty } from '../turns.ts';
 import { enqueueNext, noteMachineAt } from '../units/queue.ts';
 import { sealedFor, sealedSource } from './fence.ts';
 import { canCopy } from './in-memory.ts';
-import { takeSource } from './merging.ts';
-import { noteRangeStored } from './screening.ts';
-import { seedTarget } from './splitting.ts';
-import { storeSoon } from './storing.ts';
+import { takeSource } from './merge.ts';
+import { noteRangeStored } from './message-filter.ts';
+import { storeSoon } from './pending-snapshots.ts';
+import { seedTarget } from './split.ts';
 
 /**
  * @returns false if the node has stopped meanwhile

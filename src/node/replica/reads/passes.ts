@@ -4,9 +4,9 @@
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { asError } from '../../../base/thrown.ts';
-import type { Answer, Instance, QueryLimits } from '../../../typed/instance.ts';
-import { instanceOf } from '../../../typed/machine.ts';
-import { versionFailure } from '../../../typed/service/applying.ts';
+import type { Answer, Instance, QueryLimits } from '../../../services/instance.ts';
+import { instanceOf } from '../../../services/machine.ts';
+import { versionFailure } from '../../../services/service/apply-entry.ts';
 import { readProbe, Wait } from '../../shared/index.ts';
 import { refused } from '../machine-failed.ts';
 import { isAtVersion, partitionMoved, routedVersion } from '../range-versions.ts';

@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { invalidOption } from '../../../base/errors.ts';
 import { developmentId } from '../../../base/node-limits.ts';
 import type { PartitionMap } from '../../../cluster/partition-map.ts';
-import { beginAnew } from '../../../typed/service/versions.ts';
+import { beginAnew } from '../../../services/service/versions.ts';
 import { isAvailable } from '../../peers/index.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
@@ -16,7 +16,7 @@ import {
   reviewVersion,
   storedVersionOf,
 } from '../versions/own-version.ts';
-import { commitNumber } from './numbering.ts';
+import { commitNumber } from './build-numbers.ts';
 import { noteStepFailed } from './steps.ts';
 
 /** Called for each new map, before a replica can get an entry that depends on it. */

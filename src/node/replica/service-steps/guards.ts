@@ -9,8 +9,8 @@ import { callPeer, poll } from '../../peers/index.ts';
 import type { WaitLimits } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import { lackText, planSwitch, type Survey } from '../versions/switch-plan.ts';
+import { trialTopic } from './dry-runs.ts';
 import { survey } from './survey.ts';
-import { trialTopic } from './trials.ts';
 
 /** Why one of these nodes must get no replica or vote in a partition, if it has said so. */
 export async function codeRefusal(

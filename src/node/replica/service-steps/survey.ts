@@ -24,9 +24,9 @@ import { hasReplica, type Partition } from '../state/partition.ts';
 import type { Offer } from '../versions/build-rules.ts';
 import { heldVersionOf, machineNameOf, neededVersionOf } from '../versions/own-version.ts';
 import type { CodeFacts, Facts, Member, ReplicaFacts, Survey } from '../versions/switch-plan.ts';
+import { lastTrialOf, validTrial } from './dry-runs.ts';
 import type { MachineSurvey } from './first-switch.ts';
-import { lastTrialOf, validTrial } from './trials.ts';
-import { busyText } from './under-way.ts';
+import { busyText } from './running-migrations.ts';
 
 /** The partitions that one call asks about. */
 const askedMax = 1_024;

@@ -1,4 +1,4 @@
-// Stores the copy of another replica's state, for a rebuild (`apply/replacing.ts`).
+// Stores the copy of another replica's state, for a rebuild (`apply/state-replacement.ts`).
 
 import type { LogIndex, Term } from '../../../raft/types.ts';
 import type { SnapshotDescriptor } from '../../shared/index.ts';

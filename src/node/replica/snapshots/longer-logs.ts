@@ -9,7 +9,7 @@ import { callPeer } from '../../peers/index.ts';
 import type { WaitLimits } from '../../shared/index.ts';
 import { limitsOf, waited } from '../../shared/index.ts';
 import { stopPartition } from '../failure.ts';
-import { pageTopic } from '../feed/serving.ts';
+import { pageTopic } from '../feed/log-pages.ts';
 import { submitTransfer } from '../leadership/leadership.ts';
 import { isLeading } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';

@@ -1,5 +1,6 @@
 // Sends the pieces of a stored snapshot within the node's rate limit, for the leader (`sending.ts`)
-// or for a member that sends on its behalf (`serving.ts`). Those two decide which piece is next.
+// or for a member that sends on its behalf (`send-for-leader.ts`). Those two decide which piece is
+// next.
 
 import { crc32 } from 'node:zlib';
 import { assert, must } from '../../../base/assert.ts';

@@ -1,7 +1,7 @@
 // The size of a typed state is known only after a snapshot. So a node with a quota asks for a
 // checkpoint when the known size may be wrong enough to matter.
 
-import { instanceOf } from '../../../typed/machine.ts';
+import { instanceOf } from '../../../services/machine.ts';
 import type { Replicas } from '../state/context.ts';
 
 /** A state near its quota is measured after this share of the quota was written to its log. */

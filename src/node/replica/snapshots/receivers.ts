@@ -1,6 +1,6 @@
 // Keeps what a peer needs to finish a snapshot although the leader changes: on every member the log
-// after that snapshot, and on its sender the snapshot itself (`fetching.ts`). The peer reminds all
-// members once per election timeout.
+// after that snapshot, and on its sender the snapshot itself (`resumed-transfer.ts`). The peer
+// reminds all members once per election timeout.
 
 import type { NodeId, SnapshotIdentity } from '../../../ports/transport.ts';
 import { type LogIndex, Role, type Snapshot } from '../../../raft/types.ts';

@@ -1,7 +1,7 @@
 // Receives a snapshot. Its pieces are written to a file as they arrive. Once the file is complete
 // and synced, the core gets the complete message and installs it in order with appends. An
 // unfinished file survives lost connections, leader changes and restarts: a later transfer of the
-// same bytes resumes it. If a new leader has other bytes, see `fetching.ts`.
+// same bytes resumes it. If a new leader has other bytes, see `resumed-transfer.ts`.
 
 import { crc32 } from 'node:zlib';
 import { assert } from '../../../base/assert.ts';
@@ -34,6 +34,8 @@ import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { SnapshotReceive } from '../state/snapshots.ts';
 import { guard, markDirty, stepPartition } from '../turns.ts';
+import { peerWindowBytes } from './piece-buffers.ts';
+import { endOutgoingTransfers, isSame, transmit } from './pieces.ts';
 import {
   askForPieces,
   beginFetching,
@@ -42,9 +44,7 @@ import {
   patienceLimits,
   remindMembers,
   tickFetching,
-} from './fetching.ts';
-import { peerWindowBytes } from './piece-buffers.ts';
-import { endOutgoingTransfers, isSame, transmit } from './pieces.ts';
+} from './resumed-transfer.ts';
 import { discarded, isNeeded, isStoreFailure, sweepSnapshots } from './stored.ts';
 
 /** Size limit of a snapshot that a node accepts. */

@@ -15,9 +15,9 @@ import {
   storedData,
   storedName,
 } from '../../shared/index.ts';
-import { restoreLedger } from '../ledger/replica.ts';
 import { adviceFor, lackedVersion, machineFailed } from '../machine-failed.ts';
-import { restorePacing } from '../memory/fitting.ts';
+import { restorePacing } from '../memory/restore-limit.ts';
+import { restoreLedger } from '../sessions/replica.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasOtherVoter, isUnusable, type Partition } from '../state/partition.ts';
 import { closeForReads } from '../state/ranges.ts';

@@ -4,7 +4,7 @@
 import { readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { storeFileName } from '../../../typed/instance.ts';
+import { storeFileName } from '../../../services/instance.ts';
 
 export async function removeStoreFiles(directory: string, partitionId: PartitionId): Promise<void> {
   const names = await readdir(directory).catch((error: unknown) => {

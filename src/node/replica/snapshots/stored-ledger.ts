@@ -6,10 +6,10 @@ import { nextTurn } from '../../../base/sleep.ts';
 import type { SnapshotData } from '../../../ports/state-machine.ts';
 import type { SnapshotDescriptor } from '../../shared/index.ts';
 import { ledgerPart, partOf, storedData } from '../../shared/index.ts';
-import { decodeLedger } from '../ledger/ledger-format.ts';
+import { decodeLedger } from '../sessions/table-format.ts';
 import type { Replicas } from '../state/context.ts';
-import type { Ledger } from '../state/ledger.ts';
 import type { Partition } from '../state/partition.ts';
+import type { Ledger } from '../state/sessions.ts';
 import { damagedBase, openStored } from './stored.ts';
 
 /** @throws WAL_CORRUPT */

@@ -1,5 +1,6 @@
 // The callers of plain writes that share one proposal, with one entry each
-// (`proposals/sharing.ts`). To the rest of the node they are one caller who waits for a batch.
+// (`proposals/shared-proposals.ts`). To the rest of the node they are one caller who waits for a
+// batch.
 
 import { must } from '../../../base/assert.ts';
 import type { CommitResult, Probe, WaitLimits } from '../../shared/index.ts';

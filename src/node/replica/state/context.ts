@@ -10,10 +10,9 @@ import type { Peers } from '../../peers/index.ts';
 import type { Shared, WaitLimits } from '../../shared/index.ts';
 import { nowMs } from '../../shared/index.ts';
 import type { AppendPause } from './appending.ts';
-import { type Comparisons, newComparisons } from './comparison.ts';
+import { type Comparisons, newComparisons } from './divergence.ts';
 import { type NodeLag, newNodeLag } from './lag.ts';
 import type { Stall } from './leadership.ts';
-import { type LedgerWork, newLedgerWork } from './ledger.ts';
 import type { VoterCheck } from './membership.ts';
 import { type MemoryWatch, newMemoryWatch } from './memory.ts';
 import { type NodeOutcomes, newNodeOutcomes } from './outcomes.ts';
@@ -22,6 +21,7 @@ import { type Answers, newAnswers } from './proposals.ts';
 import { type NodeRanges, newNodeRanges } from './ranges.ts';
 import type { LeasePromises } from './reads.ts';
 import { newServiceSteps, type ServiceSteps } from './service-steps.ts';
+import { type LedgerWork, newLedgerWork } from './sessions.ts';
 import { newSkips, type Skips } from './skips.ts';
 import type { Batches } from './ticks/batching.ts';
 import { newPacing, type Pacing } from './ticks/pacing.ts';
@@ -59,7 +59,9 @@ export interface ReplicaOwner {
   readonly onUnwatched: (partition: Partition) => void;
 }
 
-/** The calls that go upwards within this layer. `building.ts` connects them to their functions. */
+/**
+ * The calls that go upwards within this layer. `build-layers.ts` connects them to their functions.
+ */
 export interface Loop {
   /** Opens a partition with its state machine while the node runs. */
   readonly openPartition: (stored: StoredPartition) => Partition;

@@ -65,8 +65,8 @@ export interface NodeLag {
    */
   isOutdone: boolean;
   /**
-   * The application's thread has not answered the node's. `worker/thread/watchdog.ts` sets this,
-   * and decides how long such a node may lead.
+   * The application's thread has not answered the node's. `worker-thread/thread/watchdog.ts` sets
+   * this, and decides how long such a node may lead.
    */
   isApplicationSilent: boolean;
 }

@@ -8,7 +8,7 @@ import type { Verdict } from '../../shared/index.ts';
 /**
  * The outcomes of consecutive indexes. Each has a mark (see `markBits`) and the hash of its result,
  * of 32 bits each.
- * @owner replica/comparison
+ * @owner replica/divergence
  */
 export interface Chunk {
   readonly fromIndex: LogIndex;
@@ -40,7 +40,7 @@ export type Difference = (typeof differences)[number];
 /**
  * The worst difference that a replica has found in itself, until its state is found equal to that
  * of its dissenters, or is replaced.
- * @owner replica/comparison
+ * @owner replica/divergence
  */
 export interface Doubt {
   readonly difference: Difference;
@@ -73,7 +73,7 @@ export interface Doubt {
   isLogged: boolean;
 }
 
-/** @owner replica/comparison */
+/** @owner replica/divergence */
 export interface Outcomes {
   /** The latest outcomes, ascending. */
   readonly trail: Chunk[];
@@ -105,7 +105,7 @@ export interface Outcomes {
   isErratic: boolean;
 }
 
-/** @owner replica/comparison */
+/** @owner replica/divergence */
 export interface Exchange<Partition> {
   /** The partitions about which the peer has yet to be asked. */
   readonly due: Set<Partition>;
@@ -113,7 +113,7 @@ export interface Exchange<Partition> {
   running: Promise<void> | undefined;
 }
 
-/** @owner replica/comparison */
+/** @owner replica/divergence */
 export interface NodeOutcomes<Partition> {
   /** The chunks of all trails, oldest first, and their bytes. */
   readonly chunks: Chunk[];

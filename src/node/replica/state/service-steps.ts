@@ -111,7 +111,7 @@ export interface Versioning {
   trying: Promise<void> | undefined;
   /**
    * The term in which this leader appends nothing, from the start of its last trial
-   * (`last-trial.ts`) until the switch.
+   * (`last-dry-run.ts`) until the switch.
    */
   heldInTerm?: Term | undefined;
   /** Whether the leader's `begin` is queued or not applied yet. */

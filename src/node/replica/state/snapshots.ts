@@ -89,7 +89,7 @@ export interface SnapshotReceive {
   silentTicks: number;
   /** Ticks since the file was opened. */
   tickCount: number;
-  /** Set while this replica asks `from` for the pieces (`fetching.ts`). */
+  /** Set while this replica asks `from` for the pieces (`resumed-transfer.ts`). */
   fetch: Fetch | undefined;
   /** No more pieces are accepted. The file is closed after the current write. */
   isOver: boolean;

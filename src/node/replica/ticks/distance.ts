@@ -1,6 +1,6 @@
 // Estimates the round trip from a leader to its quorum: the shortest recent time from an append to
 // its commit, less the shortest time to its own sync, which stands for that of a follower. Minimums
-// leave out the time in queues. Only speed depends on the estimate (`proposals/answering.ts`).
+// leave out the time in queues. Only speed depends on the estimate (`proposals/write-answers.ts`).
 
 import { nowMs } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';

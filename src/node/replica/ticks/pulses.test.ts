@@ -1,5 +1,5 @@
 // What pulses do with notices that are many, lost, repeated or late. Whole clusters sleep in
-// test/node/quiet.test.ts.
+// test/node/partitions/sleeping-partitions.test.ts.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,8 +1,8 @@
 // The public types of subscriptions to the events of a service.
 
 import type { BackoffOptions } from '../../../base/backoff.ts';
-import type { EventData } from '../../../typed/commands/operations.ts';
-import type { GivenOf, RefusalOf } from '../../../typed/service/service.ts';
+import type { EventData } from '../../../services/commands/operations.ts';
+import type { GivenOf, RefusalOf } from '../../../services/service/service.ts';
 import type { WaitOptions } from './calls.ts';
 
 interface AnyService {

@@ -9,7 +9,7 @@ import type { CommittedEntry, MachineFactory } from '../../../ports/state-machin
 import type { Endpoint, NodeId } from '../../../ports/transport.ts';
 import type { PartitionId, Wal, WalStats } from '../../../ports/wal.ts';
 import type { ConfState, LogIndex, ReplicaId, Role, Term } from '../../../raft/types.ts';
-import type { TypedMachine } from '../../../typed/machine.ts';
+import type { TypedMachine } from '../../../services/machine.ts';
 import type { Life } from '../life.ts';
 import type { BackupStatus } from './backup.ts';
 import type { BalanceMethods } from './balance.ts';

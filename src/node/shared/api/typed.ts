@@ -3,7 +3,7 @@
 
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import type { CommandEntry } from '../../../typed/definition.ts';
+import type { CommandEntry } from '../../../services/definition.ts';
 import type {
   CommitResult,
   ReadOptions,

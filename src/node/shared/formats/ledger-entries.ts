@@ -1,6 +1,6 @@
 // The entries of sessions and tickets, and what an application sees of them. The leader decides
-// before it appends (`replica/ledger/judging.ts`), so an entry's effect on the state machine can be
-// read from the entry alone.
+// before it appends (`replica/sessions/deduplication.ts`), so an entry's effect on the state
+// machine can be read from the entry alone.
 
 import { ByteWriter, MalformedBytesError, utf8Bytes } from '../../../base/bytes.ts';
 import {

@@ -41,7 +41,7 @@ export const metaKeys = {
   skips: 'skips',
   /** The entries at which replicas have stopped (`skips.ts`). */
   stops: 'stops',
-  /** The replicas that are in doubt (`comparison/stored-doubts.ts`). */
+  /** The replicas that are in doubt (`divergence/stored-divergences.ts`). */
   doubts: 'doubts',
   /** The doubts that no comparison has decided yet, in the same form. */
   openDoubts: 'open-doubts',
@@ -60,7 +60,10 @@ export const metaKeys = {
   clockFloor: 'clock-floor',
   /** Where the timestamps of the next start begin; present only while that is below the mark. */
   clockSetBack: 'clock-set-back',
-  /** The highest timestamp of an entry; written only while it is ahead (`time/rising.ts`). */
+  /**
+   * The highest timestamp of an entry; written only while it is ahead
+   * (`time/monotonic-timestamps.ts`).
+   */
   clockHighest: 'clock-highest',
   /** The longest promise for a lease in ms; absent until one is asked for (`reads/promises.ts`). */
   promiseMs: 'lease-promise-ms',

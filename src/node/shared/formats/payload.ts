@@ -33,7 +33,7 @@ export class OutgoingPayload implements RunPayload {
   declare readonly end: number;
   declare timestamp: Timestamp;
   declare readonly byteLength: number;
-  /** Whether `source` can become a run that begins with this payload (`staging.ts`). */
+  /** Whether `source` can become a run that begins with this payload (`write-buffer.ts`). */
   declare beginsBlock: boolean;
 
   constructor(type: Uint8Array, source: Uint8Array, start = 0, end: number = source.byteLength) {

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { encode } from '../../../base/codec.ts';
 import type { StateMachine } from '../../../ports/state-machine.ts';
-import { defineMachine } from '../../../typed/machine.ts';
+import { defineMachine } from '../../../services/machine.ts';
 import {
   keptResult,
   keptResults,

@@ -18,7 +18,8 @@ export interface Timekeeping {
   readonly steady: SteadyClock;
   readonly hybrid: NodeHybridClock;
   /**
-   * The highest timestamp of any entry that this node knows, or that it has drawn (`rising.ts`).
+   * The highest timestamp of any entry that this node knows, or that it has drawn
+   * (`monotonic-timestamps.ts`).
    */
   highest: Timestamp;
   /** Present while the marks of the store are ahead of the timestamps. */

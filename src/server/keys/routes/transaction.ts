@@ -10,8 +10,8 @@ import { readBytesMax, type TransactionResult } from '../store/transaction.ts';
 import { valueField } from '../watch/events.ts';
 import { transactionBytesMax } from './limits.ts';
 import type { ServedKeys } from './state.ts';
-import { commitTransaction } from './transacting.ts';
 import { parseTransaction } from './transaction-body.ts';
+import { commitTransaction } from './transaction-routing.ts';
 
 export async function runTransaction(store: ServedKeys, context: HttpContext): Promise<Answer> {
   const { node } = store;

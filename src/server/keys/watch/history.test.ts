@@ -1,5 +1,5 @@
-// What a history keeps, and what it must refuse to answer. test/node/watch.test.ts has what else it
-// answers.
+// What a history keeps, and what it must refuse to answer. test/key-value/watch.test.ts has what
+// else it answers.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -5,8 +5,8 @@ import assert from 'node:assert/strict';
 import { type Random, seededRandom } from '../../../base/random.ts';
 import type { CommittedEntry, SnapshotBytes, StateMachine } from '../../../ports/state-machine.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { jsonCodec } from '../../../typed/data/json-codec.ts';
-import { instanceOf, type Machine as TypedMachine } from '../../../typed/machine.ts';
+import { jsonCodec } from '../../../services/data/json-codec.ts';
+import { instanceOf, type Machine as TypedMachine } from '../../../services/machine.ts';
 import type { Specimen } from '../../determinism/differences.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../../snapshot-bytes.ts';
 

@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as v from 'valibot';
-import { command, query } from '../../../typed/commands/operations.ts';
-import { defineMachine } from '../../../typed/machine.ts';
+import { command, query } from '../../../services/commands/operations.ts';
+import { defineMachine } from '../../../services/machine.ts';
 import { checkMachine } from './check-machine.ts';
 import { firingsMax } from './service-checks.ts';
 

@@ -6,13 +6,13 @@ import { must } from '../../../base/assert.ts';
 import { encode } from '../../../base/codec.ts';
 import { serviceStepCodec, serviceStepType } from '../../../ports/service-steps.ts';
 import type { CommittedEntry, StateMachine } from '../../../ports/state-machine.ts';
+import type { CommandContext, Operation } from '../../../services/commands/operations.ts';
+import type { AnyDefinition } from '../../../services/definition.ts';
+import { defineMachine } from '../../../services/machine.ts';
+import { mapsOf } from '../../../services/memory/keyed.ts';
+import { Refused } from '../../../services/service/context.ts';
+import { callType } from '../../../services/service/formats.ts';
 import { timestampAt } from '../../../time/timestamp.ts';
-import type { CommandContext, Operation } from '../../../typed/commands/operations.ts';
-import type { AnyDefinition } from '../../../typed/definition.ts';
-import { defineMachine } from '../../../typed/machine.ts';
-import { mapsOf } from '../../../typed/memory/keyed.ts';
-import { Refused } from '../../../typed/service/context.ts';
-import { callType } from '../../../typed/service/formats.ts';
 import { placeOf, shown } from '../../determinism/differences.ts';
 
 /** Entries that fire timers. A timer that sets itself again would never end. */

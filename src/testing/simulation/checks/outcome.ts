@@ -16,7 +16,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import { isJoint, isMember } from '../../../raft/membership.ts';
 import type { RaftState } from '../../../raft/state.ts';
 import { type Entry, type LogIndex, type ReplicaId, Role } from '../../../raft/types.ts';
-import { instanceOf } from '../../../typed/machine.ts';
+import { instanceOf } from '../../../services/machine.ts';
 import { bytesOfSnapshot } from '../../snapshot-bytes.ts';
 import { type Clients, checkAcknowledged, writeName } from '../clients/clients.ts';
 import {

@@ -12,8 +12,8 @@ import type {
   SnapshotData,
   StateMachine,
 } from '../../../ports/state-machine.ts';
-import { isConsumerStep } from '../../../typed/service/calls.ts';
-import { messagesType } from '../../../typed/service/messages/formats.ts';
+import { isConsumerStep } from '../../../services/service/calls.ts';
+import { messagesType } from '../../../services/service/messages/formats.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../../snapshot-bytes.ts';
 import { contentOf } from '../records/applied-order.ts';
 import type { Counts, Tally } from '../records/ranges.ts';

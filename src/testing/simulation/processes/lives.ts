@@ -27,7 +27,7 @@ import { type Life, openLives, raftOf, type Seat, tellMoment, type World } from 
 import { delayedWal } from './delayed-wal.ts';
 import { entranceOptions } from './entrances.ts';
 import { logListeners, machineOptions, noteJump, noteMembers } from './machines.ts';
-import { skipIfOrdered, tryOrderSkip } from './skipping.ts';
+import { skipIfOrdered, tryOrderSkip } from './skip-operator.ts';
 
 /** Begins a process on a seat that has none. */
 export function beginLife(world: World, seat: Seat): void {

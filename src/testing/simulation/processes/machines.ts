@@ -9,7 +9,7 @@ import type { CommittedEntry, MachineFactory, StateMachine } from '../../../port
 import type { PartitionId } from '../../../ports/wal.ts';
 import { membersOf } from '../../../raft/membership.ts';
 import type { ConfState, LogIndex } from '../../../raft/types.ts';
-import { instanceOf } from '../../../typed/machine.ts';
+import { instanceOf } from '../../../services/machine.ts';
 import { checkCounted, checkForgetting } from '../checks/ranges.ts';
 import { newTally } from '../checks/tally.ts';
 import { oneOf, streamOf } from '../plan/options.ts';

@@ -19,7 +19,7 @@ import type {
 import { asCaptured } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { instanceOf } from '../../../typed/machine.ts';
+import { instanceOf } from '../../../services/machine.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../../snapshot-bytes.ts';
 import { type MachineWork, machineOnDisk } from '../platform/machine-on-disk.ts';
 import type { MachineStore } from '../platform/machine-store.ts';

@@ -62,7 +62,7 @@ import {
   seatOf,
   type World,
 } from '../world.ts';
-import { heal, run } from './healing.ts';
+import { heal, run } from './end-of-faults.ts';
 import { violationReport } from './report.ts';
 import { checkTouched } from './step-checks.ts';
 

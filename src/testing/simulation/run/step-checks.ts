@@ -25,7 +25,7 @@ import {
 } from '../processes/lives.ts';
 import { noteLogOnly } from '../processes/machines.ts';
 import { noteRefused } from '../processes/operator.ts';
-import { tryOrderSkip } from '../processes/skipping.ts';
+import { tryOrderSkip } from '../processes/skip-operator.ts';
 import {
   checkReplica,
   newReplicaWatch,

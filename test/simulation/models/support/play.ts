@@ -15,7 +15,7 @@ import {
   asViolation,
   ViolationError,
 } from '../../../../src/testing/simulation/records/violation.ts';
-import { waitFor } from '../../../../src/testing/simulation/run/healing.ts';
+import { waitFor } from '../../../../src/testing/simulation/run/end-of-faults.ts';
 import type { Played } from '../../../../src/testing/simulation/run/simulate.ts';
 import {
   type Life,

@@ -1,7 +1,7 @@
 // What the models of services have in common.
 
 import type { StateMachine } from '../../../../src/ports/state-machine.ts';
-import { decodeCall } from '../../../../src/typed/service/formats.ts';
+import { decodeCall } from '../../../../src/services/service/formats.ts';
 import type { ModelParts } from './model.ts';
 
 /** Gives every partition the service that `serviceOf` names for its node. */

@@ -4,8 +4,8 @@
 
 import { must } from '../../../../src/base/assert.ts';
 import { KommanderError } from '../../../../src/index.ts';
+import type { Operation } from '../../../../src/services/commands/operations.ts';
 import { oneOf } from '../../../../src/testing/simulation/plan/options.ts';
-import type { Operation } from '../../../../src/typed/commands/operations.ts';
 import type { WorkflowMachine } from '../../../../src/workflows/index.ts';
 import { checkShard } from '../../../../src/workflows/service/invariants.ts';
 import type { State } from '../../../../src/workflows/service/state.ts';

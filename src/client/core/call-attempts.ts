@@ -1,0 +1,430 @@
+// One call of the client: its attempts at one server after the other, the pauses between the
+// rounds, and the error with which it ends. An attempt that takes long goes on beside the next one,
+// so a silent server costs little time and a slow one can still answer. An error says
+// `mayHaveCommitted` if any attempt may have, not only the last one.
+
+import { must } from '../../base/assert.ts';
+import { doubled } from '../../base/backoff.ts';
+import {
+  invalidOption,
+  isBlockedSwitch,
+  isKommanderError,
+  KommanderError,
+  withoutEffect,
+} from '../../base/errors.ts';
+import { httpStatusOf } from '../../base/http-errors.ts';
+
+import { aborted, isVerdict } from '../protocol/answers.ts';
+import type { Limits } from './admission.ts';
+import {
+  type Attempts,
+  type Caller,
+  makeAttempt,
+  type Request,
+  ServerAttempt,
+} from './attempts.ts';
+import { isSameCaller, type RenewToken, tokenOf, withToken } from './credentials.ts';
+import { alarm, jittered, pause, stopwatch } from './runtime.ts';
+import { noteFailure, rankedFor, type Server } from './servers.ts';
+import type { Holding } from './slow-query-failover.ts';
+
+/** The state of a call. It is a class, so that V8 allocates it in the young generation. */
+class ClientCall<Result> implements Attempts<Result> {
+  readonly caller: Caller;
+  readonly request: Request<Result>;
+  readonly isWrite: boolean;
+  token: string | undefined;
+  credentials: Readonly<Record<string, string>>;
+  /** Present while it asks for a token in the place of a refused one: whether it has got one. */
+  renewal: Promise<boolean> | undefined;
+  renewalCount = 0;
+  readonly signal: AbortSignal | undefined;
+  readonly restMs: () => number;
+  readonly keyAgeMs: Limits['keyAgeMs'];
+  open: readonly ServerAttempt[] = none;
+  /** The result, or an error that no running attempt can change. */
+  final: Result | KommanderError | undefined;
+  /** The most telling error so far. */
+  reason: KommanderError | undefined;
+  /** `reason` forbids further attempts. */
+  isRefused = false;
+  /** An attempt of this round has failed for a reason that time or another node can remove. */
+  hasTransientError = false;
+  round = 0;
+  /** The servers of this round, and how many have had their turn. Empty during a pause. */
+  servers: readonly Server[] = none;
+  askedCount = 0;
+  /** The attempt for which the next one waits. */
+  awaited: ServerAttempt | undefined;
+  /** No further attempt begins. */
+  isExhausted = false;
+  cancelAlarm: (() => void) | undefined;
+  /** Undefined once the call has ended. */
+  resolve: ((result: Result | Promise<Result>) => void) | undefined;
+
+  constructor(caller: Caller, request: Request<Result>, options: Limits, token?: string) {
+    const { signal, timeoutMs = caller.timeoutMs } = options;
+    const elapsedMs = stopwatch();
+    this.caller = caller;
+    this.request = request;
+    this.isWrite = request.isWrite ?? (request.method === 'PUT' || request.method === 'DELETE');
+    this.token = token;
+    this.credentials = credentialsOf(token);
+    this.signal = signal;
+    this.keyAgeMs = options.keyAgeMs;
+    this.restMs = () => timeoutMs - elapsedMs();
+  }
+}
+
+const none: readonly never[] = [];
+const noCredentials = {};
+
+export function credentialsOf(token: string | undefined): Readonly<Record<string, string>> {
+  return token ? { authorization: `Bearer ${token}` } : noCredentials;
+}
+
+/** Milliseconds without any answer from a server after which the next one is asked too. */
+export const patienceMs = 1_000;
+/**
+ * A larger body may need all of a slow line, so a second attempt is not started beside it so soon.
+ */
+const smallBodyLengthMax = 65_536;
+/**
+ * With more calls under way, silence may come from the client's own load, which further attempts
+ * would multiply.
+ */
+const impatientCallsMax = 64;
+/** An attempt that is aborted sooner says nothing about its server. */
+const hangMsMin = 50;
+/** Rounds in which a call of an unknown name hopes for the servers that cannot be reached. */
+const lackingRoundsMax = 3;
+/** Further tokens that a call tries, unless only an attempt can tell whether it has written. */
+export const renewalsMax = 2;
+
+const pathProblem = 'has a path, which works only in a web page. On a server, give whole URLs';
+
+/** Repeats a request until it has a final answer or the time is over. @throws KommanderError */
+export function callServers<Result>(
+  caller: Caller,
+  request: Request<Result>,
+  options: Limits,
+): Promise<Result> {
+  return new Promise((resolve) => {
+    if (caller.servers.lacksPage) throw invalidOption('urls', pathProblem);
+    const token = tokenOf(caller);
+    if (typeof token === 'object')
+      return resolve(
+        withToken(caller, token, options, (own, rest) => callServers(own, request, rest)),
+      );
+    const call = new ClientCall(caller, request, options, token);
+    call.resolve = resolve;
+    step(call, false);
+  });
+}
+
+/** Milliseconds after a round in which all servers have failed. @param round from 0 */
+export function pauseMsOf(round: number): number {
+  return doubled(25, round, 1_000);
+}
+
+/**
+ * Takes a call on until it must wait: at its start, when an attempt has ended, and when its alarm
+ * or signal fires. Asynchronous functions in its place would double the CPU time of a batched read.
+ */
+function step<Result>(call: ClientCall<Result>, hasAttemptEnded: boolean): void {
+  call.cancelAlarm?.();
+  call.cancelAlarm = undefined;
+  if (call.final !== undefined) return end(call);
+  let waitMs = call.awaited ? patienceFor(call, call.awaited, hasAttemptEnded) : 0;
+  while (waitMs === 0 && !call.isExhausted) waitMs = goOn(call);
+  if (waitMs === 0 && !call.open.some(isRunning)) end(call);
+  else if (waitMs > 0 && waitMs < Infinity)
+    call.cancelAlarm = alarm(waitMs, call.signal, () => step(call, false));
+}
+
+function end<Result>(call: ClientCall<Result>): void {
+  const { resolve, final } = call;
+  if (resolve === undefined) return;
+  call.resolve = undefined;
+  if (final === undefined) call.request.holding?.remember();
+  for (const attempt of call.open) {
+    if (!attempt.isRunning) continue;
+    attempt.isRunning = false;
+    attempt.hangUp?.();
+  }
+  resolve(final === undefined || isKommanderError(final) ? Promise.reject(errorOf(call)) : final);
+}
+
+function errorOf<Result>({
+  final,
+  signal,
+  reason,
+  isWrite,
+  open,
+}: ClientCall<Result>): KommanderError {
+  if (isKommanderError(final)) return final;
+  const mayHaveCommitted = isWrite && open.length > 0;
+  if (signal?.aborted) return aborted(signal, mayHaveCommitted);
+  return ending(must(reason, 'an attempt has failed'), mayHaveCommitted);
+}
+
+/**
+ * Turns to the next server, or ends the round.
+ * @returns the milliseconds to wait, unless an attempt ends sooner
+ */
+function goOn<Result>(call: ClientCall<Result>): number {
+  const { open, caller, request } = call;
+  call.awaited = undefined;
+  if (call.servers === none) {
+    const { servers } = caller;
+    const leader = request.leader ? request.leader() : servers.keyLeaders?.leaderOf(request.key);
+    call.servers = rankedFor(servers, leader);
+    call.askedCount = 0;
+    call.hasTransientError = false;
+  }
+  const server = call.servers[call.askedCount];
+  if (isOver(call)) return giveUp(call);
+  if (server === undefined) return endRound(call);
+  if (mustWait(call)) return Infinity;
+  if ((call.reason || open.length > 0) && call.restMs() <= 0) return giveUp(call);
+  call.askedCount += 1;
+  if (open.some((each) => each.isRunning && each.server === server)) return 0;
+  const { holding } = request;
+  if (holding !== undefined) holding.silent ??= open.find(mayBeHeld)?.server;
+  if (holding?.isSlow && holding.needsBrief(server)) return 0;
+  call.awaited = begin(call, server);
+  if (call.servers.length === 1) return Infinity;
+  return request.waitMs || patienceFor(call, call.awaited, false);
+}
+
+/** @returns the pause */
+function endRound<Result>(call: ClientCall<Result>): number {
+  const pauseMs = pauseMsOf(call.round);
+  call.round += 1;
+  call.servers = none;
+  const hasHope = call.hasTransientError || call.open.some(isRunning);
+  // An attempt that the time-out cuts off would make the outcome of a write unknown.
+  return hasHope && call.restMs() >= 2 * pauseMs ? jittered(pauseMs) : giveUp(call);
+}
+
+function giveUp<Result>(call: ClientCall<Result>): 0 {
+  call.isExhausted = true;
+  return 0;
+}
+
+function isOver<Result>({ final, isRefused, signal }: ClientCall<Result>): boolean {
+  return final !== undefined || isRefused || signal?.aborted === true;
+}
+
+/**
+ * A write without an idempotency key must be the only running attempt. So a write that finds no
+ * free session waits until its other attempts have ended.
+ */
+function mustWait<Result>({ open, reason }: ClientCall<Result>): boolean {
+  const needsSession = reason?.code === 'TOO_MANY_SESSIONS';
+  return open.some((attempt) => attempt.isRunning && (attempt.isUnsafe || needsSession));
+}
+
+function isRunning(attempt: ServerAttempt): boolean {
+  return attempt.isRunning;
+}
+
+/** Whether the query itself may be why the attempt has no answer yet. */
+function mayBeHeld(attempt: ServerAttempt): boolean {
+  return !attempt.isBrief && !attempt.isWorking && attempt.ageMs() >= hangMsMin;
+}
+
+function begin<Result>(call: ClientCall<Result>, server: Server): ServerAttempt {
+  const { request } = call;
+  // What fits into a batch is small, and may never need its body.
+  const isLarge = !request.operation && (request.body?.length ?? 0) > smallBodyLengthMax;
+  const attempt = new ServerAttempt(server, isLarge);
+  attempt.isBrief = request.holding?.needsBrief(server) ?? false;
+  call.open = call.open.concat(attempt);
+  run(call, attempt);
+  return attempt;
+}
+
+/** Makes the attempt, and again with each new token that a refusal brings. */
+function run<Result>(call: ClientCall<Result>, attempt: ServerAttempt): void {
+  const { token, caller } = call;
+  makeAttempt(call, attempt, (outcome) => {
+    const { renewToken } = caller;
+    if (!renewToken || !attempt.isRunning || !isKommanderError(outcome, 'NOT_AUTHENTICATED'))
+      return endAttempt(call, attempt, outcome);
+    if (call.token !== token) return run(call, attempt);
+    call.renewal ??= tryRenewToken(call, renewToken);
+    void call.renewal.then((isRenewed) => {
+      call.renewal = undefined;
+      if (isRenewed && attempt.isRunning) run(call, attempt);
+      else endAttempt(call, attempt, outcome);
+    });
+  });
+}
+
+function endAttempt<Result>(
+  call: ClientCall<Result>,
+  attempt: ServerAttempt,
+  outcome: Result | KommanderError,
+): void {
+  const isLate = call.resolve === undefined;
+  attempt.isRunning = false;
+  // The stream of a watch that comes second must not stay open.
+  if (isLate) return attempt.hangUp?.();
+  takeOutcome(call, attempt, outcome);
+  step(call, true);
+}
+
+/**
+ * Gives the call a token in the place of its refused one. A write that may have taken effect waits
+ * for one as long as it has time. Any other call ends as soon as it gets the same token again.
+ */
+async function tryRenewToken<Result>(
+  call: ClientCall<Result>,
+  renewToken: RenewToken,
+): Promise<boolean> {
+  const { signal, restMs } = call;
+  const refused = must(call.token, 'a function has given the token');
+  const mayHaveWritten = (): boolean =>
+    call.isWrite && (call.open.length > 1 || call.open.some(({ hasRun }) => hasRun));
+  // An attempt that the time-out cuts off would make the outcome of a write unknown.
+  const mayGoOn = (): boolean =>
+    call.resolve !== undefined && !signal?.aborted && restMs() > hangMsMin;
+  while (mayGoOn() && (call.renewalCount < renewalsMax || mayHaveWritten())) {
+    if (call.renewalCount > 0)
+      await pause(Math.min(pauseMsOf(call.renewalCount), restMs()), signal);
+    call.renewalCount += 1;
+    const token = (await renewToken(refused, { signal, timeoutMs: restMs() })) ?? refused;
+    if (token === refused && mayHaveWritten()) continue;
+    if (token === refused || !isSameCaller([refused, token], mayHaveWritten())) return false;
+    call.token = token;
+    call.credentials = credentialsOf(token);
+    return mayGoOn();
+  }
+  return false;
+}
+
+/**
+ * The milliseconds for which the next attempt still waits. 0 when this one has ended, its server is
+ * silent, or it has had its share of the call's time.
+ */
+function patienceFor<Result>(
+  call: ClientCall<Result>,
+  attempt: ServerAttempt,
+  hasOtherEnded: boolean,
+): number {
+  if (!attempt.isRunning || isOver(call)) return 0;
+  if (attempt.isWorking) return patienceMs;
+  const { server } = attempt;
+  const isBusy = attempt.isTransferring || call.caller.admission.callCount > impatientCallsMax;
+  let restMs = 0;
+  if (attempt.shareMs === undefined) {
+    restMs = Math.ceil(call.restMs() / call.servers.length);
+    attempt.shareMs = (call.request.waitMs ?? 0) + restMs;
+  } else if (hasOtherEnded || isBusy || server.heardCount !== attempt.heardCount)
+    restMs = attempt.shareMs - attempt.ageMs();
+  attempt.heardCount = server.heardCount;
+  if (restMs > 0) return Math.min(patienceMs, restMs);
+  if (attempt.ageMs() >= hangMsMin) noteFailure(server);
+  return 0;
+}
+
+function takeOutcome<Result>(
+  call: ClientCall<Result>,
+  attempt: ServerAttempt,
+  outcome: Result | KommanderError,
+): void {
+  const { server } = attempt;
+  const { holding } = call.request;
+  if (holding !== undefined && tryTakeSlowness(call, holding, attempt, outcome)) return;
+  if (!isKommanderError(outcome) || isVerdict(outcome)) {
+    server.failure = undefined;
+    call.final = outcome;
+    return;
+  }
+  const isOfService = call.request.leader !== undefined;
+  // Whatever has answered so has no such route, and has passed nothing on.
+  const isAstray =
+    isOfService && (outcome.details.status === 404 || outcome.details.status === 405);
+  const mayHaveWritten =
+    call.isWrite && ((outcome.mayHaveCommitted && !isAstray) || attempt.hasRun);
+  if (!mayHaveWritten) call.open = call.open.filter((each) => each !== attempt);
+  if (call.signal?.aborted) {
+    // A caller with a short time-out of its own must get past a server that hangs.
+    const isLate = attempt.ageMs() >= hangMsMin + (call.request.waitMs ?? 0);
+    if (isLate && !attempt.isWorking) noteFailure(server);
+    return;
+  }
+  const mayPass = isTransient(outcome) && !(isOfService && isBlockedSwitch(outcome));
+  const isOfServer = mayPass || isSilence(outcome);
+  if (isOfServer) noteFailure(server, isSilence(outcome));
+  if (call.isRefused) return;
+  call.hasTransientError ||= mayPass;
+  // During a deployment, another node may have the machine or command that this one lacks.
+  const isLacking =
+    outcome.code === 'ROUTE_NOT_FOUND' && (isOfService || outcome.details.reason !== undefined);
+  if (isLacking && call.reason && call.reason.code !== outcome.code && !isSilence(call.reason))
+    return;
+  const mayAskOthers = isLacking && (call.round < lackingRoundsMax || call.open.length > 0);
+  call.isRefused =
+    (!isOfServer && !mayAskOthers && outcome.code !== 'UPGRADE_NEEDED') ||
+    (attempt.isUnsafe && mayHaveWritten) ||
+    (call.request.path === undefined && call.open.length === 0);
+  // What a node has said explains more than the silence of another.
+  if (call.isRefused || !call.reason || isSilence(call.reason) || !isSilence(outcome))
+    call.reason = outcome;
+  if (call.isRefused && !call.isWrite) call.final = ending(outcome, false);
+}
+
+/**
+ * Notes what the outcome of a query says about the servers that it may hold.
+ * @returns true if the query was too slow, which is no failure of its server
+ */
+function tryTakeSlowness<Result>(
+  call: ClientCall<Result>,
+  holding: Holding,
+  attempt: ServerAttempt,
+  outcome: Result | KommanderError,
+): boolean {
+  const error = isKommanderError(outcome) ? outcome : undefined;
+  if (error?.code !== 'OUTCOME_UNKNOWN') holding.noteFree(attempt.server);
+  // The signs of life also end when the node finds that the query must run on its event loop.
+  else if (mayBeHeld(attempt) || (attempt.isWorking && !attempt.isBrief))
+    holding.silent ??= attempt.server;
+  if (error === undefined && attempt.isBrief) holding.noteQuick();
+  if (error?.code !== 'READ_TIMEOUT' || error.details.query === undefined) return false;
+  call.open = call.open.filter((each) => each !== attempt);
+  call.reason = error;
+  if (error.details.stoppedBy === undefined) call.final = error;
+  else {
+    holding.isSlow = true;
+    holding.remember();
+  }
+  return true;
+}
+
+/** Whether no node was heard. */
+function isSilence({ code, details }: KommanderError): boolean {
+  return (code === 'TRANSPORT_FAILED' || code === 'OUTCOME_UNKNOWN') && !('partitionId' in details);
+}
+
+/** Whether time or another node can help. */
+function isTransient({ code, details: { status }, retryable }: KommanderError): boolean {
+  if (typeof status === 'number') return status >= 500 || status === 408 || status === 429;
+  // Every node refuses while one is short of memory, and that lasts until somebody acts.
+  if (code === 'MEMORY_FULL') return false;
+  return code !== 'UPGRADE_NEEDED' && (retryable || httpStatusOf[code] === 503);
+}
+
+function ending(cause: KommanderError, mayHaveCommitted: boolean): KommanderError {
+  if (!mayHaveCommitted) {
+    // A copy would lack the field by which a framework knows its error: see `noAnswer`.
+    if ('digest' in cause) return cause;
+    if (cause.code !== 'OUTCOME_UNKNOWN') return withoutEffect(cause);
+    return new KommanderError(cause.message, { code: 'TRANSPORT_FAILED', cause: cause.cause });
+  }
+  if (cause.code === 'OUTCOME_UNKNOWN' || cause.code === 'RESULT_UNAVAILABLE') return cause;
+  if (cause.code === 'BODY_TOO_LARGE' && cause.mayHaveCommitted) return cause;
+  const message = `an attempt of the write may have committed, and the call ended with ${cause.code} (${cause.message}). Repeat it only with the same idempotencyKey, or with ifIndex`;
+  return new KommanderError(message, { code: 'OUTCOME_UNKNOWN', cause });
+}

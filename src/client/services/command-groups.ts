@@ -1,0 +1,74 @@
+// Sends the commands of a service in groups (core/write-groups.ts). The client only guesses the
+// range of a command, so the node leaves out those that it cannot write there, and they are sent
+// alone.
+
+import { isKommanderError } from '../../base/errors.ts';
+import { callServers } from '../core/call-attempts.ts';
+import { inSession } from '../core/sessions.ts';
+import {
+  type GroupKind,
+  groupCharsMax,
+  joinGroup,
+  type Limits,
+  mayGroup,
+  type Outcomes,
+} from '../core/write-groups.ts';
+import type { Fields } from '../protocol/answers.ts';
+import {
+  callAlone,
+  type Ending,
+  endingOf,
+  type Remote,
+  type ServiceCall,
+  ServiceRequest,
+} from './calls.ts';
+import { type ServiceRange, ServiceRanges } from './ranges.ts';
+
+/** The same service, whose calls go to their leaders, and together if they can. */
+export function withGroups(plain: Remote): Remote {
+  const ranges = new ServiceRanges();
+  const commands: GroupKind<ServiceRange, ServiceCall, Ending> = {
+    leaderOf: (_, range) => range.leader,
+    alone: (writer, call, limits) => callAlone({ ...remote, writer }, call, {}, limits),
+    together: (writer, range, group) => callTogether({ ...remote, writer }, range, group),
+    forget: (_, range) => ranges.forget(range),
+  };
+  function callInGroup(call: ServiceCall, limits: Limits): Promise<Ending> {
+    const chars = call.name.length + call.input.length;
+    const mayJoin =
+      mayGroup(remote.writer) &&
+      chars <= groupCharsMax / 4 &&
+      remote.names.get(call.name)?.isQuery === false;
+    const range = mayJoin ? ranges.rangeAt(call.hash) : undefined;
+    if (range === undefined) return callAlone(remote, call, {}, limits);
+    return joinGroup(commands, remote.writer, { range, call, chars, limits });
+  }
+  const remote: Remote = { ...plain, ranges, callInGroup };
+  return remote;
+}
+
+async function callTogether(
+  remote: Remote,
+  { fromHash, endHash, version: rangeVersion }: ServiceRange,
+  group: { readonly calls: readonly ServiceCall[]; readonly limits: Limits },
+): Promise<Outcomes<Ending>> {
+  const { writer, service } = remote;
+  const calls = group.calls.map(({ name, input }) => [name, input] as const);
+  const read = ({ result }: Fields): Outcomes<Ending> | undefined => {
+    if (!Array.isArray(result) || result.length !== calls.length) return undefined;
+    const endings = result.map((each: unknown) => (each === null ? null : endingOf(each)));
+    return endings.includes(undefined) ? undefined : (endings as Outcomes<Ending>);
+  };
+  try {
+    return await inSession(writer, (idempotencyKey, sequence) => {
+      const place = { service, fromHash, endHash, rangeVersion };
+      const given = { op: 'commands', ...place, idempotencyKey, sequence, calls } as const;
+      return callServers(writer, new ServiceRequest(remote, given, fromHash, read), group.limits);
+    });
+  } catch (error) {
+    // All calls fail, and none is sent again: the command that an operator had to skip would stop
+    // the partition once more.
+    if (isKommanderError(error, 'COMMAND_SKIPPED')) return calls.map(() => error);
+    throw error;
+  }
+}

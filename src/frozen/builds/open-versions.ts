@@ -1,0 +1,91 @@
+// Makes the exports of the file `index.js` in a folder with builds.
+
+import { invalidOption } from '../../base/errors.ts';
+import type { AnyDefinition } from '../../services/definition.ts';
+import { type Deployed, deployedKey } from '../../services/deployed.ts';
+import { chainOf, type Defined, define, type Parts } from '../chain.ts';
+import { editedFiles } from '../edits.ts';
+import { joinedSql } from '../record.ts';
+import { type BuildsFile, buildsIn, checksumOf, filesOf, headsIn } from './format.ts';
+import type { Image } from './library.ts';
+import { load, type Require } from './script.ts';
+import { BuildVersions } from './versions.ts';
+
+/** What `index.js` passes. */
+export interface BuildsFolder {
+  readonly url?: string | undefined;
+  readonly builds: BuildsFile;
+  /** The entries of Kommander that the builds require, imported so that a bundler finds them. */
+  readonly modules: Readonly<Record<string, object>>;
+  /** The versions that release 0.5.0 has frozen, while the folder keeps them. */
+  readonly numbered?: Omit<Parts, 'sqlite'> | undefined;
+}
+
+/** @throws INVALID_OPTION */
+export function openBuilds(folder: BuildsFolder): {
+  readonly versions: object;
+  readonly schema: string;
+} {
+  const [head, ...others] = headsIn(folder.builds);
+  if (head === undefined || others.length > 0)
+    throw invalidOption('version', 'is not known after a merge of branches; run kommander freeze');
+  const image = imageOf(folder, head, requireOf(folder.modules));
+  const files = filesOf(image.own.build.migrations);
+  const findEdits = (): string[] =>
+    editedFiles(folder.url, {
+      ...head,
+      migrations: files,
+      versions: folder.numbered?.record.versions ?? [],
+    });
+  const { definition } = new BuildVersions(image).newest;
+  const _define = (source: AnyDefinition): object => {
+    const deployed: Deployed = { definition, findEdits };
+    return Object.assign(machineOf(image, source), { [deployedKey]: deployed });
+  };
+  const previous = (): object | undefined => {
+    const current = head.earlier.find((id) => image.builds.has(id));
+    if (current === undefined) return image.numbered && define(image.numbered.definition);
+    return machineOf(imageOf(folder, { ...head, current }, image.require));
+  };
+  const versions = { version: head.serial, initial: definition.initial, _define };
+  // A spread must not load the earlier build.
+  Object.defineProperty(versions, 'previous', { get: previous });
+  return { versions, schema: joinedSql(files) };
+}
+
+/** @throws INVALID_OPTION */
+export function imageOf(
+  { builds: file, numbered }: Pick<BuildsFolder, 'builds' | 'numbered'>,
+  { current, first }: { readonly current: string; readonly first?: string | undefined },
+  require: Require,
+): Image {
+  const builds = buildsIn(file);
+  const own = builds.get(current);
+  if (own === undefined || own.checksum !== checksumOf(own))
+    throw invalidOption(
+      'version',
+      `is missing: build ${current} is not as it was frozen; restore builds.json from your version control`,
+    );
+  const image = { own: load(own, require), builds, require, first };
+  const last = numbered?.record.versions.at(-1);
+  if (numbered === undefined || last === undefined) return image;
+  const { migrations, migrationsFolder } = numbered.record;
+  const { sqlite } = migrationsFolder === undefined ? {} : (require('kommander/sqlite') as Parts);
+  const { definition } = chainOf({ ...numbered, sqlite });
+  const migrationNames = migrations.map(({ name }) => name);
+  return { ...image, numbered: { definition, id: last.id ?? last.hashes.code, migrationNames } };
+}
+
+function machineOf(image: Image, source?: AnyDefinition): Defined {
+  const versions = new BuildVersions(image, source);
+  const { definition } = versions.newest;
+  return define({ ...definition, _code: { ...definition._code, versions } });
+}
+
+/** A build that a node has kept may need an entry that none in this folder does. */
+function requireOf(modules: BuildsFolder['modules']): Require {
+  return (name) =>
+    modules[name] ??
+    process.getBuiltinModule(name) ??
+    (process.getBuiltinModule('node:module').createRequire(import.meta.url)(name) as unknown);
+}

@@ -1,0 +1,278 @@
+// The versions of a service on one node, as of one history: those that the cluster has numbered,
+// those before its first number, and the one that this node's build would be. Nothing here changes;
+// a new history makes a new `Numbering`.
+
+import { must } from '../../base/assert.ts';
+import { messageOf } from '../../base/thrown.ts';
+import type { BuildHistory, BuildProposal, NumberedBuild } from '../../ports/builds.ts';
+import type { AnyDefinition } from '../../services/definition.ts';
+import { type Version, versionFrom, versionsOf } from '../../services/service/versions.ts';
+import { define } from '../chain.ts';
+import {
+  type Due,
+  definitionOf,
+  foreignKeysOf,
+  type Linker,
+  type Meaning,
+  stepOf,
+} from './definitions.ts';
+import type { Image, Library } from './library.ts';
+import {
+  cancelledFor,
+  idOf,
+  knownOf,
+  plainVersion,
+  proposalOf,
+  refusalOf,
+} from './next-version.ts';
+import type { Loaded } from './script.ts';
+
+/** What stays the same from one history to the next. */
+export interface Setting {
+  readonly image: Image;
+  readonly library: Library;
+  readonly linker: Linker;
+  /** Gives a definition of the node's own build what it takes from the source. */
+  readonly withSource: (frozen: AnyDefinition) => AnyDefinition;
+  /** The versions that were made so far, by all that their numbers mean. */
+  readonly made: Map<string, Version>;
+}
+
+/** The versions that a cluster may be in without having recorded them. */
+interface Base {
+  readonly oldest: Pick<Version, 'number' | 'isPlain'>;
+  readonly number: number;
+  readonly build: string;
+  /** Absent for the versions of release 0.5.0. */
+  readonly meaning?: Meaning;
+  readonly migrationNames: readonly string[];
+  versions(): readonly Version[];
+}
+
+/** This node's build, while it has no number. */
+interface Candidate {
+  readonly meaning: Meaning;
+  readonly proposal?: BuildProposal | undefined;
+  /** It continues "the build". */
+  readonly refusal?: string;
+  readonly cause?: unknown;
+}
+
+export class Numbering {
+  readonly history: BuildHistory | undefined;
+  readonly base: Base | undefined;
+  readonly lastNumber: number;
+  readonly lastBuild: string;
+  readonly candidate: Candidate | undefined;
+  readonly newest: Version;
+  readonly #setting: Setting;
+  readonly #steps = new Map<string, Version | Error>();
+
+  /** @throws INVALID_OPTION the node's own build is no valid definition */
+  constructor(setting: Setting, history: BuildHistory | undefined) {
+    const { build: own } = setting.image.own;
+    const last = history?.versions.at(-1);
+    this.#setting = setting;
+    this.history = history;
+    this.base = this.#baseOf(history?.versions[0]);
+    this.lastNumber = last?.number ?? this.base?.number ?? 0;
+    this.lastBuild = last?.build ?? this.base?.build ?? '';
+    const isNumbered = this.lastBuild === own.id && cancelledFor(own, history).length === 0;
+    this.candidate = isNumbered ? undefined : this.#candidateOf();
+    this.newest = must(this.at(this.lastNumber + Number(!isNumbered)), 'a node has its own build');
+    // A new cluster has no state, and `freeze` has compared the build with the one before it.
+    if (last === undefined || this.candidate?.proposal === undefined || !this.#hasLast()) return;
+    const step = this.#step(last.number, this.newest.number);
+    if (step instanceof Error) this.candidate = this.#refused(this.candidate.meaning, step);
+  }
+
+  recordAt(number: number): NumberedBuild | undefined {
+    const versions = this.history?.versions ?? [];
+    return versions[number - (versions[0]?.number ?? 0)];
+  }
+
+  /** Whether this node has the code of a version with a number. It loads nothing. */
+  has(number: number): boolean {
+    const record = this.recordAt(number);
+    return record === undefined ? this.#isInBase(number) : this.#setting.library.has(record.build);
+  }
+
+  at(number: number): Version | undefined {
+    if (this.#isInBase(number)) return this.base?.versions().find((each) => each.number === number);
+    const meaning = this.#meaningAt(number);
+    return meaning && this.#versionOf(meaning);
+  }
+
+  /**
+   * A partition goes straight to its target, past the builds that it has missed.
+   * @throws why it cannot
+   */
+  between(from: number, to: number): Version[] {
+    const inBase = this.#isInBase(from + 1) ? (this.base?.versions() ?? []) : [];
+    const steps = inBase.filter(({ number }) => number > from && number <= to);
+    const start = steps.at(-1)?.number ?? from;
+    const last = start < to ? this.#step(start, to) : [];
+    if (last instanceof Error) throw last;
+    return steps.concat(last);
+  }
+
+  /** The ids from the newest version down, as far as they go. */
+  ids(): string[] {
+    const recorded = this.history?.versions.filter(({ isFirst }) => !isFirst) ?? [];
+    const numbered = this.base?.meaning === undefined ? (this.base?.versions() ?? []) : [];
+    return [
+      ...numbered.flatMap(({ definition }) => definition._code?.id ?? []),
+      ...[...recorded, ...(this.candidate ? [this.candidate.meaning.version] : [])].map(idOf),
+    ].reverse();
+  }
+
+  /** A stored build may be damaged, which only reading it shows. */
+  #hasLast(): boolean {
+    return this.#setting.library.find(this.lastBuild) !== undefined;
+  }
+
+  #isInBase(number: number): boolean {
+    return (
+      this.base !== undefined && number >= this.base.oldest.number && number <= this.base.number
+    );
+  }
+
+  #meaningAt(number: number): Meaning | undefined {
+    if (number === this.lastNumber + 1) return this.candidate?.meaning;
+    const version = this.recordAt(number);
+    const migrations = this.history?.migrations.slice(0, version?.migrationCount) ?? [];
+    return version && { version, migrations };
+  }
+
+  #versionOf(meaning: Meaning): Version | undefined {
+    const { image, library, linker, withSource, made } = this.#setting;
+    const { number, build, keys, isFirst } = meaning.version;
+    const names = meaning.migrations.map(({ name }) => name);
+    const key = JSON.stringify([number, idOf(meaning.version), isFirst, keys, names]);
+    const loaded = made.has(key) ? undefined : library.load(build);
+    if (loaded === undefined) return made.get(key);
+    const frozen = definitionOf(linker, loaded, meaning);
+    const { definition } = define(loaded === image.own ? withSource(frozen) : frozen);
+    made.set(key, versionFrom(definition));
+    return made.get(key);
+  }
+
+  /** What the cluster has recorded as its first build goes before what the folder says. */
+  #baseOf(recorded: NumberedBuild | undefined): Base | undefined {
+    const { image, library } = this.#setting;
+    const leadsTo = (number: number): boolean =>
+      recorded === undefined || recorded.number === number + Number(!recorded.isFirst);
+    if (image.numbered !== undefined && recorded?.isFirst !== true) {
+      const { definition, id, migrationNames } = image.numbered;
+      const { all, oldest, newest } = versionsOf(definition);
+      const base = {
+        oldest,
+        number: newest.number,
+        build: id,
+        migrationNames,
+        versions: () => all,
+      };
+      return leadsTo(newest.number) ? base : undefined;
+    }
+    const id = recorded?.isFirst ? recorded.build : image.first;
+    const build = id === undefined ? undefined : library.find(id);
+    const number = build?.version ?? 1;
+    if (build === undefined || !leadsTo(number)) return undefined;
+    const version = { ...plainVersion(build, number), since: 1, isFirst: true };
+    const meaning = { version, migrations: build.migrations.map(knownOf) };
+    let all: readonly Version[] | undefined;
+    const versions = (): readonly Version[] => {
+      if (all !== undefined) return all;
+      const newest = must(this.#versionOf(meaning), 'the first build was found');
+      all = [...versionsOf(newest.definition).all.slice(0, -1), newest];
+      return all;
+    };
+    const oldest = (number > 1 ? versions()[0] : undefined) ?? { number, isPlain: false };
+    const migrationNames = build.migrations.map(({ name }) => name);
+    return { oldest, number, build: build.id, meaning, migrationNames, versions };
+  }
+
+  #candidateOf(): Candidate {
+    const { image, library, linker } = this.#setting;
+    const { history, lastNumber } = this;
+    const { build } = image.own;
+    const cancelled = cancelledFor(build, history);
+    // It serves the node's own calls with their schemas, but no partition ever gets it.
+    const alone = {
+      version: { ...plainVersion(build, lastNumber + 1), cancelled },
+      migrations: build.migrations.map(knownOf),
+    };
+    const refusal = history && refusalOf(build, history);
+    if (refusal !== undefined) return { meaning: alone, refusal };
+    try {
+      const lastBuild = () => library.find(this.lastBuild);
+      const found = proposalOf(build, { history, number: lastNumber + 1, lastBuild });
+      const all = [...(history?.migrations ?? []), ...(found?.migrations ?? [])];
+      const migrations = [...new Map(all.map((each) => [each.name, each])).values()];
+      const isForeign = migrations.length > build.migrations.length;
+      if (found === undefined || (isForeign && !this.#hasLast())) return { meaning: alone };
+      const last = (): AnyDefinition | undefined => this.at(lastNumber)?.definition;
+      const keys = foreignKeysOf(linker, image.own, { migrations, last });
+      const proposal = { ...found, version: { ...found.version, keys } };
+      const meaning = { version: proposal.version, migrations };
+      this.#versionOf(meaning);
+      return { meaning, proposal };
+    } catch (error) {
+      return this.#refused(alone, error);
+    }
+  }
+
+  #refused(meaning: Meaning, error: unknown): Candidate {
+    const reason = messageOf(error);
+    return {
+      meaning,
+      cause: error,
+      refusal: `cannot work on the state of version ${this.lastNumber}: ${reason}`,
+    };
+  }
+
+  #step(from: number, to: number): Version | Error {
+    const key = `${from} ${to}`;
+    try {
+      if (!this.#steps.has(key)) this.#steps.set(key, this.#newStep(from, to));
+    } catch (error) {
+      this.#steps.set(key, error instanceof Error ? error : new Error(messageOf(error)));
+    }
+    return must(this.#steps.get(key), 'a step is made or has failed');
+  }
+
+  #newStep(from: number, to: number): Version {
+    const [former, target, meaning] = [this.at(from), this.at(to), this.#meaningAt(to)];
+    const isDescribed = to <= this.lastNumber || this.candidate?.proposal !== undefined;
+    if (former === undefined || target === undefined || meaning === undefined || !isDescribed)
+      throw new Error(`this node lacks a build of the versions ${from} to ${to}`);
+    const done = new Set(
+      this.#isInBase(from)
+        ? this.base?.migrationNames
+        : this.#meaningAt(from)?.migrations.map(({ name }) => name),
+    );
+    const own = this.#loaded(meaning.version.build);
+    const due = meaning.migrations.flatMap(({ name, sql: known }): Due[] => {
+      if (done.has(name)) return [];
+      const {
+        sql = known,
+        build,
+        before,
+      } = own.build.migrations.find((it) => it.name === name) ?? {};
+      if (sql !== undefined) return [{ name, sql }];
+      const code = build === undefined ? own : this.#loaded(build);
+      return [{ code, before: before === undefined ? undefined : this.#loaded(before) }];
+    });
+    const ends = { from: former.definition, to: target.definition, own };
+    const definition = stepOf(this.#setting.linker, ends, due);
+    const passed = this.history?.versions.filter(({ number }) => number > from && number < to);
+    const cancelled = [...(passed ?? []), meaning.version].flatMap((each) => each.cancelled);
+    return { ...target, definition, former, ...(cancelled.length > 0 && { cancelled }) };
+  }
+
+  #loaded(id: string): Loaded {
+    const loaded = this.#setting.library.load(id);
+    if (loaded !== undefined) return loaded;
+    throw new Error(`a migration needs build ${id}; freeze with \`--keep ${id}\``);
+  }
+}

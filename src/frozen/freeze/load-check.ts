@@ -1,0 +1,177 @@
+// Loads a new bundle as a node would, so that what a node would refuse is never frozen.
+
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { must } from '../../base/assert.ts';
+import { messageOf } from '../../base/thrown.ts';
+import type { AnyDefinition } from '../../services/definition.ts';
+import { storageOf } from '../../services/service/store.ts';
+import { knownOf, plainVersion } from '../builds/next-version.ts';
+import { imageOf } from '../builds/open-versions.ts';
+import { BuildVersions, historyWith } from '../builds/versions.ts';
+import { type Bundled, keepsTimers } from '../chain.ts';
+import { exactHash } from '../hashes.ts';
+import { bundleName, type VersionsRecord } from '../record.ts';
+import type { Start } from './base-history.ts';
+import type { Contents } from './folder.ts';
+import { refusal, shown } from './refusal.ts';
+import type { Service } from './services.ts';
+
+/** The exports of a bundle. `others` is added only for the check in `environment.ts`. */
+interface Exports {
+  readonly service?: Partial<Bundled>;
+  readonly others?: readonly Partial<Bundled>[];
+}
+
+/**
+ * Imports the text from a temporary file in the project, where its imports of Kommander resolve.
+ *
+ * @throws INVALID_ARGUMENT
+ */
+export async function loadedModule(service: Service, text: string): Promise<Exports> {
+  const path = join(service.folder, `.trial-${process.pid}.mjs`);
+  const created = mkdirSync(service.folder, { recursive: true });
+  try {
+    writeFileSync(path, text);
+    return await moduleIn(path, exactHash(text));
+  } catch (cause) {
+    const problem = `its bundle fails to load: ${messageOf(cause)}`;
+    throw refusal(`"${service.name}" cannot be frozen: ${problem}`, cause);
+  } finally {
+    rmSync(created ?? path, { recursive: true, force: true });
+  }
+}
+
+/** The service that the text exports. @throws INVALID_ARGUMENT */
+export async function loaded(service: Service, text: string): Promise<Bundled> {
+  const exported: unknown = (await loadedModule(service, text)).service;
+  // If the definition lacks `...versions`, `defineMachine` returns a function instead.
+  if (typeof exported === 'object' && exported !== null && 'definition' in exported)
+    return exported as Bundled;
+  throw refusal(
+    `the export "${service.name}" of ${shown(service.module)} must be defineMachine({ ...versions, … })`,
+  );
+}
+
+/** @param hash makes the URL new, or Node.js would return what it has cached for this path */
+async function moduleIn(path: string, hash: string): Promise<Exports> {
+  return (await import(`${pathToFileURL(path).href}?${hash}`)) as Exports;
+}
+
+/** The numbered versions of release 0.5.0, as `index.js` would import them. */
+async function bundlesOf(
+  { folder }: Service,
+  versions: VersionsRecord['versions'],
+): Promise<Record<number, Bundled>> {
+  const bundles: Record<number, Bundled> = {};
+  for (const { number, hashes } of versions)
+    bundles[number] = (await moduleIn(join(folder, bundleName(number)), hashes.file))
+      .service as Bundled;
+  return bundles;
+}
+
+/** Checks what only the source's definition shows. @throws INVALID_ARGUMENT */
+export async function checkDefinition(start: Start, next: Partial<AnyDefinition>): Promise<void> {
+  const { order, stored, isFirst, migrationsFolder } = start;
+  const versions = stored.record?.versions.slice(-1) ?? [];
+  const [last] = Object.values(await bundlesOf(order, versions));
+  const problem =
+    problemOf(next, migrationsFolder !== undefined) ??
+    (isFirst ? undefined : leftoverOf(next, last?.definition ?? {}, versions[0]?.number ?? 0));
+  if (problem !== undefined) throw refusal(`the definition of "${order.name}" ${problem}`);
+}
+
+/**
+ * Opens the new build as a node would whose cluster runs what the folder has had before.
+ * @throws INVALID_ARGUMENT
+ */
+export async function tryBuild(start: Start, { head, builds, record }: Contents): Promise<void> {
+  const { order, currents, isFirst } = start;
+  const versions = currents.length === 0 ? (record?.versions.slice(-1) ?? []) : [];
+  const bundles = await bundlesOf(order, versions);
+  const numbered = record && { record: { ...record, versions }, bundles };
+  const folder = { builds: [...currents, ...builds.values()], numbered };
+  const { current } = must(head, 'a folder with a new build has a head');
+  const first = isFirst ? current : undefined;
+  try {
+    const image = imageOf(folder, { current, first }, createRequire(order.module));
+    // A cluster that has run a replaced migration is not what the build is meant for.
+    for (const before of order.replaced === undefined ? currents : []) {
+      const opened = new BuildVersions(image, undefined, { runsSource: false, store: new Map() });
+      const migrations = before.migrations.map(knownOf);
+      const history = historyWith({ after: 0, version: plainVersion(before, 1), migrations });
+      opened.hear({ space: 0, history });
+      opened.check();
+    }
+    const alone = new BuildVersions(image);
+    if (image.numbered !== undefined) alone.between(alone.lastNumber - 1, alone.lastNumber);
+  } catch (cause) {
+    throw refusal(`"${order.name}" cannot be frozen: ${messageOf(cause)}`, cause);
+  }
+}
+
+/** Tells the options `migrate` and `migrateTimer` from others; undefined without a migration. */
+export function migrationHashOf(definition: Partial<AnyDefinition>): string | undefined {
+  const steps = migrationStepsOf(definition);
+  return steps.some(Boolean) ? exactHash(JSON.stringify(steps.map(wordsOf))) : undefined;
+}
+
+export function migrationStepsOf(
+  definition: Partial<AnyDefinition>,
+): AnyDefinition['migrate' | 'migrateTimer'][] {
+  return [definition.migrate, keepsTimers(definition) ? undefined : definition.migrateTimer];
+}
+
+function problemOf(next: Partial<AnyDefinition>, hasSql: boolean): string | undefined {
+  const { initial, commands } = next;
+  if (commands === undefined) return 'needs commands';
+  if (initial === undefined && !hasSql)
+    return 'has no initial; give it one, or name a folder of SQL files with --migrations';
+  if (initial !== undefined && hasSql && storageOf({ initial }) === undefined)
+    return 'has a folder of SQL migrations, but its initial is not in SQLite; leave initial out';
+  return undefined;
+}
+
+/** Names a field that was meant only for a numbered version, and is still in the source. */
+function leftoverOf(
+  next: Partial<AnyDefinition>,
+  last: Partial<AnyDefinition>,
+  lastNumber: number,
+): string | undefined {
+  const own = (['version', 'previous'] as const).filter((name) => next[name] !== undefined);
+  if (own.length > 0)
+    return `has ${own.join(' and ')}, which ...versions gives it now; delete that`;
+  const repeated = (['migrate', 'migrateTimer'] as const).find(
+    (name) => next[name] !== undefined && wordsOf(next[name]) === wordsOf(last[name]),
+  );
+  if (repeated === undefined || (repeated === 'migrateTimer' && keepsTimers(next)))
+    return undefined;
+  return `still has the ${repeated} of version ${lastNumber}, which would run a second time; delete it`;
+}
+
+/**
+ * The text of a migration for comparing it: without white space, and without the numbers that
+ * esbuild appends to colliding names, which change with other imports.
+ */
+function wordsOf(step: unknown): string {
+  return typeof step === 'function'
+    ? withoutNaming(String(step)).replace(/(?<=[\s(,[{!][a-z_$]+)\d+\b|\s/gi, '')
+    : String(step);
+}
+
+/** Without the calls that keep the names of functions and classes. Bundles of 0.5.0 lack them. */
+export function withoutNaming(source: string): string {
+  const statement =
+    /static \{\s*__name\d*\(this, "[^"]*"\);\s*\}|^ *__name\d*\([\w$]+, "[^"]*"\);$/gm;
+  const piece =
+    /(\/\* @__PURE__ \*\/ __name\d*\()|(?:, "[^"\\\n]*")?\)|\(|\\.|(["'`])(?:\\.|(?!\2)[^\\])*\2/gs;
+  /** For each open parenthesis, whether it is that of such a call. */
+  const open: boolean[] = [];
+  return source.replace(statement, '').replace(piece, (found, naming?: string) => {
+    if (naming !== undefined || found === '(') open.push(naming !== undefined);
+    const isEnd = /^[,)]/.test(found) && open.pop() === true;
+    return naming !== undefined || isEnd ? '' : found;
+  });
+}

@@ -1,0 +1,203 @@
+// Decides what `kommander freeze` does for each service. Nothing is written here, so that a refusal
+// for one service leaves the folders of all services unchanged.
+
+import { resolve } from 'node:path';
+import { sqlOfFiles } from '../../base/migration-files.ts';
+import { storageOf } from '../../services/service/store.ts';
+import {
+  type Build,
+  type BuildMigration,
+  checksumOf,
+  filesOf,
+  type Head,
+} from '../builds/format.ts';
+import { exactHash } from '../hashes.ts';
+import type { Origin } from '../record.ts';
+import { inheritanceOf, type Order, type Start, startOf } from './base-history.ts';
+import {
+  type Bundle,
+  bundleOf,
+  earlierCodeHash,
+  pathFrom,
+  scriptOf,
+  withoutLayout,
+  withSchemas,
+} from './bundling.ts';
+import { carried } from './carried-builds.ts';
+import { checkEnvironment } from './environment.ts';
+import type { Esbuild } from './esbuild.ts';
+import { type Contents, contentsOf, hasIndex, storedIn } from './folder.ts';
+import { checkDefinition, loaded, tryBuild } from './load-check.ts';
+import { sourceMigrationOf } from './migration-identity.ts';
+import { checkRebuilds, type RebuildSearches, withCode } from './migrations.ts';
+import { refusal, shown } from './refusal.ts';
+import type { Service } from './services.ts';
+
+/** What freezing makes of one service. */
+export interface Plan {
+  readonly service: Service;
+  readonly contents: Contents;
+  /** What has changed since the last time, for people; empty if the folder is up to date. */
+  readonly changes: readonly string[];
+  readonly isNew: boolean;
+  /** The migrations that the folder has not had so far. */
+  readonly migrations: readonly string[];
+}
+
+interface Tools {
+  readonly esbuild: Esbuild;
+  readonly searches: RebuildSearches;
+  /** The SQL that a folder of builds exports as `schema`. */
+  readonly schemaIn: (folder: string) => string;
+}
+
+/** @throws INVALID_ARGUMENT */
+export async function plansFor(
+  tools: Omit<Tools, 'schemaIn'>,
+  orders: readonly Order[],
+): Promise<Plan[]> {
+  const starts = orders.map(startOf);
+  const schemaIn = (folder: string): string => {
+    const start = starts.find(({ order }) => order.folder === folder);
+    const files = filesOf(start?.migrations ?? inheritanceOf(storedIn(folder)));
+    if (files.length > 0) return sqlOfFiles(files);
+    throw refusal(
+      `${shown(folder)} has no schema. If the service was frozen before, restore that folder from your version control; otherwise name a folder of SQL files with --migrations`,
+    );
+  };
+  const plans: Plan[] = [];
+  for (const start of starts) plans.push(await planFor({ ...tools, schemaIn }, start));
+  return plans;
+}
+
+async function planFor(tools: Tools, start: Start): Promise<Plan> {
+  const { esbuild } = tools;
+  const { order: service, stored, migrationsFolder } = start;
+  const bundle = await bundleOf(esbuild, service);
+  const code = exactHash(await withoutLayout(esbuild, bundle.text));
+  const made = { esbuild: esbuild.version, code, inputs: bundle.inputsHash };
+  const origin = {
+    module: pathFrom(service.folder, service.module),
+    migrationsFolder,
+    sources: bundle.sources,
+  };
+  const changes = changesOf(start, bundle);
+  if (await isFrozen(esbuild, start, made)) {
+    const contents = await refreshed(tools, { start, bundle, origin });
+    if (!hasIndex(service, contents)) changes.push(shown(resolve(service.folder, service.index)));
+    return { service, contents, changes, isNew: false, migrations: [] };
+  }
+  if (bundle.refusal !== undefined) throw bundle.refusal;
+  const build = await newBuild(tools, { start, bundle, made });
+  const serial = start.isFirst ? (build.version ?? 1) : start.serial;
+  const earlier = [
+    ...stored.heads.map(({ current }) => current),
+    ...stored.heads.flatMap((each) => each.earlier),
+  ];
+  const first = start.isFirst ? build.id : stored.heads.find((each) => each.first)?.first;
+  const head: Head = { current: build.id, serial, earlier, first, ...origin };
+  const contents = carried(service, { ...stored, head, build });
+  await tryBuild(start, contents);
+  const known = new Set(start.frozen.map(({ hash, name }) => `${hash} ${name}`));
+  const isKnown = ({ hash, name }: BuildMigration): boolean => known.has(`${hash} ${name}`);
+  const files = build.migrations.filter(({ sql }) => sql !== undefined);
+  const firstNew = files.findIndex((each) => !isKnown(each));
+  checkRebuilds(tools.searches, filesOf(files), firstNew === -1 ? files.length : firstNew);
+  const cause = stored.heads.length > 1 ? 'a merge of two branches' : 'a package that it imports';
+  return {
+    service,
+    contents,
+    changes: changes.length > 0 ? changes : [cause],
+    isNew: true,
+    migrations: build.migrations.flatMap((each) => (isKnown(each) ? [] : each.name)),
+  };
+}
+
+/** Whether the folder has the source as it is now. */
+async function isFrozen(esbuild: Esbuild, start: Start, made: Build['made']): Promise<boolean> {
+  const { order, stored, currents, frozen, migrations } = start;
+  const last = stored.record?.versions.at(-1);
+  const known = currents[0]?.made ?? (last && { esbuild: last.esbuild, ...last.hashes });
+  if (known === undefined || stored.heads.length > 1) return false;
+  if (order.replaced !== undefined && currents.length > 0) return false;
+  const hashes = (all: readonly BuildMigration[]): string => all.map(({ hash }) => hash).join();
+  if (
+    hashes(migrations) !== hashes(frozen.slice(0, currents[0] ? undefined : last?.migrationCount))
+  )
+    return false;
+  // Another release of esbuild may make a different text from the same files, so in that case the
+  // inputs are compared instead.
+  if (known.code === made.code || (known.esbuild !== made.esbuild && known.inputs === made.inputs))
+    return true;
+  return currents.length === 0 && known.code === (await earlierCodeHash(esbuild, order));
+}
+
+interface Source {
+  readonly start: Start;
+  readonly bundle: Bundle;
+}
+
+/** The folder as it is, but with the lines to which comments and layout have moved the code. */
+async function refreshed(
+  { esbuild, schemaIn }: Tools,
+  { start, bundle, origin }: Source & { readonly origin: Origin },
+): Promise<Contents> {
+  const { order, stored, currents } = start;
+  const [[head], [current]] = [stored.heads, currents];
+  if (head === undefined || current === undefined)
+    return contentsOf({ ...stored, record: stored.record && { ...stored.record, ...origin } });
+  const script = await scriptOf(esbuild, order, bundle);
+  // The text is never replaced: a cluster may run it.
+  const isSameText = withSchemas({ ...bundle, text: script.text }, schemaIn) === current.text;
+  const build = isSameText ? { ...current, places: script.places } : current;
+  return carried(order, { ...stored, head: { ...head, ...origin }, build });
+}
+
+async function newBuild(
+  { esbuild, schemaIn }: Tools,
+  { start, bundle, made }: Source & Pick<Build, 'made'>,
+): Promise<Build> {
+  const { order: service, currents, migrationsFolder } = start;
+  const module = withSchemas(bundle, schemaIn);
+  const { definition } = await loaded(service, module);
+  await checkEnvironment(service, bundle, module);
+  await checkDefinition(start, definition);
+  const isInMemory = migrationsFolder === undefined && !storageOf({ initial: definition.initial });
+  const hash = await sourceMigrationOf(esbuild, start, definition);
+  const migrations = withCode(
+    { ...start, frozen: start.migrations },
+    { hash, before: isInMemory ? currents[0]?.id : undefined },
+  );
+  const { imports, places, text } = await scriptOf(esbuild, service, bundle);
+  const named = migrations.map((each) => [
+    each.name,
+    each.hash,
+    each.build,
+    each.before,
+    each.replaces,
+  ]);
+  const parts = {
+    id: exactHash(JSON.stringify([made.code, named])),
+    version: definition.version,
+    hasFolder: migrationsFolder !== undefined,
+    migrations,
+    imports:
+      migrationsFolder === undefined ? imports : [...new Set([...imports, 'kommander/sqlite'])],
+    made,
+  };
+  const whole = { ...parts, places, text: withSchemas({ ...bundle, text }, schemaIn) };
+  return { ...parts, checksum: checksumOf(whole), ...whole };
+}
+
+function changesOf(
+  { order, stored, frozen, migrations, migrationsFolder }: Start,
+  { sources }: Bundle,
+): string[] {
+  const known = stored.heads[0]?.sources ?? stored.record?.sources;
+  if (known === undefined) return [shown(order.module)];
+  const paths = new Set([...Object.keys(sources), ...Object.keys(known)]);
+  const edited = [...paths].filter((path) => sources[path] !== known[path]);
+  const added = migrations.filter(({ hash }) => !frozen.some((each) => each.hash === hash));
+  const files = [...edited, ...added.map(({ name }) => `${migrationsFolder}/${name}`)];
+  return files.map((path) => shown(resolve(order.folder, path)));
+}

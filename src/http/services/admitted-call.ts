@@ -1,0 +1,118 @@
+// Runs a call that is admitted, with the very input that the token's check and `authorize` have
+// seen.
+
+import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import { errorFields, type HttpErrorBody } from '../../base/http-errors.ts';
+import { unpackInput } from '../../client/protocol/values.ts';
+import { writeParsed } from '../../node/api/routing/commands.ts';
+import { read } from '../../node/api/routing/queries.ts';
+import { valid } from '../../node/api/routing/service-access.ts';
+import type { WorkOptions, WriteOptions } from '../../node/shared/api/calls.ts';
+import type { RoutedCommit } from '../../node/shared/api/routing.ts';
+import { Failure } from '../../services/commands/outcome.ts';
+import { reasonOf } from '../../services/commands/thrown.ts';
+import { scopedOptions, writeTimeoutMs } from '../idempotency.ts';
+import { type Admitted, checkAdmitted } from './access.ts';
+
+/** Decodes a text that `packValue` has made. @throws INVALID_ARGUMENT */
+export function givenIn(text: string): unknown {
+  return valid(unpackInput, text);
+}
+
+/** @returns the commit, whose result may be a `Failure` @throws as `replicate` */
+export function runCommand(
+  admitted: Admitted,
+  once: WriteOptions,
+  waitForMessages: boolean | undefined,
+): Promise<RoutedCommit> {
+  const { caller, given, input, key } = admitted;
+  const method: Admitted['method'] = {
+    ...admitted.method,
+    checkDraw: (draw) => checkAdmitted({ ...admitted, input: draw.input, key: draw.key }),
+  };
+  const options = {
+    timeoutMs: writeTimeoutMs,
+    ...scopedOptions(caller, key, once),
+    ...(waitForMessages && { waitForMessages }),
+  };
+  const startMs = method.counter.begin();
+  return (writeParsed(method, given, input, options) as Promise<RoutedCommit>).then((commit) => {
+    countOutcome(method, startMs, commit.result);
+    return commit;
+  }, method.counter.fail);
+}
+
+export function countOutcome(
+  { counter }: Admitted['method'],
+  startMs: number | undefined,
+  outcome: unknown,
+): void {
+  counter.end(startMs, outcome instanceof Failure ? outcome.error : undefined);
+}
+
+/**
+ * @param isRepeated whether the client repeats the call after this error; such a call is counted
+ *   only at its repetition
+ * @throws REQUEST_REFUSED, and as `read`
+ */
+export async function runQuery(
+  { method, given, input }: Admitted,
+  options: WorkOptions,
+  isRepeated?: (error: unknown) => boolean,
+): Promise<unknown> {
+  const { counter, operation } = method;
+  const startMs = counter.begin();
+  try {
+    const answer = await read(method, given, options, { value: input });
+    counter.end(startMs);
+    return answer;
+  } catch (error) {
+    if (isRepeated?.(error) !== true) counter.noteFailure(error, startMs);
+    if (isKommanderError(error) || operation.options?.combine === undefined) throw error;
+    throw queryFailed(`combine has thrown: ${reasonOf(error)}`);
+  }
+}
+
+/** The refusal of a query, with its details as `cause`. @throws any other error */
+export function refusalIn(
+  error: unknown,
+  pack: (value: unknown) => string,
+): HttpErrorBody & { readonly cause?: string } {
+  if (!isKommanderError(error, 'COMMAND_REFUSED')) throw error;
+  const { cause } = error;
+  return { ...errorFields(error), ...(cause !== undefined && { cause: answerText(cause, pack) }) };
+}
+
+/** The answer of a query as text. @throws REQUEST_REFUSED */
+export function answerText(answer: unknown, pack: (value: unknown) => string): string {
+  try {
+    return pack(answer);
+  } catch (error) {
+    throw queryFailed(`its answer cannot be sent: ${reasonOf(error)}`);
+  }
+}
+
+/** The result of a command as text, or its error. Only a refusal has its details as `cause`. */
+export function verdictOf(
+  outcome: unknown,
+  { partitionId, index }: RoutedCommit,
+  pack: (value: unknown) => string,
+): string | (HttpErrorBody & { readonly cause?: string }) {
+  const error = outcome instanceof Failure ? (outcome.toError(false) as KommanderError) : undefined;
+  try {
+    if (error === undefined) return pack(outcome);
+    const hasCause = error.code === 'COMMAND_REFUSED' && error.cause !== undefined;
+    return { ...errorFields(error), ...(hasCause && { cause: pack(error.cause) }) };
+  } catch (thrown) {
+    const message = `the command took effect, but its result cannot be sent: ${reasonOf(thrown)}`;
+    const details = { partitionId, index };
+    return errorFields(
+      error ?? new KommanderError(message, { code: 'RESULT_UNAVAILABLE', details }),
+    );
+  }
+}
+
+export function queryFailed(reason: string): KommanderError {
+  const details = { reason };
+  return new KommanderError(`the query failed: ${reason}`, { code: 'REQUEST_REFUSED', details });
+}

@@ -1,0 +1,156 @@
+// Rebuilds the replicas whose stores are damaged, and those in doubt, without an operator. A
+// replica is in doubt if a command had another outcome on it than elsewhere. A state is given up
+// only when a peer's copy is stored, and a peer checks its own store before it gives a copy.
+
+import { doubled } from '../../../base/backoff.ts';
+import { isKommanderError } from '../../../base/errors.ts';
+import { messageOf } from '../../../base/thrown.ts';
+import { changeOf } from '../../../cluster/partition-map.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import { isConnected } from '../../peers/index.ts';
+import type { Partition } from '../../replica/index.ts';
+import {
+  attendUnusable,
+  checkTrusted,
+  exchangeNow,
+  hasOtherVoter,
+  hasReplica,
+  isDamaged,
+  isInDoubt,
+  leaderNode,
+  replicaNodes,
+  trustedSources,
+} from '../../replica/index.ts';
+import { nowMs } from '../../shared/index.ts';
+import type { Api, Healing } from '../state/context.ts';
+import { verifyOne } from './comparison-on-demand.ts';
+import { keepAside } from './diverged-state-file.ts';
+import { busy, rebuildFrom, rebuildMsMax } from './rebuild.ts';
+
+export const healingLimits = {
+  /** Attempts for one replica. The pause after each doubles, from one election timeout. */
+  attemptsMax: 10,
+  /** A replica that is in doubt again after so many rebuilds has a fault that no rebuild mends. */
+  replacedMax: 3,
+  /**
+   * After so long without damage, the attempts are counted anew. The time is long, so that a
+   * failing disk does not load the peers with rebuild after rebuild.
+   */
+  forgetMs: 3_600_000,
+  /** Rebuilds that a node runs at a time. */
+  underWayMax: 2,
+};
+
+/** Called at every tick. */
+export function tickHealing(api: Api): void {
+  const { replicas, healings, rebuilding } = api;
+  if (api.node.state !== 'running') return;
+  for (const partition of [...troubledHere(api), ...doubtedHere(api)]) {
+    attendUnusable(replicas, partition);
+    if (!(isDamaged(partition) || isInDoubt(partition)) || partition.stopped !== undefined)
+      continue;
+    const known = healings.get(partition.id);
+    const isRecent = known !== undefined && nowMs(api) - known.seenMs < healingLimits.forgetMs;
+    const healing = isRecent
+      ? known
+      : { count: 0, replacedCount: 0, dueMs: 0, seenMs: 0, failure: undefined };
+    healing.seenMs = nowMs(api);
+    healings.set(partition.id, healing);
+    if (rebuilding.has(partition.id) || rebuilding.size >= healingLimits.underWayMax) continue;
+    if (healing.count >= healingLimits.attemptsMax || nowMs(api) < healing.dueMs) continue;
+    if (!isDamaged(partition) && healing.replacedCount >= healingLimits.replacedMax) continue;
+    const sources = sourcesOf(api, partition);
+    const from = sources[healing.count % sources.length];
+    if (from !== undefined) void heal(api, partition, { from, healing });
+  }
+}
+
+/** The running replicas whose stores have a trouble. */
+export function troubledHere({ replicas }: Api): Partition[] {
+  return [...replicas.stores.troubled].filter(
+    (each) =>
+      replicas.partitions.get(each.id) === each && hasReplica(each) && each.stopped === undefined,
+  );
+}
+
+/** The running replicas that are in doubt. */
+export function doubtedHere({ replicas }: Api): Partition[] {
+  return [...replicas.outcomes.doubted].filter((each) => isInDoubt(each) && !each.stopped);
+}
+
+/**
+ * The nodes to rebuild from; for a damaged replica, the leader comes first. The list is empty
+ * without a leader or during a split or merge, so that no attempt is wasted.
+ */
+function sourcesOf(api: Api, partition: Partition): NodeId[] {
+  const leader = leaderNode(api.replicas, partition);
+  if (leader === undefined || !hasOtherVoter(partition)) return [];
+  if (changeOf(api.cluster.map, partition.id) !== undefined) return [];
+  if (!isDamaged(partition))
+    return trustedSources(api.replicas, partition).filter((nodeId) =>
+      isConnected(api.peers, nodeId),
+    );
+  return [...new Set([leader, ...replicaNodes(api.replicas, partition)])].filter(
+    (nodeId) => nodeId !== api.settings.nodeId && isConnected(api.peers, nodeId),
+  );
+}
+
+/** Never rejects. */
+async function heal(
+  api: Api,
+  partition: Partition,
+  { from, healing }: { readonly from: NodeId; readonly healing: Healing },
+): Promise<void> {
+  const partitionId = partition.id;
+  const attempt = healing.count + 1;
+  // A state that is too large for one attempt gets more time in the next.
+  const timeoutMs = attempt * rebuildMsMax;
+  try {
+    const prepare = isDamaged(partition) ? undefined : () => giveUp(api, partition, from);
+    await rebuildFrom(api, { partitionId, from, timeoutMs, isRenewing: false }, prepare);
+    healing.failure = undefined;
+    if (prepare !== undefined) {
+      healing.replacedCount += 1;
+      void compareRebuilt(api, partition);
+    }
+  } catch (error) {
+    healing.failure = `from ${from}: ${messageOf(error)}`;
+    const level = isKommanderError(error) && attempt < healingLimits.attemptsMax ? 'warn' : 'error';
+    const fields = { partitionId, from, attempt, error };
+    if (api.node.state === 'running') api.observe({ level, name: 'rebuild-failed', fields });
+  }
+  healing.count = attempt;
+  healing.dueMs = nowMs(api) + doubled(api.settings.electionMs, attempt - 1);
+}
+
+/**
+ * Compares the replicas after a rebuild. A difference is reported as in any other comparison. Never
+ * rejects.
+ */
+async function compareRebuilt(api: Api, { id: partitionId }: Partition): Promise<void> {
+  try {
+    const { outcome } = await verifyOne(api, partitionId, {});
+    const level = outcome === 'equal' ? 'info' : 'warn';
+    api.observe({ level, name: 'rebuild-compared', fields: { partitionId, outcome } });
+  } catch (error) {
+    const level = isKommanderError(error) ? 'debug' : 'error';
+    api.observe({ level, name: 'comparison-failed', fields: { partitionId, error } });
+  }
+}
+
+/**
+ * Keeps the state of a replica in doubt aside. First checks again that `from` can be trusted,
+ * because either replica may have met further differences while the copy was made.
+ *
+ * @throws PARTITION_BUSY, and as `keepAside`
+ */
+async function giveUp(api: Api, partition: Partition, from: NodeId): Promise<void> {
+  const { replicas } = api;
+  await checkTrusted(replicas, partition, [from]);
+  await exchangeNow(replicas);
+  if (!trustedSources(replicas, partition).includes(from))
+    throw busy(partition, `the state on "${from}" may lack what a caller was given`);
+  const path = await keepAside(api, partition);
+  const fields = { partitionId: partition.id, path };
+  if (path !== undefined) api.observe({ level: 'warn', name: 'state-kept-aside', fields });
+}

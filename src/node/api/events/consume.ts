@@ -1,0 +1,143 @@
+// `consume`: runs a handler for the records of a named consumer, with one assignment
+// (`assignment.ts`) for each partition that has records. Like the worker of a queue, it goes on
+// after the cluster was unavailable.
+
+import { errorText } from '../../../base/error-text.ts';
+import { isKommanderError } from '../../../base/errors.ts';
+import { evenSpans } from '../../../base/hash-spans.ts';
+import { instanceOf } from '../../../services/machine.ts';
+import type { MachineRange } from '../routing/machine-keys.ts';
+import type { ServiceAccess } from '../routing/service-access.ts';
+import { runAssignment } from './assignment.ts';
+import { type Assignment, type HandlerPool, wake } from './handler-pool.ts';
+import { Journals } from './journals.ts';
+import type { ConsumeSettings } from './subscribe-options.ts';
+import { begin, subscriptionOf } from './subscription.ts';
+
+/** The pause before a new start, after an error that has lasted for longer than `timeoutMs`. */
+const restartMs = 1_000;
+/** Without `onError`, at most one error is logged in this time. */
+const logPauseMs = 10_000;
+
+export interface Work extends ConsumeSettings {
+  readonly access: ServiceAccess;
+  readonly handler: (item: object) => unknown;
+  /** Gives a name that no other subscription or assignment has. */
+  readonly newRunner: () => string;
+}
+
+/** As `EventMethods.consume`. */
+export async function consume(work: Work): Promise<void> {
+  const { access } = work;
+  const { limits } = work.reading;
+  const report = reporterOf(work);
+  for (let error: unknown; !limits.signal?.aborted; ) {
+    try {
+      if (error !== undefined) await new Journals(access, limits).pause(restartMs);
+      await runPool(work, report);
+    } catch (thrown) {
+      error = thrown;
+      if (!isKommanderError(error)) throw error;
+      if (error.code === 'ABORTED' || error.code === 'NODE_CLOSED') return;
+      // A program that consumes must stay up on a read-only copy, in order to answer queries.
+      if (!error.retryable && !error.mayHaveCommitted && error.code !== 'READ_ONLY') throw error;
+      report(error);
+    }
+  }
+}
+
+/** Ends only by throwing: the first error of an assignment, or ABORTED. Waits for all handlers. */
+async function runPool(work: Work, report: HandlerPool['report']): Promise<never> {
+  const { access, reading, handler, name, newRunner } = work;
+  const ending = new AbortController();
+  const given = reading.limits.signal;
+  const stopping = given === undefined ? ending.signal : AbortSignal.any([given, ending.signal]);
+  const limits = { ...reading.limits, signal: stopping };
+  const subscription = subscriptionOf(access, { ...reading, limits }, newRunner());
+  const { alarms } = subscription;
+  const pool: HandlerPool = {
+    ...work.working,
+    subscription,
+    name,
+    handler,
+    report,
+    stopping,
+    assignments: new Map(),
+    queue: new Set(),
+    usedCount: 0,
+    hasSuspect: false,
+  };
+  const runs = new Set<Promise<void>>();
+  const errors: unknown[] = [];
+  const fail = (error: unknown): void => {
+    errors.push(error);
+    ending.abort();
+    for (const assignment of pool.assignments.values()) wake(assignment);
+  };
+  try {
+    await begin(subscription, { needsUpgrade: true });
+    for (;;) {
+      const range = await alarms.next(stopping);
+      const key = `${range.partitionId} ${range.rangeVersion}`;
+      const known = pool.assignments.get(key);
+      if (known !== undefined) {
+        known.isRung = true;
+        wake(known);
+        continue;
+      }
+      const assignment = newAssignment(pool, range, newRunner());
+      pool.assignments.set(key, assignment);
+      const run = runAssignment(assignment)
+        .catch(fail)
+        .then(() => {
+          pool.assignments.delete(key);
+          runs.delete(run);
+          if (assignment.isRung || assignment.hasClaimed) alarms.ring(range);
+        });
+      runs.add(run);
+    }
+  } catch (error) {
+    fail(error);
+  }
+  await Promise.all(runs);
+  alarms.close();
+  throw errors[0];
+}
+
+function newAssignment(pool: HandlerPool, range: MachineRange, runner: string): Assignment {
+  return {
+    pool,
+    range,
+    runner,
+    done: evenSpans(0),
+    running: new Map(),
+    failures: new Map(),
+    place: undefined,
+    hasClaimed: false,
+    writtenAtMs: 0,
+    isAhead: false,
+    isRung: false,
+    isWoken: false,
+    wake: undefined,
+  };
+}
+
+function reporterOf({ access, name: consumer, working: { onError } }: Work): HandlerPool['report'] {
+  const { owner, keys } = access;
+  let quietUntilMs = Number.NEGATIVE_INFINITY;
+  const log = (error: unknown): void => {
+    const nowMs = owner.timing.clock.monotonicMs();
+    const [range] = keys.ranges();
+    if (nowMs < quietUntilMs || range === undefined) return;
+    quietUntilMs = nowMs + logPauseMs;
+    const fields = { consumer, error: errorText(error) };
+    const { observe } = instanceOf(owner.machineOf(range.partitionId)) ?? {};
+    observe?.({ level: 'warn', name: 'consumer-error', fields });
+  };
+  return (error, item) => {
+    new Promise((resolve) => resolve(onError === undefined ? log(error) : onError(error, item)))
+      .catch(log)
+      // A node that has closed has no logger.
+      .catch(() => {});
+  };
+}

@@ -1,0 +1,170 @@
+// How a subscription goes on once it has begun. With the option `consumer` or `hold`, it reads for
+// itself. Any other subscription, whether of all keys or of one, shares its reads with others
+// (`shared-reads.ts`).
+
+import { must } from '../../../base/assert.ts';
+import { advance, evenSpans, update } from '../../../base/hash-spans.ts';
+import { nextTurn } from '../../../base/sleep.ts';
+import { hashRange } from '../../../services/service/deliveries.ts';
+import type { WaitOptions } from '../../shared/index.ts';
+import { waited } from '../../shared/index.ts';
+import type { MachineRange } from '../routing/machine-keys.ts';
+import type { ServiceAccess } from '../routing/service-access.ts';
+import { type Cursor, formatCursor, parseCursor } from './cursor.ts';
+import { type Place, type Step, type Steps, sharedItems } from './shared-reads.ts';
+import type { SubscriptionSettings } from './subscribe-options.ts';
+import {
+  adopt,
+  begin,
+  pageRecords,
+  type ReadPage,
+  readPage,
+  type Subscription,
+  stateItems,
+  subscriptionOf,
+  turnItems,
+} from './subscription.ts';
+import { type Watch, type Watching, watchFor } from './watches.ts';
+
+/** As `EventMethods.subscribe`. */
+export async function* itemsOf(
+  access: ServiceAccess,
+  settings: SubscriptionSettings,
+  runner: string,
+): AsyncGenerator<object, void> {
+  const { key, limits } = settings;
+  const own = key === undefined ? access : narrowed(access, key);
+  const subscription = subscriptionOf(own, settings, runner);
+  const { alarms } = subscription;
+  const steps: Steps = (place, signal, onWait) => {
+    const given = { ...settings, cursor: parseCursor(place.cursor), limits: { ...limits, signal } };
+    const shared = { ...subscriptionOf(own, given, runner), unbound: [...place.unbound] };
+    return key === undefined ? allSteps(shared) : keySteps(shared, { access, key, onWait });
+  };
+  try {
+    await begin(subscription, { needsUpgrade: false });
+    if (settings.state !== undefined) yield* stateItems(subscription, settings.state);
+    if ((settings.consumer ?? settings.hold) === undefined)
+      return yield* sharedItems(access, settings, placeOf(subscription), steps);
+    for (;;) yield* turnItems(subscription, await nextRange(subscription));
+  } finally {
+    alarms.close();
+  }
+}
+
+/** The service as if its only partition had only the hash of this key. */
+function narrowed(access: ServiceAccess, key: string): ServiceAccess {
+  const { keys } = access;
+  const own = hashRange(keys.hashOf(key));
+  const ranges = (): MachineRange[] =>
+    keys
+      .ranges()
+      .filter(({ fromHash, endHash }) => fromHash <= own.fromHash && own.fromHash < endHash)
+      .map((range) => ({ ...range, ...own }));
+  return { ...access, keys: { ...keys, ranges } };
+}
+
+async function nextRange({ access, alarms, limits }: Subscription): Promise<MachineRange> {
+  const range = await alarms.next(limits.signal);
+  // Yields to the event loop: local reads never wait, so many in a row would block the node.
+  await nextTurn(access.owner.timing.clock);
+  return range;
+}
+
+function placeOf(subscription: Subscription): Place {
+  const { key, refusals, from, limits, unbound } = subscription;
+  const cursor = formatCursor(subscription.cursor);
+  const beginning = unbound.some(({ value }) => value > 0) && [from, unbound];
+  const name = JSON.stringify([key, refusals, limits.timeoutMs, cursor, beginning]);
+  return { name, cursor, unbound: [...unbound] };
+}
+
+/** Moves the subscription to the end of the page. */
+function stepAcross(subscription: Subscription, page: ReadPage): Step {
+  adopt(subscription, page);
+  update(subscription.unbound, page.range, () => 0);
+  return { records: [...pageRecords(subscription, page)], place: placeOf(subscription) };
+}
+
+async function* allSteps(subscription: Subscription): AsyncGenerator<Step, never> {
+  const { alarms } = subscription;
+  try {
+    for (;;) {
+      const range = await nextRange(subscription);
+      const page = await readPage(subscription, range, 'records');
+      if (page?.isLast) alarms.ringAfter(range, page.index);
+      else alarms.ring(range);
+      if (page !== undefined) yield stepAcross(subscription, page);
+    }
+  } finally {
+    alarms.close();
+  }
+}
+
+/**
+ * Reads the pages for a subscription of one key, and does so only after a command of that key. In
+ * between, the cursor advances with the partition's watch (`watches.ts`), so the records of other
+ * keys are never read, and the journal may drop them.
+ */
+async function* keySteps(
+  subscription: Subscription,
+  {
+    access: whole,
+    key,
+    onWait,
+  }: {
+    readonly access: ServiceAccess;
+    readonly key: string;
+    readonly onWait: Parameters<Steps>[2];
+  },
+): AsyncGenerator<Step, never> {
+  const { access, journals, cursor, limits } = subscription;
+  const hashes = hashRange(access.keys.hashOf(key));
+  let watching: Watching | undefined;
+  /** The watch as it was before the change that has ended the wait. */
+  let ended: Pick<Watch, 'range' | 'position' | 'localPosition'> | undefined;
+  let wake = (): void => {};
+  const currentWatch = (): Watch => must(watching?.watches[0], 'a key has an owner');
+  const onChange = (): void => {
+    const { range, index, position, localPosition } = currentWatch();
+    journals.noteIndex(range.partitionId, index);
+    ended = { range, position, localPosition };
+    wake();
+  };
+  const watchAnew = async (rest: WaitOptions): Promise<void> => {
+    watching?.cancel();
+    ended = undefined;
+    watching = watchFor(whole, { key, isExact: true, onChange });
+    await watching.begun(rest);
+  };
+  /** Moves the cursor past the records of other keys. */
+  const skipOtherKeys = (): Cursor => {
+    advance(cursor.positions, hashes, (ended ?? currentWatch()).position);
+    return cursor;
+  };
+  try {
+    for (let before: typeof ended; ; before = ended) {
+      await journals.patiently(watchAnew);
+      journals.noteIndex(currentWatch().range.partitionId, currentWatch().index);
+      for (let page: ReadPage | undefined; !page?.isLast; ) {
+        await nextTurn(access.owner.timing.clock);
+        const range = must(access.keys.ranges()[0], 'a key has an owner');
+        const isSameRange =
+          before?.range.partitionId === range.partitionId &&
+          before.range.rangeVersion === range.rangeVersion;
+        const ahead = isSameRange ? evenSpans(before?.localPosition ?? 0) : undefined;
+        page = await readPage(subscription, range, 'records', ahead);
+        if (page !== undefined) yield stepAcross(subscription, page);
+      }
+      onWait(() => formatCursor(skipOtherKeys()));
+      await waited<void>({ deadlineMs: Infinity, signal: limits.signal }, (wait) => {
+        wake = () => wait.succeed();
+        if (ended !== undefined) wake();
+      });
+      onWait(undefined);
+      skipOtherKeys();
+    }
+  } finally {
+    watching?.cancel();
+  }
+}

@@ -1,0 +1,160 @@
+// Lets the subscriptions of a node that are at the same place in the journal share one read of each
+// page. A subscriber that falls behind goes on alone, and joins others again wherever it meets
+// them.
+
+import type { Spans } from '../../../base/hash-spans.ts';
+import { partOf } from '../../../base/parts.ts';
+import type { JournalRecord } from '../../../services/service/store.ts';
+import type { Wait } from '../../shared/index.ts';
+import { aborted, waited } from '../../shared/index.ts';
+import type { ServiceAccess } from '../routing/service-access.ts';
+import { contentOf } from './items.ts';
+import type { SubscriptionSettings } from './subscribe-options.ts';
+
+/** Where a subscription stands. */
+export interface Place {
+  /** Equal for subscriptions that will get the same items, and the same errors. */
+  readonly name: string;
+  readonly cursor: string;
+  readonly unbound: Spans;
+}
+
+/** A record for a subscriber, and the cursor that includes it. */
+export interface PlacedRecord {
+  readonly record: JournalRecord;
+  readonly id: string;
+  readonly cursor: string;
+}
+
+/** The records of one page, and the place after them. */
+export interface Step {
+  readonly records: readonly PlacedRecord[];
+  readonly place: Place;
+}
+
+/**
+ * Reads page after page from a place on. While it waits for news, it gives `onWait` a function that
+ * tells how far the cursor has moved meanwhile, and `undefined` when the wait has ended.
+ */
+export type Steps = (
+  place: Place,
+  signal: AbortSignal,
+  onWait: (cursorNow: (() => string) | undefined) => void,
+) => AsyncGenerator<Step, never>;
+
+/** The readings of one service on one node, by the names of their places. */
+const newReadings = (): Map<string, Reading> => new Map();
+
+export async function* sharedItems(
+  access: ServiceAccess,
+  { limits: { signal }, onBegun }: Pick<SubscriptionSettings, 'limits' | 'onBegun'>,
+  first: Place,
+  steps: Steps,
+): AsyncGenerator<object, never> {
+  const readings = partOf(access, newReadings);
+  let [place, cursor] = [first, first.cursor];
+  let held: Reading | undefined;
+  let isWaiting = false;
+  const cursorOfWait = (): string | undefined =>
+    isWaiting && held?.name === place.name ? held.cursorNow?.() : undefined;
+  onBegun?.(() => cursorOfWait() ?? cursor);
+  try {
+    for (;;) {
+      const found = readings.get(place.name);
+      const reading = found ?? new Reading(readings, place, steps);
+      // A reading that nobody was waiting for may hold an error whose cause is long gone.
+      const isDoubtful = found !== undefined && found !== held && !found.isAsked;
+      reading.hold();
+      held?.release();
+      held = reading;
+      let step: Step;
+      try {
+        isWaiting = true;
+        step = await reading.next(signal);
+      } catch (error) {
+        if (isDoubtful && !signal?.aborted) continue;
+        throw error;
+      }
+      isWaiting = false;
+      for (const placed of step.records) {
+        if (signal?.aborted) throw aborted(signal, false);
+        cursor = placed.cursor;
+        yield Object.assign(contentOf(placed.record, placed.id), { cursor });
+      }
+      place = step.place;
+      cursor = place.cursor;
+    }
+  } finally {
+    held?.release();
+  }
+}
+
+/** Reads the next page when a subscriber asks, and gives it to all who have asked by then. */
+class Reading {
+  /** The name of the place at which this reading stands. */
+  name: string;
+  /** Whether the next page is being read. */
+  isAsked = false;
+  cursorNow: (() => string) | undefined;
+  readonly #readings: Map<string, Reading>;
+  readonly #steps: AsyncGenerator<Step, unknown>;
+  readonly #ending = new AbortController();
+  readonly #waits = new Set<Wait<Step>>();
+  #holderCount = 0;
+
+  constructor(readings: Map<string, Reading>, place: Place, steps: Steps) {
+    this.name = place.name;
+    this.#readings = readings.set(place.name, this);
+    this.#steps = steps(place, this.#ending.signal, (cursorNow) => {
+      this.cursorNow = cursorNow;
+    });
+  }
+
+  hold(): void {
+    this.#holderCount += 1;
+  }
+
+  release(): void {
+    if (--this.#holderCount > 0) return;
+    this.#leavePlace();
+    this.#ending.abort();
+    void this.#steps.return(undefined);
+  }
+
+  /** @throws ABORTED, and what the reading throws */
+  async next(signal: AbortSignal | undefined): Promise<Step> {
+    let own: Wait<Step> | undefined;
+    try {
+      return await waited<Step>({ deadlineMs: Number.POSITIVE_INFINITY, signal }, (wait) => {
+        own = wait;
+        this.#waits.add(wait);
+        if (!this.isAsked) void this.#read();
+      });
+    } finally {
+      if (own !== undefined) this.#waits.delete(own);
+    }
+  }
+
+  /** Never rejects. */
+  async #read(): Promise<void> {
+    this.isAsked = true;
+    try {
+      let step: Step;
+      do step = (await this.#steps.next()).value as Step;
+      while (step.records.length === 0 && step.place.name === this.name);
+      this.#leavePlace();
+      this.name = step.place.name;
+      const isKept = this.#holderCount > 0 && !this.#readings.has(this.name);
+      if (isKept) this.#readings.set(this.name, this);
+      for (const wait of this.#waits) wait.succeed(step);
+    } catch (error) {
+      this.#leavePlace();
+      for (const wait of this.#waits) wait.fail(error as Error);
+    }
+    this.isAsked = false;
+  }
+
+  #leavePlace(): void {
+    if (this.#readings.get(this.name) === this) this.#readings.delete(this.name);
+  }
+}

@@ -1,0 +1,82 @@
+// Sends a query of a service as bytes, which reach a replica in any thread or on any node.
+
+import { KommanderError } from '../../../base/errors.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { Call } from '../../../services/call.ts';
+import type { Answer } from '../../../services/instance.ts';
+import { instanceOf } from '../../../services/machine.ts';
+import { encodeRequest } from '../../../services/service/formats.ts';
+import { needsCaller, throwUnpacked } from '../../../services/service/query-errors.ts';
+import { lastNumberOf } from '../../../services/service/versions.ts';
+import type { CallOptions, ReadOptions, Route } from '../../shared/index.ts';
+import { CallTime } from './call-time.ts';
+import { type ServiceAccess, valid } from './service-access.ts';
+import { answerIn } from './typed-handles.ts';
+
+interface Reply {
+  readonly partitionId: PartitionId;
+  readonly index: number;
+  readonly answer: Answer;
+}
+
+/**
+ * Sends a query to the partition at the end of a route. The caller is told only to a query that has
+ * asked for it, so that replicas of earlier releases can answer all others.
+ */
+export async function ask(
+  access: ServiceAccess,
+  route: Route,
+  call: Call,
+  options: ReadOptions,
+): Promise<Reply> {
+  const { owner, personalQueries } = access;
+  const time = new CallTime(owner.timing, options);
+  if (call.hidesCaller === true || !personalQueries.has(call.name)) {
+    try {
+      return await send(access, route, valid(encodeRequest, call, owner.timeMs()), options);
+    } catch (error) {
+      if (!needsCaller(error) || call.hidesCaller === true) throw error;
+      personalQueries.add(String(error.details.query));
+    }
+  }
+  const request = valid(encodeRequest, call, owner.timeMs(), true);
+  // Where the query's work has a limit of its own, `timeoutMs` is only for the wait before it.
+  const reply = await send(access, route, request, '_work' in options ? options : time.rest());
+  const [version] = reply.answer;
+  if (reply.answer.length > 1 || version < call.firstVersion || version > call.lastVersion)
+    return reply;
+  throw new KommanderError(
+    `the query reads context.caller, but the replica of partition ${reply.partitionId} that was asked runs an earlier release; upgrade all nodes`,
+    { code: 'UPGRADE_NEEDED', details: {} },
+  );
+}
+
+async function send(
+  { owner }: ServiceAccess,
+  route: Route,
+  request: Uint8Array,
+  options: ReadOptions,
+): Promise<Reply> {
+  const { partitionId, index, answer } = await route.query(request, options).catch(throwUnpacked);
+  const machine = owner.isMerged(partitionId) ? undefined : owner.machineOf(partitionId);
+  return {
+    partitionId,
+    index,
+    answer: (await answerIn(answer, instanceOf(machine)?.checkHeap)) as Answer,
+  };
+}
+
+/** Asks the partition at the end of a route for its version, which is 0 until it has one. */
+export async function versionAt(
+  access: ServiceAccess,
+  route: Route,
+  { timeoutMs, signal }: CallOptions,
+  reading?: Pick<ReadOptions, 'consistency' | 'maxStalenessMs'>,
+): Promise<{ readonly partitionId: PartitionId; readonly version: number }> {
+  const call = { name: '_version', key: '', firstVersion: 1, lastVersion: 1, inputs: [] };
+  const options = { ...reading, timeoutMs, signal } as ReadOptions;
+  const { partitionId, answer } = await ask(access, route, call, options);
+  const version = answer[1] as number;
+  if (version <= lastNumberOf(access.versions)) access.reached.set(partitionId, version);
+  return { partitionId, version };
+}

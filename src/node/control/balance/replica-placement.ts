@@ -1,0 +1,307 @@
+// Places replicas for a caller on any node: those of a new partition, and those that replace the
+// replicas of a node that goes. Placing does not need the balancer, so it also works while the
+// balancer is paused.
+
+import { must } from '../../../base/assert.ts';
+import { memberCountMax } from '../../../base/node-limits.ts';
+import { systemRoles } from '../../../cluster/host-roles.ts';
+import { hasSharedHost, onePerHost } from '../../../cluster/hosts.ts';
+import { partitionBusy, partitionRefused } from '../../../cluster/map-commands.ts';
+import { lastingMembers, membersRefused } from '../../../cluster/member-plan.ts';
+import {
+  type FirstReplicas,
+  isEverywhere,
+  type Placement,
+} from '../../../cluster/partition-map.ts';
+import {
+  addTo,
+  bestVoters,
+  canElect,
+  demandOf,
+  hasReachableMajority,
+  mayVote,
+  type Nodes,
+  type PlacedNode,
+  type PlacedPartition,
+  placedRoles,
+  roleIn,
+  shouldLearn,
+} from '../../../cluster/placement.ts';
+import { memberNamed } from '../../../cluster/roster.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { nodesOf } from '../../peers/index.ts';
+import { hasReplica, partitionOf } from '../../replica/index.ts';
+import type { PlacementOptions } from '../../shared/index.ts';
+import { areLabels, badArgument, labelsRule } from '../../shared/index.ts';
+import { type Found, findMembers } from '../members/member-lookup.ts';
+import {
+  changePartitions,
+  changeWithNewPartitions,
+  type Goal,
+  joinedSteps,
+  type PartitionSteps,
+} from '../members/partition-steps.ts';
+import { isCallable, type Operation, systemPartition } from '../operation.ts';
+import type { Control } from '../state/context.ts';
+import { policyOf } from './policy.ts';
+import { collectReports, placedNodes } from './reports.ts';
+
+/** @throws INVALID_ARGUMENT */
+export function checkedPlacement({ replicationFactor, labels = [] }: PlacementOptions): Placement {
+  if (!areLabels(labels)) throw badArgument('labels', `expected ${labelsRule}`);
+  return { replicationFactor: checkedFactor(replicationFactor), labels: labels.toSorted() };
+}
+
+/** @throws INVALID_ARGUMENT */
+export function checkedFactor(factor: number | undefined): number | undefined {
+  if (factor === undefined || (Number.isInteger(factor) && factor >= 0 && factor <= memberCountMax))
+    return factor;
+  throw badArgument(
+    'replicationFactor',
+    `${String(factor)}; expected 1 to ${memberCountMax}, or 0 for all nodes`,
+  );
+}
+
+async function findNodes(operation: Operation): Promise<Nodes> {
+  const { control, limits } = operation;
+  const system = await findMembers(operation, systemPartition(control));
+  const reports = await collectReports(control, limits, false);
+  const votes = new Map([...reports].map(([nodeId, { voteCount }]) => [nodeId, voteCount]));
+  return { nodes: placedNodes(control, reports, system), votes };
+}
+
+/**
+ * The nodes of the cluster.
+ * @throws PARTITION_REFUSED the labels would cost the partition voters, or its leader; NO_LEADER
+ */
+export async function nodesFor(
+  operation: Operation,
+  partitionId: PartitionId,
+  placement: Placement,
+): Promise<Nodes> {
+  const found = await findNodes(operation);
+  const demand = demandOf(policyOf(operation.control), placement);
+  const voting = found.nodes.filter(({ role }) => role === 'voter');
+  const able = voting.filter((node) => mayVote(node, demand));
+  const neededCount = Math.min(Math.max(1, demand.factor), voting.length);
+  const which = `voting nodes with the labels ${demand.labels.join(', ')}`;
+  if (able.length < neededCount) {
+    const advice =
+      'start more nodes with them, or choose other labels or a lower replication factor';
+    throw partitionRefused(
+      partitionId,
+      `there are too few ${which}, ${able.length} of ${neededCount}; ${advice}`,
+    );
+  }
+  if (canElect(voting) && !canElect(able))
+    throw partitionRefused(
+      partitionId,
+      `all ${which} have election priority 0; choose other labels`,
+    );
+  return found;
+}
+
+/** The members with which a new partition begins. @throws PARTITION_BUSY, and as `nodesFor` */
+export async function firstReplicas(
+  operation: Operation,
+  placement: Placement,
+): Promise<FirstReplicas> {
+  return must((await spreadReplicas(operation, placement, 1))[0], 'one partition has members');
+}
+
+/**
+ * As `firstReplicas`, for several new partitions that take the results in turn. After one result
+ * for each node, every node has had its share.
+ */
+export async function spreadReplicas(
+  operation: Operation,
+  placement: Placement,
+  partitionCount: number,
+): Promise<FirstReplicas[]> {
+  const { control } = operation;
+  const firstId = control.cluster.map.nextPartitionId;
+  const found = await nodesFor(operation, firstId, placement);
+  const demand = demandOf(policyOf(control), placement);
+  const idsOf = (nodes: readonly PlacedNode[]): number[] =>
+    nodes.flatMap(({ nodeId }) => control.peers.replicaIds.get(nodeId) ?? []).sort((a, b) => a - b);
+  const learners = idsOf(onePerHost(found.nodes.filter((node) => shouldLearn(node, demand))));
+  const isOnAll = demand.factor === 0 && !hasSharedHost(found.nodes);
+  const length = isOnAll ? 1 : Math.min(partitionCount, found.nodes.length);
+  return Array.from({ length }, (_, at) => {
+    const partitionId = firstId + at;
+    const voters = bestVoters(found, { ...demand, partitionId, voters: [], learners: [] });
+    if (!hasReachableMajority(voters))
+      throw partitionBusy(partitionId, 'too few of the nodes that may hold it are reachable');
+    addTo(
+      found.votes,
+      voters.map(({ nodeId }) => nodeId),
+      1,
+    );
+    return { voters: idsOf(voters), learners };
+  });
+}
+
+/**
+ * Gives partitions that one command has just created to the nodes that have joined or got their
+ * vote since `firstReplicas`. A node that is not in partition 0 yet will find the new partitions by
+ * itself.
+ * @throws as `changePartitions`
+ */
+export async function addLatecomers(
+  operation: Operation,
+  partitionIds: readonly PartitionId[],
+): Promise<void> {
+  const { control } = operation;
+  const [partitionId = 0] = partitionIds;
+  const origin = control.cluster.map.entries.get(partitionId)?.origin;
+  if (origin?.kind !== 'created' || !isEverywhere(control.cluster.map, partitionId)) return;
+  // The map may not have the factor of this node's options yet.
+  const { isBalancing, replicationFactor } = policyOf(control);
+  if (
+    isBalancing ||
+    (control.cluster.map.entries.get(partitionId)?.placement.replicationFactor ?? replicationFactor)
+  )
+    return;
+  const partitions = partitionIds.map((id) => partitionOf(control.replicas, id));
+  const system = lastingMembers(await findMembers(operation, systemPartition(control)));
+  const voters = nodesOf(control.peers, origin.voters);
+  const learners = nodesOf(control.peers, origin.learners);
+  const roles = new Map(
+    control.cluster.roster.members
+      .filter(({ nodeId, phase }) => phase !== 'leaving' && !voters.includes(nodeId))
+      .map(
+        ({ nodeId, phase }) =>
+          [nodeId, phase === 'joiningAsVoter' ? 'voter' : roleIn(system, nodeId)] as const,
+      )
+      .filter(([nodeId]) => roleIn(system, nodeId) !== 'none')
+      .filter(([nodeId, role]) => role === 'voter' || !learners.includes(nodeId)),
+  );
+  if (roles.size > 0)
+    await changePartitions(operation, { partitions, roles, replicaIds: control.peers.replicaIds });
+}
+
+interface PlacedGoal extends Goal {
+  /** The nodes that `rolesIn` has chosen as voters so far, although `roles` does not name them. */
+  readonly substitutes?: ReadonlySet<NodeId>;
+}
+
+/** Makes a goal for all partitions keep their placements. @throws NO_LEADER */
+export async function placedGoal(operation: Operation, goal: Goal): Promise<PlacedGoal> {
+  const { control } = operation;
+  if (goal.roles.size === 0 || policyOf(control).isBalancing === undefined) return goal;
+  const { nodes, votes } = await findNodes(operation);
+  const system = systemPartition(control);
+  const { raft } = system;
+  const firstVoters = nodesOf(control.peers, raft.confState.voters);
+  /** What the leader of partition 0 has last said, if this node has no replica there. */
+  let toldVoters: readonly NodeId[] | undefined;
+  // Another caller may take a node's vote meanwhile. If this node does not see that in time,
+  // `changePlaced` corrects the choice.
+  const isDemoted = ({ nodeId }: PlacedNode): boolean =>
+    !goal.roles.has(nodeId) &&
+    firstVoters.includes(nodeId) &&
+    !(toldVoters ?? nodesOf(control.peers, raft.confState.voters)).includes(nodeId);
+  // A choice is kept while its facts stay the same, so that the steps are those of the plan.
+  const choices = new Map<PartitionId, { readonly facts: string; readonly roles: Goal['roles'] }>();
+  const substitutes = new Set<NodeId>();
+  const rolesIn = (found: Found): Goal['roles'] => {
+    const { partitionId, returning } = found;
+    const { voters, learners } = lastingMembers(found);
+    const placement = control.cluster.map.entries.get(partitionId)?.placement;
+    if (partitionId === 0) {
+      const present = nodes.map((node) => asOfNow(control, node, goal.roles));
+      return systemRoles(present, voters, goal.roles);
+    }
+    if (placement === undefined || isEverywhere(control.cluster.map, partitionId))
+      return goal.roles;
+    const present = nodes.map((node) =>
+      asOfNow(control, isDemoted(node) ? { ...node, role: 'none' } : node, goal.roles),
+    );
+    const facts = `${voters} ${learners} ${returning} ${present.map(({ state, role }) => state + role)}`;
+    const before = choices.get(partitionId);
+    if (before?.facts === facts) return before.roles;
+    const demand = demandOf(control.cluster.map.policy, placement);
+    const partition = { ...demand, partitionId, voters, learners };
+    const roles = placedRoles({ nodes: present, votes }, partition, goal.roles);
+    checkVoterRemains(partition, roles);
+    // The operation need not wait for the readmissions of other nodes.
+    for (const nodeId of returning) if (!goal.roles.has(nodeId)) roles.delete(nodeId);
+    const isNew = (nodeId: NodeId): boolean =>
+      roles.get(nodeId) === 'voter' && !voters.includes(nodeId);
+    const added = [...roles.keys()].filter(isNew);
+    if (before === undefined) addTo(votes, added, 1);
+    for (const nodeId of added) if (!goal.roles.has(nodeId)) substitutes.add(nodeId);
+    choices.set(partitionId, { facts, roles });
+    return roles;
+  };
+  // A node that leaves gives up its replica of partition 0 first, and sees no demotion afterwards.
+  const objectTo: Goal['objectTo'] = async (found, step) => {
+    const gaining = nodes.filter(
+      ({ nodeId }) => substitutes.has(nodeId) && roleIn(step, nodeId) !== roleIn(found, nodeId),
+    );
+    if (gaining.length === 0 || hasReplica(system) || gaining.some(isDemoted)) return undefined;
+    toldVoters = lastingMembers(await findMembers(operation, system)).voters;
+    return gaining.some(isDemoted)
+      ? 'another change has taken the vote of a substitute'
+      : undefined;
+  };
+  const successors = nodes.filter((node) => canElect([node])).map(({ nodeId }) => nodeId);
+  return { ...goal, rolesIn, objectTo, successors, substitutes, isSystemFirst: true };
+}
+
+/** @throws MEMBERSHIP_REFUSED the last voters with the partition's labels would go */
+function checkVoterRemains(
+  { partitionId, voters, labels }: PlacedPartition,
+  roles: Goal['roles'],
+): void {
+  const remains =
+    voters.some((nodeId) => !roles.has(nodeId)) || [...roles.values()].includes('voter');
+  if (remains || labels.length === 0) return;
+  throw membersRefused(
+    partitionId,
+    `it needs a voting node with the labels ${labels.join(', ')} to replace ${voters.join(', ')}; add such a node, or change the partition's placement`,
+  );
+}
+
+/**
+ * Makes the steps to a goal for all partitions, then replaces the substitutes that another
+ * operation has demoted meanwhile. The other operation changes partition 0 first. So either its
+ * demotions show here afterwards, or it finds the new votes of the substitutes by itself. Every
+ * round names more nodes, so there is at most one per node.
+ *
+ * @throws as `changePartitions`
+ */
+export async function changePlaced(
+  operation: Operation,
+  first: PlacedGoal,
+): Promise<PartitionSteps> {
+  const { control } = operation;
+  const isPlaced = (id: PartitionId): boolean =>
+    control.cluster.map.entries.has(id) && !isEverywhere(control.cluster.map, id);
+  const rounds = [await changeWithNewPartitions(operation, first)];
+  for (let goal = first; (goal.substitutes?.size ?? 0) > 0; ) {
+    const demoted = (await findNodes(operation)).nodes
+      .filter(({ nodeId, role }) => role !== 'voter' && goal.substitutes?.has(nodeId))
+      .map(({ nodeId, role }) => [nodeId, role] as const);
+    if (demoted.length === 0) break;
+    const partitions = [...control.replicas.partitions.values()].filter(({ id }) => isPlaced(id));
+    const roles = new Map([...goal.roles, ...demoted]);
+    goal = await placedGoal(operation, { ...goal, partitions, roles });
+    rounds.push(await changeWithNewPartitions(operation, goal, isPlaced));
+  }
+  return joinedSteps(rounds);
+}
+
+/**
+ * Nodes may fail or begin to leave during a long operation. A joining node that the operation names
+ * counts as healthy, because the operation waits for it.
+ */
+function asOfNow(control: Control, node: PlacedNode, wanted: Goal['roles']): PlacedNode {
+  const { nodeId, state } = node;
+  const phase = memberNamed(control.cluster.roster, nodeId)?.phase ?? 'leaving';
+  const isGoing = wanted.has(nodeId) ? wanted.get(nodeId) !== 'voter' : phase === 'leaving';
+  if (isGoing) return { ...node, role: 'none', state: 'leaving' };
+  if (!isCallable(control, nodeId)) return { ...node, state: 'unreachable' };
+  return state === 'joining' && wanted.has(nodeId) ? { ...node, state: 'healthy' } : node;
+}

@@ -1,0 +1,85 @@
+// Decides which members the source of a merge gets, so that the replicas of the target have the
+// source's state. Other changes of the members may be under way in both partitions. So the source
+// loses a voter only for a new one, and keeps its learners.
+
+import { siblingIds } from '../../../cluster/hosts.ts';
+import { lastingMembers, type MemberRole } from '../../../cluster/member-plan.ts';
+import type { RangeChange } from '../../../cluster/partition-map.ts';
+import { isJoining, memberNamed } from '../../../cluster/roster.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import { partitionOf } from '../../replica/index.ts';
+import { type Found, findMembers } from '../members/member-lookup.ts';
+import type { Goal } from '../members/partition-steps.ts';
+import { isCallable, type Operation } from '../operation.ts';
+import type { Control } from '../state/context.ts';
+
+export interface Alignment extends Goal {
+  /** A reason to refuse or cancel the merge. */
+  readonly obstacle: string | undefined;
+}
+
+/** The goal of giving the source the members of the target. @throws as `findMembers` */
+export async function alignment(
+  operation: Operation,
+  { sourceId, targetId }: Pick<RangeChange, 'sourceId' | 'targetId'>,
+): Promise<Alignment> {
+  const { control } = operation;
+  const target = await findMembers(operation, partitionOf(control.replicas, targetId));
+  const source = await findMembers(operation, partitionOf(control.replicas, sourceId));
+  return {
+    partitions: [partitionOf(control.replicas, sourceId)],
+    roles: alignedRoles(control, { source, target }),
+    replicaIds: new Map(control.peers.replicaIds),
+    isAlignment: true,
+    obstacle: obstacleOf(control, { source, target }),
+  };
+}
+
+interface Sides {
+  readonly source: Found;
+  readonly target: Found;
+}
+
+function alignedRoles(control: Control, { source, target }: Sides): Map<NodeId, MemberRole> {
+  const wanted = lastingMembers(target);
+  const present = lastingMembers(source).voters;
+  // No leader gives a role to a node that leaves.
+  const voters = wanted.voters.filter((nodeId) => !isLeaving(control, nodeId));
+  const learners = wanted.learners.filter((nodeId) => !isLeaving(control, nodeId));
+  const newCount = voters.filter((nodeId) => !present.includes(nodeId)).length;
+  const others = present.filter(
+    (nodeId) => !voters.includes(nodeId) && !isJoining(memberNamed(control.cluster.roster, nodeId)),
+  );
+  const isOfUse = (nodeId: NodeId): boolean =>
+    isCallable(control, nodeId) && !isLeaving(control, nodeId) && source.voters.includes(nodeId);
+  // A voter on the host of a new one has to go.
+  const claimToStay = (nodeId: NodeId): number =>
+    siblingIds(control.cluster.map.sites, nodeId, voters).length > 0 ? -1 : Number(isOfUse(nodeId));
+  const replaced = others
+    .toSorted((one, other) => claimToStay(other) - claimToStay(one))
+    .slice(Math.max(0, others.length - newCount));
+  const roles = new Map<NodeId, MemberRole>(replaced.map((nodeId) => [nodeId, 'none']));
+  for (const nodeId of learners)
+    if (!present.includes(nodeId) || roles.has(nodeId)) roles.set(nodeId, 'learner');
+  for (const nodeId of voters) roles.set(nodeId, 'voter');
+  return roles;
+}
+
+function obstacleOf(control: Control, { source, target }: Sides): string | undefined {
+  const { voters } = lastingMembers(target);
+  // After the merge, the keys of the source would lack that voter too.
+  const readmitted = voters.find((nodeId) => target.readmitting.includes(nodeId));
+  if (readmitted !== undefined)
+    return `${readmitted} is being readmitted in partition ${target.partitionId}`;
+  const needed = voters.filter((nodeId) => !source.voters.includes(nodeId));
+  const leaving = needed.find((nodeId) => isLeaving(control, nodeId));
+  if (leaving !== undefined)
+    return `${leaving} is being removed, and still votes in partition ${target.partitionId}`;
+  const missing = needed.filter((nodeId) => !isCallable(control, nodeId));
+  if (missing.length === 0) return undefined;
+  return `it must move to ${missing.join(', ')}, which cannot be reached`;
+}
+
+function isLeaving(control: Control, nodeId: NodeId): boolean {
+  return memberNamed(control.cluster.roster, nodeId)?.phase === 'leaving';
+}

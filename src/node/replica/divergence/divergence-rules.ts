@@ -1,0 +1,139 @@
+// The pure rules for a replica whose outcomes differ from a peer's: how they differ, whether the
+// replica must stop answering, and from whom it may take its state. What callers were given counts
+// as right. The majority does not decide, because it may be wrong halfway through a deployment.
+
+import type { NodeId } from '../../../ports/transport.ts';
+import { markBits, statuses } from '../../../services/service/outcome-hashes.ts';
+import type { Verdict } from '../../shared/index.ts';
+import { type Difference, type Doubt, differences, type Outcomes } from '../state/outcomes.ts';
+
+type Groups = Verdict['groups'];
+
+/** A replica and its partition's members. */
+export interface Circle {
+  readonly nodeId: NodeId;
+  readonly members: readonly NodeId[];
+  readonly voters: readonly NodeId[];
+  /** The members from which this node hears. */
+  readonly reachable: readonly NodeId[];
+}
+
+/**
+ * How long a differing result waits for a comparison of states before it fences the replica. The
+ * comparison of a small state takes less.
+ */
+const graceMs = 400;
+
+/**
+ * Whether a caller got this outcome and may rely on it. A caller who is told of a bug is promised
+ * nothing. For a mark, see `markBits`.
+ */
+export function isBinding(mark: number): boolean {
+  return (mark & markBits.told) !== 0 && (mark & markBits.status) !== statuses.bug;
+}
+
+/** What speaks against a replica whose outcome is not that of a peer; undefined if nothing does. */
+export function differenceOf(ownMark: number, peerMark: number): Difference | undefined {
+  const [own, peer] = [ownMark & markBits.status, peerMark & markBits.status];
+  if (own === statuses.unknown || peer === statuses.unknown) return undefined;
+  const isTold = isBinding(peerMark);
+  const differing = ownMark ^ peerMark;
+  if ((differing & ~(markBits.told | markBits.misfit)) === 0) return isTold ? 'result' : undefined;
+  if (differing & markBits.misfit) return ownMark & markBits.misfit ? 'misfit' : undefined;
+  if (peer === statuses.success && own !== peer && (isTold || own === statuses.bug))
+    return 'lacking';
+  if (isTold) return own === peer ? 'effects' : 'surplus';
+  return ownMark & markBits.told ? undefined : 'untold';
+}
+
+export function isWorse(one: Difference, other: Difference | undefined): boolean {
+  return other === undefined || differences.indexOf(one) > differences.indexOf(other);
+}
+
+/** When replicas speak against each other, a missing write weighs more than another value. */
+export function weightOf({ difference }: Pick<Doubt, 'difference'>): number {
+  return Math.max(1, differences.indexOf(difference) - differences.indexOf('effects'));
+}
+
+/** Whether no two replicas agree. It takes three to say so: of two, one may simply be wrong. */
+export function areAllAlone(groups: Groups): boolean {
+  return groups.length >= 3 && groups.every(({ length }) => length === 1);
+}
+
+/**
+ * Groups the replicas by their digests if there are any, and otherwise by their outcomes of the
+ * command.
+ */
+function groupsOf({ groups, outcomes }: Doubt): Groups {
+  const byOutcome = Map.groupBy(outcomes.keys(), (nodeId) => outcomes.get(nodeId));
+  return groups ?? [...byOutcome.values()];
+}
+
+function majorityOf(doubt: Doubt, { voters }: Circle): readonly NodeId[] | undefined {
+  return groupsOf(doubt).find(
+    (group) => 2 * group.filter((nodeId) => voters.includes(nodeId)).length > voters.length,
+  );
+}
+
+/**
+ * Whether a dissenter no longer counts, because it is in doubt itself or cannot lead. Otherwise no
+ * replica might be left to answer.
+ */
+export function isOverruled(
+  { weights }: Pick<Outcomes, 'weights'>,
+  doubt: Doubt,
+  { dissenter, ...circle }: Circle & { readonly dissenter: NodeId },
+): boolean {
+  if (!doubt.isChecked) return false;
+  const isInMajority = majorityOf(doubt, circle)?.includes(circle.nodeId);
+  if (isInMajority === true && !circle.voters.includes(dissenter)) return true;
+  const excess = (weights.get(dissenter) ?? 0) - weightOf(doubt);
+  return excess > 0 || (excess === 0 && isInMajority !== false);
+}
+
+/** `dropped`: the doubt ends. `open`: the replica goes on until more is known. */
+export function judge(
+  { harmless, contradicted }: Pick<Outcomes, 'harmless' | 'contradicted'>,
+  doubt: Doubt,
+  { ageMs, ...circle }: Circle & { readonly ageMs: number },
+): 'dropped' | 'open' | 'fenced' {
+  const { difference, isChecked } = doubt;
+  const undecided = isChecked ? 'dropped' : 'open';
+  if (difference === 'untold' || circle.voters.every((each) => each === circle.nodeId))
+    return undecided;
+  const groups = groupsOf(doubt);
+  // If all replicas differ, none is the reference. But a statement that does not fit never happens
+  // by chance, so it counts even then.
+  if (difference !== 'misfit' && areAllAlone(groups)) return undecided;
+  if (doubt.groups === undefined) {
+    if (difference === 'unconfirmed' || !isWorse(difference, harmless)) return undecided;
+    const mayBeHarmless = difference === 'result' && !doubt.isResumed;
+    if (mayBeHarmless && (isChecked || ageMs < graceMs)) return undecided;
+  }
+  const isOfValues = !isWorse(difference, 'effects');
+  if (doubt.isFenced || !isOfValues || groups.some(({ length }) => length > 1)) return 'fenced';
+  // If two replicas succeed differently, the service may be one on which all replicas differ. If
+  // callers were given the outcomes of both, neither can serve as the reference for the other.
+  const isMutual = [...doubt.dissenters].every((dissenter) => contradicted.has(dissenter));
+  if (!doubt.isTold || isMutual) return 'open';
+  // A third replica would decide. If none is in reach, this replica is fenced, so that it gives no
+  // wrong answers meanwhile.
+  const compared = groups.flat();
+  const isThirdNear = circle.reachable.some((nodeId) => !compared.includes(nodeId));
+  return isThirdNear && !isChecked ? 'open' : 'fenced';
+}
+
+/**
+ * The replicas whose state may replace this one without an operator: they are a majority, have what
+ * callers were given, and lack no success that a caller got from here.
+ */
+export function sourcesOf(outcomes: Outcomes, circle: Circle): NodeId[] {
+  const { doubt, weights, contradicted, comparedIndexes, toldIndex } = outcomes;
+  if (doubt === undefined || !doubt.isFenced || !doubt.isChecked || !doubt.isTold) return [];
+  const majority = majorityOf(doubt, circle) ?? [];
+  if (![...doubt.dissenters].every((dissenter) => majority.includes(dissenter))) return [];
+  if (majority.some((nodeId) => nodeId === circle.nodeId || contradicted.has(nodeId))) return [];
+  return majority.filter(
+    (nodeId) => !weights.has(nodeId) && (comparedIndexes.get(nodeId) ?? -1) >= toldIndex,
+  );
+}

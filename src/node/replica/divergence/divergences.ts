@@ -1,0 +1,297 @@
+// The life of a replica's doubt about its own state. The doubt begins when a command has had
+// another outcome on a peer, which is then a dissenter. It ends if a comparison of states shows
+// that the difference was harmless. Meanwhile the rules (`divergence-rules.ts`) may fence the
+// replica: it then keeps its log and its vote and applies entries, but leaves its callers and the
+// leadership to others.
+
+import { assert } from '../../../base/assert.ts';
+import { doubled } from '../../../base/backoff.ts';
+import { isKommanderError, KommanderError } from '../../../base/errors.ts';
+import { listed } from '../../../base/wording.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import { successors } from '../../../raft/raft.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import { hasContact, nodesOf } from '../../peers/index.ts';
+import { limitsIn, nowMs } from '../../shared/index.ts';
+import { transferTo } from '../leadership/handing-over.ts';
+import { callLeader } from '../leadership/leader-calls.ts';
+import { observeMassEvent } from '../mass-events.ts';
+import { settleReads } from '../reads/reads.ts';
+import { isLeading } from '../replicas.ts';
+import type { Replicas } from '../state/context.ts';
+import { comparisonsOf } from '../state/divergence.ts';
+import type { Difference, Doubt } from '../state/outcomes.ts';
+import { isRunning, type Partition } from '../state/partition.ts';
+import { markDirty } from '../turns.ts';
+import {
+  areAllAlone,
+  type Circle,
+  isOverruled,
+  isWorse,
+  judge,
+  sourcesOf,
+} from './divergence-rules.ts';
+import { compareTopic, verifyMsMax } from './leader-comparison.ts';
+import { outcomeAt, outcomesOf } from './outcome-history.ts';
+import { smallMsMax } from './schedule.ts';
+import { replicaNodes } from './verdicts.ts';
+
+/** The pause after a comparison doubles, and keeps comparisons within 2 % of the time. */
+const askPause = { firstMs: 250, doubledMsMax: 60_000, factor: 50, msMax: 600_000 } as const;
+
+/** A difference from the outcome of one peer. */
+export interface Evidence {
+  readonly difference: Difference;
+  readonly index: LogIndex;
+  readonly dissenter: NodeId;
+  readonly isTold: boolean;
+}
+
+/** Takes the worst difference in a peer's outcomes. `reviewDoubt` must follow. */
+export function raiseDoubt(replicas: Replicas, partition: Partition, evidence: Evidence): void {
+  const { difference, index, dissenter, isTold } = evidence;
+  assert(dissenter !== replicas.settings.nodeId, 'a dissenter is another replica');
+  const outcomes = outcomesOf(partition);
+  const verdict = comparisonsOf(replicas.comparisons, partition.id).difference;
+  outcomes.isErratic = verdict !== undefined && (outcomes.isErratic || areAllAlone(verdict.groups));
+  if (outcomes.isErratic && difference !== 'misfit') return;
+  const former = outcomes.doubt;
+  // If no caller got either outcome, only the leader raises a doubt. It does so to have the states
+  // compared, so that the difference is reported.
+  if (difference === 'untold' && (former || verdict || !isLeading(replicas, partition))) return;
+  let doubt = former;
+  if (doubt === undefined || isWorse(difference, doubt.difference)) {
+    const kept = former?.difference === 'untold' ? undefined : former;
+    doubt = newDoubt(replicas, { difference, index, sinceIndex: partition.applying.lastApplied });
+    for (const each of kept?.dissenters ?? []) doubt.dissenters.add(each);
+    doubt.isFenced = kept?.isFenced ?? false;
+    doubt.isLogged = kept?.isLogged ?? false;
+    doubt.outcomes.set(replicas.settings.nodeId, outcomeAt(outcomes.trail, index) ?? '');
+    if (isWorse(difference, outcomes.harmless)) outcomes.askAtMs = Number.NEGATIVE_INFINITY;
+    outcomes.doubt = doubt;
+    replicas.outcomes.doubted.add(partition);
+  }
+  const isNews = !doubt.dissenters.has(dissenter) || doubt !== former || (isTold && !doubt.isTold);
+  doubt.isKept ||= former?.isKept === true || isUndecided(partition);
+  replicas.outcomes.isUnstored ||= isNews && (doubt.isFenced || doubt.isKept);
+  doubt.dissenters.add(dissenter);
+  doubt.isTold ||= isTold;
+  doubt.isStale = true;
+  doubt.lastIndex = partition.applying.lastApplied;
+}
+
+export function newDoubt(
+  replicas: Replicas,
+  given: Pick<Doubt, 'difference' | 'index' | 'sinceIndex'>,
+): Doubt {
+  return {
+    ...given,
+    lastIndex: given.sinceIndex,
+    sinceMs: nowMs(replicas),
+    dissenters: new Set(),
+    isTold: false,
+    outcomes: new Map(),
+    groups: undefined,
+    isChecked: false,
+    isStale: true,
+    askCount: 0,
+    isFenced: false,
+    isKept: false,
+    isResumed: false,
+    isLogged: false,
+  };
+}
+
+/** Applies the rules to what is known now. Called at every tick, and when a peer has answered. */
+export function reviewDoubt(replicas: Replicas, partition: Partition): void {
+  const { outcomes } = partition;
+  const doubt = outcomes?.doubt;
+  if (outcomes === undefined || doubt === undefined || partition.stopped !== undefined) return;
+  if (replicas.partitions.get(partition.id) !== partition || !isRunning(partition))
+    return forgetOutcomes(replicas, partition);
+  assert(replicas.outcomes.doubted.has(partition), 'every doubt is listed, and so is stored');
+  const circle = circleOf(replicas, partition);
+  takeVerdict(replicas, partition, doubt);
+  for (const dissenter of doubt.dissenters)
+    if (
+      !circle.members.includes(dissenter) ||
+      isOverruled(outcomes, doubt, { ...circle, dissenter })
+    )
+      doubt.dissenters.delete(dissenter);
+  const ageMs = nowMs(replicas) - doubt.sinceMs;
+  const ruling =
+    doubt.dissenters.size === 0 ? 'dropped' : judge(outcomes, doubt, { ...circle, ageMs });
+  if (ruling === 'dropped') return endDoubt(replicas, partition);
+  if (doubt.isStale && !outcomes.isAsking && nowMs(replicas) >= outcomes.askAtMs)
+    void compareStates(replicas, partition, doubt);
+  setFenced(replicas, partition, { doubt, isFenced: ruling === 'fenced' });
+  if (!doubt.isFenced) return;
+  handOver(replicas, partition, doubt);
+  if (doubt.isLogged || !doubt.isChecked) return;
+  doubt.isLogged = true;
+  const fields = { partitionId: partition.id, index: doubt.index, reason: doubtText(doubt) };
+  observeMassEvent(replicas, { level: 'error', name: 'replica-in-doubt', fields });
+}
+
+/** Called when the state is replaced: the outcomes so far say nothing about the new state. */
+export function forgetOutcomes(replicas: Replicas, partition: Partition): void {
+  endDoubt(replicas, partition);
+  partition.outcomes = undefined;
+}
+
+/** Whether a doubt waits for its comparison, unless its kind of difference was harmless before. */
+export function isUndecided({ outcomes }: Partition): boolean {
+  const { doubt, harmless = 'untold' } = outcomes ?? {};
+  return doubt !== undefined && !doubt.isChecked && isWorse(doubt.difference, harmless);
+}
+
+/** The peers from which this replica may be rebuilt without an operator. */
+export function trustedSources(replicas: Replicas, partition: Partition): NodeId[] {
+  const { outcomes } = partition;
+  if (outcomes?.doubt === undefined || !replicas.settings.rebuildReplicas) return [];
+  const sources = sourcesOf(outcomes, circleOf(replicas, partition));
+  assert(sources.length === 0 || outcomes.doubt.isFenced, 'only a fenced replica is replaced');
+  assert(!sources.includes(replicas.settings.nodeId), 'a replica is not its own source');
+  return sources;
+}
+
+export function doubtText({ difference, index, dissenters }: Doubt): string {
+  const others = listed([...dissenters].sort());
+  const how: Readonly<Record<Difference, string>> = {
+    untold: `had another outcome here than on ${others}`,
+    unconfirmed: `has a statement that does not fit here, and the state differs from that on ${others}`,
+    result: `had another result here than its caller got from ${others}`,
+    effects: `had other events, timers, rows or another refusal here than on ${others}`,
+    surplus: `was refused to its caller by ${others}, but not here`,
+    lacking: `failed here, but succeeded on ${others}`,
+    misfit: `has a statement that fits the tables or the SQLite of ${others}, but not those here`,
+  };
+  return `the command of entry ${index} ${how[difference]}`;
+}
+
+/** The error for an operation that must not build on a replica in doubt. */
+export function inDoubt(partitionId: number, nodeId: NodeId): KommanderError {
+  const reason = `its replica on "${nodeId}" is in doubt, because a command had another outcome there`;
+  return new KommanderError(
+    `partition ${partitionId} is not ready: ${reason}; try again when it is rebuilt, and see explain()`,
+    { code: 'PARTITION_BUSY', details: { partitionId, reason } },
+  );
+}
+
+function circleOf(replicas: Replicas, partition: Partition): Circle {
+  const members = replicaNodes(replicas, partition);
+  return {
+    nodeId: replicas.settings.nodeId,
+    members,
+    reachable: members.filter((nodeId) => hasContact(replicas.peers, nodeId)),
+    voters: nodesOf(replicas.peers, partition.raft.confState.voters),
+  };
+}
+
+/** Learns from the last comparison of states, whoever has asked for it. */
+function takeVerdict(replicas: Replicas, partition: Partition, doubt: Doubt): void {
+  const outcomes = outcomesOf(partition);
+  const { index = -1, groups = [] } = comparisonsOf(replicas.comparisons, partition.id).last ?? {};
+  const own = groups.find((group) => group.includes(replicas.settings.nodeId));
+  if (own === undefined || index < doubt.sinceIndex) return;
+  const compared = groups.flat();
+  const equals = own.filter((nodeId) => doubt.dissenters.has(nodeId));
+  if (equals.length > 0 && !doubt.isLogged && isWorse(doubt.difference, outcomes.harmless))
+    outcomes.harmless = doubt.difference;
+  // Equal states say nothing about a difference that came after them.
+  if (equals.length > 0 && index < doubt.lastIndex) {
+    doubt.isChecked = doubt.groups !== undefined;
+    return;
+  }
+  for (const nodeId of own) {
+    doubt.dissenters.delete(nodeId);
+    outcomes.contradicted.delete(nodeId);
+  }
+  const hasDissenter = compared.some((nodeId) => doubt.dissenters.has(nodeId));
+  if (!hasDissenter || compared.length < (doubt.groups?.flat().length ?? 0)) return;
+  // The doubt must outlast the removal of a dissenter whose state other replicas have too, so those
+  // become dissenters.
+  for (const group of groups)
+    if (group.some((nodeId) => doubt.dissenters.has(nodeId)))
+      for (const nodeId of group) doubt.dissenters.add(nodeId);
+  doubt.groups = groups;
+  doubt.isChecked = true;
+}
+
+/** Has the leader compare the states. Never rejects. */
+async function compareStates(
+  replicas: Replicas,
+  partition: Partition,
+  doubt: Doubt,
+): Promise<void> {
+  const outcomes = outcomesOf(partition);
+  assert(!outcomes.isAsking, 'a replica asks for one comparison at a time');
+  const known = comparisonsOf(replicas.comparisons, partition.id);
+  const ask = (isOnlyIfSmall: boolean): Promise<unknown> => {
+    const timeoutMs = isOnlyIfSmall ? smallMsMax : verifyMsMax;
+    const request = { partitionId: partition.id, timeoutMs, isOnlyIfSmall };
+    const limits = limitsIn(replicas, timeoutMs);
+    return callLeader(replicas, partition, { topic: compareTopic, request, limits });
+  };
+  const { firstMs, doubledMsMax, factor, msMax } = askPause;
+  const startMs = nowMs(replicas);
+  let pauseMs = doubled(firstMs, doubt.askCount++, doubledMsMax);
+  outcomes.isAsking = true;
+  doubt.isStale = false;
+  try {
+    if (!known.isLarge) await ask(true);
+    // A large state is read once for a doubt, and otherwise at its checkpoints.
+    if (known.isLarge && doubt.groups === undefined) await ask(false);
+    doubt.isChecked = true;
+    pauseMs = Math.max(pauseMs, Math.min(msMax, factor * (nowMs(replicas) - startMs)));
+  } catch (error) {
+    doubt.isStale = true;
+    const level = isKommanderError(error) ? 'debug' : 'error';
+    const fields = { partitionId: partition.id, error };
+    replicas.observe({ level, name: 'comparison-failed', fields });
+  }
+  outcomes.isAsking = false;
+  if (outcomes.doubt === doubt || outcomes.doubt === undefined)
+    outcomes.askAtMs = nowMs(replicas) + pauseMs;
+  if (replicas.node.state === 'running') reviewDoubt(replicas, partition);
+  // The dissenter may have been out of reach, so the comparison is repeated.
+  if (doubt.groups === undefined && !known.isLarge) doubt.isStale = true;
+}
+
+export function endDoubt(replicas: Replicas, partition: Partition): void {
+  const { outcomes } = partition;
+  const doubt = outcomes?.doubt;
+  if (outcomes === undefined || doubt === undefined) return;
+  setFenced(replicas, partition, { doubt, isFenced: false });
+  outcomes.doubt = undefined;
+  replicas.outcomes.isUnstored ||= doubt.isKept;
+  replicas.outcomes.doubted.delete(partition);
+  const fields = { partitionId: partition.id };
+  if (doubt.isLogged) observeMassEvent(replicas, { level: 'info', name: 'doubt-ended', fields });
+}
+
+function setFenced(
+  replicas: Replicas,
+  partition: Partition,
+  { doubt, isFenced }: { readonly doubt: Doubt; readonly isFenced: boolean },
+): void {
+  if (doubt.isFenced === isFenced) return;
+  doubt.isFenced = isFenced;
+  replicas.outcomes.isUnstored = true;
+  if (isFenced || replicas.partitions.get(partition.id) !== partition) return;
+  settleReads(partition);
+  markDirty(replicas, partition);
+}
+
+/**
+ * Hands over the leadership of a fenced replica. Such a replica must be able to win an election,
+ * because no other can if only its log is complete.
+ */
+function handOver(replicas: Replicas, partition: Partition, { dissenters }: Doubt): void {
+  const { raft, outcomes } = partition;
+  if (!isLeading(replicas, partition) || raft.transferee !== undefined) return;
+  const nodeOf = (id: number): NodeId => replicas.peers.nodeIds.get(id) ?? '';
+  const trusted = successors(raft).filter((id) => outcomes?.weights.has(nodeOf(id)) !== true);
+  const successor = trusted.find((id) => dissenters.has(nodeOf(id))) ?? trusted[0];
+  if (successor !== undefined) transferTo(replicas, partition, successor);
+}

@@ -1,0 +1,246 @@
+// The leader's side of a comparison. The leader names the end of its log, and every replica takes
+// its sample when it has applied exactly that index. The request travels ahead of later entries, so
+// a replica is rarely past the index. Nothing is written to the log: a comparison wakes no
+// partition, needs no room on a disk, and is invisible to earlier releases.
+
+import { assert } from '../../../base/assert.ts';
+import { MalformedBytesError } from '../../../base/bytes.ts';
+import { choice, flag, list, optional, record, text, whole } from '../../../base/codec.ts';
+import { isKommanderError } from '../../../base/errors.ts';
+import { memberCountMax } from '../../../base/node-limits.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import { narrowed, rootFocus } from '../../../services/state/outline.ts';
+import type { Topic } from '../../peers/index.ts';
+import { backOff, callPeer, hasContact, isUnknownCall, takesCalls } from '../../peers/index.ts';
+import type { Comparison, ComparisonOutcome, Verdict } from '../../shared/index.ts';
+import { nowMs, takeRequestId } from '../../shared/index.ts';
+import { ledPartition } from '../leadership/leader-calls.ts';
+import type { Replicas } from '../state/context.ts';
+import { comparisonsOf, type Sample } from '../state/divergence.ts';
+import type { Partition } from '../state/partition.ts';
+import {
+  checkpointComparisonId,
+  refused,
+  type SampleRequest,
+  sampleTopic,
+} from './state-sample.ts';
+import { areAlike, replicaNodes, verdictFields, verdictTopic } from './verdicts.ts';
+
+/** Attempts at ever later indexes, while some replica is past the index. */
+const attemptsMax = 3;
+/** Outlines that are asked for in the search for a path. */
+const outlinesMax = 24;
+
+/**
+ * Why replicas are compared: at a checkpoint, some time after a write, or because somebody has
+ * asked.
+ */
+export type Occasion =
+  | { readonly kind: 'checkpoint'; readonly index: LogIndex }
+  | { readonly kind: 'write' }
+  | { readonly kind: 'call' };
+
+interface Work {
+  readonly replicas: Replicas;
+  readonly partition: Partition;
+  /** On the monotonic clock. */
+  readonly deadlineMs: number;
+}
+
+type Wanted = Pick<SampleRequest, 'isOnlyIfSmall' | 'focus'>;
+
+interface Round {
+  readonly index: LogIndex;
+  readonly samples: ReadonlyMap<NodeId, Sample>;
+}
+
+/** Compares the replicas of a partition that this node leads, and tells them the verdict. */
+export async function compareReplicas(work: Work, occasion: Occasion): Promise<Comparison> {
+  const { replicas, partition } = work;
+  const nodeIds = replicaNodes(replicas, partition);
+  const wanted = { isOnlyIfSmall: occasion.kind === 'write', focus: undefined };
+  const round = await (occasion.kind === 'checkpoint'
+    ? sampleAt(work, nodeIds, { ...wanted, ...occasion, comparisonId: checkpointComparisonId })
+    : sampleSoon(work, nodeIds, wanted));
+  assert(round.samples.size === nodeIds.length, 'each replica is compared or skipped, once');
+  const verdict = await verdictOf(work, round, occasion);
+  await Promise.all(verdict.groups.flat().map((nodeId) => tell(replicas, nodeId, verdict)));
+  const skipped = [...round.samples].flatMap(([nodeId, sample]) =>
+    sample.kind === 'taken' ? [] : { nodeId, reason: reasonOf(sample) },
+  );
+  const withoutDifference = skipped.length > 0 ? 'incomplete' : 'equal';
+  const outcome = verdict.groups.length > 1 ? 'different' : withoutDifference;
+  return { ...verdict, outcome, skipped };
+}
+
+async function verdictOf(work: Work, { index, samples }: Round, why: Occasion): Promise<Verdict> {
+  const { id: partitionId } = work.partition;
+  const taken = [...samples].flatMap(([nodeId, sample]) =>
+    sample.kind === 'taken' ? { nodeId, ...sample } : [],
+  );
+  const groups = [...Map.groupBy(taken, ({ bytes }) => bytes.join()).values()]
+    .map((group) => group.map(({ nodeId }) => nodeId))
+    .sort((a, b) => b.length - a.length);
+  const [[one] = [], [other] = []] = groups;
+  const verdict = { partitionId, index, groups, agreedIndex: undefined, path: undefined };
+  if (one === undefined || other === undefined) return verdict;
+  const agreed = taken.flatMap(({ agreedIndex }) => agreedIndex ?? []);
+  const { difference } = comparisonsOf(work.replicas.comparisons, partitionId);
+  // The search reads the state several times, which is too much for every checkpoint.
+  const isKnown = why.kind !== 'call' && areAlike(verdict, difference);
+  return {
+    ...verdict,
+    agreedIndex: agreed.length === 0 ? undefined : Math.min(...agreed),
+    path: isKnown ? difference?.path : await differingPath(work, [one, other]),
+  };
+}
+
+/**
+ * Follows the outlines of two replicas to the place where they differ. Writes go on meanwhile; if
+ * one ends the difference, the path ends where the search has got to.
+ */
+async function differingPath(work: Work, pair: readonly NodeId[]): Promise<string | undefined> {
+  if (work.partition.machine?.stateOutline === undefined) return undefined;
+  let place: { readonly path?: string; readonly focus?: Uint8Array } = { focus: rootFocus };
+  for (let count = 0; count < outlinesMax && place.focus !== undefined; count++) {
+    const { focus } = place;
+    const { samples } = await sampleSoon(work, pair, { isOnlyIfSmall: false, focus });
+    const [one, other] = samples.values();
+    if (one?.kind !== 'taken' || other?.kind !== 'taken') break;
+    try {
+      const next = narrowed(focus, one.bytes, other.bytes);
+      if (next === undefined) break;
+      place = next;
+    } catch (error) {
+      if (error instanceof MalformedBytesError) break;
+      throw error;
+    }
+  }
+  return place.path;
+}
+
+async function sampleSoon(work: Work, nodeIds: readonly NodeId[], wanted: Wanted): Promise<Round> {
+  const { replicas, partition } = work;
+  for (let attempt = 1; ; attempt++) {
+    const { lastIndex: index } = partition.raft.log;
+    const comparisonId = takeRequestId(replicas.node);
+    const round = await sampleAt(work, nodeIds, { ...wanted, index, comparisonId });
+    const isMissed = [...round.samples.values()].some(({ kind }) => kind === 'missed');
+    if (!isMissed || attempt === attemptsMax) return round;
+  }
+}
+
+async function sampleAt(
+  work: Work,
+  nodeIds: readonly NodeId[],
+  wanted: Omit<SampleRequest, 'partitionId'>,
+): Promise<Round> {
+  const request = { ...wanted, partitionId: work.partition.id };
+  const askings = nodeIds.map(
+    async (nodeId) => [nodeId, await ask(work, nodeId, request)] as const,
+  );
+  return { index: request.index, samples: new Map(await Promise.all(askings)) };
+}
+
+async function ask(work: Work, nodeId: NodeId, request: SampleRequest): Promise<Sample> {
+  const { replicas, deadlineMs } = work;
+  const isOwn = nodeId === replicas.settings.nodeId;
+  for (let attempt = 0; ; attempt++) {
+    if (!isOwn && !hasContact(replicas.peers, nodeId))
+      return refused('there is no contact with it');
+    if (!isOwn && !takesCalls(replicas.peers, nodeId)) return refused(earlierRelease);
+    try {
+      const limits = {
+        deadlineMs: Math.min(deadlineMs, callDeadlineMs(replicas)),
+        signal: undefined,
+      };
+      const sample = await callPeer(replicas.peers, nodeId, {
+        topic: sampleTopic,
+        request,
+        limits,
+      });
+      if (sample.kind !== 'pending' || nowMs(replicas) >= deadlineMs) return sample;
+    } catch (error) {
+      if (!isKommanderError(error)) throw error;
+      if (nowMs(replicas) >= deadlineMs) return { kind: 'pending' };
+      if (error.code !== 'QUEUE_FULL')
+        return refused(isUnknownCall(error) ? earlierRelease : error.message);
+      await backOff(replicas.peers, { deadlineMs, signal: undefined }, attempt);
+    }
+  }
+}
+
+export const earlierRelease = 'it runs an earlier release, which does not compare replicas';
+
+/**
+ * A replica answers within an election timeout, even if only to say that its sample is not ready.
+ */
+function callDeadlineMs(replicas: Replicas): number {
+  return nowMs(replicas) + replicas.settings.electionMs + replicas.settings.proposalTimeoutMs;
+}
+
+async function tell(replicas: Replicas, nodeId: NodeId, request: Verdict): Promise<void> {
+  const limits = { deadlineMs: callDeadlineMs(replicas), signal: undefined };
+  try {
+    await callPeer(replicas.peers, nodeId, { topic: verdictTopic, request, limits });
+  } catch (error) {
+    // A replica that has heard no verdict asks for another comparison.
+    if (!isKommanderError(error)) throw error;
+  }
+}
+
+function reasonOf(sample: Exclude<Sample, { readonly kind: 'taken' }>): string {
+  if (sample.kind === 'refused') return sample.reason;
+  return {
+    pending: 'it did not reach the index and compute its digest in time',
+    missed: 'it had applied later entries each time',
+    large: 'its state is too large for a comparison between checkpoints',
+  }[sample.kind];
+}
+
+export const outcomes: readonly ComparisonOutcome[] = [
+  'different',
+  'incomplete',
+  'equal',
+  'notOffered',
+];
+
+export const compareTopic: Topic<CompareRequest, Comparison, Replicas> = {
+  name: 'comparison.compare',
+  room: 'comparison',
+  request: record<CompareRequest>({ partitionId: whole, timeoutMs: whole, isOnlyIfSmall: flag }),
+  response: record<Comparison>({
+    ...verdictFields,
+    outcome: choice(outcomes),
+    skipped: list(record({ nodeId: optional(text), reason: text }), memberCountMax),
+  }),
+  isReadOnly: true,
+  answer(replicas, { partitionId, timeoutMs, isOnlyIfSmall }) {
+    const partition = ledPartition(replicas, partitionId);
+    if (partition.machine?.stateDigest === undefined) return uncompared(partitionId);
+    const work = { replicas, partition, deadlineMs: nowMs(replicas) + leaderShare * timeoutMs };
+    return compareReplicas(work, { kind: isOnlyIfSmall ? 'write' : 'call' });
+  },
+};
+
+/** The default time for one partition: its replicas read their whole state. */
+export const verifyMsMax = 120_000;
+
+/**
+ * The leader has this share of the caller's time, so that its answer arrives although a replica is
+ * slow.
+ */
+const leaderShare = 0.9;
+
+export interface CompareRequest {
+  readonly partitionId: PartitionId;
+  readonly timeoutMs: number;
+  readonly isOnlyIfSmall: boolean;
+}
+
+export function uncompared(partitionId: PartitionId): Comparison {
+  const verdict = { partitionId, index: 0, groups: [], agreedIndex: undefined, path: undefined };
+  return { ...verdict, outcome: 'notOffered', skipped: [] };
+}

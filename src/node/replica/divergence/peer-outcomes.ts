@@ -1,0 +1,159 @@
+// Compares what a peer has told of its outcomes with this replica's, and raises the doubts that
+// follow.
+
+import { assert } from '../../../base/assert.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import { markBits, statuses } from '../../../services/service/outcome-hashes.ts';
+import type { Replicas } from '../state/context.ts';
+import { comparisonsOf } from '../state/divergence.ts';
+import type { Outcomes } from '../state/outcomes.ts';
+import type { Partition } from '../state/partition.ts';
+import { differenceOf, isBinding, isWorse, weightOf } from './divergence-rules.ts';
+import { type Evidence, raiseDoubt, reviewDoubt } from './divergences.ts';
+import {
+  isToldSuccess,
+  outcomeAt,
+  outcomeBytes,
+  outcomeIn,
+  outcomesOf,
+  type Stretch,
+  stretchesOf,
+  viewOf,
+} from './outcome-history.ts';
+import type { DoubtFacts } from './stored-divergences.ts';
+
+export interface Question {
+  readonly partitionId: PartitionId;
+  readonly afterIndex: LogIndex;
+  readonly throughIndex: LogIndex;
+  /** The index of the command that has raised the asking replica's doubt. */
+  readonly doubtIndex: LogIndex | undefined;
+}
+
+export interface Answer {
+  readonly partitionId: PartitionId;
+  /** The peer has no further outcomes up to this index, and will get none. */
+  readonly throughIndex: LogIndex;
+  readonly stretches: readonly Stretch[];
+  /** The peer's outcome at `doubtIndex`. */
+  readonly doubtedOutcome: string | undefined;
+  /** Present if the peer is fenced itself. */
+  readonly doubt: DoubtFacts | undefined;
+  /** Whether a comparison of states has left that doubt standing. */
+  readonly isChecked: boolean;
+}
+
+interface Reply {
+  readonly peer: NodeId;
+  readonly question: Question;
+  readonly answer: Answer;
+}
+
+export function takeAnswer(replicas: Replicas, partition: Partition, reply: Reply): void {
+  const { peer, question, answer } = reply;
+  assert(peer !== replicas.settings.nodeId, 'a replica does not ask itself');
+  assert(answer.partitionId === partition.id, 'an answer is taken by its own partition');
+  const outcomes = outcomesOf(partition);
+  const { comparedIndexes, weights, contradicted } = outcomes;
+  if (contradicted.has(peer) && hasBecomeEqual(replicas, partition, peer))
+    contradicted.delete(peer);
+  const wasContradicted = contradicted.has(peer);
+  comparedIndexes.set(peer, Math.max(question.afterIndex, answer.throughIndex));
+  if (answer.doubt !== undefined && answer.isChecked) weights.set(peer, weightOf(answer.doubt));
+  else weights.delete(peer);
+  if (lacksForgotten(replicas, partition, answer)) noteContradiction(partition, peer);
+  for (const evidence of [worstDifference(partition, reply), ...indirectEvidence(outcomes, reply)])
+    if (evidence !== undefined && evidence.dissenter !== replicas.settings.nodeId)
+      raiseDoubt(replicas, partition, evidence);
+  const { doubt } = outcomes;
+  if (doubt === undefined) return;
+  replicas.outcomes.isUnstored ||= doubt.isFenced && !wasContradicted && contradicted.has(peer);
+  const outcome =
+    doubt.index === question.doubtIndex
+      ? answer.doubtedOutcome
+      : outcomeIn(answer.stretches, doubt.index);
+  if (outcome !== undefined && !doubt.outcomes.has(peer)) {
+    doubt.outcomes.set(peer, outcome);
+    doubt.isStale ||= doubt.groups?.flat().includes(peer) === false;
+  }
+  reviewDoubt(replicas, partition);
+}
+
+function noteContradiction(partition: Partition, peer: NodeId): void {
+  const outcomes = outcomesOf(partition);
+  outcomes.contradicted.add(peer);
+  outcomes.contradictedIndex = partition.applying.lastApplied;
+}
+
+/** Whether the peer had this replica's state after the last contradiction, as after a rebuild. */
+function hasBecomeEqual(replicas: Replicas, partition: Partition, peer: NodeId): boolean {
+  const { contradictedIndex } = outcomesOf(partition);
+  const { last } = comparisonsOf(replicas.comparisons, partition.id);
+  if (contradictedIndex === undefined || last === undefined || last.index < contradictedIndex)
+    return false;
+  return last.groups.some(
+    (group) => group.includes(peer) && group.includes(replicas.settings.nodeId),
+  );
+}
+
+/**
+ * Whether a majority that includes this peer lacks an outcome that a caller got from this replica
+ * before its restart. Only the doubts of those peers still show that, and they end if this replica
+ * gets a worse doubt. So this replica must note it.
+ */
+function lacksForgotten({ settings }: Replicas, partition: Partition, answer: Answer): boolean {
+  const { doubt, isChecked } = answer;
+  if (!isChecked || !doubt?.isTold || !doubt.dissenters.includes(settings.nodeId)) return false;
+  if (2 * doubt.dissenters.length > partition.raft.confState.voters.length) return false;
+  return outcomeAt(outcomesOf(partition).trail, doubt.index) === undefined;
+}
+
+/**
+ * Evidence for which the dissenter's outcome is not at hand: the doubt of a peer with the same
+ * outcome as this replica, or a statement that does not fit here. It is needed because a dissenter
+ * forgets its outcomes when it restarts, as it does in a deployment.
+ */
+function indirectEvidence({ trail, misfitIndex }: Outcomes, reply: Reply): Evidence[] {
+  const { peer, question, answer } = reply;
+  const { doubt, stretches } = answer;
+  const isNew = (index: LogIndex): boolean =>
+    question.afterIndex < index && index <= answer.throughIndex;
+  if (doubt !== undefined && isNew(doubt.index) && outcomeAt(trail, doubt.index) === doubt.outcome)
+    return doubt.dissenters.map((dissenter) => ({ ...doubt, dissenter }));
+  if (!isNew(misfitIndex) || outcomeIn(stretches, misfitIndex) !== undefined) return [];
+  return [{ difference: 'unconfirmed', index: misfitIndex, dissenter: peer, isTold: false }];
+}
+
+/** The first of the worst differences. Notes whether the peer contradicts a caller's success. */
+function worstDifference(partition: Partition, { peer, answer }: Reply): Evidence | undefined {
+  const outcomes = outcomesOf(partition);
+  let worst: Evidence | undefined;
+  for (const theirs of answer.stretches) {
+    const peerView = viewOf(theirs);
+    const afterIndex = theirs.fromIndex - 1;
+    const throughIndex = afterIndex + Math.floor(peerView.byteLength / outcomeBytes);
+    for (const own of stretchesOf(outcomes.trail, { afterIndex, throughIndex })) {
+      const view = viewOf(own);
+      const shift = (own.fromIndex - theirs.fromIndex) * outcomeBytes;
+      for (let offset = 0; offset < view.byteLength; offset += outcomeBytes) {
+        const mark = view.getInt32(offset, true);
+        const peerMark = peerView.getInt32(shift + offset, true);
+        const isSame =
+          ((mark ^ peerMark) & ~(markBits.told | markBits.misfit)) === 0 &&
+          view.getInt32(offset + 4, true) === peerView.getInt32(shift + offset + 4, true);
+        if (isSame || peerMark === statuses.unknown) continue;
+        if (isToldSuccess(mark)) noteContradiction(partition, peer);
+        const difference = differenceOf(mark, peerMark);
+        if (difference === undefined) continue;
+        const isTold = isBinding(peerMark);
+        const index = own.fromIndex + offset / outcomeBytes;
+        const isFirstTold = difference === worst?.difference && isTold && !worst.isTold;
+        if (isFirstTold || isWorse(difference, worst?.difference))
+          worst = { difference, index, dissenter: peer, isTold };
+      }
+    }
+  }
+  return worst;
+}

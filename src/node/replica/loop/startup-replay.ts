@@ -1,0 +1,186 @@
+// Brings the state machines of a starting node up to date with its store: first the snapshots, then
+// the committed entries.
+
+import { isKommanderError } from '../../../base/errors.ts';
+import type { Timer } from '../../../ports/clock.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { shrink } from '../../../raft/raft.ts';
+import type { SnapshotDescriptor } from '../../shared/index.ts';
+import { isBorrowed } from '../../shared/index.ts';
+import { noteShown } from '../lag/lagging-replica.ts';
+import { lackedVersion, machineFailed } from '../machine-failed.ts';
+import { isAtVersion, routedVersion } from '../range-versions.ts';
+import { isCrowded, spaceHere } from '../replicas.ts';
+import { adoptCheaperLog } from '../snapshots/cheaper-log.ts';
+import { restoreBase } from '../snapshots/restoring.ts';
+import { openSnapshots } from '../snapshots/stored.ts';
+import type { Replicas } from '../state/context.ts';
+import { isLocked, type Partition } from '../state/partition.ts';
+import { isSwitching } from '../state/service-steps.ts';
+import { markDirty } from '../turns.ts';
+import { pauseApplying } from '../units/stages.ts';
+import { unservedError } from './unserved.ts';
+
+/** How many partitions read their first entries together. One by one, they would mostly wait. */
+const readAheadCount = 64;
+
+/**
+ * Restores every state machine from its snapshot and the committed entries after it.
+ *
+ * @param onBase is called between the two
+ */
+export async function restoreAll(
+  replicas: Replicas,
+  onBase: (partition: Partition) => Promise<void>,
+): Promise<void> {
+  await openSnapshots(replicas);
+  const served = [...replicas.partitions.values()].filter(({ id }) => !unservedError(replicas, id));
+  const bases = served.map((each) => [each, each.storage.durableBase] as const);
+  // A partition that gets its state from a split must wait, because the split may be applied long
+  // before that partition's turn.
+  const endHolds = new Map<Partition, () => void>();
+  for (const [each] of bases.filter(([, descriptor]) => isBorrowed(descriptor))) {
+    const begun = (): Promise<void> => new Promise((resolve) => endHolds.set(each, resolve));
+    void pauseApplying(replicas, each, 'awaitingSplit', begun);
+  }
+  const unbegun = new Map(bases);
+  const unended = new Set(unbegun.keys());
+  const begin = async (partition: Partition): Promise<void> => {
+    const descriptor = unbegun.get(partition);
+    if (!unbegun.delete(partition)) return;
+    await beginRestore(replicas, [partition, descriptor]).then(
+      () => onBase(partition),
+      (error: unknown) => stopForVersion(replicas, partition, error),
+    );
+    endHolds.get(partition)?.();
+  };
+  const restore = async (partition: Partition): Promise<void> => {
+    await begin(partition);
+    if (!unended.delete(partition)) return;
+    await endRestore(replicas, partition).catch((error: unknown) =>
+      stopForVersion(replicas, partition, error),
+    );
+  };
+  replicas.node.isReplaying = true;
+  replicas.ranges.restoreNow = async (source) => {
+    await restore(source);
+    if (source.stopped !== undefined) throw source.stopped;
+  };
+  for (let at = 0; at < bases.length; at += readAheadCount) {
+    const group = bases.slice(at, at + readAheadCount);
+    const early = isCrowded(replicas) ? group.filter(isSmall) : [];
+    if (isCrowded(replicas)) await Promise.all(group.map(([each]) => readAhead(each)));
+    const restoring = early.map(([each]) => begin(each));
+    // All restores end before a failure is reported.
+    await Promise.allSettled(restoring);
+    await Promise.all(restoring);
+    // Partitions apply their entries in order, since a split gives a later partition its state.
+    for (const [each] of group) await restore(each);
+  }
+  replicas.ranges.restoreNow = undefined;
+  replicas.node.isReplaying = false;
+}
+
+/**
+ * A version that this node cannot run stops only its replica, and the targets of that replica's
+ * splits, which have no state without it. Any other error ends the start.
+ */
+function stopForVersion(replicas: Replicas, partition: Partition, error: unknown): void {
+  if (lackedVersion(error) !== undefined) return replicas.loop.stopPartition(partition, error);
+  const space = spaceHere(replicas, partition.id);
+  const source = [...replicas.partitions.values()].find(
+    ({ id, stopped }) => lackedVersion(stopped) !== undefined && spaceHere(replicas, id) === space,
+  );
+  if (source === undefined || !isBorrowed(partition.storage.durableBase)) throw error;
+  const failure = machineFailed(partition, 'gets its state from a split', source.stopped);
+  replicas.loop.stopPartition(partition, failure);
+}
+
+/** A partition, and the base that it had in the store. */
+type FirstBase = readonly [Partition, SnapshotDescriptor | undefined];
+
+/** Snapshots up to this size are restored together. */
+const smallSnapshotBytesMax = 65_536;
+
+function isSmall([{ id, machine }, descriptor]: FirstBase): boolean {
+  // State machines with stores of their own may share one connection.
+  if (id === 0 || machine?.appliedIndex !== undefined) return false;
+  return (descriptor?.stored?.byteLength ?? Infinity) <= smallSnapshotBytesMax;
+}
+
+async function beginRestore(replicas: Replicas, [partition, descriptor]: FirstBase): Promise<void> {
+  replicas.events.emit('restoreStarted', { partitionId: partition.id });
+  // A replayed split has just given this partition a state, and restores that state itself.
+  const isSeeded = descriptor === undefined && partition.storage.durableBase !== undefined;
+  if (!isSeeded) await restoreBase(replicas, partition, partition.storage.durableBase);
+  adoptCheaperLog(replicas, partition);
+}
+
+async function endRestore(replicas: Replicas, partition: Partition): Promise<void> {
+  const { isRestored, lastApplied } = partition.applying;
+  if (isRestored && partition.stopped === undefined)
+    replicas.events.emit('restoreFinished', { partitionId: partition.id, lastApplied });
+  else await restored(replicas, partition);
+  if (!isCrowded(replicas)) return;
+  partition.pages.clear();
+  shrink(partition.raft);
+}
+
+function readAhead({ pages, raft: { log } }: Partition): Promise<void> {
+  return pages.readAhead(log.appliedIndex + 1, Math.min(log.commitIndex + 1, log.tailFirstIndex));
+}
+
+/** Restores one partition at a time, which reads the store sequentially and limits the memory. */
+function restored(replicas: Replicas, partition: Partition): Promise<void> {
+  // The replica has stopped while other partitions were being restored.
+  if (partition.stopped !== undefined) return Promise.reject(reasonOf(partition.stopped));
+  return new Promise((resolve, reject) => {
+    const finished = ({ partitionId }: { readonly partitionId: PartitionId }): void => {
+      if (partitionId === partition.id) settle(resolve);
+    };
+    const failed = (event: { readonly partitionId: PartitionId; readonly error: Error }): void => {
+      if (event.partitionId === partition.id) settle(() => reject(reasonOf(event.error)));
+    };
+    const { clock, electionMs } = replicas.settings;
+    let timer: Timer | undefined;
+    const watchSwitch = (): void => {
+      timer = clock.setTimer(electionMs, () => {
+        if (!mayReplayBehind(replicas, partition)) return watchSwitch();
+        noteShown(replicas, partition, partition.applying.restoreThroughIndex);
+        settle(resolve);
+      });
+    };
+    const settle = (end: () => void): void => {
+      timer?.cancel();
+      replicas.events.off('restoreFinished', finished);
+      replicas.events.off('replicationError', failed);
+      end();
+    };
+    replicas.events.on('restoreFinished', finished);
+    replicas.events.on('replicationError', failed);
+    if (partition.machine?.agenda !== undefined) watchSwitch();
+    markDirty(replicas, partition);
+  });
+}
+
+/**
+ * Whether the start may go on while a replica applies a long switch, or waits for a lock: the other
+ * partitions need this node, and a supervisor that finds it unready would end the migration again
+ * and again. The replica then catches up like one that lags. But splits and merges must be replayed
+ * in their order.
+ */
+function mayReplayBehind(replicas: Replicas, partition: Partition): boolean {
+  const { cluster, ranges, partitions } = replicas;
+  return (
+    (isSwitching(replicas, partition) || isLocked(partition)) &&
+    isAtVersion(partition, routedVersion(replicas, partition.id)) &&
+    cluster.map.changes.length + ranges.retired.size === 0 &&
+    ![...partitions.values()].some(({ storage }) => isBorrowed(storage.durableBase))
+  );
+}
+
+/** The original error, which tells the caller of `openNode` more than REPLICA_STOPPED. */
+function reasonOf(error: Error): Error {
+  const isWrapped = isKommanderError(error, 'REPLICA_STOPPED');
+  return isWrapped && isKommanderError(error.cause) ? error.cause : error;
+}

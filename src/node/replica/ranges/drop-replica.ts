@@ -1,0 +1,175 @@
+// Frees the disk and memory of replicas that this node no longer needs: the partition has moved to
+// other nodes, or has left the map. A replica that was moved away keeps its term, its vote and the
+// end of its log. It may be added again under the same id, and a member that is behind may ask for
+// its vote, so it must not look like one that never had anything.
+
+import { must } from '../../../base/assert.ts';
+import { unknownPartition } from '../../../cluster/map-commands.ts';
+import { isRetired } from '../../../cluster/partition-map.ts';
+import { termAt } from '../../../raft/log.ts';
+import { compactLog, leaveGroup } from '../../../raft/raft.ts';
+import { emptyConfState } from '../../../raft/types.ts';
+import type { RangeState } from '../../shared/index.ts';
+import { encodeDescriptor, nowMs } from '../../shared/index.ts';
+import { failCallersOfRemoved, retirePartition } from '../failure.ts';
+import { lackedVersion } from '../machine-failed.ts';
+import { noReplica } from '../proposals/errors.ts';
+import { isNeededBySplit, partitionMoved } from '../range-versions.ts';
+import { noteCheckpoint } from '../snapshots/checkpoints.ts';
+import { emptyMachine } from '../snapshots/range-machine.ts';
+import { endSnapshotReceive } from '../snapshots/receiving.ts';
+import { dropHolds } from '../snapshots/retention.ts';
+import { wantSnapshotFrom } from '../snapshots/snapshots.ts';
+import { adoptSnapshot, forgetLatest, sweepSnapshots } from '../snapshots/stored.ts';
+import { isApplierBusy } from '../state/apply.ts';
+import type { Replicas } from '../state/context.ts';
+import { isLogDropped, type Partition } from '../state/partition.ts';
+import { firstRangeState } from '../state/ranges.ts';
+import { enqueueBase } from '../storage/queue.ts';
+import { dependentTarget } from './merge.ts';
+
+const emptiedRange: RangeState = { ...firstRangeState, isEmptied: true };
+
+const emptiedData = encodeDescriptor({
+  stored: undefined,
+  clock: 0,
+  machineIndex: 0,
+  parts: [],
+  range: emptiedRange,
+});
+
+/**
+ * Fails the callers of a removed replica. That includes those who wait for a leader: no leader will
+ * turn to this replica.
+ */
+export function dismissCallers(replicas: Replicas, partition: Partition): void {
+  failCallersOfRemoved(replicas, partition);
+  partition.leadership.waits.fail(noReplica(replicas, partition));
+}
+
+/** Its hold never ends by itself, and keeps no removed replica: the members have the entries. */
+export const continuousBackupOwner = 'continuous backup';
+
+export function isAtRest({ raft, applying, snapshots, storage, retention }: Partition): boolean {
+  if (isApplierBusy(applying) || applying.units.length > 0 || storage.requests > 0) return false;
+  if (snapshots.taking !== undefined || snapshots.receive !== undefined) return false;
+  const isHeld = [...retention.holds].some(({ owner }) => owner !== continuousBackupOwner);
+  return !isHeld && applying.lastApplied === raft.log.commitIndex;
+}
+
+/**
+ * Leaves nothing of a removed replica but its term, its vote and the end of its log. The replica
+ * must be at rest.
+ */
+export function emptyReplica(replicas: Replicas, partition: Partition): void {
+  const { raft } = partition;
+  const { lastApplied: index } = partition.applying;
+  const term = must(termAt(raft.log, index), 'the log knows the term of an applied entry');
+  leaveGroup(raft);
+  partition.ranging.applied = emptiedRange;
+  forgetLatest(partition);
+  dropHolds(replicas, partition);
+  // The state machine is emptied when this base is durable.
+  const base = { index, term, confState: emptyConfState, data: emptiedData };
+  enqueueBase(replicas, partition, { base, compactThroughIndex: index });
+  compactLog(raft, index);
+  partition.pages.clear();
+  noteCheckpoint(replicas, partition, index);
+  dismissCallers(replicas, partition);
+}
+
+/** Deletes the partitions that have left the map, step by step. Called at every tick. */
+export function dropRetired(replicas: Replicas): void {
+  for (const partition of replicas.ranges.retired) {
+    const { storage, applying, snapshots } = partition;
+    const isBusy =
+      storage.requests > 0 || isApplierBusy(applying) || snapshots.taking !== undefined;
+    if (replicas.partitions.has(partition.id)) {
+      // The source of a merge may finish storing its final state, which spares the target a
+      // transfer.
+      if (isBusy && replicas.cluster.map.mergedIds.includes(partition.id)) continue;
+      // Only a node with the right code can tell whether another partition needs this state.
+      if (lackedVersion(partition.stopped) !== undefined) continue;
+      if (dependentTarget(replicas, partition) !== undefined) continue;
+      if (isNeededBySplit(replicas, partition)) continue;
+      if (isSealAwaited(replicas, partition)) {
+        wantSnapshotFrom(replicas, partition, partition.ranging.sinceIndex);
+        continue;
+      }
+      stopRetired(replicas, partition);
+    }
+    if (!isLogDropped(partition)) {
+      if (!hasSealedBase(partition) || !isLogRead(replicas, partition))
+        dropLog(replicas, partition);
+    } else if (!isBusy) {
+      replicas.ranges.retired.delete(partition);
+      void dropState(replicas, partition);
+    }
+  }
+}
+
+function stopRetired(replicas: Replicas, partition: Partition): void {
+  const { id } = partition;
+  const gone = replicas.cluster.map.mergedIds.includes(id)
+    ? partitionMoved(id)
+    : unknownPartition(replicas.cluster.map, id);
+  retirePartition(replicas, partition, gone);
+  endSnapshotReceive(partition);
+  forgetLatest(partition);
+}
+
+/**
+ * Only a log with a sealed base can be kept for feeds, because it needs no other partition at a
+ * restart.
+ */
+function hasSealedBase({ storage }: Partition): boolean {
+  return storage.durableBase?.range?.sealedFor !== undefined;
+}
+
+function isSealAwaited(replicas: Replicas, partition: Partition): boolean {
+  if (partition.ranging.applied.sealedFor === undefined || partition.stopped !== undefined)
+    return false;
+  return !hasSealedBase(partition) && isLogRead(replicas, partition);
+}
+
+/** Whether feeds may still want the end of a merged partition. */
+function isLogRead(replicas: Replicas, { retention, feeding }: Partition): boolean {
+  return (
+    retention.holds.size > 0 || (feeding !== undefined && nowMs(replicas) < feeding.keptUntilMs)
+  );
+}
+
+function dropLog(replicas: Replicas, partition: Partition): void {
+  const { raft } = partition;
+  // A store cannot forget a partition, so an empty base remains.
+  const base = {
+    index: raft.log.lastIndex + 1,
+    term: raft.currentTerm,
+    confState: emptyConfState,
+    data: emptiedData,
+  };
+  enqueueBase(replicas, partition, { base, resetLog: true });
+}
+
+/** Never rejects. Snapshots that are left over are removed at the next start. */
+async function dropState(replicas: Replicas, partition: Partition): Promise<void> {
+  const { snapshots } = partition;
+  await snapshots.receiving;
+  if (replicas.node.state !== 'running') return;
+  if (snapshots.draft !== undefined) adoptSnapshot(partition, snapshots.draft);
+  sweepSnapshots(replicas, partition);
+  await emptyMachine(replicas, partition).catch((error: unknown) => {
+    replicas.observe({
+      level: 'error',
+      name: 'replica-not-released',
+      fields: { partitionId: partition.id, error },
+    });
+  });
+}
+
+/** Finds the partitions that have left the map, for `dropRetired`. */
+export function noteRetired(replicas: Replicas): void {
+  for (const partition of replicas.partitions.values()) {
+    if (isRetired(replicas.cluster.map, partition.id)) replicas.ranges.retired.add(partition);
+  }
+}

@@ -1,0 +1,152 @@
+// Holds back the messages of a leader that this replica cannot take because of a split, a merge or
+// its own removal. To Raft, these messages are late or lost. Where waiting does not help, the
+// replica asks for a snapshot.
+
+import { nothing, whole } from '../../../base/codec.ts';
+import { changeOf } from '../../../cluster/partition-map.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { matches } from '../../../raft/log.ts';
+import { offerSnapshot } from '../../../raft/raft.ts';
+import type { AppendEntries, Entry } from '../../../raft/types.ts';
+import type { Topic } from '../../peers/index.ts';
+import { callPeer, endPauses } from '../../peers/index.ts';
+import { limitsOf } from '../../shared/index.ts';
+import { ledPartition } from '../leadership/leader-calls.ts';
+import { stepIn } from '../range-versions.ts';
+import { skipOfChange } from '../skip-gate.ts';
+import { wantSnapshotFrom } from '../snapshots/snapshots.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+import { guard, markDirty, stepPartition } from '../turns.ts';
+import { lacksFirstVersion } from '../versions/own-version.ts';
+import { sealedSource } from './fence.ts';
+import { durableSeal } from './in-memory.ts';
+import { awaitedParent } from './split.ts';
+
+/**
+ * Decides what the core gets of an append: the whole message, its first entries, or nothing.
+ * @throws MalformedBytesError
+ */
+export function screenAppend(
+  replicas: Replicas,
+  partition: Partition,
+  from: NodeId,
+  message: AppendEntries,
+): AppendEntries | undefined {
+  const { ranging, raft } = partition;
+  if (message.term < raft.currentTerm) return message;
+  if (ranging.applied.isEmptied) {
+    if (raft.progress.size === 0) askForSnapshot(replicas, partition, from);
+    return undefined;
+  }
+  // A replica that is still to come from a split has no log.
+  const parent = raft.log.lastIndex === 0 ? awaitedParent(replicas, partition) : undefined;
+  // A rejection would make the leader send the state that this node is about to have.
+  if (parent !== undefined)
+    return tryHold(replicas, partition, from, message) || parent.ranging.isChanging
+      ? undefined
+      : message;
+  if (message.prevLogIndex === 0 && lacksFirstVersion(partition)) {
+    askForSnapshot(replicas, partition, from);
+    return undefined;
+  }
+  const at = firstMergeWithoutSource(replicas, partition, message.entries);
+  if (at === undefined) return message;
+  if (at > 0) return { ...message, entries: message.entries.slice(0, at) };
+  const isCommitted = message.leaderCommit > message.prevLogIndex;
+  if (!tryHold(replicas, partition, from, message) && isCommitted)
+    askForSnapshot(replicas, partition, from);
+  // If the logs differ before the merge, the leader must learn that.
+  return matches(raft.log, { index: message.prevLogIndex, term: message.prevLogTerm })
+    ? undefined
+    : { ...message, entries: [] };
+}
+
+/**
+ * Continues what has waited for the state of a split or merge. Called when a base or the seal of
+ * `partition` is durable.
+ */
+export function noteRangeStored(replicas: Replicas, partition: Partition): void {
+  const targetId = durableSeal(replicas, partition)?.sealedFor;
+  const target = targetId === undefined ? undefined : replicas.partitions.get(targetId);
+  resumeHeld(replicas, partition);
+  if (target !== undefined) resumeHeld(replicas, target);
+  if (changeOf(replicas.cluster.map, partition.id) === undefined) return;
+  endPauses(replicas.peers);
+}
+
+/** Screens a held append once more, because the leader would repeat it only after a heartbeat. */
+function resumeHeld(replicas: Replicas, partition: Partition): void {
+  const { ranging } = partition;
+  const { held } = ranging;
+  if (held === undefined) return;
+  guard(replicas, partition, () => {
+    const taken = screenAppend(replicas, partition, held.from, held.message);
+    if (taken !== undefined) stepPartition(replicas, partition, taken);
+  });
+  if (ranging.held === held) ranging.held = undefined;
+  markDirty(replicas, partition);
+}
+
+function firstMergeWithoutSource(
+  replicas: Replicas,
+  { id, raft }: Partition,
+  entries: readonly Entry[],
+): number | undefined {
+  for (let at = 0; at < entries.length; at++) {
+    const entry = entries[at] as Entry;
+    const step = stepIn(entry);
+    if (step?.kind !== 'merge' || entry.index <= raft.log.commitIndex) continue;
+    if (skipOfChange(replicas, id, step.version) !== undefined) continue;
+    if (sealedSource(replicas, step) === undefined) return at;
+  }
+  return undefined;
+}
+
+/**
+ * Holds an append back.
+ * @returns false once the log has ended at the same index for an election timeout
+ */
+function tryHold(
+  replicas: Replicas,
+  { ranging, raft }: Partition,
+  from: NodeId,
+  message: AppendEntries,
+): boolean {
+  const { lastIndex } = raft.log;
+  const sinceTick =
+    ranging.held?.lastIndex === lastIndex ? ranging.held.sinceTick : replicas.node.tickCount;
+  ranging.held = { from, message, lastIndex, sinceTick };
+  return replicas.node.tickCount - sinceTick < replicas.settings.electionTicks;
+}
+
+/** A request that fails is made again when the leader repeats its append. */
+function askForSnapshot(replicas: Replicas, { id, ranging }: Partition, leader: NodeId): void {
+  if (replicas.node.tickCount < ranging.askAtTick) return;
+  ranging.askAtTick = replicas.node.tickCount + Math.ceil(replicas.settings.electionTicks / 4);
+  callPeer(replicas.peers, leader, {
+    topic: snapshotTopic,
+    request: id,
+    limits: limitsOf(replicas, {}),
+  }).catch((error: unknown) => {
+    const fields = { partitionId: id, error };
+    replicas.observe({ level: 'debug', name: 'snapshot-not-requested', fields });
+  });
+}
+
+export const snapshotTopic: Topic<PartitionId, void, Replicas> = {
+  name: 'snapshot',
+  request: whole,
+  response: nothing,
+  answer(replicas, partitionId, from) {
+    const partition = ledPartition(replicas, partitionId);
+    const { raft, ranging, snapshots } = partition;
+    // The snapshot must be past the last merge, and past every entry that the replica can have from
+    // before it was added.
+    const index = Math.max(ranging.sinceIndex, raft.confIndex);
+    if ((snapshots.latest?.index ?? 0) < index) return wantSnapshotFrom(replicas, partition, index);
+    guard(replicas, partition, () => offerSnapshot(raft, replicas.peers.replicaIds.get(from) ?? 0));
+    markDirty(replicas, partition);
+  },
+};

@@ -1,0 +1,43 @@
+// Takes the snapshots that splits and merges still need: those of steps that were made in memory,
+// and those that the disk has refused.
+
+import { wantSnapshotFrom } from '../snapshots/snapshots.ts';
+import type { Replicas } from '../state/context.ts';
+import { securedVersion } from './fence.ts';
+import { dependentTarget } from './merge.ts';
+
+/**
+ * Schedules the snapshot after a step in memory. Writing it at once would slow the election and the
+ * writes that have waited.
+ */
+export function storeSoon({ settings, ranges, node: { tickCount } }: Replicas): void {
+  ranges.storeAtTick ??= tickCount + Math.ceil(settings.electionTicks / 4);
+}
+
+/**
+ * Called at every tick. It acts at the tick that `storeSoon` has set, and otherwise once per
+ * election timeout.
+ */
+export function storeRanges(replicas: Replicas, isRound: boolean): void {
+  const { map } = replicas.cluster;
+  const { partitions, ranges } = replicas;
+  if (ranges.storeAtTick === undefined ? !isRound : replicas.node.tickCount < ranges.storeAtTick)
+    return;
+  ranges.storeAtTick = undefined;
+  const merges = map.changes.filter(({ kind }) => kind === 'merge');
+  const concerned = [
+    ...merges
+      .flatMap(({ sourceId, targetId }) => [sourceId, targetId])
+      .map((id) => partitions.get(id)),
+    ...[...ranges.retired].flatMap((source) => [
+      partitions.get(source.id),
+      dependentTarget(replicas, source),
+    ]),
+    ...ranges.splitSources.keys(),
+  ];
+  for (const partition of concerned.filter((each) => each !== undefined)) {
+    const { applied, sinceIndex } = partition.ranging;
+    if (securedVersion(replicas, partition) < applied.version)
+      wantSnapshotFrom(replicas, partition, sinceIndex);
+  }
+}

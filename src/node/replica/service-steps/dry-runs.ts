@@ -1,0 +1,212 @@
+// Tries a migration on a copy of a replica's state before the partition switches. A migration that
+// throws in the switch itself would stop all replicas at once. Every replica makes the trial,
+// because nodes may have different builds of one version while a correction is being deployed.
+
+import { flag, record, whole } from '../../../base/codec.ts';
+import { isKommanderError } from '../../../base/errors.ts';
+import { messageOf } from '../../../base/thrown.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import type { Topic } from '../../peers/index.ts';
+import { nowMs } from '../../shared/index.ts';
+import { addPause, cancelPause } from '../pauses.ts';
+import type { Pause } from '../state/apply.ts';
+import type { Replicas } from '../state/context.ts';
+import { isUnusable, type Partition } from '../state/partition.ts';
+import type { Trial, Versioning } from '../state/service-steps.ts';
+import { codeIdAt, holdsWrites, reviewVersion } from '../versions/own-version.ts';
+import { inTurn, migrationKindOf } from './migration-cost.ts';
+
+export interface TrialRequest {
+  readonly partitionId: PartitionId;
+  readonly version: number;
+}
+
+/**
+ * A failed trial stays valid for this many times the sum of its duration and an election timeout.
+ */
+const failedFactor = 30;
+/**
+ * A passed trial stays valid for this many times as long as the trials of all partitions take on
+ * this node.
+ */
+const passedFactor = 10;
+/** Election timeouts that a trial waits for the applier. */
+const pauseElectionsMax = 10;
+const failureLengthMax = 500;
+
+/** Answers whether the migration has passed. A caller whose time runs out asks again. */
+export const trialTopic: Topic<TrialRequest, boolean, Replicas> = {
+  name: 'versions.try',
+  room: 'upkeep',
+  isReadOnly: true,
+  request: record<TrialRequest>({ partitionId: whole, version: whole }),
+  response: flag,
+  async answer(replicas, { partitionId, version }) {
+    const partition = replicas.partitions.get(partitionId);
+    if (partition === undefined) return false;
+    const isTried = (): boolean => validTrial(replicas, partition)?.version === version;
+    if (!isTried()) await tryMigration(replicas, partition, version);
+    return isTried() && partition.versioning?.trial?.failure === undefined;
+  },
+};
+
+/**
+ * The most recent trial, unless it has expired: the state changes, so no trial is valid for ever. A
+ * passed trial must stay valid until all other replicas of all partitions have made their trials,
+ * which run one at a time and each after a call from the leader.
+ */
+export function validTrial(replicas: Replicas, partition: Partition): Trial | undefined {
+  const { serviceSteps, partitions, settings } = replicas;
+  const trial = lastTrialOf(partition);
+  if (trial === undefined) return undefined;
+  if (trial.failure !== undefined) return isLongAgo(replicas, trial) ? undefined : trial;
+  if (trial.index < partition.ranging.sinceIndex) return undefined;
+  const roundMs = serviceSteps.trialsMs + partitions.size * settings.tickMs;
+  const staleAtMs = trial.endedMs + 2 * settings.electionMs + passedFactor * roundMs;
+  return nowMs(replicas) < staleAtMs ? trial : undefined;
+}
+
+/** The most recent trial, unless its version has come to mean other code. */
+export function lastTrialOf({ versioning }: Partition): Trial | undefined {
+  const { trial, facts } = versioning ?? {};
+  return trial && facts && trial.id === codeIdAt(facts, trial.version) ? trial : undefined;
+}
+
+/** Whether a trial can be repeated without taking much of the node's time. */
+export function isLongAgo(replicas: Replicas, { endedMs, durationMs }: Trial): boolean {
+  return nowMs(replicas) >= endedMs + failedFactor * (replicas.settings.electionMs + durationMs);
+}
+
+/**
+ * Makes a trial, or waits for the one that is under way, whatever its version. Never rejects.
+ *
+ * @param onTurn is called just before the trial, unless this call only waits for one under way
+ */
+export function tryMigration(
+  replicas: Replicas,
+  partition: Partition,
+  version: number,
+  onTurn?: () => void,
+): Promise<void> {
+  const { serviceSteps } = replicas;
+  const { versioning } = partition;
+  if (versioning === undefined) return Promise.resolve();
+  if (versioning.trying !== undefined) return versioning.trying;
+  const trial = (): Promise<void> => {
+    onTurn?.();
+    return tryFromPause(replicas, partition, versioning, version);
+  };
+  // Such a trial disturbs nobody, and must not wait for the long one of another service.
+  const isLight = versioning.facts.isBuiltIn || migrationKindOf(partition, version) === 'none';
+  const trying = isLight
+    ? trial()
+    : serviceSteps.lastTrial.then(() => inTurn(replicas, { partition, version }, trial));
+  versioning.trying = trying.then(() => {
+    versioning.trying = undefined;
+  });
+  if (!isLight) serviceSteps.lastTrial = versioning.trying;
+  return versioning.trying;
+}
+
+/**
+ * Begins the trial in a pause of the applier, which lasts for the whole trial only if the migration
+ * is `blocking`. Never rejects. It leaves no result if no pause comes, or if the state is replaced
+ * meanwhile.
+ */
+function tryFromPause(
+  replicas: Replicas,
+  partition: Partition,
+  versioning: Versioning,
+  version: number,
+): Promise<void> {
+  const { clock, electionMs } = replicas.settings;
+  const { promise, resolve } = Promise.withResolvers<void>();
+  const id = codeIdAt(versioning.facts, version);
+  const triedIndex = (): LogIndex =>
+    Math.max(partition.applying.lastApplied, partition.ranging.sinceIndex);
+  const note = (found: Pick<Trial, 'failure' | 'index' | 'durationMs'>): void => {
+    const trial = { ...found, version, id, endedMs: nowMs(replicas) };
+    replicas.serviceSteps.trialsMs += costMs(replicas, trial) - costMs(replicas, versioning.trial);
+    versioning.trial = trial;
+  };
+  // Such a replica has no state to try, and will meet the switch later, or get a snapshot.
+  if (partition.stopped !== undefined || partition.ranging.applied.isEmptied) {
+    note({ failure: undefined, index: triedIndex(), durationMs: 0 });
+    return Promise.resolve();
+  }
+  const miss = (): void => {
+    timer.cancel();
+    cancelPause(partition.applying, pause);
+    resolve();
+  };
+  const attempt = async (): Promise<void> => {
+    const [index, beganMs] = [triedIndex(), nowMs(replicas)];
+    const verdict = await verdictOf(replicas, partition, version);
+    if (verdict !== undefined) note({ ...verdict, index, durationMs: nowMs(replicas) - beganMs });
+    // The machine may have found that it can start no process, which makes its migrations
+    // `blocking`. So its facts are read again.
+    if (replicas.node.state === 'running' && partition.stopped === undefined)
+      reviewVersion(replicas, partition);
+  };
+  const run = async (): Promise<void> => {
+    timer.cancel();
+    if (migrationKindOf(partition, version) !== 'blocking')
+      return void attempt().then(resolve, resolve);
+    await partition.snapshots.taking;
+    await attempt().finally(resolve);
+  };
+  const timer = clock.setTimer(pauseElectionsMax * electionMs, miss);
+  const { commitIndex, lastIndex } = partition.raft.log;
+  const pause: Pause = { index: holdsWrites(partition) ? lastIndex : commitIndex, miss, run };
+  addPause(replicas, partition, pause);
+  return promise;
+}
+
+/**
+ * The time that a trial adds to a series of trials. After one that outlasts a tick, the leader may
+ * need an election timeout to ask for the next.
+ */
+function costMs({ settings }: Replicas, trial: Trial | undefined): number {
+  const durationMs = trial?.durationMs ?? 0;
+  return durationMs > settings.tickMs ? durationMs + settings.electionMs : durationMs;
+}
+
+const adviceForBuilds =
+  'The earlier build goes on answering, so no edit takes effect, even in development. Correct the rows, and the dry run is repeated by itself; or correct the migration, and run kommander freeze FILE --replace MIGRATION.';
+const adviceByHand =
+  'The earlier version goes on answering. Correct the data, and the dry run is repeated by itself; or correct migrate.';
+
+/** Undefined if the trial was cut short, and says nothing about the migration. */
+async function verdictOf(
+  replicas: Replicas,
+  partition: Partition,
+  version: number,
+): Promise<Pick<Trial, 'failure'> | undefined> {
+  const { id: partitionId, machine } = partition;
+  // This switch has stopped replicas although it had passed its trial. Another trial would prove
+  // nothing, and might hang as the switch did.
+  if (replicas.skips.decided.get(partitionId)?.entries.some((each) => each.switchTo === version))
+    return {
+      failure: `an operator has skipped the switch to this version; correct its migration, and deploy it ${partition.versioning?.facts._build ? 'as another build' : 'with a further version'}`,
+    };
+  const passed = { failure: undefined };
+  try {
+    if (!isUnusable(partition)) await machine?.tryVersion?.(version, holdsWrites(partition));
+    return passed;
+  } catch (error) {
+    // The replica will get the state of a peer, which makes a trial of its own.
+    if (isUnusable(partition)) return passed;
+    if (isKommanderError(error, 'PARTITION_BUSY') || isKommanderError(error, 'NODE_CLOSED'))
+      return undefined;
+    const fields = { partitionId, version, error };
+    // A state that does not fit into memory twice may well be migrated in place.
+    if (isKommanderError(error, 'MEMORY_FULL')) {
+      replicas.observe({ level: 'warn', name: 'migration-not-tried', fields });
+      return passed;
+    }
+    const advice = partition.versioning?.facts._build ? adviceForBuilds : adviceByHand;
+    replicas.observe({ level: 'error', name: 'migration-failed', fields: { ...fields, advice } });
+    return { failure: messageOf(error).slice(0, failureLengthMax).toWellFormed() };
+  }
+}

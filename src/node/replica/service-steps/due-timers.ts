@@ -1,0 +1,86 @@
+// The leader appends a step when a timer of its service is due. The step names no timer: each
+// replica fires those that are due at the entry's time and removes them. So a step that is lost or
+// repeated does no harm, and a new leader needs nothing but its state.
+
+import type { Agenda } from '../../../ports/service-steps.ts';
+import { Role } from '../../../raft/types.ts';
+import { timestampWallMs } from '../../../time/timestamp.ts';
+import { isAvailable } from '../../peers/index.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+import { noteVersion } from '../versions/own-version.ts';
+import { tickNumbers } from './build-numbers.ts';
+import { tickBuilds } from './build-upkeep.ts';
+import { tickHolds } from './held-version-dry-run.ts';
+import { tickMigrations } from './running-migrations.ts';
+import { isLed, noteStepFailed, submitStep } from './steps.ts';
+import { reviewSwitch, tickSwitches } from './version-switch.ts';
+
+/** Called when a replica has applied entries, among them the first entry of each leader. */
+export function noteServiceChanged({ serviceSteps, owner }: Replicas, partition: Partition): void {
+  if (partition.raft.role !== Role.leader || partition.machine?.agenda === undefined) return;
+  serviceSteps.changed.add(partition);
+  if (partition.versioning?.facts.hasName === true) owner.onServiceApplied(partition);
+}
+
+/** Called at every tick. It wakes a sleeping partition only to append a step. */
+export function tickServiceSteps(replicas: Replicas): void {
+  const { changed, pending, busy } = replicas.serviceSteps;
+  if (replicas.node.state !== 'running') return;
+  tickMigrations(replicas);
+  tickSwitches(replicas);
+  tickHolds(replicas);
+  tickNumbers(replicas);
+  tickBuilds(replicas);
+  if (changed.size + pending.size === 0) return;
+  const timeMs = timeMsOf(replicas);
+  for (const [partition, agenda] of pending) {
+    if (!isLed(replicas, partition)) pending.delete(partition);
+    else if (isDue(agenda, timeMs)) changed.add(partition);
+  }
+  for (const partition of changed) {
+    if (!isLed(replicas, partition)) changed.delete(partition);
+    else if (!busy.has(partition)) void attend(replicas, partition);
+  }
+}
+
+/**
+ * Fires timers until none is due. One step is under way at a time, so other writes come between
+ * the steps. It never rejects: the next tick tries again.
+ */
+async function attend(replicas: Replicas, partition: Partition): Promise<void> {
+  const { changed, pending, busy } = replicas.serviceSteps;
+  busy.add(partition);
+  try {
+    while (isLed(replicas, partition)) {
+      changed.delete(partition);
+      const agenda = await partition.machine?.agenda?.();
+      if (agenda === undefined) return;
+      noteVersion(replicas, partition, agenda);
+      // The entries may have been applied before the node ran.
+      if (agenda.hasName === true) replicas.owner.onServiceApplied(partition);
+      reviewSwitch(replicas, partition);
+      if (replicas.cluster.genesis.isReadOnly) return;
+      if (agenda.journal === 'wanted' && isAvailable(replicas.peers, 'journals'))
+        await submitStep(replicas, partition, { kind: 'journal', version: agenda.version });
+      if (agenda.dueMs === undefined) pending.delete(partition);
+      else pending.set(partition, agenda);
+      if (!isDue(agenda, timeMsOf(replicas))) return;
+      await submitStep(replicas, partition, { kind: 'fire' });
+    }
+  } catch (error) {
+    changed.add(partition);
+    noteStepFailed(replicas, partition, error);
+  } finally {
+    busy.delete(partition);
+  }
+}
+
+function isDue({ dueMs, correctedBeforeMs }: Agenda, timeMs: number): boolean {
+  return dueMs !== undefined && (dueMs <= timeMs || timeMs < correctedBeforeMs);
+}
+
+/** No later entry of this leader has an earlier time. */
+function timeMsOf({ time }: Replicas): number {
+  return timestampWallMs(time.hybrid.now());
+}

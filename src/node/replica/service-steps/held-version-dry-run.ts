@@ -1,0 +1,44 @@
+// A node with `holdVersions` tries the migration that it holds back on each of its replicas, so
+// that a failure shows while the earlier code can still be deployed again. It needs no leader for
+// that: the node may be the only one that has the new code.
+
+import { termAt } from '../../../raft/log.ts';
+import type { Replicas } from '../state/context.ts';
+import { hasReplica, type Partition } from '../state/partition.ts';
+import { heldVersionOf } from '../versions/own-version.ts';
+import { isLongAgo, lastTrialOf, tryMigration } from './dry-runs.ts';
+
+/** Called at every tick. */
+export function tickHolds(replicas: Replicas): void {
+  const { serviceSteps, node, settings } = replicas;
+  if (settings.holdVersions.size === 0 || serviceSteps.isTryingHeld) return;
+  if (node.tickCount % settings.electionTicks === 0) void tryHeld(replicas);
+}
+
+/** Never rejects. */
+async function tryHeld(replicas: Replicas): Promise<void> {
+  replicas.serviceSteps.isTryingHeld = true;
+  for (const partition of [...replicas.partitions.values()])
+    if (replicas.node.state === 'running' && isDue(replicas, partition))
+      await tryMigration(replicas, partition, partition.versioning?.facts.newestVersion ?? 0);
+  replicas.serviceSteps.isTryingHeld = false;
+}
+
+function isDue(replicas: Replicas, partition: Partition): boolean {
+  const { versioning, raft, applying, stopped } = partition;
+  if (versioning === undefined || stopped !== undefined || !hasReplica(partition)) return false;
+  const { facts } = versioning;
+  const trial = lastTrialOf(partition);
+  if (facts.isBuiltIn || facts.version === facts.newestVersion) return false;
+  if (facts.version < (heldVersionOf(replicas, partition) ?? Infinity)) return false;
+  // After a start, only a leader can tell that the state lacks no entries.
+  if (raft.leader === undefined || termAt(raft.log, raft.log.commitIndex) !== raft.currentTerm)
+    return false;
+  if (trial?.version !== facts.newestVersion) return true;
+  if (!isLongAgo(replicas, trial)) return false;
+  // `holdVersions` may stay set for days, and a trial blocks the application. So a trial that has
+  // passed is repeated only if it is too quick to be noticed. The switch makes its own trial
+  // anyway.
+  const isQuick = trial.durationMs <= replicas.settings.tickMs;
+  return trial.failure !== undefined || (isQuick && trial.index < applying.lastApplied);
+}

@@ -1,0 +1,53 @@
+// A write after the trials may add a row at which the migration fails, and a failure in the switch
+// stops all replicas. So the leader makes one more trial, the last trial, and appends nothing from
+// its start until the switch. The switch therefore migrates exactly the state that has passed. The
+// log shows none of this.
+
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+import { markDirty } from '../turns.ts';
+import { lastTrialOf, tryMigration } from './dry-runs.ts';
+import { mayFallSilent } from './migration-cost.ts';
+
+/**
+ * Whether the outcome of the migration may depend on the state. A trial that takes the leadership
+ * away cannot be the last, because every successor would have to repeat it.
+ */
+export function needsLastTrial(replicas: Replicas, partition: Partition, version: number): boolean {
+  const { version: from = 0, isBuiltIn, _migrations } = partition.versioning?.facts ?? {};
+  const canFail = _migrations?.canFail?.slice(0, version - from).includes(true) === true;
+  return canFail && !isBuiltIn && !mayFallSilent(replicas, partition, version);
+}
+
+/**
+ * Holds the partition's writes until `releaseWrites`, and tries the state that its log leads to.
+ * The writes are not held while the trial waits for its turn. Never rejects.
+ *
+ * @returns false if there was no trial, or if it has failed
+ */
+export async function passesLastTrial(
+  replicas: Replicas,
+  partition: Partition,
+  version: number,
+): Promise<boolean> {
+  const { versioning, raft } = partition;
+  if (versioning === undefined) return false;
+  const hold = (): void => {
+    versioning.heldInTerm = raft.currentTerm;
+  };
+  const isTried = (): boolean => {
+    const trial = lastTrialOf(partition);
+    const hasPassed = trial?.version === version && trial.failure === undefined;
+    return hasPassed && trial.index >= raft.log.lastIndex;
+  };
+  if (isTried()) hold();
+  else await tryMigration(replicas, partition, version, hold);
+  return isTried();
+}
+
+/** Lets the writes go on, if they were held. */
+export function releaseWrites(replicas: Replicas, partition: Partition): void {
+  if (partition.versioning?.heldInTerm === undefined) return;
+  partition.versioning.heldInTerm = undefined;
+  markDirty(replicas, partition);
+}

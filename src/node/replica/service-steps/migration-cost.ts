@@ -1,0 +1,204 @@
+// Judges what a migration will cost this node, and prepares the cluster for that. One node at a
+// time is in a trial. If the trial may block its event loop for long, the node first hands its
+// leaderships over.
+
+import type { MigrationKind } from '../../../ports/service-steps.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import { instanceOf } from '../../../services/machine.ts';
+import { hasContact, peerLacks, poll } from '../../peers/index.ts';
+import { limitsIn, nowMs } from '../../shared/index.ts';
+import { handLeadershipOver, until } from '../leadership/handing-over.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+import type { Migration } from '../state/service-steps.ts';
+import { machineNameOf } from '../versions/own-version.ts';
+import {
+  beginMigration,
+  endMigration,
+  noteDuration,
+  notePeerMigrations,
+  tellPeers,
+  underWayLimits,
+} from './running-migrations.ts';
+
+/**
+ * For how many election timeouts a trial waits for its turn. After that, whoever needs the trial
+ * asks again.
+ */
+const turnElectionsMax = 10;
+/** Election timeouts for which a trial waits for a silent voter that may be about to return. */
+const returnElectionsMax = 30;
+/** A node may be silent for this many times the longest trial so far. */
+const silenceFactor = 10;
+
+/** The worst kind among the migrations from the replica's version to this one. */
+export function migrationKindOf({ versioning }: Partition, version: number): MigrationKind {
+  const { version: from = 0, _migrations } = versioning?.facts ?? {};
+  if (from === 0 || from >= version) return 'none';
+  const kinds = _migrations?.kinds.slice(0, version - from) ?? ['blocking'];
+  return (['blocking', 'concurrent'] as const).find((kind) => kinds.includes(kind)) ?? 'none';
+}
+
+/** Whether the peers would miss this node while it runs the migration. */
+export function mayFallSilent(replicas: Replicas, partition: Partition, version: number): boolean {
+  return silentMsMaxOf(replicas, partition, version) > 0;
+}
+
+/**
+ * For how long the migration may keep this node from answering; 0 if it does not. Until a trial has
+ * measured the migration, it counts as long, unless the clock is that of a test.
+ */
+function silentMsMaxOf(replicas: Replicas, partition: Partition, version: number): number {
+  const { electionMs, storeHome } = replicas.settings;
+  if (migrationKindOf(partition, version) !== 'blocking' || isInOtherThread(partition)) return 0;
+  if (partition.versioning?.facts.isBuiltIn) return 0;
+  const longestMs = replicas.serviceSteps.durations.get(subjectOf(replicas, partition, version));
+  if (longestMs === undefined)
+    return storeHome.isRealTime ? underWayLimits.silentElectionsMax * electionMs : 0;
+  return longestMs < electionMs / 4 ? 0 : silenceFactor * (longestMs + Math.ceil(electionMs));
+}
+
+/**
+ * With the option `worker`, the node has only a stand-in for the machine, which lacks the field
+ * `outcomes`.
+ */
+function isInOtherThread({ machine }: Partition): boolean {
+  const instance = instanceOf(machine);
+  return instance !== undefined && !('outcomes' in instance);
+}
+
+function subjectOf(replicas: Replicas, partition: Partition, version: number): string {
+  return `${version} ${machineNameOf(replicas, partition)}`;
+}
+
+/**
+ * Runs `trial` when no other node is in one. Never rejects, and does nothing if the turn does not
+ * come in time.
+ */
+export async function inTurn(
+  replicas: Replicas,
+  { partition, version }: { readonly partition: Partition; readonly version: number },
+  trial: () => Promise<void>,
+): Promise<void> {
+  const limits = limitsIn(replicas, turnElectionsMax * replicas.settings.electionMs);
+  const taking = poll(replicas.peers, limits, () => tryTakeTurn(replicas, partition, version));
+  // `poll` rejects when the node closes.
+  const migration = await taking.catch(() => undefined);
+  if (migration === undefined) return;
+  if (migration.silentMsMax > 0)
+    await handLeadershipOver(replicas, [...replicas.partitions.values()]);
+  const before = partition.versioning?.trial;
+  await trial();
+  const { trial: made } = partition.versioning ?? {};
+  // A quick failure does not tell how long the whole migration takes.
+  const showsDuration =
+    made?.failure === undefined || made.durationMs >= replicas.settings.electionMs;
+  if (made !== undefined && made !== before && showsDuration)
+    noteDuration(replicas, subjectOf(replicas, partition, version), made.durationMs);
+  endMigration(replicas, migration);
+}
+
+async function tryTakeTurn(
+  replicas: Replicas,
+  partition: Partition,
+  version: number,
+): Promise<Migration | undefined> {
+  const silentMsMax = silentMsMaxOf(replicas, partition, version);
+  const mustWait = (): boolean =>
+    isPeerInTrial(replicas) || (silentMsMax > 0 && awaitsVoter(replicas, partition));
+  if (mustWait()) return undefined;
+  const stage = 'trial';
+  const migration = beginMigration(replicas, {
+    partitionId: partition.id,
+    version,
+    stage,
+    silentMsMax,
+  });
+  await tellPeers(replicas);
+  if (!mustWait()) return migration;
+  endMigration(replicas, migration);
+  // Another node may have given way too. A random pause keeps both from trying again together.
+  await until(replicas, replicas.random.below(Math.ceil(replicas.settings.tickMs)), () => false);
+  return undefined;
+}
+
+function isPeerInTrial({ serviceSteps }: Replicas): boolean {
+  return [...serviceSteps.ofPeers.values()].some(({ migrations }) =>
+    migrations.some(({ stage }) => stage === 'trial'),
+  );
+}
+
+/** Whether the partition needs this node for its quorum, while another voter is being restarted. */
+function awaitsVoter({ peers, settings }: Replicas, { raft }: Partition): boolean {
+  const { voters } = raft.confState;
+  const others = voters.flatMap((id) => (id === raft.id ? [] : (peers.nodeIds.get(id) ?? [])));
+  const silent = others.filter((peer) => !hasContact(peers, peer));
+  const mayReturn = (peer: NodeId): boolean =>
+    (peers.table.get(peer)?.silentTicks ?? 0) < returnElectionsMax * settings.electionTicks;
+  return others.length - silent.length <= voters.length / 2 && silent.some(mayReturn);
+}
+
+/**
+ * Runs `apply`, which applies a switch. If the switch will take long, the peers are told first, and
+ * so also learn that it is committed. Then all replicas stand still together, and not one after the
+ * other.
+ */
+export function announcingSwitch(
+  replicas: Replicas,
+  { partition, version }: { readonly partition: Partition; readonly version: number },
+  apply: () => Promise<void> | undefined,
+): Promise<void> | undefined {
+  if (version <= (partition.versioning?.facts.version ?? 0)) return apply();
+  const silentMsMax = silentMsMaxOf(replicas, partition, version);
+  const stage = 'switch';
+  const migration = beginMigration(replicas, {
+    partitionId: partition.id,
+    version,
+    stage,
+    silentMsMax,
+  });
+  const end = (): void => endMigration(replicas, migration);
+  if (migrationKindOf(partition, version) !== 'none' && !partition.versioning?.facts.isBuiltIn)
+    for (const replicaId of partition.raft.progress.keys())
+      presumeBusy(replicas, replicas.peers.nodeIds.get(replicaId), migration);
+  const { node, peers, settings } = replicas;
+  const isAwaited = silentMsMax > 0 && node.state === 'running' && peers.table.size > 0;
+  const applyIfOpen = (): Promise<void> | undefined => (node.isDrained ? undefined : apply());
+  let work: Promise<void> | undefined;
+  try {
+    work = isAwaited ? tellPeers(replicas, settings.tickMs).then(applyIfOpen) : apply();
+    return work?.finally(end);
+  } finally {
+    if (work === undefined) end();
+  }
+}
+
+/** Waits for the answer of a node that was asked for a trial. */
+export async function notingTrial(
+  replicas: Replicas,
+  { nodeId, ...trial }: Pick<Migration, 'partitionId' | 'version'> & { readonly nodeId: NodeId },
+  asking: Promise<boolean>,
+): Promise<boolean> {
+  const isPresumed = presumeBusy(replicas, nodeId, { ...trial, stage: 'trial' });
+  const hasPassed = await asking;
+  if (isPresumed) notePeerMigrations(replicas, nodeId, []);
+  return hasPassed;
+}
+
+/**
+ * A node of an earlier release runs every migration on its event loop, and tells nothing of it.
+ * @returns whether the peer is such a node, and now counts as busy
+ */
+function presumeBusy(
+  replicas: Replicas,
+  peer: NodeId | undefined,
+  migration: Pick<Migration, 'partitionId' | 'version' | 'stage'>,
+): boolean {
+  const { peers, settings } = replicas;
+  if (peer === undefined || !peerLacks(peers, peer, 'trials') || !hasContact(peers, peer))
+    return false;
+  const silentMsMax = underWayLimits.silentElectionsMax * settings.electionMs;
+  const begun = { silentMsMax, beganMs: nowMs(replicas), step: undefined, stayCount: 0 };
+  notePeerMigrations(replicas, peer, [{ ...migration, ...begun }]);
+  return true;
+}

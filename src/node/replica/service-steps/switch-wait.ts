@@ -1,0 +1,159 @@
+// Lets a caller wait for the switch that its call needs, unless something blocks that switch.
+
+import { KommanderError } from '../../../base/errors.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { poll } from '../../peers/index.ts';
+import type { VersionObstacle, WaitLimits, WaitOptions } from '../../shared/index.ts';
+import { limitsIn, limitsOf, nowMs, waited } from '../../shared/index.ts';
+import { refusedByCopy } from '../proposals/errors.ts';
+import type { Replicas } from '../state/context.ts';
+import { planSwitch, type SwitchPlan } from '../versions/switch-plan.ts';
+import { demandVersion, gateRefusal, isGated } from './demands.ts';
+import { planFirstSwitch } from './first-switch.ts';
+import { isTrialLong } from './running-migrations.ts';
+import { sharedMachineSurvey, sharedSurvey, survey } from './survey.ts';
+
+/** A call that the version of its partition does not take. */
+export interface EarlyCall {
+  readonly partitionId: PartitionId;
+  readonly version: number;
+  readonly command: string;
+  /** The call can run in that version too, and does so if the switch is blocked. */
+  readonly isOptional?: boolean;
+}
+
+/**
+ * Resolves once the partition has left the version, or the map.
+ * @throws MACHINE_VERSION, UPGRADE_NEEDED, READ_ONLY, ABORTED, NODE_CLOSED
+ */
+export async function awaitSwitch(
+  replicas: Replicas,
+  call: EarlyCall,
+  options: WaitOptions,
+): Promise<void> {
+  const { partitionId, version } = call;
+  if (version > 0 && replicas.cluster.genesis.isReadOnly) {
+    if (call.isOptional) return;
+    throw refusedByCopy(
+      partitionId,
+      `stays in version ${version}, which does not take this call of ${call.command}`,
+    );
+  }
+  if (call.isOptional) return awaitUnblocked(replicas, call);
+  const limits = limitsOf(replicas, options);
+  // A node that has just been restarted may not be connected to this one yet.
+  const patientUntilMs = nowMs(replicas) + replicas.settings.electionMs;
+  const demand = { partitionId, version: version + 1 };
+  let obstacles: readonly VersionObstacle[] = [];
+  const isSwitched = await poll(replicas.peers, limits, async () => {
+    if (!replicas.cluster.map.entries.has(partitionId)) return true;
+    if (isGated(replicas, demand)) demandVersion(replicas, demand);
+    const found = await withinLimits(replicas, limits, sharedSurvey(replicas, partitionId));
+    const plan = found && planSwitch(found, partitionId);
+    if (plan === undefined || plan.version > version) return plan !== undefined;
+    obstacles =
+      plan.nextVersion > version
+        ? await obstaclesOnTrial(replicas, { partitionId, plan }, limits)
+        : plan.obstacles;
+    const isBlocked = obstacles.some(
+      ({ reason }) =>
+        reason !== 'unanswered' && (reason !== 'down' || nowMs(replicas) >= patientUntilMs),
+    );
+    if (isBlocked)
+      throw isGated(replicas, demand) ? gateRefusal(obstacles) : versionRefusal(call, obstacles);
+    return false;
+  });
+  if (isSwitched === undefined) throw versionRefusal(call, obstacles);
+}
+
+/** Election timeouts after which a switch that has not come counts as blocked. */
+const optionalElectionsMax = 5;
+
+/**
+ * Resolves once the partition has left the version, or something blocks that. Writes wait for this,
+ * so a member that is silent for a quarter of an election timeout already counts as an obstacle,
+ * and so does a long trial.
+ *
+ * @throws NODE_CLOSED
+ */
+async function awaitUnblocked(replicas: Replicas, call: EarlyCall): Promise<void> {
+  const { partitionId, version } = call;
+  const { electionMs, nodeId: ownId } = replicas.settings;
+  const limits = limitsIn(replicas, optionalElectionsMax * electionMs);
+  let patientUntilMs: number | undefined;
+  await poll(replicas.peers, limits, async () => {
+    if (!replicas.cluster.map.entries.has(partitionId)) return true;
+    const own = replicas.partitions.get(partitionId)?.versioning?.facts;
+    if (own !== undefined && own.version > version) return true;
+    if (isTrialLong(replicas)) return true;
+    const deadlineMs = nowMs(replicas) + electionMs / 4;
+    const found = await survey(replicas, [partitionId], { deadlineMs });
+    const plan = planSwitch(found, partitionId);
+    if (plan.version > version) return true;
+    const isOpen = plan.version > 0 && plan.nextVersion > plan.version;
+    const obstacles = isOpen
+      ? await obstaclesOnTrial(replicas, { partitionId, plan }, { deadlineMs, signal: undefined })
+      : plan.obstacles;
+    if (obstacles.some(({ reason }) => reason !== 'down' && reason !== 'unanswered')) return true;
+    const isSilent = obstacles.some(({ nodeId }) => nodeId !== ownId);
+    patientUntilMs = isSilent ? (patientUntilMs ?? deadlineMs) : undefined;
+    return nowMs(replicas) >= (patientUntilMs ?? Infinity);
+  });
+}
+
+/** What blocks a switch that the members can run: a trial, here or in another partition. */
+async function obstaclesOnTrial(
+  replicas: Replicas,
+  { partitionId, plan }: { readonly partitionId: PartitionId; readonly plan: SwitchPlan },
+  limits: WaitLimits,
+): Promise<readonly VersionObstacle[]> {
+  const own = plan.obstacles.filter(({ reason }) => reason === 'migration');
+  const partition = replicas.partitions.get(partitionId);
+  if (own.length > 0 || plan.version === 0 || partition === undefined) return own;
+  if (partition.versioning?.facts.isBuiltIn) return own;
+  const found = await withinLimits(replicas, limits, sharedMachineSurvey(replicas, partition));
+  return found === undefined ? [] : planFirstSwitch(found, plan.nextVersion).obstacles;
+}
+
+/** Resolves with undefined at the deadline. @throws ABORTED */
+function withinLimits<Found>(
+  replicas: Replicas,
+  limits: WaitLimits,
+  surveying: Promise<Found>,
+): Promise<Found | undefined> {
+  return waited(limits, (wait) => {
+    const restMs = Math.max(0, limits.deadlineMs - nowMs(replicas));
+    const timer = replicas.settings.clock.setTimer(restMs, () => wait.succeed(undefined));
+    surveying
+      .finally(() => timer.cancel())
+      .then(
+        (found) => wait.succeed(found),
+        (error: unknown) => wait.fail(error as Error),
+      );
+  });
+}
+
+/** The obstacles that a message names. */
+const namedMax = 3;
+
+export function versionRefusal(
+  call: EarlyCall,
+  obstacles: readonly VersionObstacle[],
+): KommanderError {
+  const { partitionId, version, command } = call;
+  const reason = obstacles[0]?.reason;
+  const why =
+    reason === undefined
+      ? 'The switch to the next version is under way; try again'
+      : `It cannot switch yet: ${obstacles
+          .slice(0, namedMax)
+          .map(({ message }) => message)
+          .join('. ')}`;
+  return new KommanderError(
+    `partition ${partitionId} runs version ${version} of its machine, which does not take this call of ${command}; nothing was changed. ${why}`,
+    {
+      code: 'MACHINE_VERSION',
+      details: { command, partitionId, version, ...(reason && { reason }) },
+    },
+  );
+}

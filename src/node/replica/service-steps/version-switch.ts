@@ -1,0 +1,307 @@
+// The leader gives its partition a first version, and switches it to a later one when the members
+// can run it (`../versions`) and the migration has passed its trials (`dry-runs.ts`). The first
+// switch of a machine waits for the trials on all its partitions (`first-switch.ts`).
+
+import { must } from '../../../base/assert.ts';
+import { changeOf } from '../../../cluster/partition-map.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import { termAt } from '../../../raft/log.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import { callPeer, checkUpgraded, isAvailable, poll } from '../../peers/index.ts';
+import { limitsIn, nowMs } from '../../shared/index.ts';
+import { checkTrusted } from '../divergence/forced-comparison.ts';
+import { leaderNode } from '../replicas.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+import { isSwitching } from '../state/service-steps.ts';
+import { heldVersionOf, holdsWrites, machineNameOf } from '../versions/own-version.ts';
+import { planSwitch } from '../versions/switch-plan.ts';
+import { prepareNumber } from './build-numbers.ts';
+import { wantedVersionOf } from './demands.ts';
+import { type TrialRequest, trialTopic, tryMigration } from './dry-runs.ts';
+import { planFirstSwitch, versionToBegin } from './first-switch.ts';
+import { needsLastTrial, passesLastTrial, releaseWrites } from './last-dry-run.ts';
+import { mayFallSilent, notingTrial } from './migration-cost.ts';
+import { isLed, noteStepFailed, submitStep } from './steps.ts';
+import { survey, surveyMachine } from './survey.ts';
+
+/** Called when the machine of a led partition has told its version. */
+export function reviewSwitch(replicas: Replicas, partition: Partition): void {
+  const { serviceSteps } = replicas;
+  if (!isBehind(replicas, partition) || serviceSteps.behind.has(partition)) return;
+  const { oldestVersion, newestVersion, _build } = partition.versioning?.facts ?? {};
+  // A machine with a single version leaves no choice.
+  if (newestVersion !== undefined && oldestVersion === newestVersion && _build === undefined)
+    return void begin(replicas, partition, newestVersion);
+  serviceSteps.behind.add(partition);
+  serviceSteps.surveyAtTick = 0;
+}
+
+/**
+ * Called at every tick. While a partition is behind, the members are surveyed once per election
+ * timeout.
+ */
+export function tickSwitches(replicas: Replicas): void {
+  const { serviceSteps, node, settings } = replicas;
+  if (
+    serviceSteps.behind.size === 0 ||
+    serviceSteps.isSurveying ||
+    node.tickCount < serviceSteps.surveyAtTick
+  )
+    return;
+  for (const partition of serviceSteps.behind)
+    if (!isBehind(replicas, partition)) serviceSteps.behind.delete(partition);
+  serviceSteps.surveyAtTick = node.tickCount + settings.electionTicks;
+  void surveyBehind(replicas, [...serviceSteps.behind]);
+}
+
+/** Only a leader that has applied an entry of its own term knows the partition's version. */
+function isBehind(replicas: Replicas, partition: Partition): boolean {
+  const { raft, applying, versioning } = partition;
+  if (versioning === undefined || isSwitching(replicas, partition)) return false;
+  const { version, newestVersion, isOnDemand } = versioning.facts;
+  if (version === newestVersion || !isLed(replicas, partition)) return false;
+  if (version > 0 && replicas.cluster.genesis.isReadOnly) return false;
+  if (isOnDemand && version > 0 && replicas.node.tickCount >= versioning.awaitedUntilTick)
+    return false;
+  if (termAt(raft.log, applying.lastApplied) !== raft.currentTerm) return false;
+  if (version >= wantedVersionOf(replicas, partition)) return false;
+  return version < (heldVersionOf(replicas, partition) ?? newestVersion);
+}
+
+async function surveyBehind(replicas: Replicas, partitions: readonly Partition[]): Promise<void> {
+  const { serviceSteps } = replicas;
+  serviceSteps.isSurveying = true;
+  const found = await survey(
+    replicas,
+    partitions.map(({ id }) => id),
+  );
+  const open = partitions
+    .map((partition) => ({
+      partition,
+      ...planSwitch(found, partition.id, wantedVersionOf(replicas, partition)),
+    }))
+    .filter(({ version, nextVersion }) => nextVersion > version);
+  const withoutVersion = open.filter(({ version }) => version === 0);
+  for (const group of groupsOf(replicas, withoutVersion)) await beginGroup(replicas, group);
+  serviceSteps.isSurveying = false;
+  const withVersion = open.filter(({ version }) => version > 0);
+  const groups = groupsOf(replicas, withVersion);
+  for (const [name, own] of Map.groupBy(groups, ({ first }) => machineNameOf(replicas, first)))
+    if (!serviceSteps.switching.has(name)) void switchMachine(replicas, name, own);
+}
+
+/** Never rejects. The long migration of one machine does not hold up the others. */
+async function switchMachine(
+  replicas: Replicas,
+  name: string,
+  groups: readonly Group[],
+): Promise<void> {
+  replicas.serviceSteps.switching.add(name);
+  for (const group of groups) await switchGroup(replicas, group);
+  replicas.serviceSteps.switching.delete(name);
+}
+
+/** The partitions of one machine that this node leads, and that can run the same later version. */
+interface Group {
+  readonly first: Partition;
+  readonly partitions: readonly Partition[];
+  readonly version: number;
+}
+
+function groupsOf(
+  replicas: Replicas,
+  plans: readonly { readonly partition: Partition; readonly nextVersion: number }[],
+): Group[] {
+  const groups = Map.groupBy(
+    plans,
+    ({ partition, nextVersion }) => `${nextVersion} ${machineNameOf(replicas, partition)}`,
+  );
+  return [...groups.values()].map((all) => {
+    const { partition: first, nextVersion: version } = must(all[0], 'a group is not empty');
+    return { first, partitions: all.map(({ partition }) => partition), version };
+  });
+}
+
+/**
+ * A new partition does not get ahead of the others, because that would rule out a return to the
+ * earlier code.
+ */
+async function beginGroup(replicas: Replicas, group: Group): Promise<void> {
+  const { isBuiltIn, oldestVersion } = group.first.versioning?.facts ?? {};
+  const version =
+    isBuiltIn || oldestVersion === group.version
+      ? group.version
+      : versionToBegin(await surveyMachine(replicas, group.first), group.version);
+  for (const partition of group.partitions) void begin(replicas, partition, version);
+}
+
+/** Never rejects: the next survey tries again. */
+async function begin(replicas: Replicas, partition: Partition, version: number): Promise<void> {
+  const { versioning } = partition;
+  if (versioning?.facts.version !== 0 || versioning.isBeginning) return;
+  if (!isBehind(replicas, partition)) return;
+  versioning.isBeginning = true;
+  try {
+    checkUpgraded(replicas.peers, 'services');
+    if (versioning.facts._build) await (await prepareNumber(replicas, partition, version))();
+    const isUpgraded =
+      versioning.facts.journal !== undefined && isAvailable(replicas.peers, 'journals');
+    await submitStep(replicas, partition, { kind: isUpgraded ? 'journal' : 'begin', version });
+  } catch (error) {
+    replicas.serviceSteps.behind.add(partition);
+    noteStepFailed(replicas, partition, error);
+  } finally {
+    versioning.isBeginning = false;
+  }
+}
+
+/** Never rejects: the next survey tries again. */
+async function switchGroup(replicas: Replicas, group: Group): Promise<void> {
+  const { first, partitions, version } = group;
+  const failed = (partition: Partition) => (error: unknown) =>
+    noteStepFailed(replicas, partition, error);
+  const { isBuiltIn } = first.versioning?.facts ?? {};
+  if (!isBuiltIn && !(await tryEverywhere(replicas, group).catch(failed(first)))) return;
+  for (const partition of partitions)
+    await trySwitch(replicas, partition, version).catch(failed(partition));
+}
+
+/**
+ * Makes the trials that the first switch of a machine waits for. All leaders ask in the same order,
+ * so they wait for the same trial, and none depends on another leader.
+ *
+ * @returns whether the partitions may switch
+ */
+async function tryEverywhere(replicas: Replicas, group: Group): Promise<boolean> {
+  const { first, partitions, version } = group;
+  const { isAllowed, due } = planFirstSwitch(await surveyMachine(replicas, first), version);
+  if (isAllowed) return true;
+  const failed = due.filter(({ hasFailed }) => hasFailed);
+  for (const { partitionId, nodeId } of failed) {
+    if (await askForTrial(replicas, nodeId, { partitionId, version })) continue;
+    // While one trial fails, the other partitions are tried once, so that the operator learns of
+    // all failures.
+    for (const partition of partitions)
+      if (partition.versioning?.trial?.version !== version && isBehind(replicas, partition))
+        await tryMigration(replicas, partition, version);
+    return false;
+  }
+  for (const [partitionId, trials] of Map.groupBy(due, (each) => each.partitionId)) {
+    const nodeIds = trials.map(({ nodeId }) => nodeId);
+    if (!partitions.some((each) => isBehind(replicas, each))) return false;
+    if (!(await tryOn(replicas, nodeIds, { partitionId, version }))) return false;
+  }
+  return planFirstSwitch(await surveyMachine(replicas, first), version).isAllowed;
+}
+
+async function trySwitch(replicas: Replicas, partition: Partition, version: number): Promise<void> {
+  const { id: partitionId } = partition;
+  /** The replicas that have yet to pass; undefined if the switch is not possible. */
+  const untriedNow = async (): Promise<readonly NodeId[] | undefined> => {
+    const found = await survey(replicas, [partitionId]);
+    const plan = planSwitch(found, partitionId, wantedVersionOf(replicas, partition));
+    const isOpen = plan.version < version && plan.nextVersion === version;
+    return isOpen && isBehind(replicas, partition) ? plan.untried : undefined;
+  };
+  // No switch while a replica is in doubt: it would rule out a return to the code with which the
+  // replicas agreed.
+  await checkTrusted(replicas, partition);
+  const giveNumber =
+    partition.versioning?.facts._build && (await prepareNumber(replicas, partition, version));
+  const untried = await untriedNow();
+  if (untried === undefined || !(await tryOn(replicas, untried, { partitionId, version }))) return;
+  const isLast = needsLastTrial(replicas, partition, version);
+  const isRepeated = isLast || isWorthRepeating(replicas, partition, version);
+  // No switch during a merge, which would then migrate the other partition without a trial.
+  const isMerging = (): boolean => changeOf(replicas.cluster.map, partitionId)?.kind === 'merge';
+  if (isMerging()) return;
+  let switching: Promise<LogIndex>;
+  try {
+    const repeat = isLast ? passesLastTrial : isTriedAgain;
+    if (isRepeated && !(await repeat(replicas, partition, version))) return;
+    // The passed trials of other replicas may have expired during the last trial. They are renewed
+    // now, because they would expire again during another last trial.
+    const stale = isLast ? await untriedNow() : [];
+    if (stale === undefined || !(await tryOn(replicas, stale, { partitionId, version }))) return;
+    if (isRepeated || untried.length > 0) {
+      await checkTrusted(replicas, partition);
+      // Meanwhile a node may have been restarted, or have got a replica.
+      if ((await untriedNow())?.length !== 0) return;
+    }
+    const isDue = (): boolean => !isMerging() && (!isLast || holdsWrites(partition));
+    if (giveNumber !== undefined && isDue()) await giveNumber();
+    if (!isDue()) return;
+    checkUpgraded(replicas.peers, 'services');
+    switching = switched(replicas, partition, version);
+  } finally {
+    releaseWrites(replicas, partition);
+  }
+  const fields = { partitionId, version, index: await switching };
+  replicas.observe({ level: 'info', name: 'version-switched', fields });
+}
+
+async function isTriedAgain(
+  replicas: Replicas,
+  partition: Partition,
+  version: number,
+): Promise<boolean> {
+  const before = partition.versioning?.trial;
+  await tryMigration(replicas, partition, version);
+  return partition.versioning?.trial !== before;
+}
+
+/**
+ * Whether the leader should repeat its trial, if it makes no last trial (`last-dry-run.ts`). The
+ * writes since its trial may have added a timer that the new version does not take. A recent trial
+ * is not repeated, since the next one would miss as many writes. Nor is one that takes the
+ * leadership away, since every successor would repeat it.
+ */
+function isWorthRepeating(replicas: Replicas, partition: Partition, version: number): boolean {
+  const { index = 0, endedMs = 0, durationMs = 0 } = partition.versioning?.trial ?? {};
+  const isOld = nowMs(replicas) > endedMs + replicas.settings.electionMs + 2 * durationMs;
+  const isChanged = isOld && index < partition.applying.lastApplied;
+  return isChanged && !mayFallSilent(replicas, partition, version);
+}
+
+/** Appends the switch, and waits for its migration however long that takes. @returns its index */
+async function switched(
+  replicas: Replicas,
+  partition: Partition,
+  version: number,
+): Promise<LogIndex> {
+  const before = partition.versioning?.switchIndex;
+  try {
+    return (await submitStep(replicas, partition, { kind: 'switch', version })).index;
+  } catch (error) {
+    const limits = limitsIn(replicas, Number.POSITIVE_INFINITY);
+    await poll(replicas.peers, limits, () => !isSwitching(replicas, partition));
+    const index = partition.versioning?.switchIndex;
+    if (index === undefined || index === before) throw error;
+    return index;
+  }
+}
+
+/**
+ * One replica tries at a time. The leader comes last, because it may have to hand its leadership
+ * over for the trial.
+ */
+async function tryOn(
+  replicas: Replicas,
+  nodeIds: readonly NodeId[],
+  request: TrialRequest,
+): Promise<boolean> {
+  const partition = replicas.partitions.get(request.partitionId);
+  const leader = partition && leaderNode(replicas, partition);
+  const rank = (nodeId: NodeId): number => Number(nodeId === leader);
+  for (const nodeId of nodeIds.toSorted((one, other) => rank(one) - rank(other)))
+    if (!(await askForTrial(replicas, nodeId, request))) return false;
+  return true;
+}
+
+/** @throws PEER_UNAVAILABLE the trial takes longer than an election timeout, and goes on */
+function askForTrial(replicas: Replicas, nodeId: NodeId, request: TrialRequest): Promise<boolean> {
+  const limits = limitsIn(replicas, replicas.settings.electionMs);
+  const asking = callPeer(replicas.peers, nodeId, { topic: trialTopic, request, limits });
+  return notingTrial(replicas, { nodeId, ...request }, asking);
+}

@@ -1,0 +1,35 @@
+// Decides when a ticket's time is over. Usually that is at its deadline. If the node's time was
+// corrected while the ticket was open, the deadline no longer fits the time. The ticket's age on
+// the monotonic clock holds in either case, but begins anew at a restart.
+
+import type { Timestamp } from '../../../ports/clock.ts';
+import { timestampsPerMs } from '../../../time/timestamp.ts';
+import { nowMs } from '../../shared/index.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Ticket, TicketSighting } from '../state/sessions.ts';
+
+/**
+ * Without a correction, a ticket's age counts only from this multiple of its life, because
+ * monotonic clocks run at different rates.
+ */
+const ageMargin = 1.25;
+
+/** When this node first saw the ticket; now, if it has not. */
+export function sightingOf(replicas: Replicas, ticket: Ticket): TicketSighting {
+  const { sightings } = replicas.ledgerWork;
+  let sighting = sightings.get(ticket);
+  if (sighting === undefined) {
+    sighting = { atMs: nowMs(replicas), stepCount: replicas.time.stepCount };
+    sightings.set(ticket, sighting);
+  }
+  return sighting;
+}
+
+export function isOverdue(replicas: Replicas, ticket: Ticket, now: Timestamp): boolean {
+  const { atMs, stepCount } = sightingOf(replicas, ticket);
+  const ageInLives =
+    ((nowMs(replicas) - atMs) * timestampsPerMs) / (ticket.deadline - ticket.timestamp);
+  // A ticket from the future has a timestamp that has not gone back with the time.
+  if (stepCount !== replicas.time.stepCount || ticket.timestamp > now) return ageInLives >= 1;
+  return ticket.deadline <= now || ageInLives >= ageMargin;
+}

@@ -1,0 +1,56 @@
+// The invariants of a ledger. The simulator checks them after every step, with those of the node in
+// `../invariants.ts`. These checks visit every receipt. The cheap ones are also asserted in
+// production, by the code that changes the ledger.
+
+import { assert } from '../../../base/assert.ts';
+import { type Ledger, ownerOf } from '../state/sessions.ts';
+import { decidedMax, receiptsOf, resultBytesMax, resultBytesOf } from './table-updates.ts';
+
+/** @throws AssertionError naming the broken invariant */
+export function checkLedgerInvariants(ledger: Ledger): void {
+  checkReceipts(ledger);
+  checkTickets(ledger);
+  checkClaims(ledger);
+  const { placeholders, index, marks } = ledger;
+  assert(placeholders.throughIndex <= index, 'Invariant: the ledger includes its placeholders');
+  for (let at = 1; at < marks.length; at++)
+    assert((marks[at - 1]?.atMs ?? 0) <= (marks[at]?.atMs ?? 0), 'Invariant: marks are in order');
+}
+
+function checkReceipts(ledger: Ledger): void {
+  for (const [session, { id }] of ledger.writes)
+    assert(id?.session === session, 'Invariant: a receipt is kept under its session');
+  let bytes = 0;
+  for (const receipt of receiptsOf(ledger)) {
+    assert(receipt.sinceIndex <= ledger.index, 'Invariant: the ledger includes its receipts');
+    assert(receipt.sinceIndex > ledger.expiredIndex, 'Invariant: expired receipts are forgotten');
+    bytes += resultBytesOf(receipt);
+  }
+  assert(bytes === ledger.resultBytes, 'Invariant: the ledger counts the bytes of its results');
+  assert(bytes <= resultBytesMax, 'Invariant: resultBytes <= resultBytesMax');
+}
+
+function checkTickets({ open, decided }: Ledger): void {
+  assert(decided.size <= decidedMax, 'Invariant: decided.size <= decidedMax');
+  for (const [name, { ticket, decision }] of decided) {
+    assert(ticket === name, 'Invariant: a decision is kept under its ticket');
+    assert(decision !== undefined, 'Invariant: a decided ticket has a decision');
+  }
+  for (const [name, { ticket, timestamp, deadline }] of open) {
+    assert(ticket === name, 'Invariant: an open ticket is kept under its name');
+    assert(!decided.has(name), 'Invariant: a ticket is open or decided, not both');
+    assert(timestamp <= deadline, 'Invariant: a ticket ends after it was opened');
+  }
+}
+
+function checkClaims({ writes, claimed, arriving, opening, sessionCounts }: Ledger): void {
+  for (const session of [...arriving, ...opening.keys()])
+    assert(claimed.has(session), 'Invariant: a write that is not applied yet claims its session');
+  const counts = new Map<string, number>();
+  for (const session of [...writes.keys(), ...arriving])
+    counts.set(ownerOf(session), (counts.get(ownerOf(session)) ?? 0) + 1);
+  const isCounted =
+    counts.size === sessionCounts.size &&
+    [...counts].every(([owner, count]) => sessionCounts.get(owner) === count);
+  assert(isCounted, 'Invariant: the ledger counts the sessions of each owner');
+}

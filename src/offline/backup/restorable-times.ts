@@ -1,0 +1,215 @@
+// Tells which times of a backup can be restored: either from listings of its objects, or by
+// reading every object that any of its cuts needs, each once. Records, spans and bases are
+// explained with the shipper (docs/internals/backups.md#the-shipper).
+
+import { type Base, type Layout, layoutCodec, recordName, type Span } from '../../backup/format.ts';
+import { getObject, isDamage, type Objects, unlessDamaged } from '../../backup/objects.ts';
+import { RecordReader } from '../../backup/record-reader.ts';
+import { restorableTimes } from '../../backup/restorable-times.ts';
+import { type Period, periodsOf } from '../../backup/spans.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import type { LogIndex } from '../../raft/types.ts';
+import { timestampWallMs } from '../../time/timestamp.ts';
+import { buildsFrom, type NeededBuilds, united } from './builds.ts';
+import { entriesOf, piecesOf } from './continuous-source.ts';
+import { openBackup } from './directory.ts';
+import { keptAlive, type OpenedBackup, openPlace, type Place, problemOf } from './open-backup.ts';
+import { singleSource } from './single-source.ts';
+import { checkSource } from './source.ts';
+
+export interface Listing {
+  readonly clusterId: string;
+  /**
+   * The times that can be restored, with the gaps between them. The last ends with the newest cut.
+   */
+  readonly periods: readonly Period[];
+  /** Present if the newest records are damaged, so that their cuts are not listed. */
+  readonly damage?: string;
+  /** Present if other times are left out, because an object that they need is gone. */
+  readonly loss?: string;
+}
+
+/** The periods are those whose cuts were found sound. */
+export interface Check extends Listing {
+  readonly cutCount: number;
+  readonly damagedCount: number;
+  /** The first `problemsMax` problems. */
+  readonly problems: readonly string[];
+  /** The builds of frozen services that its times need, all together; absent if there are none. */
+  readonly builds?: readonly NeededBuilds[];
+}
+
+const problemsMax = 20;
+
+/**
+ * The times that the newest record lists, and whose objects are there.
+ * @throws INVALID_OPTION, BACKUP_CORRUPT, BACKUP_STORE_FAILED
+ */
+export function listBackup(place: Place): Promise<Listing> {
+  return keptAlive(async () => listingOf(await openPlace(place)));
+}
+
+async function listingOf(backup: OpenedBackup): Promise<Listing> {
+  if (backup.kind === 'continuous') {
+    const { objects, head, damage } = backup;
+    const { periods, loss } = await restorableTimes(objects, head);
+    const troubles = { ...(damage && { damage }), ...(loss && { loss: problemOf(loss) }) };
+    return { clusterId: head.clusterId, periods, ...troubles };
+  }
+  const { clusterId, timestamp } = (await openBackup(backup.directory)).manifest;
+  const timeMs = timestampWallMs(timestamp);
+  return { clusterId, periods: [{ fromMs: timeMs, untilMs: timeMs }] };
+}
+
+/** @throws as `listBackup`; BACKUP_CORRUPT also for any damage to a single backup */
+export function checkBackup(place: Place, onProgress?: (share: number) => void): Promise<Check> {
+  return keptAlive(async () => {
+    const backup = await openPlace(place);
+    if (backup.kind === 'continuous') {
+      const { head, damage } = backup;
+      const objects = { ...backup.objects, newestName: () => recordName(head.sequence) };
+      const check = await checkSpans(objects, head.spans, onProgress);
+      const problems = [damage ?? [], check.problems].flat();
+      return { clusterId: head.clusterId, ...check, problems };
+    }
+    const listing = await listingOf(backup);
+    const source = await singleSource(await openBackup(backup.directory));
+    await checkSource(source);
+    const builds = buildsFrom(source.map, source.copies.slice(1));
+    const found = { cutCount: 1, damagedCount: 0, problems: [] };
+    return { ...listing, ...found, ...(builds.length > 0 && { builds }) };
+  });
+}
+
+/** What a check knows after the records that it has read so far. */
+interface Reading {
+  readonly objects: Objects;
+  readonly problems: string[];
+  /** For each partition, the last stretch of entries that has no hole. */
+  readonly logs: Map<PartitionId, { readonly afterIndex: LogIndex; index: LogIndex }>;
+  /** The sequence number of the last record that could not be read. */
+  lostSequence: number;
+  /** The layout that was read last. `sound` is undefined if it or one of its bases is damaged. */
+  layout: { readonly name: string; readonly sound: Layout | undefined } | undefined;
+  /** Whether each base is sound, by its name. */
+  readonly bases: Map<string, boolean>;
+  /** What the sound layouts need. */
+  builds: readonly NeededBuilds[];
+}
+
+/** Reads all that the cuts of these spans need, and tells which of them can be restored. */
+export async function checkSpans(
+  objects: Objects,
+  spans: readonly Span[],
+  onProgress?: (share: number) => void,
+): Promise<Omit<Check, 'clusterId'>> {
+  const reading: Reading = {
+    objects,
+    problems: [],
+    logs: new Map(),
+    lostSequence: 0,
+    layout: undefined,
+    bases: new Map(),
+    builds: [],
+  };
+  const firstSequence = spans[0]?.fromSequence;
+  const lastSequence = spans.at(-1)?.throughSequence;
+  const reader = new RecordReader(objects);
+  const first = await unlessDamaged(reader.get(firstSequence ?? 1));
+  const fromSequence = first?.neededSequence ?? firstSequence ?? 1;
+  const periods: { readonly span: Span; readonly fromMs: number; untilMs: number }[] = [];
+  let cutCount = 0;
+  let damagedCount = 0;
+  let sequence = fromSequence - 1;
+  // After damage, the next sound cut begins a new period.
+  let isAfterDamage = false;
+  for (const fetched of reader.each({ fromSequence, throughSequence: lastSequence ?? 0 })) {
+    sequence += 1;
+    onProgress?.((sequence + 1 - fromSequence) / ((lastSequence ?? 0) + 1 - fromSequence));
+    const record = await notingDamage(reading, async () => {
+      for (const { partitionId, runs } of (await fetched).logs)
+        for await (const run of entriesOf(runs, sequence)) noteRun(reading, partitionId, run);
+      return fetched;
+    });
+    if (record === undefined) {
+      reading.lostSequence = sequence;
+      isAfterDamage = true;
+    }
+    for (const { timeMs, indexes } of record?.cuts ?? []) {
+      const span = spans.find((each) => isWithin(each, sequence, timeMs));
+      if (span === undefined || record === undefined) continue;
+      const bases = (await soundLayout(reading, record.layout))?.bases;
+      const baseIndexes = new Map(bases?.map(({ partitionId, index }) => [partitionId, index]));
+      const hasEntries = record.tails.every(({ partitionId, fromSequence: from }, at) => {
+        const { afterIndex = Infinity, index = 0 } = reading.logs.get(partitionId) ?? {};
+        const isWhole = afterIndex <= (baseIndexes.get(partitionId) ?? 0);
+        return from > reading.lostSequence && isWhole && index >= (indexes[at] ?? Infinity);
+      });
+      cutCount += 1;
+      const last = periods.at(-1);
+      const untilMs = timeMs === span.throughMs ? span.untilMs : timeMs;
+      const isDamaged = bases === undefined || !hasEntries;
+      if (isDamaged) damagedCount += 1;
+      else if (last?.span === span && !isAfterDamage) last.untilMs = untilMs;
+      else periods.push({ span, fromMs: timeMs, untilMs });
+      isAfterDamage = isDamaged;
+    }
+  }
+  const { problems, builds } = reading;
+  if (damagedCount > 0 && problems.length === 0) problems.push('the entries have a hole');
+  const sound = periods.map(({ fromMs, untilMs }) => ({ fromMs, untilMs }));
+  return {
+    periods: problems.length > 0 ? sound : periodsOf(sound),
+    cutCount,
+    damagedCount,
+    problems,
+    ...(builds.length > 0 && { builds }),
+  };
+}
+
+function isWithin(span: Span, sequence: number, timeMs: number): boolean {
+  if (sequence < span.fromSequence || sequence > span.throughSequence) return false;
+  return timeMs >= span.fromMs && timeMs <= span.throughMs;
+}
+
+function noteRun({ logs }: Reading, id: PartitionId, run: readonly { index: LogIndex }[]): void {
+  const afterIndex = (run[0]?.index ?? 0) - 1;
+  const log = logs.get(id);
+  const start = log?.index === afterIndex ? log.afterIndex : afterIndex;
+  logs.set(id, { afterIndex: start, index: afterIndex + run.length });
+}
+
+async function soundLayout(reading: Reading, name: string): Promise<Layout | undefined> {
+  if (reading.layout?.name === name) return reading.layout.sound;
+  let sound = await notingDamage(reading, () => getObject(reading.objects, name, layoutCodec));
+  for (const base of sound?.bases ?? []) if (!(await isSound(reading, base))) sound = undefined;
+  reading.layout = { name, sound };
+  if (sound) reading.builds = united([...reading.builds, ...buildsFrom(sound.map, sound.bases)]);
+  return sound;
+}
+
+async function isSound(reading: Reading, base: Base): Promise<boolean> {
+  const read = async (): Promise<boolean> => {
+    for await (const _ of piecesOf(reading.objects, base, (bytes) => bytes));
+    return true;
+  };
+  const isWhole = reading.bases.get(base.name) ?? (await notingDamage(reading, read)) ?? false;
+  reading.bases.set(base.name, isWhole);
+  return isWhole;
+}
+
+/** The result of `read`. If that meets damage, notes the problem and returns undefined. */
+async function notingDamage<Value>(
+  { problems }: Reading,
+  read: () => Promise<Value>,
+): Promise<Value | undefined> {
+  try {
+    return await read();
+  } catch (error) {
+    if (!isDamage(error)) throw error;
+    // All records of a damaged bundle have the same problem.
+    const problem = problemOf(error);
+    if (problems.length < problemsMax && !problems.includes(problem)) problems.push(problem);
+    return undefined;
+  }
+}

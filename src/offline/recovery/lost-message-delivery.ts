@@ -1,0 +1,130 @@
+// What a recovery does about lost messages: it hands them to their receivers in entries at the end
+// of the new logs, tells the workflows that writes are lost, and warns the operator.
+
+import type { PartitionId } from '../../ports/wal.ts';
+import {
+  encodeMessageStep,
+  type LostMessage,
+  messageLimits,
+} from '../../services/service/messages/formats.ts';
+import type { NewLog } from './layout.ts';
+import type { Losses, UnsettledMessage } from './messages.ts';
+import type { Prospect, Warning } from './prospects.ts';
+import { workflowsName } from './runs.ts';
+import { isDoubted } from './timelines.ts';
+
+const shownCountMax = 10;
+const shownLengthMax = 200;
+/** The most characters of messages in one entry. A single message may have more. */
+const stepLengthMax = 65_536;
+
+/**
+ * Appends the entries that hand over lost messages and tell the workflows. A partition that was
+ * never written gets none.
+ */
+export function withRecoverySteps(
+  logs: readonly NewLog[],
+  prospects: readonly Prospect[],
+  { unreceived }: Losses,
+): readonly NewLog[] {
+  if (!prospects.some(isDoubted)) return logs;
+  const byId = new Map(prospects.map((each) => [each.partitionId, each]));
+  const hasLostWrites = prospects.some((each) => each.machine === workflowsName && isDoubted(each));
+  return logs.map((log) => {
+    const prospect = byId.get(log.partitionId);
+    if (prospect?.writtenAt === undefined) return log;
+    const groups = grouped(unreceived.get(log.partitionId) ?? []);
+    const steps = groups.map((messages) => encodeMessageStep({ kind: 'recovery', messages }));
+    if (prospect.machine === workflowsName)
+      steps.push(encodeMessageStep({ kind: 'recovery', messages: [], hasLostWrites }));
+    const messageSteps = new Map(steps.map((data, at) => [log.lastIndex + 1 + at, data]));
+    return { ...log, messageSteps, lastIndex: log.lastIndex + steps.length };
+  });
+}
+
+function grouped(messages: readonly LostMessage[]): LostMessage[][] {
+  const groups: LostMessage[][] = [];
+  let room = 0;
+  for (const message of messages) {
+    const { length } = JSON.stringify(message);
+    if (length > room || groups.at(-1)?.length === messageLimits.countMax) {
+      groups.push([]);
+      room = stepLengthMax;
+    }
+    groups.at(-1)?.push(message);
+    room -= length;
+  }
+  return groups;
+}
+
+export function lossWarnings(prospects: readonly Prospect[], losses: Losses): Warning[] {
+  const { unsettled, hasMessages, isComplete } = losses;
+  const hasServices = prospects.some(({ machine = 'recipes' }) => machine !== 'recipes');
+  const partitionIds = prospects.filter(isDoubted).map(({ partitionId }) => partitionId);
+  const emptied = new Set(
+    prospects.flatMap(({ partitionId, writtenAt }) => (writtenAt === undefined ? partitionId : [])),
+  );
+  const count = unsettled.length === 1 ? '1 message is' : `${unsettled.length} messages are`;
+  const chained = chainedIn(unsettled);
+  const texts = [
+    unsettled.length > 0 && `${count} unsettled; the plan's file has all as unsettledMessages`,
+    chained.size > 0 &&
+      `${chained.size} of them came from a key that has itself lost a message; if that message was the sender, its retry sends again, so undo the first effect instead of doing the sender's part`,
+    !isComplete &&
+      (hasMessages || hasServices) &&
+      'messages may be unsettled that the plan cannot list, because only snapshots have them or they are too many; check what must add up across keys',
+  ];
+  return [
+    ...texts.flatMap((text) => (text === false ? [] : { partitionIds, text })),
+    ...unsettled.slice(0, shownCountMax).map((message) => warningOf(message, emptied, chained)),
+  ];
+}
+
+/**
+ * The messages whose lost sending command may itself have been a message with a lost receipt. No
+ * kept entry tells for certain.
+ */
+function chainedIn(unsettled: readonly UnsettledMessage[]): Set<UnsettledMessage> {
+  const receipts = unsettled.filter(({ lost }) => lost === 'receipt');
+  const keys = new Set(receipts.map(({ receiver, to }) => JSON.stringify([receiver, to])));
+  return new Set(
+    unsettled.filter(
+      ({ lost, sender, from }) =>
+        lost === 'sending' && sender !== workflowsName && keys.has(JSON.stringify([sender, from])),
+    ),
+  );
+}
+
+function warningOf(
+  message: UnsettledMessage,
+  emptied: ReadonlySet<PartitionId>,
+  chained: ReadonlySet<UnsettledMessage>,
+): Warning {
+  const { partitionId, command, from, to, input, answer, run } = message;
+  const [name, sender, receiver] = [command, from, to].map((text) => JSON.stringify(text));
+  const said = [
+    input && `with ${shortened(input)}`,
+    answer && `and the answer ${shortened(answer)}`,
+    run && `of the run ${JSON.stringify(run)}`,
+  ];
+  const subject = [`the message ${name} from ${sender} to ${receiver}`, ...said.filter(Boolean)];
+  const again = chained.has(message) ? `; a retry of a message to ${sender} may send it again` : '';
+  const text = `${subject.join(' ')} ${fateOf(message, emptied.has(partitionId))}${again}`;
+  return { partitionIds: [partitionId], text };
+}
+
+function fateOf({ lost, input, receiver, run }: UnsettledMessage, isEmptied: boolean): string {
+  if (lost === 'sending') {
+    const again = run === undefined ? '' : '; if the run is kept, it sends it again';
+    return `was received, but the command that sent it is lost${again}`;
+  }
+  const head = 'was sent, but its effect is lost';
+  if (input === undefined || isEmptied) return `${head}, and it will not be sent again`;
+  return receiver === workflowsName
+    ? `${head}; the new cluster runs it again, or keeps it as failed`
+    : `${head}; the new cluster keeps it as failed, so that you can retry it`;
+}
+
+function shortened(text: string): string {
+  return text.length > shownLengthMax ? `${text.slice(0, shownLengthMax).toWellFormed()}…` : text;
+}

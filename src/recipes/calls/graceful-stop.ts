@@ -1,0 +1,40 @@
+// The clean stop of work that runs the application's code: a worker of a queue, or a schedule.
+
+import { onAbort } from '../library.ts';
+import { type Context, whileReachable } from './context.ts';
+import { checkPatience, type PatienceOptions } from './state-waits.ts';
+
+export interface Stoppable {
+  /** Aborted when no further work may begin. */
+  readonly stopping: AbortController;
+  /** Aborted when the work that is under way has had its time. */
+  readonly givingUp: AbortController;
+  readonly ended: Promise<unknown>;
+}
+
+/**
+ * Resolves when the work has ended, or is given up. Unless the caller names a time, it is given up
+ * early if there is no quorum to store its outcome.
+ *
+ * @throws INVALID_ARGUMENT
+ */
+export async function stopPatiently(
+  context: Context,
+  { stopping, givingUp, ended }: Stoppable,
+  patience: PatienceOptions = {},
+): Promise<void> {
+  checkPatience(patience);
+  stopping.abort();
+  const giveUp = (): void => givingUp.abort();
+  const timer = context.clock.setTimer(patience.timeoutMs ?? 30_000, giveUp);
+  const stopListening = onAbort(patience.signal, giveUp);
+  const over = Promise.race([ended, abortOf(givingUp.signal)]);
+  if (patience.timeoutMs !== undefined) await over;
+  else if (!(await whileReachable(context, over))) giveUp();
+  timer.cancel();
+  stopListening();
+}
+
+export function abortOf(signal: AbortSignal): Promise<void> {
+  return new Promise((resolve) => void onAbort(signal, resolve));
+}

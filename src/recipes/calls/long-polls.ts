@@ -1,0 +1,88 @@
+// How the calls of a client wait without polling. A call remembers the answers that its last
+// attempt got, and asks a node to hold each of those queries until its answer is another one. The
+// node's side is `awaitChange` in `node/remote-recipes.ts`.
+
+import type { OperationCall } from '../operation.ts';
+import { type Following, ignoreFailure, type Link, pollMs, sleep } from './context.ts';
+
+/** A link that passes every call on to a node. */
+export interface RemoteLink extends Omit<Link, 'follow'> {
+  /**
+   * Resolves with the answer to the query as soon as its `answerText` is not `unlike`, and after
+   * some seconds in any case.
+   */
+  awaitChange(call: OperationCall, unlike: string, signal: AbortSignal): Promise<unknown>;
+}
+
+interface Question {
+  readonly call: OperationCall;
+  /** The last answer that the attempt got. */
+  answerText: string;
+  /** The `answerText` for which a node holds the query now. */
+  heldText?: string | undefined;
+  /** An answer that has come since the last attempt, which saves the next one a request. */
+  news?: { readonly answer: unknown } | undefined;
+}
+
+/** The questions of one waiting call, by their JSON. */
+interface Questions {
+  earlier: Map<string, Question>;
+  present: Map<string, Question>;
+}
+
+/** The form in which answers are compared. */
+export function answerText(answer: unknown): string {
+  return JSON.stringify(answer) ?? '';
+}
+
+export function followingLink(remote: RemoteLink): Link {
+  const followed = new WeakMap<AbortSignal, Questions>();
+
+  async function hold(question: Question, ended: AbortSignal): Promise<void> {
+    const unlike = question.answerText;
+    question.heldText = unlike;
+    try {
+      question.news = { answer: await remote.awaitChange(question.call, unlike, ended) };
+    } catch (error) {
+      // The next attempt meets the error itself if it lasts.
+      ignoreFailure(error);
+      await sleep(remote.clock, pollMs, ended);
+    }
+    if (question.heldText === unlike) question.heldText = undefined;
+  }
+
+  return {
+    ...remote,
+    async query(call, options) {
+      const questions = options?.signal && followed.get(options.signal);
+      if (questions === undefined) return await remote.query(call, options);
+      const key = JSON.stringify(call);
+      const question = questions.present.get(key) ??
+        questions.earlier.get(key) ?? { call, answerText: '' };
+      const news = options?.consistency === 'local' ? question.news : undefined;
+      question.news = undefined;
+      const answer = news === undefined ? await remote.query(call, options) : news.answer;
+      question.answerText = answerText(answer);
+      questions.present.set(key, question);
+      return answer;
+    },
+    follow(signal, wake): Following {
+      const questions: Questions = { earlier: new Map(), present: new Map() };
+      let ending: AbortController | undefined;
+      followed.set(signal, questions);
+      return {
+        rest() {
+          ending ??= new AbortController();
+          const { present } = questions;
+          questions.earlier = present;
+          questions.present = new Map();
+          if (present.size === 0) void sleep(remote.clock, pollMs, ending.signal).then(wake);
+          for (const question of present.values())
+            if (question.heldText !== question.answerText)
+              void hold(question, ending.signal).then(wake);
+        },
+        end: () => ending?.abort(),
+      };
+    },
+  };
+}

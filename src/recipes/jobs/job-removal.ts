@@ -1,0 +1,100 @@
+// Takes jobs out of a queue before a worker gets them. Only version 3 of the recipes does that.
+
+import { type Log, runAt } from '../operation.ts';
+import type { ItemList, StoredItem, StoredQueue } from '../state.ts';
+import { noteRemoved } from './ages.ts';
+import type { FoundItem } from './job-search.ts';
+import { itemsOf, removeItem, shiftWhile } from './list.ts';
+import { dropItem, type Place, removeFailedItem, timerIdOf, wake } from './store.ts';
+
+type Writable = Place & { readonly log: Log };
+
+/**
+ * One command stops draining once it has removed so many jobs, or so many characters of their
+ * values. It may exceed that by the rest of a list's page.
+ */
+export const drainLimits = { countMax: 10_000, lengthMax: 4_194_304 } as const;
+
+/** Removes a job that is not taken. The caller must put it elsewhere, or drop it. */
+export function removeJob(place: Writable, { item, state, dueMs }: FoundItem): void {
+  if (state === 'failed') removeFailedItem(place, item.id);
+  else if (dueMs === undefined) removeReady(place.queue, item);
+  else changeDelayed(place, dueMs, (list) => removeItem(list, item));
+}
+
+/**
+ * Drops the delayed and ready jobs up to the id `throughId`. Later jobs are behind them in every
+ * list, so producers cannot keep a drain from ending.
+ */
+export function drainJobs(place: Writable, throughId: number): { count: number; isDone: boolean } {
+  const { queue } = place;
+  const { ready, extension } = queue;
+  const isDue = ({ id }: StoredItem): boolean => id <= throughId;
+  const removed: StoredItem[] = [];
+  let length = 0;
+  const hasRoom = (): boolean =>
+    removed.length < drainLimits.countMax && length < drainLimits.lengthMax;
+  const note = (item: StoredItem): void => {
+    removed.push(item);
+    length += item.json.length;
+  };
+  const drain = (list: ItemList): void => {
+    while (hasRoom()) {
+      const items = shiftWhile(list, isDue);
+      if (items.length === 0) return;
+      for (const item of items) note(item);
+    }
+  };
+  for (const [dueMs, list] of extension?.delayed ?? []) {
+    if (!hasRoom()) break;
+    const [first] = itemsOf(list);
+    if (first !== undefined && isDue(first)) changeDelayed(place, dueMs, drain);
+  }
+  const delayedCount = removed.length;
+  for (const [position, item] of ready) {
+    if (!hasRoom() || !isDue(item)) break;
+    ready.delete(position);
+    note(item);
+  }
+  if (ready.size === 0 && extension !== undefined) drain(extension.backlog);
+  queue.head += removed.length - delayedCount;
+  for (const item of removed) dropItem(place, item);
+  return { count: removed.length, isDone: hasRoom() };
+}
+
+function removeReady(queue: StoredQueue, item: StoredItem): void {
+  const { ready, head, extension } = queue;
+  const end = head + ready.size;
+  let position = head;
+  while (position < end && ready.get(position) !== item) position += 1;
+  if (position === end && extension !== undefined) {
+    noteRemoved(queue, end + removeItem(extension.backlog, item));
+    return;
+  }
+  noteRemoved(queue, position);
+  for (; position < end - 1; position++) ready.set(position, ready.get(position + 1) ?? item);
+  ready.delete(position);
+}
+
+/**
+ * Removes jobs from the list of those that are delayed until `atMs`. The list's timer is named
+ * after its first job, and is renamed when that job leaves. Otherwise the job's id would name two
+ * timers once the job is delayed again.
+ */
+function changeDelayed(
+  { name, queue: { extension }, log }: Writable,
+  atMs: number,
+  remove: (list: ItemList) => void,
+): void {
+  const list = extension?.delayed.get(atMs);
+  if (extension === undefined || list === undefined) return;
+  const [former] = itemsOf(list);
+  extension.delayedCount -= list.count;
+  remove(list);
+  extension.delayedCount += list.count;
+  const [first] = itemsOf(list);
+  if (former === undefined || first?.id === former.id) return;
+  log.cancelTimer(timerIdOf(former));
+  if (first === undefined) extension.delayed.delete(atMs);
+  else runAt(log, { id: timerIdOf(first), atMs }, wake, { name, atMs });
+}

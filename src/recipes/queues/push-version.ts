@@ -1,0 +1,126 @@
+// Chooses the command for a push. It is that of version 1 if that will do, so that the partition
+// need not switch. Once the partition has switched, small pushes that are made together share one
+// command, which costs the replicas far less than one each.
+
+import type { Context, RecipeWriteOptions } from '../calls/context.ts';
+import { ask, dated, ignoreFailure, send, writeOptions } from '../calls/context.ts';
+import { switched } from '../calls/version-check.ts';
+import { isJson, isKommanderError, partOf } from '../library.ts';
+import { anOption, optionsCheck } from '../operation.ts';
+import type { NewJob, Pushed, Settings } from './add-commands.ts';
+import { add, addAll, addLimits, push } from './add-commands.ts';
+import { backoffMsOf } from './exchange.ts';
+import type { PushOptions } from './types.ts';
+
+/** The pushes of one node or client. */
+interface Pushes {
+  /** By queue: those that wait for the end of the present microtasks. */
+  readonly gathered: Map<string, Gathered>;
+  isSwitched: boolean;
+  /** When the partition was last asked whether it has switched. */
+  askedMs: number;
+}
+
+interface Gathered {
+  readonly jobs: NewJob[];
+  readonly ids: PromiseWithResolvers<number[]>;
+}
+
+const askGapMs = 1_000;
+const checkOptions = optionsCheck({
+  ...writeOptions,
+  delayMs: anOption,
+  uniqueId: anOption,
+  attempts: anOption,
+  backoff: anOption,
+  backoffMs: anOption,
+});
+
+/** Resolves with the id of the job. */
+export async function pushJob(context: Context, job: Pushed, given?: PushOptions): Promise<number> {
+  if (given !== undefined) checkOptions(given);
+  const { delayMs, uniqueId, attempts, backoff, backoffMs: givenMs, ...limits } = given ?? {};
+  const backoffMs = backoff === undefined ? givenMs : backoffMsOf({ backoff, backoffMs: givenMs });
+  const isPlain = [delayMs, uniqueId, attempts, backoffMs].every((each) => each === undefined);
+  const settings = isPlain ? undefined : { delayMs, uniqueId, attempts, backoffMs };
+  const pushes = partOf(context, newPushes);
+  const { name, value } = job;
+  if (context.writeCount > 0 && Object.keys(limits).length === 0) {
+    if (!pushes.isSwitched) learnOfSwitch(context, pushes, name).catch(ignoreFailure);
+    // The caller may change the value as soon as this call returns.
+    const json = pushes.isSwitched && isJson(job) ? JSON.stringify(value) : undefined;
+    if (json !== undefined && json.length <= addLimits.lengthMax) {
+      if (settings !== undefined) add.check({ ...job, ...settings });
+      const id = await gather(context, pushes, name, { json, ...settings });
+      return id ?? pushAlone(context, { name, value: JSON.parse(json) }, settings, limits);
+    }
+  }
+  writeGathered(context, pushes, name);
+  return pushAlone(context, job, settings, dated(context.clock, limits));
+}
+
+async function pushAlone(
+  context: Context,
+  job: Pushed,
+  settings: Settings | undefined,
+  limits: RecipeWriteOptions,
+): Promise<number> {
+  if (settings !== undefined) return send(context, add, { ...job, ...settings }, limits);
+  const json = isJson(job) ? JSON.stringify(job) : undefined;
+  try {
+    return await send(context, push, job, limits);
+  } catch (full) {
+    const isFull = isKommanderError(full, 'STATE_FULL') && full.details.reason === 'sizeMax';
+    if (!isFull || json === undefined) throw full;
+    // Version 2 holds more. The caller's key now stands for the refusal, so this write needs
+    // another.
+    const key = limits.idempotencyKey && { idempotencyKey: `${limits.idempotencyKey}#queue.add` };
+    return send(context, add, JSON.parse(json) as Pushed, { ...limits, ...key }).catch(
+      (error: unknown) => {
+        const isRefused = isKommanderError(error, 'MACHINE_VERSION');
+        throw isRefused || isKommanderError(error, 'INVALID_ARGUMENT') ? full : error;
+      },
+    );
+  }
+}
+
+function newPushes(): Pushes {
+  return { gathered: new Map(), isSwitched: false, askedMs: -Infinity };
+}
+
+async function learnOfSwitch(context: Context, pushes: Pushes, name: string): Promise<void> {
+  const nowMs = context.clock.monotonicMs();
+  if (nowMs < pushes.askedMs + askGapMs) return;
+  pushes.askedMs = nowMs;
+  if (!(await ask(context, switched, { name }, { consistency: 'local' }))) return;
+  // A link checks the version before its first such command, which later pushes could overtake.
+  await send(context, addAll, { name, jobs: [] });
+  pushes.isSwitched = true;
+}
+
+/** Resolves with undefined if the job was not added, and is to be pushed alone. */
+async function gather(
+  context: Context,
+  pushes: Pushes,
+  name: string,
+  job: NewJob,
+): Promise<number | undefined> {
+  const gathered = pushes.gathered.get(name) ?? { jobs: [], ids: Promise.withResolvers() };
+  const at = gathered.jobs.push(job) - 1;
+  if (at === 0) {
+    pushes.gathered.set(name, gathered);
+    void Promise.resolve().then(() => writeGathered(context, pushes, name));
+  }
+  if (gathered.jobs.length === addLimits.countMax) writeGathered(context, pushes, name);
+  return (await gathered.ids.promise)[at];
+}
+
+function writeGathered(context: Context, { gathered }: Pushes, name: string): void {
+  const found = gathered.get(name);
+  if (found === undefined) return;
+  gathered.delete(name);
+  const { resolve, reject } = found.ids;
+  send(context, addAll, { name, jobs: found.jobs }).then(resolve, (error: unknown) =>
+    isKommanderError(error, 'ENTRY_TOO_LARGE') ? resolve([]) : reject(error),
+  );
+}

@@ -1,0 +1,64 @@
+// How far the consumers of one replica are behind, for findings and metrics.
+
+import { boundsOf, isBlocking, lowestOf } from './journal.ts';
+import { type Consumer, consumerIn, isUpgraded } from './journal-watermarks.ts';
+import { failedName } from './messages/formats.ts';
+import type { ServiceStore } from './store.ts';
+import type { Version } from './versions.ts';
+
+export interface Backlog {
+  readonly name: string;
+  /** The time of the oldest event that the consumer has not acknowledged. */
+  readonly pendingSinceMs: number | undefined;
+  /**
+   * The bytes from that event on, as a share of `bytesMax`; 1 if the consumer is overtaken, that
+   * is, if the journal has dropped events that it had not acknowledged.
+   */
+  readonly fullness: number;
+  readonly isOvertaken: boolean;
+  /** The partition refuses commands until this consumer catches up. */
+  readonly isBlocking: boolean;
+  readonly failedCount: number;
+}
+
+const idle = { pendingSinceMs: undefined, fullness: 0, isOvertaken: false, isBlocking: false };
+
+/** Failed events outlast their consumer, and are listed under its name. */
+export function backlogsOf(store: ServiceStore, version: Version): Backlog[] {
+  const { marks } = store.header;
+  if (marks.consumers.length === 0 && !isUpgraded(marks)) return [];
+  const { failedCounts } = store.journal.tally;
+  const names = new Set([...marks.consumers.map(({ name }) => name), ...failedCounts.keys()]);
+  names.delete(failedName);
+  return Array.from(names, (name) => {
+    const consumer = consumerIn(marks, name);
+    const lag = consumer === undefined ? idle : lagOf(store, version, consumer);
+    return { name, ...lag, failedCount: failedCounts.get(name) ?? 0 };
+  });
+}
+
+function lagOf(
+  store: ServiceStore,
+  version: Version,
+  consumer: Consumer,
+): Omit<Backlog, 'name' | 'failedCount'> {
+  const { header, journal } = store;
+  const { lastPosition } = header.marks;
+  const { lowest, isOvertaken } = lowestOf(header.marks, consumer, 'event');
+  if (isOvertaken) return { ...idle, fullness: 1, isOvertaken };
+  const position = Math.min(lowest, lastPosition);
+  const [pending] = journal.after(position, 'event');
+  const [oldest] = pending === undefined ? [] : journal.after(0, 'event');
+  // A consumer is usually near one end of the journal, so only the events on the shorter side of
+  // its position are summed. The total gives the other side.
+  const bytes =
+    oldest !== undefined && position - oldest.position < lastPosition - position
+      ? journal.tally.bytes.event - journal.eventBytes(oldest.position - 1, position)
+      : journal.eventBytes(position, lastPosition);
+  return {
+    pendingSinceMs: pending?.timeMs,
+    fullness: bytes / boundsOf(version).bytesMax,
+    isOvertaken,
+    isBlocking: isBlocking(store, version, consumer),
+  };
+}

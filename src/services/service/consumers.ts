@@ -1,0 +1,204 @@
+// The named consumers of a partition: the entries that open, claim, acknowledge and remove them.
+// Each entry may be repeated. None has a result, because results pass the application's codec.
+
+import {
+  evenSpans,
+  isSpans,
+  isWhole,
+  overlay,
+  piecesOf,
+  type SpanRange,
+  type Spans,
+} from '../../base/hash-spans.ts';
+import { isName } from '../../base/option-table.ts';
+import { Failure } from '../commands/outcome.ts';
+import {
+  type Exchange,
+  endClaims,
+  forgetFinished,
+  isExchange,
+  noteFailure,
+  type RecordPlace,
+  type Scene,
+  settleFailed,
+} from './deliveries.ts';
+import { isKey } from './formats.ts';
+import { trimJournal } from './journal.ts';
+import {
+  addConsumer,
+  type Consumer,
+  consumerIn,
+  isListOf,
+  isReadKind,
+  isUpgraded,
+  type Marks,
+  ownedRanges,
+  type ReadKind,
+} from './journal-watermarks.ts';
+import { failedName } from './messages/formats.ts';
+import { isPlace, type Loss, type Place, startOf } from './pages.ts';
+import type { ServiceStore } from './store.ts';
+
+/** The name of the call. Those of the application cannot begin with `_`. */
+export const consumerCall = '_consumer';
+
+export const consumerCountMax = 32;
+export const leaseMsMax = 86_400_000;
+
+export type ConsumerStep = { readonly name: string } & (
+  | /** Gives a hold these positions, and a consumer those that it lacks. */
+  ({ readonly kind: 'open'; readonly isHold: boolean } & Place)
+  /** Does nothing while another runner has a claim. */
+  | { readonly kind: 'claim'; readonly runner: string; readonly leaseMs: number }
+  /** Also ends the runner's claim. */
+  | { readonly kind: 'acknowledge'; readonly runner: string; readonly positions: Spans }
+  | { readonly kind: 'remove' }
+  /** Without `guarded`, it only shows that the journal is upgraded. */
+  | { readonly kind: 'configure'; readonly guarded?: readonly ReadKind[] }
+  | ({ readonly kind: 'exchange' } & Exchange)
+  /** Retries or removes a record that has failed for good. */
+  | ({ readonly kind: 'settle'; readonly isRetried: boolean } & RecordPlace)
+);
+
+/** The steps that only an upgraded journal takes. */
+const laterKinds: readonly unknown[] = ['configure', 'exchange', 'settle'];
+
+/** Whether a step is refused, as in earlier releases, only because the journal is not upgraded. */
+export function isEarlyStep({ header }: ServiceStore, step: unknown): boolean {
+  return !isUpgraded(header.marks) && laterKinds.includes((step as ConsumerStep | undefined)?.kind);
+}
+
+/** Any program may have written the entry, so the step is checked. */
+export function applyConsumerStep(scene: Scene, step: unknown): Failure | undefined {
+  const { store, version } = scene;
+  if (isEarlyStep(store, step) || !isStep(step))
+    return invalid('the step of a consumer is not valid');
+  const { marks } = store.header;
+  const consumer = consumerIn(marks, step.name);
+  const isReader = consumer?.isHold === false || step.name === failedName;
+  if (step.kind === 'open') return open(marks, step);
+  if (step.kind === 'remove') marks.consumers = marks.consumers.filter((each) => each !== consumer);
+  else if (step.kind === 'settle' && (!step.isRetried || isReader)) settleFailed(scene, step);
+  else if (consumer === undefined || step.kind === 'settle')
+    return cursorGone('removed', step.name);
+  else if (step.kind !== 'configure') applyRunnerStep(scene, consumer, step);
+  else if (step.guarded !== undefined) consumer.guarded = [...new Set(step.guarded)];
+  trimJournal(store, version);
+  return undefined;
+}
+
+function applyRunnerStep(
+  scene: Scene,
+  consumer: Consumer,
+  step: Extract<ConsumerStep, { readonly runner: string }>,
+): void {
+  const { marks, timeMs } = scene.store.header;
+  const { runner } = step;
+  const hadClaim = consumer.claims.some((claim) => claim.runner === runner);
+  endClaims(consumer, runner, timeMs);
+  const isFree = consumer.claims.length === 0;
+  if (step.kind !== 'claim')
+    for (const range of ownedRanges(marks))
+      overlay(consumer.positions, range, step.positions, (old, to) => old && Math.max(old, to));
+  else if (isFree) consumer.claims.push({ runner, untilMs: timeMs + step.leaseMs });
+  if (step.kind === 'exchange') {
+    for (const failure of step.failures) noteFailure(scene, consumer, failure);
+    const taken = step.taken.map(({ fromHash, endHash, after, through }) => {
+      return { fromHash, endHash, after, through };
+    });
+    // After a merge, the runners of both sides keep their claims until their handlers have ended.
+    if (step.leaseMs > 0 && (isFree || hadClaim))
+      consumer.claims.push({ runner, untilMs: timeMs + step.leaseMs, taken });
+  }
+  forgetFinished(consumer);
+}
+
+function open(marks: Marks, step: ConsumerStep & { kind: 'open' }): Failure | undefined {
+  const { name, isHold } = step;
+  const known = consumerIn(marks, name);
+  if (known === undefined && marks.consumers.length >= consumerCountMax) {
+    const message = `the machine has ${consumerCountMax} consumers, the maximum, so "${name}" was not added; remove one with removeConsumer`;
+    return new Failure({ code: 'TOO_MANY_CONSUMERS', message, details: { consumerCountMax } });
+  }
+  if (known !== undefined && known.isHold !== isHold)
+    return invalid(
+      `"${name}" is in use as a ${isHold ? 'consumer' : 'hold'}; choose another name, or remove it`,
+    );
+  const positions = evenSpans(0);
+  for (const range of ownedRanges(marks, step.range)) {
+    const given = isHold || known === undefined ? step.positions : known.positions;
+    const start = startOf(marks, { ...step, range, positions: given });
+    if (typeof start === 'string') return cursorGone(start, name);
+    overlay(positions, range, start.positions);
+  }
+  if (known === undefined) addConsumer(marks, { name, isHold, positions, claims: [] });
+  else overlay(known.positions, step.range, positions);
+  return undefined;
+}
+
+function isStep(value: unknown): value is ConsumerStep {
+  const step = (value ?? {}) as ConsumerStep;
+  if (!isName(step.name)) return false;
+  if (step.kind === 'open') return isPlace(step) && typeof step.isHold === 'boolean';
+  if (step.kind === 'remove') return true;
+  if (step.kind === 'configure')
+    return step.guarded === undefined || isListOf(step.guarded, isReadKind);
+  if (step.kind === 'settle')
+    return isWhole(step.position) && isKey(step.key) && typeof step.isRetried === 'boolean';
+  if (typeof step.runner !== 'string' || step.runner.length > 1_024) return false;
+  if (step.kind === 'acknowledge') return isSpans(step.positions);
+  if (!isWhole(step.leaseMs) || step.leaseMs > leaseMsMax) return false;
+  return step.kind === 'claim' || (step.kind === 'exchange' && isExchange(step));
+}
+
+function invalid(message: string): Failure {
+  return new Failure({ code: 'INVALID_ARGUMENT', message, details: { argument: 'consumer' } });
+}
+
+/** The outcome of a command that was not run, because a consumer has asked for that. */
+export function journalFull({ name }: Consumer): Failure {
+  const reason = `the journal is full of records that the consumer "${name}" has not read`;
+  const message = `${reason}, and it has whenFull: 'refuse'; nothing was changed. Try again when it has caught up, or remove it`;
+  return new Failure({ code: 'STATE_FULL', message, details: { reason } });
+}
+
+const problems = {
+  dropped: 'the journal has dropped records that come next (see the option journal of the machine)',
+  foreign: 'it is from another machine or cluster',
+  lost: 'it follows records that were lost when this cluster was restored or recovered',
+  removed: 'it was removed',
+} as const;
+
+export function cursorGone(reason: Loss | 'removed', consumer?: string): Failure {
+  const subject = consumer === undefined ? 'the subscription' : `the consumer "${consumer}"`;
+  const first = consumer === undefined ? 'forget the cursor' : 'remove the consumer';
+  return new Failure({
+    code: 'CURSOR_GONE',
+    message: `${subject} cannot go on from its position, because ${problems[reason]}; ${first}, and subscribe with the option from`,
+    details: { reason },
+  });
+}
+
+/** How far a consumer is in one partition. */
+export interface ConsumerProgress {
+  readonly name: string;
+  readonly isOvertaken: boolean;
+  readonly pendingSinceMs: number | undefined;
+}
+
+export function consumersOf({ header: { marks }, journal }: ServiceStore): ConsumerProgress[] {
+  return marks.consumers.map(({ name, positions }) => {
+    const startAt = (range: SpanRange) =>
+      startOf(marks, { range, positions, from: 'first', refusals: false });
+    const starts = piecesOf(positions).flatMap((piece) => (piece.value > 0 ? startAt(piece) : []));
+    const lowest = Math.min(
+      ...starts.map((start) => (typeof start === 'string' ? 0 : start.lowest)),
+    );
+    const timesMs = (['event', 'refusal'] as const).flatMap((kind) => {
+      const [pending] = journal.after(Math.min(lowest, marks.lastPosition), kind);
+      return pending?.timeMs ?? [];
+    });
+    const pendingSinceMs = timesMs.length === 0 ? undefined : Math.min(...timesMs);
+    return { name, isOvertaken: lowest === 0, pendingSinceMs };
+  });
+}

@@ -1,0 +1,228 @@
+// What a partition remembers of the deliveries to a consumer that has the option `attempts`: the
+// records that are handed out, those whose attempts have failed or were lost, and those that have
+// failed for good (docs/internals/sessions-and-feeds.md#attempts).
+
+import { errorTextLengthMax } from '../../base/error-text.ts';
+import {
+  advance,
+  isSpans,
+  isWhole,
+  piecesOf,
+  type SpanRange,
+  type Spans,
+  spanAt,
+} from '../../base/hash-spans.ts';
+import type { CommandEntry } from '../definition.ts';
+import { isKey } from './formats.ts';
+import { addRecord, boundsOf } from './journal.ts';
+import {
+  type Consumer,
+  isListOf,
+  isReadKind,
+  isStretch,
+  type LostDelivery,
+  type Stretch,
+} from './journal-watermarks.ts';
+import type { JournalRecord, ServiceStore } from './store.ts';
+import type { Version } from './versions.ts';
+
+export const deliveryLimits = {
+  /** How many keys of a partition may be in a handler or wait for another attempt. */
+  keyCountMax: 256,
+  /** The most failed attempts that one entry reports. */
+  reportedCountMax: 32,
+  /**
+   * How many failures are remembered, and separately how many lost deliveries. Only merges of
+   * partitions can bring so many together.
+   */
+  keptCountMax: 2_048,
+  backoffMsMax: 86_400_000,
+} as const;
+
+/** A failed attempt to deliver the next record of the keys with this hash. */
+export interface FailureReport {
+  readonly hash: number;
+  readonly position: number;
+  /** The number of all failed attempts so far, so that a repeated entry changes nothing. */
+  readonly count: number;
+  readonly backoffMs: number;
+  /** Present if it was the last attempt. */
+  readonly final?: Verdict & { readonly key: string };
+}
+
+interface Verdict {
+  readonly id: string;
+  readonly attempt: number;
+  readonly error: string;
+}
+
+/** The data of a record of the kind `failed`, as JSON. */
+export interface Failed extends Verdict {
+  readonly record: Pick<JournalRecord, 'kind' | 'name' | 'timeMs' | 'data'>;
+}
+
+/**
+ * One write of a runner, which is the subscription that delivers a partition's records to a
+ * consumer. It says which records the runner has finished, and which it takes or keeps.
+ */
+export interface Exchange {
+  readonly runner: string;
+  /** 0 ends the claim. */
+  readonly leaseMs: number;
+  readonly positions: Spans;
+  readonly failures: readonly FailureReport[];
+  readonly taken: readonly Stretch[];
+}
+
+export interface Scene {
+  readonly store: ServiceStore;
+  readonly version: Version;
+  readonly entry: CommandEntry;
+}
+
+export function hashRange(hash: number): SpanRange {
+  return { fromHash: hash, endHash: hash + 1 };
+}
+
+/**
+ * Ends the claim of `runner`, and the expired claims of other runners. The records that were taken
+ * under those expired claims count as lost deliveries.
+ */
+export function endClaims(consumer: Consumer, runner: string, timeMs: number): void {
+  const others = consumer.claims.filter((claim) => claim.runner !== runner);
+  consumer.claims = others.filter(({ untilMs }) => untilMs > timeMs);
+  for (const { untilMs, taken = [] } of others)
+    if (untilMs <= timeMs) for (const stretch of taken) addLoss(consumer, stretch);
+}
+
+function addLoss(consumer: Consumer, { fromHash, endHash, after, through }: Stretch): void {
+  const { failures = [], losses = [] } = consumer.deliveries ?? {};
+  const same = losses.find(
+    (it) =>
+      it.fromHash === fromHash &&
+      it.endHash === endHash &&
+      it.after === after &&
+      it.through === through,
+  );
+  const loss: LostDelivery = { fromHash, endHash, after, through, count: (same?.count ?? 0) + 1 };
+  consumer.deliveries = { failures, losses: [...losses.filter((it) => it !== same), loss] };
+}
+
+/**
+ * After the last attempt, stores the record as `failed` and acknowledges it. After an earlier
+ * attempt, or if there is no room for failed records, the record waits for another attempt.
+ */
+export function noteFailure(scene: Scene, consumer: Consumer, report: FailureReport): void {
+  const { hash, position, count, backoffMs } = report;
+  const acknowledged = spanAt(consumer.positions, hash).value;
+  if (acknowledged === 0 || acknowledged >= position) return;
+  if (trySetAside(scene, consumer.name, report))
+    return advance(consumer.positions, hashRange(hash), position);
+  const { failures = [], losses = [] } = consumer.deliveries ?? {};
+  const failure = { hash, position, count, dueMs: scene.store.header.timeMs + backoffMs };
+  consumer.deliveries = {
+    failures: [...failures.filter((it) => it.hash !== hash), failure],
+    losses,
+  };
+}
+
+function trySetAside(scene: Scene, consumer: string, { position, final }: FailureReport): boolean {
+  const { store, version } = scene;
+  if (final === undefined || store.journal.tally.bytes.failed >= boundsOf(version).bytesMax)
+    return false;
+  const { key, id, attempt, error } = final;
+  const found = recordAt(store, { position, key });
+  if (found === undefined || !isReadKind(found.kind)) return false;
+  const { kind, name, data, again } = found;
+  const record = { kind, name, timeMs: again?.timeMs ?? found.timeMs, data };
+  const failed: Failed = { id, attempt, error, record };
+  addRecord(store, scene, { key, kind: 'failed', name: consumer, data: JSON.stringify(failed) });
+  return true;
+}
+
+/** Forgets the failures and losses of the records that are acknowledged. */
+export function forgetFinished(consumer: Consumer): void {
+  const { positions, deliveries } = consumer;
+  if (deliveries === undefined) return;
+  const isOpen = (range: SpanRange, position: number): boolean =>
+    piecesOf(positions, range).some(({ value }) => value > 0 && value < position);
+  const { keptCountMax } = deliveryLimits;
+  consumer.deliveries = {
+    failures: deliveries.failures
+      .filter((it) => isOpen(hashRange(it.hash), it.position))
+      .slice(-keptCountMax),
+    losses: deliveries.losses.filter((it) => isOpen(it, it.through)).slice(-keptCountMax),
+  };
+}
+
+export interface RecordPlace {
+  readonly position: number;
+  readonly key: string;
+}
+
+/** Removes a failed record, if it is there. A retry appends its event for this consumer alone. */
+export function settleFailed(
+  scene: Scene,
+  { name: consumer, isRetried, ...place }: RecordPlace & { name: string; isRetried: boolean },
+): void {
+  const { store } = scene;
+  const found = recordAt(store, place);
+  if (found?.kind !== 'failed' || found.name !== consumer) return;
+  store.journal.delete(found);
+  if (!isRetried) return;
+  const { id, record } = JSON.parse(found.data) as Failed;
+  const { kind, name, data, timeMs } = record;
+  addRecord(store, scene, { key: found.key, kind, name, data, again: { consumer, id, timeMs } });
+}
+
+export function recordAt({ journal }: ServiceStore, place: RecordPlace): JournalRecord | undefined {
+  for (const record of journal.after(place.position - 1)) {
+    if (record.position > place.position) break;
+    if (record.key === place.key) return record;
+  }
+  return undefined;
+}
+
+export interface FailedRequest {
+  readonly consumer: string;
+  readonly limit: number;
+  /** Asks only for the record with this id. */
+  readonly id?: string;
+}
+
+const listedLengthMax = 1_048_576;
+
+/** The oldest records that have failed for good. The request may come from any client. */
+export function failedRecords({ journal }: ServiceStore, request: unknown): JournalRecord[] {
+  const { consumer, limit, id } = Object(request) as FailedRequest;
+  const records: JournalRecord[] = [];
+  let length = 0;
+  for (const record of journal.after(0, 'failed')) {
+    if (record.name !== consumer) continue;
+    if (id !== undefined && (JSON.parse(record.data) as Failed).id !== id) continue;
+    length += record.data.length;
+    if (records.push(record) >= limit || length >= listedLengthMax) break;
+  }
+  return records;
+}
+
+export function isExchange(step: Exchange): boolean {
+  const { positions, failures, taken } = step;
+  return (
+    isSpans(positions) &&
+    isListOf(failures, isReport) &&
+    failures.length <= deliveryLimits.reportedCountMax &&
+    isListOf(taken, isStretch) &&
+    taken.length <= 2 * deliveryLimits.keyCountMax
+  );
+}
+
+function isReport(report: FailureReport | undefined): boolean {
+  const { hash, position, count, backoffMs, final } = Object(report) as FailureReport;
+  if (![hash, position, count, backoffMs].every(isWhole)) return false;
+  if (hash >= 2 ** 32 || backoffMs > deliveryLimits.backoffMsMax) return false;
+  if (final === undefined) return true;
+  const { key, id, attempt, error } = Object(final) as NonNullable<FailureReport['final']>;
+  const isText = typeof error === 'string' && error.length <= errorTextLengthMax;
+  return isKey(key) && isKey(id) && isWhole(attempt) && isText;
+}

@@ -1,0 +1,101 @@
+// The few values that a service keeps for a whole partition, and what splits and merges make of
+// them. A header is JSON.
+
+import { MalformedBytesError } from '../../base/bytes.ts';
+import { advanceTime, type LogTime, lastStampMs } from '../../base/log-time.ts';
+import type { Timestamp } from '../../ports/clock.ts';
+import type { KeyRange } from '../../ports/state-machine.ts';
+import type { LogIndex } from '../../raft/types.ts';
+import { timestampWallMs } from '../../time/timestamp.ts';
+import { type ImportMark, isImportMarks, mergedImportMarks, splitImportMarks } from './imports.ts';
+import { firstMarks, isMarks, type Marks, mergedMarks, splitMarks } from './journal-watermarks.ts';
+import {
+  isMessageMarks,
+  type MessageMarks,
+  mergedMessageMarks,
+  splitMessageMarks,
+} from './messages/receipts.ts';
+
+export interface Header extends LogTime {
+  /** The version of the state; 0 until the first entry has chosen one. */
+  version: number;
+  readonly marks: Marks;
+  /** Absent until the partition has sent or received a message. */
+  messages?: MessageMarks;
+  /** Absent until rows have been imported. */
+  imports?: readonly ImportMark[];
+  /** Absent until a batch of an import has had `joined` rows, which generation 8 would refuse. */
+  hasImportCycles?: true;
+  /** The frozen version that has applied the last entry. A merge forgets it until the next. */
+  code?: { readonly version: number; readonly id: string };
+}
+
+export function firstHeader(version = 0): Header {
+  return { version, timeMs: 0, leadMs: 0, marks: firstMarks() };
+}
+
+/** The header of the part in `range`, or with `isRest` of what stays when that part has gone. */
+export function splitHeader(
+  header: Header,
+  part: { readonly range: KeyRange; readonly isRest: boolean },
+): Header {
+  const messages = header.messages && { messages: splitMessageMarks(header.messages, part) };
+  const imports = header.imports && { imports: splitImportMarks(header.imports, part) };
+  return { ...header, marks: splitMarks(header.marks, part), ...messages, ...imports };
+}
+
+export interface Merge {
+  readonly range: KeyRange;
+  readonly sourceIndex: LogIndex;
+  /** That of the merge's entry. Default: that of the last entry of either side. */
+  readonly timestamp?: Timestamp | undefined;
+}
+
+/**
+ * The header after `target` has taken the keys of `source`. The time of no key goes back, so the
+ * later time counts. After a wrong clock it may be far ahead of the other. The store must then
+ * postpone the timers of each side by its entry of `delaysMs`, or they would fire early.
+ */
+export function mergedHeader(
+  target: Header,
+  source: Header,
+  merge: Merge,
+): { readonly header: Header; readonly delaysMs: readonly [target: number, source: number] } {
+  const stampMs =
+    merge.timestamp === undefined
+      ? Math.max(lastStampMs(target), lastStampMs(source))
+      : timestampWallMs(merge.timestamp);
+  const [own, other] = [timeAt(target, stampMs), timeAt(source, stampMs)];
+  const time = own.timeMs >= other.timeMs ? own : other;
+  const version = Math.max(target.version, source.version);
+  const sides = [target.messages, source.messages];
+  const messages = sides.some(Boolean) && { messages: mergedMessageMarks(sides, merge.range) };
+  const imports = (target.imports ?? source.imports) && {
+    imports: mergedImportMarks(target.imports, source.imports),
+    ...((target.hasImportCycles ?? source.hasImportCycles) && { hasImportCycles: true as const }),
+  };
+  const marks = mergedMarks(target.marks, source.marks, merge);
+  return {
+    header: { version, ...time, marks, ...messages, ...imports },
+    delaysMs: [time.timeMs - own.timeMs, time.timeMs - other.timeMs],
+  };
+}
+
+function timeAt({ timeMs, leadMs }: LogTime, stampMs: number): LogTime {
+  const time = { timeMs, leadMs };
+  advanceTime(time, stampMs);
+  return time;
+}
+
+/** @throws MalformedBytesError */
+export function checkedHeader(value: unknown): Header {
+  const header = value as Header | undefined;
+  if (
+    isMarks(header?.marks) &&
+    (header.messages === undefined || isMessageMarks(header.messages)) &&
+    (header.imports === undefined || isImportMarks(header.imports)) &&
+    [header?.version, header?.timeMs, header?.leadMs].every(Number.isSafeInteger)
+  )
+    return header;
+  throw new MalformedBytesError('the header of a service is not valid');
+}

@@ -1,0 +1,80 @@
+// The invariants of what a service keeps beside the application's state. The simulator checks them
+// after every batch, restore, split and merge. The checks visit every record and timer. Those
+// invariants that are cheap to check are also asserted in production, by the code that changes the
+// data.
+
+import { assert } from '../../base/assert.ts';
+import { recordBytes } from './journal.ts';
+import { JournalTally, type RecordKind } from './journal-tally.ts';
+import { gapCountMax, isMarks, isUpgraded, type Marks } from './journal-watermarks.ts';
+import type { ServiceStore } from './store.ts';
+
+type Kept = Pick<ServiceStore, 'header' | 'journal' | 'timers'>;
+
+/** @throws AssertionError naming the broken invariant, and what reading the store throws */
+export function checkServiceInvariants(store: Kept): void {
+  checkMarks(store.header.marks);
+  checkConsumers(store.header.marks);
+  checkJournal(store);
+  checkTimers(store);
+}
+
+function checkMarks(marks: Marks): void {
+  const { lastPosition, leaps, droppedEvents, droppedRefusals } = marks;
+  assert(isMarks(marks), 'Invariant: a restore would accept the marks');
+  assert(leaps.length <= gapCountMax, 'Invariant: leaps.length <= gapCountMax');
+  for (const [at, { after, through }] of leaps.entries()) {
+    assert(after < through, 'Invariant: a gap goes forward');
+    assert(through <= (leaps[at + 1]?.through ?? lastPosition), 'Invariant: gaps are in order');
+  }
+  for (const { value } of [...droppedEvents, ...droppedRefusals])
+    assert(value <= lastPosition, 'Invariant: only what was recorded is dropped');
+}
+
+function checkConsumers(marks: Marks): void {
+  for (const [at, { name, claims, guarded, deliveries }] of marks.consumers.entries()) {
+    const next = marks.consumers[at + 1];
+    assert(next === undefined || name < next.name, 'Invariant: consumers ascend by name');
+    const runners = new Set(claims.map(({ runner }) => runner));
+    assert(runners.size === claims.length, 'Invariant: a runner has one claim');
+    const hasNoAttempts = !guarded && !deliveries && claims.every(({ taken }) => !taken);
+    assert(hasNoAttempts || isUpgraded(marks), 'Invariant: only an upgraded journal has attempts');
+  }
+}
+
+function checkJournal({ header: { marks, timeMs }, journal }: Kept): void {
+  const { tally } = journal;
+  const counted = new JournalTally();
+  let position = 0;
+  for (const record of journal.after(0)) {
+    assert(position <= record.position, 'Invariant: records are in order');
+    position = record.position;
+    assert(position <= marks.lastPosition, 'Invariant: no record is above lastPosition');
+    assert(position > tally.floors[record.kind], 'Invariant: records are above their floor');
+    assert(record.timeMs <= timeMs, 'Invariant: no record is from the future');
+    counted.count(record, recordBytes(record));
+  }
+  let byteCount = 0;
+  for (const [kind, bytes] of Object.entries(counted.bytes)) {
+    assert(bytes === tally.bytes[kind as RecordKind], 'Invariant: the tally counts each kind');
+    byteCount += bytes;
+  }
+  assert(byteCount === journal.byteCount, 'Invariant: the journal counts its bytes');
+  assert(counted.messageCount === tally.messageCount, 'Invariant: the tally counts messages');
+  const isCounted =
+    counted.failedCounts.size === tally.failedCounts.size &&
+    [...counted.failedCounts].every(([name, count]) => tally.failedCounts.get(name) === count);
+  assert(isCounted, 'Invariant: the tally counts the failed events of each consumer');
+}
+
+function checkTimers({ timers }: Kept): void {
+  let firstMs: number | undefined;
+  const names = new Set<string>();
+  for (const { key, id, dueMs } of timers.all()) {
+    const name = JSON.stringify([key, id]);
+    assert(!names.has(name), 'Invariant: a key has one timer with each id');
+    names.add(name);
+    firstMs = Math.min(firstMs ?? dueMs, dueMs);
+  }
+  assert(timers.first()?.dueMs === firstMs, 'Invariant: the first timer is the earliest');
+}

@@ -1,0 +1,162 @@
+// Records the events and refusals of a partition, and keeps the journal within the bounds of the
+// partition's version. Every replica drops the same records at the same entry.
+
+import { createHash } from 'node:crypto';
+import { assert } from '../../base/assert.ts';
+import { allHashes, piecesOf, update } from '../../base/hash-spans.ts';
+import type { CommandEntry, JournalBounds } from '../definition.ts';
+import {
+  type Consumer,
+  forgetGaps,
+  isUpgraded,
+  type Marks,
+  nextPosition,
+  noteDropped,
+  type ReadKind,
+} from './journal-watermarks.ts';
+import { startOf } from './pages.ts';
+import type { JournalRecord, ServiceStore } from './store.ts';
+import type { Version } from './versions.ts';
+
+const defaultBounds = { keptMs: 60_000, keptBytes: 262_144, bytesMax: 16_777_216 } as const;
+
+/** Looking at the oldest record for every new one would cost a database a query each time. */
+const trimPauseMs = 1_000;
+
+const readKinds = ['event', 'refusal'] as const;
+
+/** What a record counts towards the bounds. */
+export function recordBytes({ key, name, data }: JournalRecord): number {
+  return 64 + key.length + name.length + data.length;
+}
+
+export function addRecord(
+  store: ServiceStore,
+  { version, entry }: { readonly version: Version; readonly entry: CommandEntry },
+  { key, kind, name, data, again }: Omit<JournalRecord, 'position' | 'timeMs'>,
+): void {
+  const { marks, timeMs } = store.header;
+  assert(kind !== 'failed' || isUpgraded(marks), 'Invariant: earlier releases know every record');
+  if (marks.origins.some(({ value }) => value === 0))
+    update(marks.origins, allHashes, (origin) => origin || originOf(entry));
+  trimJournal(store, version);
+  const position = nextPosition(marks, entry.index);
+  const record = { position, key, timeMs, kind, name, data };
+  store.journal.append(again === undefined ? record : { ...record, again });
+}
+
+function originOf({ partitionId, index, timestamp }: CommandEntry): number {
+  const seed = ['origin', partitionId, index, timestamp].join();
+  return 1 + createHash('sha256').update(seed).digest().readUInt32BE();
+}
+
+/** Drops the oldest records, as far as the bounds and the consumers allow or demand. */
+export function trimJournal(store: ServiceStore, version: Version): void {
+  const { marks } = store.header;
+  const { trimAtMs } = marks;
+  const bounds = boundsOf(version);
+  if (typeof trimAtMs === 'number') marks.trimAtMs = trim(store, bounds, { trimAtMs });
+  else
+    for (const kind of readKinds)
+      trimAtMs[kind] = trim(store, bounds, { trimAtMs: trimAtMs[kind], kind });
+}
+
+/** Trims one kind, or both before the journal is upgraded. @returns the next `trimAtMs` */
+function trim(
+  { header, journal }: ServiceStore,
+  { keptMs, keptBytes, bytesMax }: Required<JournalBounds>,
+  { trimAtMs, kind }: { readonly trimAtMs: number; readonly kind?: ReadKind },
+): number {
+  const { marks, timeMs, messages } = header;
+  const unsentBytes = messages === undefined ? 0 : journal.tally.bytes.message;
+  let byteCount = kind === undefined ? journal.byteCount - unsentBytes : journal.tally.bytes[kind];
+  const isFull = byteCount > bytesMax;
+  if (!isFull && (byteCount <= keptBytes || timeMs < trimAtMs)) return trimAtMs;
+  const roomBytes = isFull ? bytesMax - bytesMax / 8 : bytesMax;
+  const heldAfter = heldPosition(marks);
+  const guardedAfter = Math.min(...marks.consumers.map((it) => guardedPosition(marks, it, kind)));
+  const last = { event: 0, refusal: 0, failed: 0 };
+  let through = 0;
+  for (const record of journal.after(0, kind)) {
+    if (record.kind === 'message') continue;
+    const isWanted =
+      byteCount <= keptBytes || record.timeMs + keptMs > timeMs || record.position > heldAfter;
+    if (isWanted && byteCount <= roomBytes && record.position > through) break;
+    if (record.position > guardedAfter) break;
+    through = record.position;
+    last[record.kind] = through;
+    byteCount -= recordBytes(record);
+  }
+  assert(byteCount >= 0, 'Invariant: the journal counts its bytes');
+  assert(through <= marks.lastPosition, 'Invariant: no record is above lastPosition');
+  if (through > 0) {
+    for (const each of readKinds) if (last[each] > 0) journal.dropThrough(through, each);
+    noteDropped(marks.droppedEvents, allHashes, last.event);
+    noteDropped(marks.droppedRefusals, allHashes, last.refusal);
+    forgetGaps(marks, last.event);
+  }
+  return timeMs + Math.min(keptMs, trimPauseMs);
+}
+
+export function boundsOf({ definition: { journal = {} } }: Version): Required<JournalBounds> {
+  const { keptMs = defaultBounds.keptMs, keptBytes = defaultBounds.keptBytes } = journal;
+  const { bytesMax = Math.max(defaultBounds.bytesMax, keptBytes) } = journal;
+  return { keptMs, keptBytes, bytesMax };
+}
+
+/** The records above this position are held. */
+function heldPosition(marks: Marks): number {
+  return Math.min(...marks.consumers.map((it) => lowestOf(marks, it, 'event').lowest));
+}
+
+/** A consumer holds the records above `lowest`, but none for hashes in which it has lost some. */
+export function lowestOf(
+  marks: Marks,
+  { positions }: Consumer,
+  kind: ReadKind,
+): { readonly lowest: number; readonly isOvertaken: boolean } {
+  let [lowest, isOvertaken] = [Number.POSITIVE_INFINITY, false];
+  for (const { value, ...range } of piecesOf(positions)) {
+    if (value === 0) continue;
+    const start = startOf(marks, { range, positions, from: 'first', refusals: kind === 'refusal' });
+    if (typeof start === 'string') isOvertaken = true;
+    else lowest = Math.min(lowest, start.lowest);
+  }
+  return { lowest, isOvertaken };
+}
+
+/** For the sake of this consumer, no record of the kind above this position is dropped. */
+function guardedPosition(marks: Marks, consumer: Consumer, kind: ReadKind | undefined): number {
+  if (kind === undefined || !consumer.guarded?.includes(kind)) return Number.POSITIVE_INFINITY;
+  return lowestOf(marks, consumer, kind).lowest;
+}
+
+/** Whether the records that a consumer guards fill the journal. */
+export function isBlocking(store: ServiceStore, version: Version, consumer: Consumer): boolean {
+  const { header, journal } = store;
+  for (const kind of consumer.guarded ?? []) {
+    if (journal.tally.bytes[kind] <= boundsOf(version).bytesMax) continue;
+    const [oldest] = journal.after(0, kind);
+    if (oldest && oldest.position > guardedPosition(header.marks, consumer, kind)) return true;
+  }
+  return false;
+}
+
+/**
+ * The consumer for whose sake no command may run. A command in memory cannot be undone, so it is
+ * refused before it has shown whether it emits anything.
+ */
+export function blockerOf(store: ServiceStore, version: Version): Consumer | undefined {
+  for (const consumer of store.header.marks.consumers)
+    if (consumer.guarded !== undefined && isBlocking(store, version, consumer)) return consumer;
+  return undefined;
+}
+
+/**
+ * Whether refusals take so much room that a journal of an earlier release should be upgraded. That
+ * ends the way back to such a release, and so is not done without need.
+ */
+export function isCrowded({ journal }: ServiceStore, version: Version): boolean {
+  const crowdingBytes = boundsOf(version).bytesMax / 16;
+  return journal.byteCount > crowdingBytes && journal.tally.bytes.refusal > crowdingBytes;
+}

@@ -1,0 +1,89 @@
+// What a replica reports of its unsent and its failed messages, for findings and metrics.
+
+import { thresholds } from '../../../base/thresholds.ts';
+import { durationText } from '../../../base/wording.ts';
+import type { AnyDefinition } from '../../definition.ts';
+import type { Health, MachineFinding } from '../../health.ts';
+import type { Version } from '../versions.ts';
+import { failedName, lostInRecovery, type Message } from './formats.ts';
+import { type Source, serviceNamed } from './outbox.ts';
+import { isFull } from './outgoing-messages.ts';
+
+/** A chain of messages counts as ended after this time without a further message. */
+const chainPauseMs = 10_000;
+
+/** Adds to what the machine itself reports. Without messages it adds nothing. */
+export function withMessages(
+  health: Health | undefined,
+  source: Source,
+  { version, nowMs }: { readonly version: Version; readonly nowMs: number },
+): Health | undefined {
+  const { store, instance } = source;
+  if (store.header.messages === undefined) return health;
+  const { messageCount, failedCounts } = store.journal.tally;
+  const failedCount = failedCounts.get(failedName) ?? 0;
+  const { longChain } = instance;
+  const isLooping = longChain !== undefined && nowMs - longChain.timeMs < chainPauseMs;
+  if (messageCount + failedCount === 0 && !isLooping) return health;
+  const name = shownName(source, '');
+  const [oldest] = store.journal.after(0, 'message');
+  const delayMs = Math.max(0, nowMs - (oldest?.timeMs ?? nowMs));
+  const findings: MachineFinding[] = [...(health?.findings ?? [])];
+  const isBlocking = isFull(store, version);
+  if (oldest !== undefined && (isBlocking || delayMs >= thresholds.messageDelayMs)) {
+    const { command } = JSON.parse(oldest.data) as Message;
+    const receiver = shownName(source, oldest.name);
+    const isKnown = serviceNamed(source, oldest.name) !== undefined;
+    findings.push({
+      cause: 'messages-waiting',
+      severity: isBlocking ? 'critical' : 'warning',
+      summary: `messages of ${name} do not arrive${isBlocking ? ', so the commands that send them are refused' : ''}`,
+      evidence: [
+        `${messageCount} unsent; the oldest, ${command} of ${receiver}, has waited for ${durationText(delayMs)}`,
+      ],
+      nextStep: isKnown
+        ? "See the findings of the receiver, and the event messages-delayed in the log of this partition's leader. Nothing is lost."
+        : `Add ${receiver} to the option machines of every node that has ${name}. Nothing is lost.`,
+    });
+  }
+  if (failedCount > 0)
+    findings.push({
+      cause: 'messages-failed',
+      severity: 'warning',
+      summary: `${name} has messages that have failed without an answer`,
+      evidence: [`${failedCount} kept`],
+      nextStep: `\`kommander messages list ${name}\` lists them, and the log event message-failed has the error of a command that threw. Correct the cause and retry them, or remove them. Those with the code ${lostInRecovery} have no cause to correct, but a retry also repeats the messages that they had sent: see the plan of the recovery.`,
+    });
+  if (isLooping)
+    findings.push({
+      cause: 'messages-looping',
+      severity: 'warning',
+      summary: `${name} gets messages that may be going round without end`,
+      evidence: [
+        `${longChain.command} ran for a message that had ${longChain.hops} before it, each sent by the one before`,
+      ],
+      nextStep:
+        'If the chain is not meant to be so long, deploy a version of the command that ends it. To repeat something for ever, use a timer.',
+    });
+  const gauges: Health['gauges'] = [
+    ...(health?.gauges ?? []),
+    ['messages', messageCount, 'unsent'],
+    ['messages', failedCount, 'failed'],
+    ['message.delay', delayMs / 1_000],
+  ];
+  return { findings, gauges };
+}
+
+/**
+ * The name under which operators know a service: its key in the option `machines`. Only the recipes
+ * have a key that differs from their name.
+ * @param name empty for the service itself
+ */
+function shownName({ instance, versions }: Source, name: string): string {
+  const wanted = name || versions.newest.definition.name;
+  for (const [key, machine] of instance.machines ?? []) {
+    const { definition } = Object(machine) as { readonly definition?: AnyDefinition };
+    if (key !== '' && (name ? definition?.name === name : machine === instance.machine)) return key;
+  }
+  return wanted === '_recipes' ? 'recipeMachine' : (wanted ?? 'stateMachine');
+}

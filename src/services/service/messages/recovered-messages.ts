@@ -1,0 +1,69 @@
+// Applies what `kommander recover` has appended to a log: the messages that their senders have
+// forgotten, and that this partition may have lost. The marks of `receipts.ts` tell which ones it
+// has really lost. Those are kept as failed messages, because only an operator knows what was done
+// about them meanwhile.
+
+import type { AnyDefinition } from '../../definition.ts';
+import { encodeValue } from '../formats.ts';
+import { boundsOf } from '../journal.ts';
+import { upgradeMarks } from '../journal-watermarks.ts';
+import type { Versions } from '../versions.ts';
+import { type Arrival, type Fault, faultOf, keep } from './delivery.ts';
+import { type LostMessage, lostInRecovery, type RecoveryStep } from './formats.ts';
+import { isReceived, noMessageMarks } from './receipts.ts';
+
+/**
+ * A service that repairs itself after a recovery names a command under this key of its definition.
+ * Its lost messages run at once, and then that command runs for each of its keys, with `{ key,
+ * hasLostWrites }`. The service must be keyed and in memory. Only the service of the workflows uses
+ * this.
+ */
+const afterRecoveryKey = Symbol.for('kommander.afterRecovery');
+
+const lost: Fault = { code: lostInRecovery, details: undefined, text: undefined };
+
+export function applyRecovery(arrival: Arrival, versions: Versions, step: RecoveryStep): undefined {
+  const { store, version, entry } = arrival;
+  const command = afterRecoveryOf(versions.newest.definition);
+  if (step.messages.length > 0) upgradeMarks(store.header.marks);
+  for (const [at, given] of step.messages.entries()) {
+    store.header.messages ??= noMessageMarks();
+    if (isReceived(store.header.messages, given.space, given)) continue;
+    const message = { ...given, timestamp: entry.timestamp, firstVersion: version.number };
+    const runs = command !== undefined && canRunUnparsed(arrival, given);
+    const fault = runs ? faultOf(arrival, { ...message, tag: undefined }, at) : lost;
+    // Half of the room for failed messages stays free, or later messages would have to wait. The
+    // recovery's plan lists the messages that are left out.
+    const hasRoom = store.journal.tally.bytes.failed < boundsOf(version).bytesMax / 2;
+    if (fault !== undefined && hasRoom) keep(arrival, given, message, fault);
+  }
+  if (command !== undefined && step.hasLostWrites !== undefined) tellKeys(arrival, command, step);
+}
+
+function afterRecoveryOf(definition: AnyDefinition): string | undefined {
+  return Reflect.get(definition, afterRecoveryKey) as string | undefined;
+}
+
+/**
+ * Schemas run only when a message is relayed, so a message that needs a schema cannot run here. It
+ * is kept as failed, for an operator to retry.
+ */
+function canRunUnparsed({ version }: Arrival, { command, refusal }: LostMessage): boolean {
+  const operation = version.commands.get(command);
+  return operation !== undefined && (refusal !== undefined || !operation.options?.input);
+}
+
+function tellKeys(arrival: Arrival, command: string, step: RecoveryStep): void {
+  const { store, version, entry } = arrival;
+  if (!version.commands.has(command)) return;
+  const { timeMs } = store.header;
+  // The order of a map's keys depends on the partition's splits and merges, so they are sorted.
+  const keys = [...(store.state as ReadonlyMap<string, unknown>).keys()].sort();
+  for (const [at, key] of keys.entries()) {
+    const input = encodeValue({ key, hasLostWrites: step.hasLostWrites });
+    arrival.run(
+      { version, entry, ordinal: step.messages.length + at, key, timeMs },
+      { key, id: command, dueMs: timeMs, command, input },
+    );
+  }
+}

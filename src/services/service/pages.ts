@@ -1,0 +1,151 @@
+// Reads a page of one replica's journal for a subscription, and judges the subscription's position.
+// A state machine does not know the hashes of its keys, so the subscription leaves out the records
+// that it has had.
+
+import {
+  isRange,
+  isSpans,
+  only,
+  overlay,
+  piecesOf,
+  type SpanRange,
+  type Spans,
+} from '../../base/hash-spans.ts';
+import {
+  type Claim,
+  consumerIn,
+  type Deliveries,
+  firstPosition,
+  type Marks,
+  type PositionGap,
+  passGaps,
+  stretchWithin,
+} from './journal-watermarks.ts';
+import type { JournalRecord, ServiceStore } from './store.ts';
+
+const pageLimits = { countMax: 512, lengthMax: 262_144 } as const;
+
+/** Where hashes begin that have no position yet. */
+export const beginnings = ['first', 'oldest', 'now'] as const;
+export type Beginning = (typeof beginnings)[number];
+
+/** Why a position cannot be continued. */
+export type Loss = 'dropped' | 'foreign' | 'lost';
+
+export interface Place {
+  /** All hashes of the partition. */
+  readonly range: SpanRange;
+  readonly positions: Spans;
+  readonly from: Beginning;
+  readonly refusals: boolean;
+}
+
+export interface PageRequest extends Place {
+  readonly origins: Spans;
+  /** Reads from this consumer's positions instead. */
+  readonly consumer: string | undefined;
+  /** Where a consumer's reading goes on if that is further; it may be beyond the last position. */
+  readonly ahead?: Spans;
+  /** Leaves out the records of other keys. Earlier releases ignore it. */
+  readonly key?: string;
+  /** Asks for no records. */
+  readonly isProbe: boolean;
+}
+
+export interface Page {
+  /** The positions after which the page begins; 0 outside the range. */
+  readonly positions: Spans;
+  readonly origins: Spans;
+  readonly leaps: readonly PositionGap[];
+  /** Records of the same position are in the same page. */
+  readonly records: readonly JournalRecord[];
+  readonly through: number;
+  readonly isLast: boolean;
+  /** Undefined unless the consumer has a position for the whole range, and is no hold. */
+  readonly claims: readonly Claim[] | undefined;
+  readonly deliveries?: Deliveries | undefined;
+  readonly timeMs: number;
+}
+
+/** The request may come from any client of the network. @throws TypeError */
+export function pageOf({ header, journal }: ServiceStore, given: unknown): Page | Loss {
+  const request = checkedRequest(given);
+  const { range, refusals, isProbe } = request;
+  const { marks, timeMs } = header;
+  const named = request.consumer === undefined ? undefined : consumerIn(marks, request.consumer);
+  const consumer = named?.isHold === false ? named : undefined;
+  const positions = only(consumer?.positions ?? request.positions, range);
+  if (request.ahead !== undefined)
+    overlay(positions, range, request.ahead, (at, to) => {
+      return at && Math.max(at, Math.min(to, marks.lastPosition));
+    });
+  const isForeign = piecesOf(request.origins, range).some(
+    (piece) =>
+      piece.value > 0 && piecesOf(marks.origins, piece).some(({ value }) => value !== piece.value),
+  );
+  const start = isForeign ? 'foreign' : startOf(marks, { ...request, positions });
+  if (typeof start === 'string') return start;
+  const records: JournalRecord[] = [];
+  let [through, count, length, isLast] = [start.lowest, 0, 0, !isProbe];
+  for (const record of isProbe ? [] : journal.after(start.lowest)) {
+    const isFull = count >= pageLimits.countMax || length >= pageLimits.lengthMax;
+    isLast = !isFull || record.position === through;
+    if (!isLast) break;
+    [through, count] = [record.position, count + 1];
+    if (record.kind !== 'event' && !(record.kind === 'refusal' && refusals)) continue;
+    if (record.again !== undefined && record.again.consumer !== consumer?.name) continue;
+    if (request.key !== undefined && record.key !== request.key) continue;
+    records.push(record);
+    length += record.key.length + record.data.length;
+  }
+  const isKnown = piecesOf(positions, range).every(({ value }) => value > 0);
+  return {
+    positions: start.positions,
+    origins: only(marks.origins, range),
+    leaps: marks.leaps.flatMap((gap) => stretchWithin(gap, range)),
+    records,
+    through: isLast ? marks.lastPosition : through,
+    isLast,
+    claims: isKnown ? consumer?.claims : undefined,
+    deliveries: consumer?.deliveries,
+    timeMs,
+  };
+}
+
+/** The positions at which reading goes on, and the lowest of them. */
+export function startOf(
+  marks: Marks,
+  { range, positions: given, from, refusals }: Place,
+): { readonly positions: Spans; readonly lowest: number } | Loss {
+  const { lastPosition, leaps } = marks;
+  const isLost =
+    piecesOf(given, range).some(({ value }) => value > lastPosition) ||
+    leaps
+      .flatMap((gap) => stretchWithin(gap, range))
+      .some((gap) =>
+        piecesOf(given, gap).some(({ value }) => gap.after < value && value < gap.through),
+      );
+  if (isLost) return 'lost';
+  const dropped = only(marks.droppedEvents, range);
+  if (refusals) overlay(dropped, range, marks.droppedRefusals, Math.max);
+  const positions = only(given, range);
+  overlay(positions, range, dropped, (position, oldest) => {
+    return position || { first: firstPosition, oldest, now: lastPosition }[from];
+  });
+  passGaps(positions, leaps);
+  const pieces = piecesOf(positions, range);
+  if (pieces.some((piece) => piecesOf(dropped, piece).some(({ value }) => value > piece.value)))
+    return 'dropped';
+  return { positions, lowest: pieces.reduce((low, { value }) => Math.min(low, value), Infinity) };
+}
+
+export function isPlace(value: unknown): value is Place {
+  const { range, positions, from } = (value ?? {}) as Place;
+  return isRange(range) && isSpans(positions) && beginnings.includes(from);
+}
+
+function checkedRequest(given: unknown): PageRequest {
+  const { origins, ahead = origins } = Object(given) as PageRequest;
+  if (isPlace(given) && isSpans(origins) && isSpans(ahead)) return given as PageRequest;
+  throw new TypeError('the request for a page of events is not valid');
+}

@@ -1,0 +1,20 @@
+// Applies an entry a second time, for a store that has lost the entry's changes after the caller
+// was answered. The node already knows the outcome, the bugs and the changed keys, so the
+// repetition reports nothing.
+
+import type { CommittedEntry } from '../../ports/state-machine.ts';
+import { noOutcomes } from '../commands/recent-outcomes.ts';
+import { applyEntry, type Replica } from './apply-entry.ts';
+import { noteCode } from './code-ids.ts';
+import { SchemaRunner } from './messages/schema-runner.ts';
+
+/** @returns as `applyEntry` */
+export function repeatEntry(replica: Replica, entry: CommittedEntry): unknown {
+  const { versions, store } = replica;
+  const { machine } = replica.instance;
+  const instance = { machine, state: store.state, outcomes: noOutcomes() };
+  const unheard = { versions, store, instance, failedTimers: {}, schemas: new SchemaRunner() };
+  const outcome = applyEntry(unheard, entry);
+  if (versions.newest.definition._code !== undefined) noteCode(versions, store.header);
+  return outcome;
+}

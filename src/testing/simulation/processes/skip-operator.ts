@@ -1,0 +1,34 @@
+// Simulates the operator of a service with an entry that stops all replicas. The operator skips the
+// entry that a node has named, or only restarts that node, which may then learn the skip from its
+// peers. `skipEntry` runs on the node's disk, so a crash or a failed write can strike it too.
+
+import { isKommanderError } from '../../../base/errors.ts';
+import { skipEntry } from '../../../offline/skip-entry.ts';
+import { streamOf } from '../plan/options.ts';
+import { watchedWal } from '../records/durable-view.ts';
+import type { Life, World } from '../world.ts';
+
+/** At one in this many stops, the operator only restarts the node. */
+const restartOneIn = 3;
+
+/** @returns whether the simulation expects this stop */
+export function tryOrderSkip(world: World, { seat, number }: Life, error: unknown): boolean {
+  const isExpected = (world.play?.stopsAll ?? world.play?.failsAt) !== undefined;
+  if (!isExpected || !isKommanderError(error, 'APPLY_FAILED')) return false;
+  const { entry } = error.details;
+  const random = streamOf(world.settings.seed, `skip ${seat.nodeId} ${number}`);
+  if (random.below(restartOneIn) > 0) seat.entryToSkip = entry;
+  return entry !== undefined;
+}
+
+export async function skipIfOrdered({ seat, clock }: Life): Promise<void> {
+  const { entryToSkip: entry } = seat;
+  if (entry === undefined) return;
+  seat.entryToSkip = undefined;
+  await skipEntry({ wal: watchedWal(seat.disk.wal(clock), seat.durable), entry }).catch(
+    (error: unknown) => {
+      // The node was killed before it had stored its stop, and will name the entry again.
+      if (!isKommanderError(error, 'INVALID_OPTION')) throw error;
+    },
+  );
+}

@@ -1,0 +1,216 @@
+// What a retry does to the history of a run, and when that cannot be safe. If an undo has failed,
+// the retry only repeats it. Otherwise the run goes forward again: what has failed or was undone
+// leaves the history, and so do the sleeps and the caught errors that followed something undone.
+// If anything else has followed it, the retry is refused. All other outcomes stay.
+
+import { assert } from '../../base/assert.ts';
+import { type Follower, followersIn } from './followers.ts';
+import { accountsOf, reasonOf } from './remaining-effects.ts';
+import {
+  type Change,
+  type Entry,
+  hasEffect,
+  isEffectNote,
+  isFinal,
+  isStop,
+  isUndo,
+  lacksResult,
+  noteOf,
+  type Run,
+  stepOf,
+  undoPrefix,
+} from './state.ts';
+
+/** How many names a refusal lists. */
+const namedMax = 3;
+
+/** The circumstances of a retry. */
+export interface Rewinding {
+  /** Of the service. Version 2 keeps whatever has followed an undone step. */
+  readonly version: number;
+  /** It keeps whatever has followed an undone step, and is never refused. */
+  readonly isForced?: boolean | undefined;
+  /** The run is a child, and all of it has followed something that its parent has undone. */
+  readonly followsUndone?: boolean | undefined;
+}
+
+/** Whether a retry would only repeat undos. */
+export function hasFailedUndos({ history, isForced, isStopping }: Run): boolean {
+  // A forced cancellation may have cut an undo short, which has then left no entry.
+  return (isForced === true && isStopping === true) || failedUndosIn(history).size > 0;
+}
+
+/** Why going forward again could repeat or forget an effect; undefined if it could not. */
+export function obstacleToRetry(run: Run, how: Rewinding): string | undefined {
+  const { history } = run;
+  const call = run.waits?.find(({ kind }) => kind === 'call');
+  if (call !== undefined) return `its call "${call.name}" has not been answered yet`;
+  if (hasFailedUndos(run)) return undefined;
+  const sequels = sequelsIn(history).slice(0, namedMax);
+  if (sequels.length > 0)
+    return `on its way to the failure it has done ${sequels.map((name) => `"${name}"`).join(', ')}, which may be a compensation, and which a retry would neither undo nor take into account`;
+  const dropped = droppedIn(history);
+  const child = history.find(({ name, obstacle }) => obstacle !== undefined && dropped.has(name));
+  if (child !== undefined)
+    return `its child "${stepOf(child.name)}" cannot be retried: ${child.obstacle}`;
+  if (how.version <= 2) return undefined;
+  const kept = followersIn(run, dropped, how).find(({ kept }) => kept !== undefined);
+  return kept && refusalFor(kept);
+}
+
+function refusalFor({ kept, after }: Follower): string {
+  const undone = after === undefined ? 'something of its parent' : `"${after}"`;
+  return `it would keep ${kept}, which came after ${undone} and may rely on it, although that was undone and runs again. To do everything again, remove the run and start it again`;
+}
+
+/** Names the first thing that a retry of a run would keep; undefined if it would keep nothing. */
+export function firstKeptOf(run: Run): string | undefined {
+  const all = followersIn(run, droppedIn(run.history), { followsUndone: true });
+  return all.find(({ kept }) => kept !== undefined)?.kept;
+}
+
+/** Removes from the history what is to run again. */
+export function rewind(run: Run, how: Rewinding, timeMs: number): void {
+  const failedUndos = failedUndosIn(run.history);
+  run.isStopping = hasFailedUndos(run);
+  if (run.isStopping) return drop(run, ({ name }) => failedUndos.has(name));
+  const dropped = droppedIn(run.history);
+  const followers = how.version > 2 && !how.isForced ? followersIn(run, dropped, how) : [];
+  for (const { name, kept } of followers) {
+    assert(kept === undefined, 'a retry keeps nothing that has followed an undone step');
+    dropped.add(name).add(undoPrefix + name);
+  }
+  const accounts = accountsOf(run.history);
+  const children = new Set(
+    run.history.filter(({ kind }) => kind === 'child').map(({ name }) => name),
+  );
+  const isOfUndone = ({ target = '' }: Entry): boolean =>
+    dropped.has(stepOf(target)) && accounts.get(stepOf(target))?.isUndone === true;
+  drop(run, (entry) => {
+    if (isEffectNote(entry)) return entry.kind === 'unused' || isOfUndone(entry);
+    return isStop(entry) || dropped.has(entry.name);
+  });
+  const addNote = (note: Change): void => {
+    run.history.push({ ...note, atMs: timeMs, isOptional: true });
+    run.size += note.size;
+  };
+  if (how.version > 2)
+    for (const note of reachedNotesOf(run, { dropped, children, followers })) addNote(note);
+  for (const name of dropped) {
+    const account = accounts.get(name);
+    if (account === undefined) continue;
+    // A step that was not undone keeps its idempotency key, because it may have taken effect. A
+    // child always keeps its id, so that the same run is resumed.
+    if (account.isUndone && !children.has(name)) {
+      run.repeats ??= new Map();
+      run.repeats.set(name, (run.repeats.get(name) ?? 0) + 1);
+    }
+    if (reasonOf(account, false) === undefined) continue;
+    // The entries that have told of this effect are gone, so a note keeps it on record.
+    // Nor can anybody tell any more when it began, so every signal may have followed it.
+    const isCause = how.version > 2 && account.hasUndo && !children.has(name);
+    addNote({ ...noteOf('lost', name, account.hasUndo), ...(isCause && { since: 0 }) });
+  }
+}
+
+/**
+ * Without these notes, `flow.hasPassed` would take a name that has left the history for one that
+ * the run has skipped. A child gets one at every retry, because its notes are counted.
+ */
+function reachedNotesOf(
+  { history }: Run,
+  rewound: {
+    readonly dropped: ReadonlySet<string>;
+    readonly children: ReadonlySet<string>;
+    readonly followers: readonly Follower[];
+  },
+): Change[] {
+  const { dropped, children, followers } = rewound;
+  const noted = new Set(history.filter(({ kind }) => kind === 'reached').map((it) => it.target));
+  const following = new Set(followers.map(({ name }) => name));
+  return [...dropped]
+    .filter((name) => !isUndo(name) && (children.has(name) || !noted.has(name)))
+    .map((name) => ({
+      ...noteOf('reached', name),
+      ...(children.has(name) && following.has(name) && { followsUndone: true }),
+    }));
+}
+
+function lastEntriesIn(history: readonly Entry[]): Entry[] {
+  const named = history.filter(({ name }) => name !== '');
+  return [...new Map(named.map((entry) => [entry.name, entry])).values()];
+}
+
+function failedUndosIn(history: readonly Entry[]): Set<string> {
+  const undos = lastEntriesIn(history).filter(({ name }) => isUndo(name));
+  return new Set(undos.filter(({ state }) => state !== 'done').map(({ name }) => name));
+}
+
+/** The names that run again when the run goes forward. */
+function droppedIn(history: readonly Entry[]): Set<string> {
+  const stopAt = history.findIndex(isStop);
+  const dropped = new Set<string>();
+  const { target } = history[stopAt] ?? {};
+  if (target !== undefined) dropped.add(target);
+  // The function has not seen these failures, which the run's own stop or end may have caused. So
+  // their steps run again.
+  const unused = new Set(history.filter(({ kind }) => kind === 'unused').map((it) => it.target));
+  for (const [at, { name, state }] of history.entries()) {
+    const isUnseen = (stopAt !== -1 && at > stopAt) || unused.has(name);
+    if (isUnseen && state === 'failed' && name !== '') dropped.add(name);
+  }
+  const last = lastEntriesIn(history);
+  for (const entry of last)
+    if (!isFinal(entry) || entry.kind === 'place' || lacksResult(entry)) dropped.add(entry.name);
+  // A failure that the function has caught stays, even if a late result of its step was undone.
+  const caught = new Set(
+    last
+      .filter(({ name, state }) => state === 'failed' && !dropped.has(name))
+      .map(({ name }) => name),
+  );
+  for (const { name } of last)
+    if (isUndo(name) && !caught.has(stepOf(name))) dropped.add(name).add(stepOf(name));
+  return dropped;
+}
+
+/**
+ * The names of what the function has done in response to the outcomes that a retry replaces, such
+ * as a refund in a `catch`. The worker lists them in the entry of the failure. A worker of release
+ * 0.4.0 does not; then every effect counts that lies between the failed step and the failure of the
+ * run.
+ */
+function sequelsIn(history: readonly Entry[]): string[] {
+  const stopAt = history.findIndex(isStop);
+  const { value, target }: Partial<Change> = history[stopAt] ?? {};
+  if (Array.isArray(value)) return value.map(String);
+  if (target === undefined) return [];
+  const failedAt = history.findLastIndex(({ name }) => name === target);
+  const earlier = new Set(history.slice(0, failedAt + 1).map(({ name }) => name));
+  const accounts = accountsOf(history);
+  const later = history
+    .slice(failedAt + 1, stopAt)
+    .filter((entry) => hasEffect(entry) && !earlier.has(entry.name));
+  return [...new Set(later.map(({ name }) => name))].filter((name) => {
+    const account = accounts.get(name);
+    return account !== undefined && reasonOf(account, false) !== undefined;
+  });
+}
+
+function drop(run: Run, isDropped: (entry: Entry) => boolean): void {
+  const history: Entry[] = [];
+  /** For each old position, the new one. */
+  const positions: number[] = [];
+  let isOptional = false;
+  for (const entry of run.history) {
+    positions.push(history.length);
+    if (isDropped(entry)) {
+      isOptional = true;
+      run.size -= entry.size;
+    } else if (!isOptional) history.push(entry);
+    else {
+      const since = entry.since === undefined ? undefined : { since: positions[entry.since] };
+      history.push({ ...entry, isOptional, ...since });
+    }
+  }
+  run.history = history;
+}

@@ -1,0 +1,185 @@
+// The commands of applications and operators: they start, cancel, retry and remove runs.
+
+import type { Refusal } from '../../index.ts';
+import { isSameValue, stored } from '../values.ts';
+import { forgetId, recalledId } from './ids.ts';
+import type { Forcible, Retry, Start } from './inputs.ts';
+import { releaseChildren } from './messages.ts';
+import { hasFailedUndos, obstacleToRetry, type Rewinding, rewind } from './retry-history.ts';
+import { addRun, arrive, endRun, entryOf, lease, removeRun, reopen, setStatus } from './runs.ts';
+import { runAt } from './shard-runs.ts';
+import {
+  type Ending,
+  isEnd,
+  keyOf,
+  lineOf,
+  noteOf,
+  type Run,
+  type RunName,
+  sizeOf,
+  type Turn,
+} from './state.ts';
+import { endingOf, progressOfId, type Versions, versionsOf } from './views.ts';
+import { stopWaits } from './waits.ts';
+
+/** The answer to a start. */
+export interface Started extends Versions {
+  readonly stamp: string;
+  /** The token of the lease, if the start has claimed the run for the caller's worker. */
+  readonly token?: number;
+  readonly ending?: Ending | undefined;
+}
+
+/** Starts a run. If a run with this id and input exists, it only tells how far that run is. */
+export function start(turn: Turn, given: Start): Started | Refusal<'OTHER_INPUT', undefined> {
+  const known = runAt(turn.shard, keyOf(given));
+  if (known !== undefined)
+    return isSameValue(known.input, given.input)
+      ? { stamp: known.stamp, ending: endingOf(known) }
+      : turn.context.refuse('OTHER_INPUT');
+  const recalled = recalledId(turn.shard.ids, keyOf(given), turn.context.timeMs);
+  if (recalled !== undefined)
+    return recalled.hasInput(stored('the input', given.input).value)
+      ? progressOfId(keyOf(given), recalled.outcome)
+      : turn.context.refuse('OTHER_INPUT');
+  const run = newRun(turn, given);
+  if (given.leaseMs !== undefined) {
+    const token = lease(turn, run, given.leaseMs, given.codeMark);
+    return { stamp: run.stamp, token, ...versionsOf(turn.version) };
+  }
+  setStatus(turn, run, 'ready');
+  return { stamp: run.stamp };
+}
+
+/** Adds a run without a history. The caller gives it its first status. */
+export function newRun({ shard, context }: Turn, given: Start): Run {
+  const key = keyOf(given);
+  const { value: input, size } = stored('the input', given.input);
+  const uid = context.newId();
+  const run: Run = {
+    key,
+    uid,
+    stamp: uid,
+    input,
+    inputSize: size,
+    startedAtMs: context.timeMs,
+    status: 'waiting',
+    sinceMs: context.timeMs,
+    history: [],
+    size: sizeOf(key, size),
+    waits: undefined,
+    lossCount: 0,
+    ...(given.idLifetimeMs !== undefined && { idLifetimeMs: given.idLifetimeMs }),
+  };
+  addRun(shard, run);
+  return run;
+}
+
+/** Stops a run's children, and has a worker undo its steps. @returns whether it had not ended */
+export function cancel(turn: Turn, run: Run, { force }: Pick<Forcible, 'force'>): boolean {
+  if (isEnd(run.status)) return false;
+  if (run.isToGoOn) run.isToGoOn = false;
+  if (force) noteForced(turn, run);
+  if (force || !needsWorker(run)) endRun(turn, run, { status: 'cancelled' });
+  else if (!run.isStopping) {
+    arrive(turn, run, { name: '', kind: 'cancel', state: 'done', size: sizeOf('') });
+    stopWaits(turn, run);
+  }
+  return true;
+}
+
+/** Whether a cancelled run has something to undo or to wait for, or may have. */
+function needsWorker({ status, lossCount, history, waits = [], parent }: Run): boolean {
+  if (status === 'running' || lossCount > 0 || history.some(({ hasUndo }) => hasUndo)) return true;
+  // A parent begins its undos when this run has ended, so nothing may be under way by then.
+  return waits.some(({ kind }) => kind === 'child' || (kind === 'call' && parent !== undefined));
+}
+
+/**
+ * Notes the running steps as lost. The worker may have begun more steps than it has reported, so a
+ * note without a name follows.
+ */
+function noteForced(turn: Turn, run: Run): void {
+  run.isForced = true;
+  if (run.status !== 'running' && run.lossCount === 0) return;
+  const names = turn.shard.leases.get(run.key)?.steps?.map(({ name }) => name) ?? [];
+  for (const name of [...names, undefined])
+    run.history.push(entryOf(turn, run, noteOf('lost', name)));
+}
+
+/**
+ * Lets a failed or stuck run go on. @returns whether it was one, or was in doubt after a recovery
+ */
+export function retry(
+  turn: Turn,
+  run: Run,
+  { force = false, hasParentCompleted }: Omit<Retry, keyof RunName> = {},
+): boolean | Refusal<'RETRY_UNSAFE', string> {
+  if (run.status === 'stuck') {
+    forgiveLosses(run);
+    setStatus(turn, run, 'ready');
+    return true;
+  }
+  // After a recovery, this is how an operator says that a run is right to wait.
+  if (run.status !== 'failed') return lineOf(turn.shard, run).doubted?.delete(run.key) === true;
+  const { version } = turn;
+  const isAlone = version > 2 && hasParentCompleted === true;
+  const refusalOf = isAlone ? obstacleToRetry : refusalOfRetry;
+  const obstacle = force ? undefined : refusalOf(run, { version });
+  if (obstacle !== undefined) return turn.context.refuse('RETRY_UNSAFE', obstacle);
+  if (isAlone) run.parent = undefined;
+  resume(turn, run, { isForced: force });
+  return true;
+}
+
+/** Why an operator's retry of a failed run is refused; undefined if it is not. */
+export function refusalOfRetry(run: Run, how: Pick<Rewinding, 'version'>): string | undefined {
+  if (run.parent === undefined || hasFailedUndos(run)) return obstacleToRetry(run, how);
+  // Its parent has seen the failure, and may have undone the work that the child was a part of.
+  return how.version > 2
+    ? `it is a child of the run ${run.parent.run}, which may have undone what this run belongs to. If this run's error has failed that run, retry that run instead`
+    : `it is a child of the run ${run.parent.run}, which no longer waits for it; a retry of that run resumes this one`;
+}
+
+/** Rewinds a run that has failed or was cancelled, and makes it ready. */
+export function resume(turn: Turn, run: Run, how: Omit<Rewinding, 'version'>): void {
+  const { isForced = false } = how;
+  reopen(turn, run);
+  forgiveLosses(run);
+  rewind(run, { ...how, version: turn.version }, turn.context.timeMs);
+  // Answers to the earlier history must not end the waits of this one.
+  run.stamp = turn.context.newId();
+  run.waits = undefined;
+  run.hasStoppedChildren = false;
+  run.isForced = false;
+  run.isRetryForced = isForced;
+}
+
+/**
+ * `lossCount` stays at 1 if it was higher, so that the next worker still knows that steps may have
+ * run unseen.
+ */
+function forgiveLosses(run: Run): void {
+  run.lossCount = Math.min(run.lossCount, 1);
+  if (run.stuckCount !== undefined) run.stuckCount = 0;
+}
+
+/** Frees an id for a new start. @returns whether its run had ended */
+export function free(turn: Turn, name: RunName): boolean | Refusal<'NO_SUCH_RUN', undefined> {
+  const { shard, context } = turn;
+  const key = keyOf(name);
+  const run = runAt(shard, key);
+  if (run !== undefined) return remove(turn, run);
+  if (recalledId(shard.ids, key, context.timeMs) === undefined)
+    return context.refuse('NO_SUCH_RUN');
+  forgetId(shard.ids, key);
+  return true;
+}
+
+/** Deletes a run. @returns whether it had ended, and so is deleted */
+export function remove(turn: Turn, run: Run): boolean {
+  if (!isEnd(run.status)) return false;
+  if (run.isPinned) releaseChildren(turn, run);
+  removeRun(turn.shard, run);
+  return true;
+}

@@ -1,0 +1,89 @@
+// Compares what a function has asked for with what its history says was done. The answers go into
+// the history, where the service needs them, or into the report of `check`.
+
+import { isBug, isInDoubt } from '../problems.ts';
+import { accountsOf, reasonOf } from '../service/remaining-effects.ts';
+import { hasEffect, isUndo, undoPrefix } from '../service/state.ts';
+import { isSameValue } from '../values.ts';
+import type { Replay } from './replay.ts';
+import type { Task } from './tasks.ts';
+import { isUnheard } from './traces.ts';
+
+/** One name is enough to refuse a retry, and a few tell the operator where to look. */
+const sequelsMax = 10;
+
+/**
+ * The effects without an undo that the function has begun because of outcomes that a retry would
+ * replace. These are called sequels. Nobody can tell a refund from a notification, so all of them
+ * count.
+ */
+export function sequelsOf(replay: Replay): string[] {
+  const fromRound = firstReplacedRound(replay);
+  return replay.effects
+    .filter(({ task, round }) => round >= fromRound && !task.undo && mayHaveEffect(replay, task))
+    .slice(0, sequelsMax)
+    .map(({ task }) => task.name);
+}
+
+function firstReplacedRound({ mistake, thrown, effects, outcomeRounds }: Replay): number {
+  const { target } = mistake ?? thrown ?? {};
+  if (target !== undefined) return outcomeRounds.get(target) ?? Infinity;
+  if (mistake !== undefined || thrown === undefined || isBug(thrown.error)) return Infinity;
+  // The function has decided to fail, perhaps because of the result of a step with an undo, which a
+  // retry will run again. From version 3 on, the service sees that by itself.
+  const undone = effects.filter(({ task }) => task.undo !== undefined);
+  return Math.min(...undone.map(({ task }) => outcomeRounds.get(task.name) ?? Infinity));
+}
+
+function mayHaveEffect({ records, fresh }: Replay, task: Task): boolean {
+  const entry = records.get(task.name)?.entry;
+  if (entry === undefined) return !fresh.has(task) || records.lost.has(task.name);
+  if (entry.state !== 'failed') return true;
+  return task.kind === 'child' ? entry.left !== 'nothing' : isInDoubt(entry.error);
+}
+
+/**
+ * What has taken effect although the function has returned without its result: it has lost a race,
+ * or the function has taken another way after a retry.
+ *
+ * @param removed the names that the code has dropped on purpose
+ */
+export function unusedOf(replay: Replay, removed: readonly string[] = []): string[] {
+  const { records, effects, outcomeRounds } = replay;
+  const losers = new Set<string>();
+  for (const { task, answer } of effects) if (isUnheard(answer.trace)) losers.add(task.name);
+  const unused: string[] = [];
+  for (const entry of records.entries) {
+    const { name, state } = entry;
+    if (!hasEffect(entry) || state !== 'done' || isUndo(name)) continue;
+    if (losers.has(name) || !(outcomeRounds.has(name) || removed.includes(name))) unused.push(name);
+  }
+  return unused;
+}
+
+/** A sentence for each effect that should have been undone, and whose undo has not been tried. */
+export function untriedUndosOf({ records }: Replay): string[] {
+  return [...accountsOf(records.entries)].flatMap(([name, account]) => {
+    if (!account.hasUndo || account.left !== undefined || records.has(undoPrefix + name)) return [];
+    const reason = reasonOf(account, false);
+    if (reason === undefined) return [];
+    return reason === 'unknown'
+      ? `"${name}" may have taken effect, and is not undone`
+      : `"${name}" is not undone, because the code no longer has its undo`;
+  });
+}
+
+/** Names a call or child that the code would now send otherwise than it was sent. */
+export function changedInputOf({ records, effects }: Replay): string | undefined {
+  for (const { task } of effects) {
+    const { name, kind, wait } = task;
+    const sent = records.get(name)?.first;
+    // After a retry, an input may come from a step that has run again.
+    if (wait === undefined || sent?.state !== 'waiting' || sent.isOptional) continue;
+    const isSame = sent.target === wait.target && sent.command === wait.command;
+    if (isSame && isSameValue(sent.value, wait.value)) continue;
+    const other = isSame ? 'input' : kind === 'call' ? 'command' : 'workflow';
+    return `the ${kind} "${name}" has run with another ${other} than the code gives it now. It will not run again, and its undo gets what was sent. Make sure that the rest of the function fits that, or compute the input in a step`;
+  }
+  return undefined;
+}

@@ -1,0 +1,66 @@
+// What a release has stored opens whole and takes new writes. The releases themselves wrote the
+// archives in test/fixtures/releases, so these files never change.
+
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { existsSync, globSync } from 'node:fs';
+import { basename, dirname, join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { releases } from './upgrades/releases.ts';
+import { assertLeasesWhole } from './upgrades/stored-leases.ts';
+import { assertLibraryWhole } from './upgrades/stored-library.ts';
+import { assertPostingsWhole } from './upgrades/stored-postings.ts';
+import { assertSalesWhole } from './upgrades/stored-sales.ts';
+import { assertFixedServersWhole, assertServersWhole } from './upgrades/stored-servers.ts';
+import { assertServicesWhole } from './upgrades/stored-services.ts';
+
+const fixtures = join(import.meta.dirname, '../fixtures/releases');
+
+/** The check of each archive, by its release and name. */
+const checks: Readonly<Record<string, (t: TestContext, directory: string) => Promise<void>>> = {
+  '98b10a7/rocksdb': assertFixedServersWhole,
+  '98b10a7/segment': assertFixedServersWhole,
+  '98b10a7/sqlite': assertFixedServersWhole,
+  'e37f017/library-segment': assertLibraryWhole,
+  'e37f017/library-sqlite': assertLibraryWhole,
+  'e37f017/server-segment': assertServersWhole,
+  'e6bd94c/library-segment': assertServicesWhole,
+  'e6bd94c/library-sqlite': assertServicesWhole,
+  'e6bd94c/server-segment': assertLeasesWhole,
+  '7c0c24c/library-segment': assertPostingsWhole,
+  '7c0c24c/library-sqlite': assertPostingsWhole,
+  '9068625/library-segment': assertSalesWhole,
+  '9068625/library-sqlite': (t, directory) => assertSalesWhole(t, directory, { endsRuns: true }),
+};
+
+/** The one archive of each release that every run of the tests opens. */
+const quickNames = [
+  '98b10a7/segment',
+  'e37f017/library-segment',
+  'e6bd94c/library-segment',
+  '7c0c24c/library-segment',
+  '9068625/library-segment',
+];
+
+test('every release has one archive in the quick tests, and every archive has a check', () => {
+  const quick = Object.keys(checks).filter((name) => quickNames.includes(name));
+  assert.deepEqual(quick.map(dirname), [...releases.keys()]);
+  assert.deepEqual(
+    globSync('*/*', { cwd: fixtures }).sort(),
+    Object.keys(checks)
+      .map((name) => join(`${name}.tar.xz`))
+      .sort(),
+  );
+});
+
+for (const [name, check] of Object.entries(checks)) {
+  const mark = quickNames.includes(name) ? '' : ' (slow)';
+  test(`what a release stored in ${name} opens whole, and takes new writes${mark}`, async (t) => {
+    const directory = temporaryDirectory(t);
+    execFileSync('tar', ['xJf', join(fixtures, `${name}.tar.xz`), '-C', directory]);
+    // The later archives have a folder of their own name.
+    const inner = join(directory, basename(name));
+    await check(t, existsSync(inner) ? inner : directory);
+  });
+}

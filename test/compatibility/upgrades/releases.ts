@@ -1,0 +1,42 @@
+// The releases from which a cluster can be upgraded, taken from the history of the repository.
+// Node.js runs the sources of each with the packages that it names.
+
+import { execFileSync } from 'node:child_process';
+import { cpSync, existsSync, mkdirSync, symlinkSync } from 'node:fs';
+import { join } from 'node:path';
+import { must } from '../../../src/base/assert.ts';
+import { linkPackages, releaseParts, unpackCommit } from '../../support/release-files.ts';
+
+/** The generation of each release, by its commit. */
+export const releases: ReadonlyMap<string, number> = new Map([
+  ['98b10a7', 1],
+  ['e37f017', 5],
+  ['e6bd94c', 6],
+  ['7c0c24c', 7],
+  ['9068625', 8],
+]);
+
+const root = join(import.meta.dirname, '../../..');
+/** The module that loads most of a server: since release 0.3.0, and before it. */
+const servePaths = ['src/server/serve/serve.ts', 'src/server/serve.ts'];
+
+/**
+ * Copies a release, or without `commit` the present files, into `parent`.
+ * @returns the script of its command line
+ */
+export function checkOut(parent: string, commit?: string): string {
+  const directory = join(parent, commit ?? 'present');
+  mkdirSync(directory);
+  if (commit === undefined) {
+    for (const part of releaseParts)
+      cpSync(join(root, part), join(directory, part), { recursive: true });
+    symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'));
+  } else {
+    unpackCommit(commit, directory);
+    linkPackages(commit, directory);
+  }
+  // Fills the cache of compiled modules once, for all nodes.
+  const serve = servePaths.map((path) => join(directory, path)).find(existsSync);
+  execFileSync(process.execPath, [must(serve, 'every release has a server')]);
+  return join(directory, 'src/server/main.ts');
+}

@@ -1,0 +1,181 @@
+// The pages that build the wallet are followed as a reader follows them: in one directory, writing
+// each fence that is marked file=NAME, or making the edits of such a ```diff, and typing each line
+// of ```sh run in turn. The ```text output behind such a fence is what its lines print, … for
+// anything. They use the built package: `npm test` builds first.
+// Slow: it starts and restarts clusters of processes.
+
+import assert from 'node:assert/strict';
+import { type ChildProcess, execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { readFile } from 'node:fs/promises';
+import { connect } from 'node:net';
+import path from 'node:path';
+import { test } from 'node:test';
+import { promisify } from 'node:util';
+import {
+  complaintsOfCompiler,
+  endOf,
+  fencesOf,
+  fileOf,
+  filesOf,
+  inDirectory,
+  isLike,
+  read,
+  root,
+  textAfter,
+  walletPages,
+  writeInto,
+} from '../support/pages.ts';
+import { freePorts } from '../support/ports.ts';
+import { quickStart } from '../support/quick-start.ts';
+import { skipWithout } from '../support/registry-servers.ts';
+
+interface Terminal {
+  readonly child: ChildProcess;
+  readonly ended: Promise<number | null>;
+  readonly ready: Promise<void>;
+}
+
+interface Reader {
+  readonly cwd: string;
+  readonly env: NodeJS.ProcessEnv;
+  readonly terminals: Map<string, Terminal>;
+}
+
+/** Those of the first page's `tsc --init`. */
+const compilerOptions = {
+  module: 'nodenext',
+  target: 'esnext',
+  types: ['node'],
+  declaration: true,
+  strict: true,
+  noUncheckedIndexedAccess: true,
+  exactOptionalPropertyTypes: true,
+  verbatimModuleSyntax: true,
+  skipLibCheck: true,
+  allowImportingTsExtensions: true,
+  noEmit: true,
+};
+
+test('a reader builds the wallet on three processes, edits it in place, undoes a mistake and divides it by keys', {
+  skip: skipWithout('bash', 'curl'),
+  // Some twenty nodes start in turn, which takes long on a busy computer.
+  timeout: 600_000,
+}, async () => {
+  await inDirectory(async (cwd) => {
+    const ports = await freePorts(8);
+    const moved = (text: string): string =>
+      text.replace(
+        /\b([78])10([1-4])\b/g,
+        (_, kind: string, at: string) => `${ports[(Number(kind) - 7) * 4 + Number(at) - 1]}`,
+      );
+    const others = Object.entries(process.env).filter(([name]) => !name.startsWith('KOMMANDER_'));
+    const own = { KOMMANDER_URL: moved('127.0.0.1:7101'), NO_COLOR: '1' };
+    const env = { ...Object.fromEntries(others), ...own, NODE_TEST_CONTEXT: undefined };
+    const reader: Reader = { cwd, env, terminals: new Map() };
+    try {
+      await writeInto(cwd, 'tsconfig.json', JSON.stringify({ compilerOptions }));
+      for (const page of walletPages) {
+        await follow(reader, moved(read(page)));
+        if (filesOf(page).size > 0) assert.equal(complaintsOfCompiler(cwd, []), '', page);
+      }
+      // Ctrl-C ends a node in order even while a client keeps it busy.
+      await Promise.all(ports.slice(0, 4).map(keepBusy));
+      await interrupt(reader, [...reader.terminals.keys()]);
+    } finally {
+      for (const { child } of reader.terminals.values()) child.kill('SIGKILL');
+    }
+  });
+});
+
+async function follow(reader: Reader, page: string): Promise<void> {
+  const fences = fencesOf(page);
+  for (const [at, fence] of fences.entries()) {
+    const { language, mark, text } = fence;
+    const file = fileOf(fence);
+    if (file !== undefined) {
+      const earlier =
+        language === 'diff' ? await readFile(path.join(reader.cwd, file), 'utf8') : '';
+      await writeInto(reader.cwd, file, textAfter(fence, earlier));
+    }
+    if (language !== 'sh' || mark !== 'run') continue;
+    let printed = '';
+    for (const line of text.trimEnd().split('\n')) printed += await type(reader, line);
+    const next = fences[at + 1];
+    if (next?.mark === 'output' && !isLike(printed.trimEnd(), next.text.trimEnd()))
+      assert.equal(printed, next.text, text);
+  }
+}
+
+/** Carries out one line, and returns what the reader's first terminal shows. */
+async function type(reader: Reader, line: string): Promise<string> {
+  const { cwd, env, terminals } = reader;
+  const program = `'${process.execPath}' '${quickStart}'`;
+  const command = line
+    .replace(/^node /, `${program} `)
+    .replace(/^npx kommander /, `${program} '${path.join(root, 'dist/server/main.js')}' `);
+  const [, name] = / # in terminal (\w+)$/.exec(line) ?? [];
+  if (name !== undefined) {
+    assert.ok(!terminals.has(name), `terminal ${name} is free`);
+    terminals.set(name, openTerminal(reader, command));
+    return '';
+  }
+  await Promise.all([...terminals.values()].map(({ ready }) => ready));
+  const [, names] = /^# press Ctrl-C in terminals? (.*)$/.exec(line) ?? [];
+  if (names !== undefined) {
+    await interrupt(reader, names.split(/, | and /));
+    return '';
+  }
+  const [, killed] = /^# kill the process in terminal (\w+)$/.exec(line) ?? [];
+  if (killed !== undefined) {
+    const { child, ended } = terminals.get(killed) ?? assert.fail(`no terminal ${killed}`);
+    child.kill('SIGKILL');
+    await ended;
+    terminals.delete(killed);
+    return '';
+  }
+  const [, variable] = /^(\w+)=\$\(/.exec(line) ?? [];
+  const script = variable === undefined ? command : `${command}; printf %s "$${variable}"`;
+  const options = { cwd, env, timeout: 100_000 };
+  const { stdout } = await promisify(execFile)('bash', ['-c', script], options);
+  if (variable === undefined) return stdout;
+  env[variable] = stdout;
+  return '';
+}
+
+function openTerminal({ cwd, env }: Reader, command: string): Terminal {
+  const child = spawn('bash', ['-c', `exec ${command}`], { cwd, env });
+  const ended = endOf(child);
+  let errors = '';
+  child.stderr.on('data', (piece) => {
+    errors += piece;
+  });
+  const ready = new Promise<void>((resolve, reject) => {
+    child.stdout.on('data', (piece) => /\bready\b/.test(`${piece}`) && resolve());
+    child.once('exit', () => reject(new Error(`${command} has ended:\n${errors}`)));
+  });
+  // The next line that waits for it reports the failure.
+  ready.catch(() => {});
+  return { child, ended, ready };
+}
+
+async function interrupt({ terminals }: Reader, names: readonly string[]): Promise<void> {
+  const chosen = names.map((name) => terminals.get(name) ?? assert.fail(`no terminal ${name}`));
+  for (const { child } of chosen) child.kill('SIGINT');
+  for (const { ended } of chosen) assert.equal(await ended, 0);
+  for (const name of names) terminals.delete(name);
+}
+
+/**
+ * A client that keeps its connection, and always has requests under way. Resolves with the first
+ * answer.
+ */
+async function keepBusy(port: number): Promise<void> {
+  const socket = connect(port, '127.0.0.1');
+  const request =
+    'POST /v1/services/wallet/balance HTTP/1.1\r\nhost: localhost\r\ncontent-length: 3\r\n\r\n"x"';
+  socket.write(request.repeat(10));
+  socket.on('data', () => socket.write(request));
+  socket.on('error', () => {});
+  await once(socket, 'data');
+}

@@ -1,0 +1,83 @@
+// What an installation asks of its user: the version of Node.js, and the packages that npm fetches
+// to compile it from Git.
+
+import assert from 'node:assert/strict';
+import { globSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { test } from 'node:test';
+import { readmeCommand, readmeExamples } from '../support/packed-package.ts';
+import { read, root } from '../support/pages.ts';
+
+interface LockedPackage {
+  readonly dev?: boolean;
+  readonly engines?: { readonly node?: string };
+}
+
+const semver = createRequire(import.meta.url)('semver') as {
+  subset(range: string, wider: string): boolean;
+  satisfies(version: string, range: string): boolean;
+  minVersion(range: string): { readonly major: number; readonly minor: number };
+};
+
+const { engines, devDependencies } = JSON.parse(read('package.json')) as {
+  readonly engines: { readonly node: string };
+  readonly devDependencies: object;
+};
+
+test('every dependency admits the versions of Node.js that the package admits', () => {
+  const { packages } = JSON.parse(read('package-lock.json')) as {
+    readonly packages: Readonly<Record<string, LockedPackage>>;
+  };
+  const narrower = Object.entries(packages)
+    .filter(([, each]) => !each.dev && !semver.subset(engines.node, each.engines?.node ?? '*'))
+    .map(([name, each]) => `${name}: ${each.engines?.node}`);
+  assert.deepEqual(narrower, []);
+});
+
+test('pages and messages name the versions of Node.js that the package admits', () => {
+  const { major, minor } = semver.minVersion(engines.node);
+  const excluded = Array.from({ length: 20 }, (_, at) => major + 1 + at).filter(
+    (line) => !semver.satisfies(`${line}.0.0`, engines.node),
+  );
+  const wanted = `Node.js ${major}.${minor} or newer (not ${excluded.join(' or ')})`;
+  const named = globSync(['README.md', 'docs/**/*.md', 'src/wal/directory/node-sqlite.ts'], {
+    cwd: root,
+  })
+    .map((file) => ({ file, text: read(file).replaceAll('\n', ' ') }))
+    .flatMap(({ file, text }) =>
+      [...text.matchAll(/Node\.js 22\.\d+ or newer(?: \(.*?\))?/g)].map(([said]) => ({
+        file,
+        said,
+      })),
+    );
+  assert.ok(named.length >= 4, 'the sentences are found');
+  assert.deepEqual(
+    named.filter(({ said }) => said !== wanted),
+    [],
+  );
+  assert.ok(read('src/server/main.ts').includes(`nodeVersionMin = [${major}, ${minor}]`));
+});
+
+test('an installation from Git fetches no development package that the compiler does not need', () => {
+  assert.deepEqual(Object.keys(devDependencies), [
+    '@opentelemetry/api',
+    '@types/node',
+    '@types/ws',
+    'typescript',
+  ]);
+  assert.match(read('.npmrc'), /^workspaces=false$/m);
+});
+
+test('the commands of the README install every package that its examples import', async () => {
+  const imported = Object.values(await readmeExamples())
+    .flatMap(({ program }) => [...program.matchAll(/ from '([^/']+)/g)])
+    .map(([, name = '']) => name);
+  assert.ok(imported.includes('kommander'), 'the imports are found');
+  for (const start of ['npm install', 'pnpm add']) {
+    const words = ['kommander', ...readmeCommand(start, '').split(' ')];
+    assert.deepEqual(
+      imported.filter((name) => !words.includes(name)),
+      [],
+    );
+  }
+});

@@ -1,0 +1,160 @@
+// The package as its users get it, on the oldest Node.js that it promises to run on: what is in it,
+// that the README's example runs as it stands there, with the optional packages and without, and
+// that every kind of program finds the code and its types. `npm run test:package` does the long
+// version: npm, Git and newer versions of Node.js.
+// Slow: it packs the package, and runs the compiler.
+
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import { symlink, writeFile } from 'node:fs/promises';
+import path from 'node:path';
+import { after, test } from 'node:test';
+import { promisify } from 'node:util';
+import {
+  packageJson,
+  packedFiles,
+  readmeExamples,
+  userProject,
+} from '../support/packed-package.ts';
+import { complaintsOfCompiler, linksOf, read, root } from '../support/pages.ts';
+
+const execute = promisify(execFile);
+
+const oldestNode = path.join(root, 'node_modules/node-22/bin/node');
+const onOldestNode = {
+  skip: !existsSync(oldestNode) && 'the package node-22 has no program: npm ran no scripts',
+};
+
+const { log, service } = await readmeExamples();
+const files = await packedFiles();
+/** Without the optional packages. */
+const bare = await userProject(files, { withOptional: false });
+after(() => bare[Symbol.asyncDispose]());
+
+test('the package has all that its exports and pages lead to, and neither tests nor left-overs', async () => {
+  const { exports } = await packageJson();
+  const modules = Object.values(exports).map((file) => file.replace(/^\.\//, ''));
+  const types = modules.filter((file) => file.endsWith('.js')).map(typesOf);
+  const linked = files
+    .filter((file) => file.endsWith('.md'))
+    .flatMap((page) =>
+      linksOf(read(page))
+        .map((link) => link.replace(/#.*/, ''))
+        .filter((link) => link !== '' && !/^[a-z]+:/.test(link))
+        .map((link) => path.posix.join(path.posix.dirname(page), link))
+        // Pages about the inside lead readers of the sources to them.
+        .filter((file) => !(page.startsWith('docs/internals/') && file.startsWith('src/'))),
+    );
+  assert.ok(linked.length > 50, 'the links are found');
+  const isPacked = (wanted: string): boolean =>
+    files.some((file) => file === wanted || file.startsWith(wanted.replace(/\/?$/, '/')));
+  assert.deepEqual(
+    [...modules, ...types, ...linked].filter((file) => !isPacked(file)),
+    [],
+  );
+  const compiled = files.filter((file) => file.startsWith('dist/'));
+  const sourceOf = (file: string): string =>
+    file.includes('/protocol/devalue/')
+      ? file
+          .replace(/^.*\/(?=LICENSE)/, 'node_modules/devalue/')
+          .replace(/^dist.*\//, 'node_modules/devalue/src/')
+      : file.replace(/^dist/, 'src').replace(/(?:\.d\.ts|\.js)$/, '.ts');
+  assert.deepEqual(
+    compiled.filter(
+      (file) => /\.test\./.test(file) || !existsSync(path.join(root, sourceOf(file))),
+    ),
+    [],
+  );
+});
+
+test(
+  'the examples of the README run in one directory, and print what it says',
+  onOldestNode,
+  async () => {
+    await using project = await userProject(files, { withOptional: true });
+    assert.match(await run(project.directory, 'log.mjs', log.program), log.output);
+    assert.match(await run(project.directory, 'cluster.mjs', service.program), service.output);
+    const again = await run(project.directory, 'cluster.mjs', service.program);
+    assert.equal(again, "{ refusal: 'TAKEN', details: { by: 'Ada' } }\n");
+  },
+);
+
+test('it serves the dashboard, and every file that this leads to', onOldestNode, async () => {
+  const program = String.raw`
+    const { openServerApi } = await import(new URL('server/api.js', import.meta.resolve('kommander')));
+    const api = await openServerApi({ listen: '127.0.0.1:0' });
+    const paths = new Set(['/']);
+    for (const path of paths) {
+      const answer = await fetch('http://' + api.endpoint + path);
+      console.log(answer.status, path);
+      for (const found of (await answer.text()).matchAll(/(?:"dashboard\/|from ["'](?:\.\/)?)([^"']+)/g))
+        paths.add('/dashboard/' + found[1]);
+    }
+    await api.close();`;
+  const printed = await run(bare.directory, 'dashboard.mjs', program);
+  assert.match(printed, /^(?:200 \S+\n)+$/);
+  assert.match(printed, /base\.css.*lit-html\.js.*history\.js/s);
+});
+
+test('without its optional packages it runs on segment files', onOldestNode, async () => {
+  assert.match(await run(bare.directory, 'cluster.mjs', service.program), service.output);
+});
+
+test(
+  'CommonJS requires what others import, errors point into readable code, and types fit with every resolution',
+  onOldestNode,
+  async () => {
+    const { directory } = bare;
+    const { exports } = await packageJson();
+    const names = Object.keys(exports)
+      .filter((name) => name !== './package.json')
+      .map((name) => path.posix.join('kommander', name));
+    const required = names.map((name) => `require('${name}')`).join(', ');
+    const printed = await run(
+      directory,
+      'all.cjs',
+      `const all = [${required}];
+     console.log(all.filter((each) => Object.keys(each).length > 0).length);
+     all[0].openNode({}).catch((error) => console.log(error.stack));`,
+    );
+    assert.match(printed, new RegExp(`^${names.length}\\n`));
+    assert.match(printed, /at withDefaults \(.*kommander\/dist\/open\/defaults\.js:\d+:\d+\)/);
+
+    // Nothing but the types of Node.js, which TypeScript programs for Node.js have.
+    await symlink(
+      path.join(root, 'node_modules/@types'),
+      path.join(directory, 'node_modules/@types'),
+    );
+    const imports = names.map((name, at) => `import * as m${at} from '${name}';\nvoid m${at};\n`);
+    await writeFile(path.join(directory, 'all.mts'), imports.join(''));
+    const kinds = {
+      nodenext: { module: 'nodenext' },
+      bundler: { module: 'preserve', moduleResolution: 'bundler' },
+    };
+    for (const [kind, resolution] of Object.entries(kinds)) {
+      const strict = { strict: true, exactOptionalPropertyTypes: true, skipLibCheck: false };
+      const compilerOptions = {
+        ...strict,
+        ...resolution,
+        target: 'es2022',
+        types: ['node'],
+        noEmit: true,
+      };
+      const config = { compilerOptions, files: ['all.mts'] };
+      await writeFile(path.join(directory, `${kind}.json`), JSON.stringify(config));
+    }
+    const projects = Object.keys(kinds).map((kind) => `${kind}.json`);
+    assert.equal(complaintsOfCompiler(directory, ['-b', ...projects]), '');
+  },
+);
+
+async function run(directory: string, file: string, program: string): Promise<string> {
+  await writeFile(path.join(directory, file), program);
+  const { stdout } = await execute(oldestNode, [file], { cwd: directory });
+  return stdout;
+}
+
+function typesOf(module: string): string {
+  return module.replace(/\.js$/, '.d.ts');
+}

@@ -1,0 +1,85 @@
+// One short way through each part that a user meets, with real processes and a kill. The service of
+// the first guide is in `../docs/programs.test.ts`, and stored data in
+// `../compatibility/released-data.test.ts`.
+
+import assert from 'node:assert/strict';
+import { type ChildProcess, fork } from 'node:child_process';
+import { once } from 'node:events';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { createClient } from '../../src/client/with-recipes.ts';
+import type { Call } from '../power-cuts/sqlite-node.ts';
+import { openProcesses } from '../server/node-process.ts';
+import { statusOf } from '../server/support.ts';
+import { startCommand } from '../support/command-line.ts';
+import { freePorts } from '../support/ports.ts';
+import { quickStart } from '../support/quick-start.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+
+test('three servers whose leader is killed', async (t) => {
+  const nodes = await openProcesses(t);
+  const urls = nodes.map(({ url }) => url);
+  const client = createClient({ urls });
+  t.after(() => client.close());
+  const lock = client.lock('l', { leaseMs: 600_000 });
+  const queue = client.queue<string>('q');
+  const keys = Array.from({ length: 12 }, (_, at) => `key-${at}`);
+  for (const key of keys) await client.put(key, `value of ${key}`);
+  const held = await lock.acquire();
+  await queue.push('job');
+
+  const leader = (await statusOf(urls[0] ?? ''))?.partitions.at(-1)?.leader;
+  assert.equal(await nodes.find(({ nodeId }) => nodeId === leader)?.end('SIGKILL'), 'SIGKILL');
+
+  await t.test('keep their keys, and take new ones', async () => {
+    for (const key of keys) {
+      assert.equal((await client.get(key))?.text(), `value of ${key}`);
+      await client.put(key, 'later');
+    }
+  });
+
+  await t.test('keep their jobs and locks', async () => {
+    assert.deepEqual(await queue.size(), { ready: 1, taken: 0 });
+    await held.release();
+    assert.ok((await lock.run(({ token }) => token)) > held.token);
+  });
+
+  await t.test('answer the command line', async () => {
+    await client.put('greeting', 'hello');
+    const url = nodes.find(({ hasEnded }) => !hasEnded)?.url ?? '';
+    const { code, stdout, stderr } = await startCommand(['get', 'greeting', '--http', url]);
+    assert.deepEqual({ code, stdout }, { code: 0, stdout: 'hello' }, stderr);
+  });
+});
+
+test('a service in SQLite has its rows and its receipts after a kill', async (t) => {
+  let child: ChildProcess | undefined;
+  async function kill(): Promise<void> {
+    if (child?.kill('SIGKILL')) await once(child, 'exit');
+  }
+  t.after(kill);
+  const [port] = await freePorts(1);
+  const given = ['a', temporaryDirectory(t), JSON.stringify({ a: `127.0.0.1:${port}` })];
+  const start = (): ChildProcess =>
+    fork(join(import.meta.dirname, '../power-cuts/sqlite-node.ts'), given, {
+      execArgv: [quickStart],
+    });
+
+  child = start();
+  for (const sequence of [1, 2, 3]) assert.equal(await countAt(child, sequence), sequence);
+  await kill();
+  child = start();
+  assert.equal(await countAt(child, 2), 2);
+  assert.equal(await countAt(child, 4), 4);
+});
+
+/** Repeats a write under its idempotency key while it fails: that node's time limit is short. */
+async function countAt(child: ChildProcess, sequence: number): Promise<unknown> {
+  const call: Call = { kind: 'write', write: { writer: 'w', sequence, bytes: 16 } };
+  for (let attempt = 1; ; attempt++) {
+    child.send([attempt, call]);
+    const [[, answer]] = (await once(child, 'message')) as [[number, Record<string, unknown>]];
+    if (answer.error === undefined) return answer.result;
+    assert.ok(attempt < 20, JSON.stringify(answer));
+  }
+}

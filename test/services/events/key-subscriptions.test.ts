@@ -1,0 +1,116 @@
+// Subscriptions of one key, and the reads that many subscriptions share.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { SubscribeOptions } from '../../../src/index.ts';
+import { counted, countersOf, follow, keys, opened, tally } from '../../support/counters.ts';
+
+const counters = countersOf();
+
+test('a key gives its events once and in order through splits and merges, from any cursor (slow)', async () => {
+  await using cluster = await opened(counters);
+  const { drive, addAll } = cluster;
+  const a = cluster.node('a');
+  const followed = keys.map((key) => follow(cluster.node('b').subscribe(counters, { key })));
+  for (const change of [() => a.splitPartition(1), () => a.mergePartitions(1, 2)]) {
+    await addAll(2);
+    await drive(change() as Promise<unknown>);
+    // The watches have not noticed the change yet, while both partitions go on.
+    await addAll(3);
+    await cluster.run(1_000);
+  }
+  const all = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10];
+  for (const [at, key] of keys.entries())
+    assert.deepEqual(tally(followed[at]?.items ?? []), { [key]: all });
+  const items = followed[3]?.items ?? [];
+  for (const [at, { cursor: after }] of items.entries()) {
+    const rest = follow(a.subscribe(counters, { key: 'key 3', after }));
+    await cluster.run(20);
+    assert.deepEqual(
+      rest.items.map(({ event }) => event.id),
+      items.slice(at + 1).map(({ event }) => event.id),
+    );
+  }
+});
+
+test('a key begins with its query, and outlasts the dropped events of other keys (slow)', async () => {
+  const forgetful = countersOf({ keptMs: 0, keptBytes: 1_024 });
+  await using cluster = await opened(forgetful, { nodes: 1 });
+  const node = cluster.node('a');
+  const { add, deny } = node.service(forgetful);
+  await cluster.drive(add('x'));
+  const from = { query: 'one', input: 'x' } as const;
+  const { items } = follow(node.subscribe(forgetful, { key: 'x', from, refusals: true }));
+  await cluster.run(1);
+  await cluster.addAll(10);
+  await cluster.drive(Promise.all([add('x'), deny.attempt('y'), deny.attempt('x')]));
+  await cluster.run(1);
+  assert.deepEqual(
+    items.map(({ state, event, refused }) => state?.answer ?? event?.data ?? refused?.key),
+    [1, 2, 'x'],
+  );
+  const wrong: SubscribeOptions[] = [
+    { key: 5 as never },
+    { key: 'x', consumer: 'mails' },
+    { key: 'x', hold: 'report' },
+    { key: 'y', from },
+    { key: 'x', from: { query: 'all' } },
+    { key: 'y', after: items[0]?.cursor },
+    { after: items[0]?.cursor },
+  ];
+  for (const options of wrong)
+    await assert.rejects(node.subscribe(forgetful, options as never).next(), {
+      code: 'INVALID_OPTION',
+    });
+});
+
+test('the reads after a write do not grow with the number of subscribers', async () => {
+  let readCount = 0;
+  const counting = () => {
+    const machine = counters();
+    const query = machine.query?.bind(machine);
+    return Object.assign(machine, {
+      query(request: Uint8Array) {
+        readCount += 1;
+        return query?.(request);
+      },
+    });
+  };
+  await using cluster = await opened(counters, {
+    nodes: 1,
+    settings: { stateMachine: counting },
+  });
+  const node = cluster.node('a');
+  const subscribed = (key: (at: number) => string | undefined) =>
+    Array.from({ length: 50 }, (_, at) => follow(node.subscribe(counters, { key: key(at) })));
+  const readers = [...subscribed(() => undefined), ...subscribed(() => 'x')];
+  subscribed((at) => `other ${at}`);
+  for (let round = 0; round < 3; round++) {
+    readCount = 0;
+    await cluster.drive(node.service(counters).add('x'));
+    await cluster.run(20);
+  }
+  assert.ok(readCount <= 4, `${readCount} reads`);
+  for (const { items } of readers) assert.deepEqual(tally(items), { x: [1, 2, 3] });
+});
+
+test('subscribers that share their pages have their own items, pace and end', async () => {
+  await using cluster = await opened(counters, { nodes: 1 });
+  const node = cluster.node('a');
+  const stop = new AbortController();
+  const leaving = follow(node.subscribe(counters, { signal: stop.signal }));
+  const [quick, slow] = [follow(node.subscribe(counters)), node.subscribe(counters)];
+  const taking = slow.next();
+  await cluster.addAll();
+  const first = await cluster.drive(taking);
+  stop.abort();
+  await cluster.addAll(2);
+  const rest = follow(slow);
+  await cluster.run(1);
+  await cluster.addAll();
+  await cluster.run(1);
+  assert.equal(leaving.error?.code, 'ABORTED');
+  assert.deepEqual(tally(quick.items), counted(1, 4));
+  assert.deepEqual([first.value, ...rest.items], quick.items);
+  assert.notEqual(rest.items.at(-1)?.event, quick.items.at(-1)?.event);
+});

@@ -1,0 +1,331 @@
+// The schemas of messages: each converts an input once, and a faulty one fails only its message.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
+import * as v from 'valibot';
+import { z } from 'zod';
+import {
+  command,
+  defineMachine,
+  query,
+  type Schema,
+  type StateMachine,
+} from '../../../src/index.ts';
+import { JournalList } from '../../../src/services/memory/journal-list.ts';
+import { messageLimits } from '../../../src/services/service/messages/formats.ts';
+import { Origins, originLimits } from '../../../src/services/service/messages/origins.ts';
+import { versionsOf } from '../../../src/services/service/versions.ts';
+import { testCluster } from '../../support/seeded-cluster.ts';
+
+type Run = (state: { notes: unknown[] }, input: unknown) => void;
+
+const note: Run = (state, input) => void state.notes.push(input);
+
+/** `take` has the schema. `pass` sends it a text from any key, which is the text's first letter. */
+function postWith(input: Schema<string, unknown>) {
+  const post = defineMachine({
+    name: 'post',
+    initial: () => ({ notes: [] as unknown[] }),
+    commands: {
+      pass: command({ key: (text: string) => text.charAt(0) }, (_state, text, context): void => {
+        context.send(post.commands.take, text);
+      }),
+      take: command({ input }, note),
+    },
+    queries: { notes: query({}, (state) => state.notes) },
+  });
+  return post;
+}
+
+const toCents = (euros: number): number => Math.round(euros * 100);
+const Euros = z.number().max(1_000).transform(toCents);
+const Transfer = z.object({ to: z.string().trim(), amount: Euros });
+const valibotEuros = (): v.GenericSchema<number> => v.pipe(v.number(), v.transform(toCents));
+
+type Payment = { readonly to: string; readonly amount: number };
+
+/** `pay` sends `take` what `sent` makes of its input. `later` does so by way of a timer. */
+function bankWith(
+  schemas: { readonly pay?: Schema; readonly take: Schema },
+  sent = ({ to, amount }: Payment): Payment => ({ to, amount }),
+) {
+  const [pay, take] = [schemas.pay, schemas.take] as Schema<Payment>[];
+  const bank = defineMachine({
+    name: 'bank',
+    initial: () => ({ notes: [] as unknown[] }),
+    commands: {
+      pay: command({ ...(pay && { input: pay }) }, (_state, payment: Payment, context): void => {
+        context.send(bank.commands.take, sent(payment));
+      }),
+      forward: (_state, payment: Payment, context): void => {
+        context.send(bank.commands.pay, payment);
+      },
+      later: (_state, payment: Payment, context): void => {
+        context.setTimer('', { afterMs: 1 }, 'pay', payment);
+      },
+      take: command({ ...(take && { input: take }) }, (state, input: Payment) =>
+        note(state, input),
+      ),
+    },
+    queries: { notes: query({}, (state) => state.notes) },
+  });
+  return bank;
+}
+
+const shared = { pay: Transfer, take: Transfer };
+
+for (const [name, schemas] of Object.entries({
+  'the same schema': shared,
+  'a shared field': { pay: Transfer.extend({ memo: z.string() }), take: Transfer },
+  'an equal field': {
+    pay: v.object({ memo: v.string(), to: v.string(), amount: valibotEuros() }),
+    take: v.object({ to: v.string(), amount: valibotEuros() }),
+  },
+  'an asynchronous schema': { pay: Transfer, take: Transfer.refine(async () => true) },
+}))
+  test(`a message that ${name} would convert again fails, and is not retried`, async () => {
+    const bank = bankWith(schemas);
+    await using cluster = await testCluster({ nodes: 1, machines: { bank } });
+    const node = cluster.node();
+    await node.service(bank).pay({ to: 'bob', amount: 3, memo: '' } as never);
+    await cluster.advance(1_000);
+    const [failed] = await node.failedMessages(bank);
+    assert.equal(failed?.refusal.code, 'CONVERTED_TWICE');
+    assert.match(String(failed?.refusal.details), /convert amount again, which pay has got/);
+    await assert.rejects(node.retryFailedMessage(bank, failed?.id ?? ''), /is not retried/);
+    assert.deepEqual(await node.service(bank).notes(), []);
+
+    const checking = bankWith({ ...schemas, take: z.object({ amount: z.int() }) });
+    const mended = await cluster.restart('a', { machines: { bank: checking } });
+    await mended.retryFailedMessage(checking, failed?.id ?? '');
+    await cluster.settle();
+    assert.deepEqual(await mended.service(checking).notes(), [{ amount: 300 }]);
+  });
+
+test('a command that runs for a message does not pass its converted input on either', async () => {
+  const bank = bankWith(shared);
+  await using cluster = await testCluster({ nodes: 1, machines: { bank } });
+  await cluster.node().service(bank).forward({ to: 'bob', amount: 3 });
+  await cluster.advance(1_000);
+  const [failed] = await cluster.node().failedMessages(bank);
+  assert.deepEqual([failed?.command, failed?.refusal.code], ['take', 'CONVERTED_TWICE']);
+});
+
+const Plain = z.object({ to: z.string().trim(), amount: z.number() });
+
+/** Each is called with 3 euros for bob, and sends so many cents. */
+const rightSenders: Record<string, [ReturnType<typeof bankWith>, 'pay' | 'later', number]> = {
+  'sends a constant': [bankWith(shared, ({ to }) => ({ to, amount: 5 })), 'pay', 500],
+  'sends to another a constant that is like its input': [
+    bankWith(shared, () => ({ to: 'fees', amount: 300 })),
+    'pay',
+    30_000,
+  ],
+  'converts the value back in place': [
+    bankWith(shared, (payment) => Object.assign(payment, { amount: payment.amount / 100 })),
+    'pay',
+    300,
+  ],
+  'runs for a timer': [bankWith(shared), 'later', 300],
+  'has only trimmed its input': [bankWith({ pay: Plain, take: Transfer }), 'pay', 300],
+  'converts only another field': [
+    bankWith({ pay: Plain.extend({ fee: Euros }), take: Transfer }),
+    'pay',
+    300,
+  ],
+};
+
+for (const [name, [bank, sender, cents]] of Object.entries(rightSenders))
+  test(`a message is converted once if its sender ${name}`, async () => {
+    await using cluster = await testCluster({ nodes: 1, machines: { bank } });
+    const service = cluster.node().service(bank);
+    await service[sender]({ to: ' bob', amount: 3, fee: 3 } as never);
+    await cluster.advance(1_000);
+    const notes = (await service.notes()) as Payment[];
+    assert.deepEqual(
+      notes.map(({ amount }) => amount),
+      [cents],
+    );
+  });
+
+test('a message that its schema has rejected is retried with one that converts it', async () => {
+  const strict = bankWith({ take: Transfer.refine(() => false) });
+  await using cluster = await testCluster({ nodes: 1, machines: { bank: strict } });
+  await cluster.node().service(strict).pay({ to: 'bob', amount: 3 }, { waitForMessages: true });
+  const bank = bankWith({ take: Transfer });
+  const node = await cluster.restart('a', { machines: { bank } });
+  const [failed] = await node.failedMessages(bank);
+  await node.retryFailedMessage(bank, failed?.id ?? '');
+  await cluster.settle();
+  assert.deepEqual(await node.service(bank).notes(), [{ to: 'bob', amount: 300 }]);
+});
+
+test('a replica keeps the origins of all unsent messages, and few others', () => {
+  const [origins, journal] = [new Origins(), new JournalList()];
+  const version = versionsOf(bankWith(shared).definition as never).newest;
+  const origin = { version, command: 'pay', timestamp: 7, given: '1' };
+  const message = { command: 'take', key: '', from: '', input: '1', timestamp: 7, firstVersion: 1 };
+  journal.append({ position: 1, key: '', timeMs: 0, kind: 'message', name: '', data: '' });
+  for (let position = 1; position <= 3 * originLimits.sweptCountMin; position++)
+    origins.note(journal, { ...message, position }, origin);
+  assert.ok(origins.size <= originLimits.sweptCountMin + 1);
+  assert.equal(origins.of({ ...message, position: 1 })?.command, 'pay');
+  assert.equal(origins.of({ ...message, position: 1, timestamp: 8 }), undefined);
+  const given = 'x'.repeat(originLimits.surplusMax + 2);
+  origins.note(journal, { ...message, position: 0 }, { ...origin, given });
+  assert.equal(origins.of({ ...message, position: 0 }), undefined);
+});
+
+const isLink = async (text: string): Promise<boolean> => new URL(text).host !== '';
+
+for (const [name, input] of Object.entries({
+  'a refinement': z.string().refine(isLink),
+  'a function that returns a promise': z.string().superRefine((text) => isLink(text) as never),
+  'a transform in a union': z.union([z.number(), z.string().transform(isLink)]),
+  'a lazy schema': z.lazy(() => z.string().refine(isLink).refine(isLink)),
+}))
+  test(`${name} that throws later fails only its call or query`, async () => {
+    const options = { input: z.object({ links: z.array(input).optional() }) };
+    const links = defineMachine({
+      initial: () => ({}),
+      commands: { keep: command(options, () => 'kept') },
+      queries: { find: query(options, () => 'found') },
+    });
+    await using cluster = await testCluster({ nodes: 1, machines: { links } });
+    const { keep, find } = cluster.node().service(links);
+    assert.equal(await keep({}), 'kept');
+    for (const call of [keep, find])
+      await assert.rejects(call({ links: ['no link'] }), { code: 'INVALID_ARGUMENT' });
+    // The test runner fails a test during which a rejection is unhandled.
+    await setImmediate();
+    assert.equal(await find({ links: ['nats://a'] }), 'found');
+  });
+
+test('a schema that leaves rejections unhandled fails only its message', async () => {
+  const later = z.string().refine(isLink).refine(isLink);
+  for (const schema of [
+    later,
+    z
+      .string()
+      .transform(async (text) => text)
+      .pipe(later),
+  ]) {
+    const post = postWith(schema);
+    await using cluster = await testCluster({ nodes: 1, machines: { post } });
+    const { pass, notes } = cluster.node().service(post);
+    for (const text of ['no link', 'nats://a', 'none']) await pass(text, { waitForMessages: true });
+    assert.deepEqual(await notes(), ['nats://a']);
+    assert.equal((await cluster.node().failedMessages(post)).length, 2);
+  }
+});
+
+test('a new schema that throws for a pending timer blocks the switch, and ends no node', async () => {
+  const first = bankWith({ take: Transfer });
+  const pay = command({ input: Plain.refine(async () => assert.fail('a bug')) }, note);
+  const second = defineMachine({
+    name: 'bank',
+    version: 2,
+    previous: first,
+    initial: () => ({ notes: [] as unknown[] }),
+    commands: { pay },
+  });
+  const replica = second() as Required<StateMachine>;
+  const place = { partitionId: 1, index: 1, term: 1, timestamp: 1, restored: false };
+  await replica.apply([
+    { ...place, ...first.encode({ name: 'later', input: { to: '', amount: 2 } }) },
+  ]);
+  await assert.rejects(async () => replica.tryVersion(2), /cannot check at once/);
+  await setImmediate();
+});
+
+test('a schema that hangs delays only the later messages of its key, and then fails its own', async () => {
+  const never = new Promise<boolean>(() => {});
+  const post = postWith(z.string().refine(async (text) => !text.endsWith('?') || (await never)));
+  await using cluster = await testCluster({ nodes: 1, machines: { post } });
+  const { pass, notes } = cluster.node().service(post);
+  for (const text of ['a1', 'a2?', 'a3', 'b1']) await pass(text);
+  await cluster.advance(1_000);
+  assert.deepEqual(await notes(), ['a1', 'b1']);
+  await cluster.advance(messageLimits.schemaMsMax);
+  assert.deepEqual(await notes(), ['a1', 'b1', 'a3']);
+  const [failed, ...others] = await cluster.node().failedMessages(post);
+  assert.match(String(failed?.refusal.details), /its schema has given no answer within 5/);
+  assert.deepEqual([failed?.input, others], ['a2?', []]);
+});
+
+test('asynchronous schemas run 256 at a time, and their messages keep their order (slow)', async () => {
+  const answers: (() => void)[] = [];
+  const validate = (value: unknown): Promise<{ value: unknown }> =>
+    new Promise((resolve) => answers.push(() => resolve({ value })));
+  const post = postWith({ '~standard': { version: 1, vendor: 'test', validate } });
+  await using cluster = await testCluster({ nodes: 1, machines: { post } });
+  const { pass, notes } = cluster.node().service(post);
+  const texts = Array.from({ length: 300 }, (_, at) => `a${at}`);
+  await Promise.all(texts.map((text) => pass(text)));
+  await cluster.advance(200);
+  // The first call has only shown that the schema is asynchronous.
+  assert.equal(answers.length, 1 + 256);
+  for (let round = 0; round < 2; round++) {
+    for (const answer of answers.splice(0).reverse()) answer();
+    await cluster.advance(200);
+  }
+  assert.deepEqual(await notes(), texts);
+});
+
+test('a schema that blocks the thread is broken off (slow)', async (t) => {
+  const usual = { ...messageLimits };
+  t.after(() => Object.assign(messageLimits, usual));
+  Object.assign(messageLimits, { schemaMsMax: 1_000 });
+  const post = postWith(z.string().regex(/^(a+)+$/));
+  await using cluster = await testCluster({ nodes: 1, machines: { post } });
+  const { pass, notes } = cluster.node().service(post);
+  await Promise.all(['a', `${'a'.repeat(64)}!`, 'aa'].map((text) => pass(text)));
+  await cluster.advance(2_000);
+  assert.deepEqual(await notes(), ['a', 'aa']);
+  assert.equal((await cluster.node().failedMessages(post)).length, 1);
+});
+
+test('while a switch is held, an invalid message fails, and that of a workflow comes back', async () => {
+  const first = postWith(z.string());
+  const second = defineMachine({
+    name: 'post',
+    version: 2,
+    previous: first,
+    initial: () => ({ notes: [] as unknown[] }),
+    commands: { ...first.commands, keep: note },
+    queries: first.queries,
+  });
+  type Asked = readonly [command: string, input: unknown, version?: number];
+  const caller = defineMachine({
+    name: 'caller',
+    initial: () => ({ codes: [] as string[] }),
+    commands: {
+      ask: (_state, [command, input, _version]: Asked, context) => {
+        const address = { service: 'post', command, _version };
+        context.send(address, input, { onReply: 'hear' });
+      },
+      hear: (state, _tag: undefined, { refusal }) => void state.codes.push(refusal?.code ?? 'done'),
+    },
+    queries: { codes: (state) => state.codes },
+  });
+  const machines = { caller, post: second };
+  await using cluster = await testCluster({ nodes: 1, machines, holdVersions: { post: 1 } });
+  const { ask, codes } = cluster.node().service(caller);
+  const all: Asked[] = [
+    ['take', 1],
+    ['keep', 'x', 2],
+    ['burn', 'x', 3],
+    ['burn', 'x', 2],
+    ['take', 'y', 3],
+  ];
+  for (const asked of all) await ask(asked, { waitForMessages: true });
+  assert.deepEqual(await codes(), [
+    'INVALID_ARGUMENT',
+    '_TOO_EARLY',
+    '_TOO_EARLY',
+    'MACHINE_VERSION',
+    'done',
+  ]);
+  assert.deepEqual(await cluster.node().service(second).notes(), ['y']);
+});
