@@ -7,7 +7,7 @@ import type { PartitionId } from '../ports/wal.ts';
 import type { AnyDefinition } from '../services/definition.ts';
 import { type Deployed, deployedKey } from '../services/deployed.ts';
 import { instanceOf } from '../services/machine.ts';
-import { placedCommands } from '../services/service/messages/addresses.ts';
+import { placedCommands } from '../services/service/message-addresses.ts';
 import { buildsFormat } from './builds/format.ts';
 import { type BuildsFolder, openBuilds } from './builds/open-versions.ts';
 import { chainOf, type Defined, define, draftOf, type Parts } from './chain.ts';

@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { allHashes } from '../../src/base/hash-spans.ts';
 import { type CommandContext, defineMachine } from '../../src/index.ts';
 import { callType, encodeCall, encodeValue } from '../../src/services/service/formats.ts';
-import { encodeMessageStep, messagesType } from '../../src/services/service/messages/formats.ts';
+import { encodeMessageStep, messagesType } from '../../src/services/service/message-formats.ts';
 import { sqlCall } from '../../src/services/service/tables.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
 import { hashOf } from '../../src/sqlite/operators/row-changes.ts';

@@ -21,7 +21,7 @@ import { parseImportStep } from '../../src/services/service/imports.ts';
 import {
   decodeMessageStep,
   encodeMessageStep,
-} from '../../src/services/service/messages/formats.ts';
+} from '../../src/services/service/message-formats.ts';
 import { parseRowChanges } from '../../src/services/service/tables.ts';
 import {
   decodeFocus,
@@ -198,7 +198,7 @@ export const typedDecoders: readonly Decoder[] = [
   decoderOf({
     ...facts,
     name: 'message-step',
-    covers: ['services/service/messages/formats.ts#decodeMessageStep'],
+    covers: ['services/service/message-formats.ts#decodeMessageStep'],
     samples: [
       encodeMessageStep({ kind: 'forget', messages: [[2, 'ada', 'receive', 'bob', 7, 5]] }),
       encodeMessageStep({

@@ -336,6 +336,8 @@ test('the parts of a replica import only those that ARCHITECTURE.md lists below 
 test('messages are built on routing, and a service on its instance', () => {
   expectNone(upwardImports('src/node/api', ['events', 'messages', 'routing', 'sessions', 'state']));
   expectNone(upwardImports('src/services', ['service', 'instance.ts', 'call.ts']));
+  const order = ['apply-entry.ts', 'messages', 'context.ts', 'consumers.ts', 'header.ts'];
+  expectNone(upwardImports('src/services/service', order));
 });
 
 test('version 1 of the workflows imports nothing that may change', () => {

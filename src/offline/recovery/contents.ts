@@ -42,7 +42,7 @@ import {
   payloadBytesOf,
   proposedEntry,
 } from '../../raft/types.ts';
-import { messagesType } from '../../services/service/messages/formats.ts';
+import { messagesType } from '../../services/service/message-formats.ts';
 import type { NewLog } from './layout.ts';
 import type { Position } from './replicas.ts';
 import type { Prefix } from './stages.ts';

@@ -6,7 +6,7 @@ import {
   encodeMessageStep,
   type LostMessage,
   messageLimits,
-} from '../../services/service/messages/formats.ts';
+} from '../../services/service/message-formats.ts';
 import type { NewLog } from './layout.ts';
 import type { Losses, UnsettledMessage } from './messages.ts';
 import type { Prospect, Warning } from './prospects.ts';

@@ -8,7 +8,7 @@ import {
   decodeMessageStep,
   type MessageStep,
   messagesType,
-} from '../../services/service/messages/formats.ts';
+} from '../../services/service/message-formats.ts';
 import { type Contents, logItems } from './contents.ts';
 import type { NewLog } from './layout.ts';
 

@@ -15,7 +15,7 @@ import {
   type LostMessage,
   type MessageStep,
   type Relayed,
-} from '../../services/service/messages/formats.ts';
+} from '../../services/service/message-formats.ts';
 import type { Contents } from './contents.ts';
 import type { NewLog } from './layout.ts';
 import { keptEntries, messageStepIn, valueIn } from './message-steps.ts';

@@ -2,7 +2,7 @@
 
 import { boundsOf, isBlocking, lowestOf } from './journal.ts';
 import { type Consumer, consumerIn, isUpgraded } from './journal-watermarks.ts';
-import { failedName } from './messages/formats.ts';
+import { failedName } from './message-formats.ts';
 import type { ServiceStore } from './store.ts';
 import type { Version } from './versions.ts';
 

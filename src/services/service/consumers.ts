@@ -35,7 +35,7 @@ import {
   ownedRanges,
   type ReadKind,
 } from './journal-watermarks.ts';
-import { failedName } from './messages/formats.ts';
+import { failedName } from './message-formats.ts';
 import { isPlace, type Loss, type Place, startOf } from './pages.ts';
 import type { ServiceStore } from './store.ts';
 

@@ -14,7 +14,7 @@ import {
   type MessageMarks,
   mergedMessageMarks,
   splitMessageMarks,
-} from './messages/receipts.ts';
+} from './message-watermarks.ts';
 
 export interface Header extends LogTime {
   /** The version of the state; 0 until the first entry has chosen one. */

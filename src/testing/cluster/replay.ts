@@ -20,7 +20,7 @@ import type { CommittedEntry, SnapshotBytes, StateMachine } from '../../ports/st
 import { commandOf, isConsumerStep } from '../../services/service/calls.ts';
 import { isRowChange } from '../../services/service/corrections.ts';
 import { inputAt } from '../../services/service/formats.ts';
-import { messagesType } from '../../services/service/messages/formats.ts';
+import { messagesType } from '../../services/service/message-formats.ts';
 import { aliasMin, type Versions } from '../../services/service/versions.ts';
 import { timestampWallMs } from '../../time/timestamp.ts';
 import {

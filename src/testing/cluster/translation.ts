@@ -10,7 +10,7 @@ import {
   decodeMessageStep,
   encodeMessageStep,
   messagesType,
-} from '../../services/service/messages/formats.ts';
+} from '../../services/service/message-formats.ts';
 import { awaited, parsing } from '../../services/service/messages/receiver-input.ts';
 import { isMeantFor, type Versions } from '../../services/service/versions.ts';
 import type { Applied } from './recorded-outcomes.ts';

@@ -7,7 +7,7 @@ import { sleep } from '../../../src/base/sleep.ts';
 import { openSource } from '../../../src/offline/backup/open-backup.ts';
 import { restoreBackup } from '../../../src/offline/backup/restore.ts';
 import { checkedContents } from '../../../src/offline/backup/source.ts';
-import { decodeMessageStep, messagesType } from '../../../src/services/service/messages/formats.ts';
+import { decodeMessageStep, messagesType } from '../../../src/services/service/message-formats.ts';
 import { commandsIn } from '../../../src/testing/cluster/traffic.ts';
 import { systemClock } from '../../../src/time/system-clock.ts';
 import { membersOf } from '../../support/backups.ts';

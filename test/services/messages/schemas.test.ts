@@ -13,7 +13,7 @@ import {
   type StateMachine,
 } from '../../../src/index.ts';
 import { JournalList } from '../../../src/services/memory/journal-list.ts';
-import { messageLimits } from '../../../src/services/service/messages/formats.ts';
+import { messageLimits } from '../../../src/services/service/message-formats.ts';
 import { Origins, originLimits } from '../../../src/services/service/messages/origins.ts';
 import { versionsOf } from '../../../src/services/service/versions.ts';
 import { testCluster } from '../../support/seeded-cluster.ts';

@@ -19,7 +19,7 @@ import {
   encodeMessageStep,
   type MessageStep,
   messagesType,
-} from '../../../src/services/service/messages/formats.ts';
+} from '../../../src/services/service/message-formats.ts';
 import { type OutboxPage, outboxCall } from '../../../src/services/service/messages/outbox.ts';
 import { dataCodec } from '../../../src/services/table/data-codec.ts';
 import { commandsIn } from '../../../src/testing/cluster/traffic.ts';

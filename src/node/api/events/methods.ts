@@ -4,7 +4,7 @@
 import { allHashes } from '../../../base/hash-spans.ts';
 import { isName } from '../../../base/option-table.ts';
 import type { ConsumerProgress } from '../../../services/service/consumers.ts';
-import { failedName } from '../../../services/service/messages/formats.ts';
+import { failedName } from '../../../services/service/message-formats.ts';
 import type { EventMethods, SubscribeOptions, WaitOptions } from '../../shared/index.ts';
 import { badArgument, checkedOptions } from '../../shared/index.ts';
 import { checkRetry, failedMessageOf } from '../messages/failed.ts';

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { relayed } from '../../../../test/support/message-store.ts';
 import { allHashes, spanAt } from '../../../base/hash-spans.ts';
-import { messageLimits, type Relayed } from '../../../services/service/messages/formats.ts';
+import { messageLimits, type Relayed } from '../../../services/service/message-formats.ts';
 import type { Api } from '../state/context.ts';
 import type { Recipient, Relay } from '../state/messages.ts';
 import { nextBatch } from './batches.ts';

@@ -20,7 +20,7 @@ import {
   messageLimits,
   messagesType,
   type Relayed,
-} from '../../../services/service/messages/formats.ts';
+} from '../../../services/service/message-formats.ts';
 import { dataCodec } from '../../../services/table/data-codec.ts';
 import { obstaclesOf, retry, whenMisrouted } from '../../peers/index.ts';
 import {

@@ -4,8 +4,8 @@
 import { invalidArgument } from '../../../base/errors.ts';
 import { causeIn } from '../../../services/commands/kept-cause.ts';
 import { decodeValue } from '../../../services/service/formats.ts';
+import { convertedTwice, type Message } from '../../../services/service/message-formats.ts';
 import type { FailedMessageData } from '../../../services/service/messages/delivery.ts';
-import { convertedTwice, type Message } from '../../../services/service/messages/formats.ts';
 import { isConverted } from '../../../services/service/messages/schema-runner.ts';
 import type { JournalRecord } from '../../../services/service/store.ts';
 import type { FailedMessage } from '../../shared/index.ts';

@@ -3,7 +3,7 @@
 
 import type { Answer } from '../../../services/instance.ts';
 import { encodeRequest } from '../../../services/service/formats.ts';
-import type { Parsed, Relayed } from '../../../services/service/messages/formats.ts';
+import type { Parsed, Relayed } from '../../../services/service/message-formats.ts';
 import {
   type OutboxPage,
   type OutboxRequest,

@@ -17,7 +17,7 @@ import {
   messageLimits,
   messagesType,
   type Relayed,
-} from '../../../services/service/messages/formats.ts';
+} from '../../../services/service/message-formats.ts';
 import type { OutboxPage, Receiver } from '../../../services/service/messages/outbox.ts';
 import {
   checkedWrite,

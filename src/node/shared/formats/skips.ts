@@ -22,7 +22,7 @@ import {
   decodeMessageStep,
   encodeMessageStep,
   messagesType,
-} from '../../../services/service/messages/formats.ts';
+} from '../../../services/service/message-formats.ts';
 import { type Gaps, originalIndex } from './gaps.ts';
 import {
   commandsMax,

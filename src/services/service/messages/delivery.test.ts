@@ -14,8 +14,8 @@ import type { Kept } from '../../commands/kept-cause.ts';
 import { Failure } from '../../commands/outcome.ts';
 import { decodeValue } from '../formats.ts';
 import { addRecord } from '../journal.ts';
+import { type Batch, messageLimits, type Relayed, tooEarly } from '../message-formats.ts';
 import { allHeld, applyMessageStep } from './delivery.ts';
-import { type Batch, messageLimits, type Relayed, tooEarly } from './formats.ts';
 import { addMessage, lacksRoom, noteSender } from './outgoing-messages.ts';
 
 function batchOf(messages: Relayed[], more: Partial<Batch> = {}): Batch {

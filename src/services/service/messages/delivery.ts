@@ -1,5 +1,5 @@
 // Applies the entries that deliver messages. A batch runs the messages that are above their marks
-// (`receipts.ts`) and then raises the marks, so a repeated batch does no harm. A message that
+// (`../message-watermarks.ts`) and then raises the marks, so a repeated batch does no harm. A message that
 // cannot run yet holds back only the later ones from the same hash. A message that fails is
 // answered, or kept as failed, in the same entry.
 
@@ -16,8 +16,6 @@ import type { Occasion } from '../context.ts';
 import { type Failed, hashRange, type Scene } from '../deliveries.ts';
 import { encodeValue } from '../formats.ts';
 import { addRecord, blockerOf, boundsOf } from '../journal.ts';
-import type { Timer } from '../store.ts';
-import { editedVersion } from '../versions.ts';
 import {
   type Batch,
   type BatchReport,
@@ -30,9 +28,11 @@ import {
   type Rejection,
   type Relayed,
   tooEarly,
-} from './formats.ts';
+} from '../message-formats.ts';
+import { isReceived, noMessageMarks, raised } from '../message-watermarks.ts';
+import type { Timer } from '../store.ts';
+import { editedVersion } from '../versions.ts';
 import { addMessage, isFull } from './outgoing-messages.ts';
-import { isReceived, noMessageMarks, raised } from './receipts.ts';
 
 export interface Arrival extends Scene {
   readonly entry: CommittedEntry;

@@ -4,8 +4,8 @@ import { thresholds } from '../../../base/thresholds.ts';
 import { durationText } from '../../../base/wording.ts';
 import type { AnyDefinition } from '../../definition.ts';
 import type { Health, MachineFinding } from '../../health.ts';
+import { failedName, lostInRecovery, type Message } from '../message-formats.ts';
 import type { Version } from '../versions.ts';
-import { failedName, lostInRecovery, type Message } from './formats.ts';
 import { type Source, serviceNamed } from './outbox.ts';
 import { isFull } from './outgoing-messages.ts';
 

@@ -5,9 +5,9 @@
 
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
 import { decodeCall, decodeValue, inputAt } from '../formats.ts';
+import type { Parsed } from '../message-formats.ts';
 import type { JournalTable } from '../store.ts';
 import type { Version } from '../versions.ts';
-import type { Parsed } from './formats.ts';
 
 /** A command that has got its input from a schema. */
 export interface Origin {

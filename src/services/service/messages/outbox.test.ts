@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type MessageStore, messageStore } from '../../../../test/support/message-store.ts';
 import { command } from '../../commands/operations.ts';
-import { messageLimits, type Parsed } from './formats.ts';
+import { messageLimits, type Parsed } from '../message-formats.ts';
 import { type OutboxPage, outboxOf } from './outbox.ts';
 import { SchemaRunner } from './schema-runner.ts';
 

@@ -9,9 +9,9 @@ import type { Instance } from '../../instance.ts';
 import { type RecordPlace, recordAt } from '../deliveries.ts';
 import { isKey } from '../formats.ts';
 import { isListOf } from '../journal-watermarks.ts';
+import { type Message, messageLimits, type Parsed } from '../message-formats.ts';
 import type { JournalRecord, ServiceStore } from '../store.ts';
 import { type Versions, versionsOf } from '../versions.ts';
-import { type Message, messageLimits, type Parsed } from './formats.ts';
 import type { SchemaRunner, Unparsed } from './schema-runner.ts';
 
 /** The name of the query. */

@@ -5,18 +5,12 @@
 import { Failure } from '../../commands/outcome.ts';
 import type { Scene } from '../deliveries.ts';
 import { addRecord, boundsOf } from '../journal.ts';
+import type { SentMessage } from '../message-formats.ts';
+import { noMessageMarks } from '../message-watermarks.ts';
 import type { ServiceStore } from '../store.ts';
 import type { Version } from '../versions.ts';
-import type { Message } from './formats.ts';
-import { noMessageMarks } from './receipts.ts';
 
-export interface Sent {
-  /** The name of the receiver. */
-  readonly service: string;
-  readonly message: Omit<Message, 'timestamp'>;
-}
-
-export function addMessage(scene: Scene, key: string, { service, message }: Sent): void {
+export function addMessage(scene: Scene, key: string, { service, message }: SentMessage): void {
   const data = JSON.stringify({ ...message, timestamp: scene.entry.timestamp });
   addRecord(scene.store, scene, { key, kind: 'message', name: service, data });
 }

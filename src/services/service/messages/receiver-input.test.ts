@@ -6,8 +6,8 @@ import { relayed } from '../../../../test/support/message-store.ts';
 import { command } from '../../commands/operations.ts';
 import type { Schema } from '../../commands/schema.ts';
 import type { AnyDefinition } from '../../definition.ts';
+import { messageLimits, type Relayed } from '../message-formats.ts';
 import { type Versions, versionsOf } from '../versions.ts';
-import { messageLimits, type Relayed } from './formats.ts';
 import { awaited, parsing, unparsed } from './receiver-input.ts';
 
 /** The command `pay`, whose schema does this. */

@@ -11,7 +11,7 @@ import { allHashes, evenSpans } from '../../../base/hash-spans.ts';
 import { command } from '../../commands/operations.ts';
 import { unchecked } from '../../commands/schema.ts';
 import { firstMarks } from '../journal-watermarks.ts';
-import type { Relayed } from './formats.ts';
+import type { Relayed } from '../message-formats.ts';
 import { applyRecovery } from './recovered-messages.ts';
 
 const afterRecovery = Symbol.for('kommander.afterRecovery');

@@ -1,5 +1,5 @@
 // Applies what `kommander recover` has appended to a log: the messages that their senders have
-// forgotten, and that this partition may have lost. The marks of `receipts.ts` tell which ones it
+// forgotten, and that this partition may have lost. The marks of `../message-watermarks.ts` tell which ones it
 // has really lost. Those are kept as failed messages, because only an operator knows what was done
 // about them meanwhile.
 
@@ -7,10 +7,10 @@ import type { AnyDefinition } from '../../definition.ts';
 import { encodeValue } from '../formats.ts';
 import { boundsOf } from '../journal.ts';
 import { upgradeMarks } from '../journal-watermarks.ts';
+import { type LostMessage, lostInRecovery, type RecoveryStep } from '../message-formats.ts';
+import { isReceived, noMessageMarks } from '../message-watermarks.ts';
 import type { Versions } from '../versions.ts';
 import { type Arrival, type Fault, faultOf, keep } from './delivery.ts';
-import { type LostMessage, lostInRecovery, type RecoveryStep } from './formats.ts';
-import { isReceived, noMessageMarks } from './receipts.ts';
 
 /**
  * A service that repairs itself after a recovery names a command under this key of its definition.

@@ -13,7 +13,7 @@ import type {
   StateMachine,
 } from '../../../ports/state-machine.ts';
 import { isConsumerStep } from '../../../services/service/calls.ts';
-import { messagesType } from '../../../services/service/messages/formats.ts';
+import { messagesType } from '../../../services/service/message-formats.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../../snapshot-bytes.ts';
 import { contentOf } from '../records/applied-order.ts';
 import type { Counts, Tally } from '../records/ranges.ts';

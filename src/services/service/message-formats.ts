@@ -1,8 +1,8 @@
 // A message as the journal of its sender keeps it, and the entries that deliver and forget messages
 // (docs/internals/messages.md#formats). All of them are JSON.
 
-import { MalformedBytesError, utf8Bytes } from '../../../base/bytes.ts';
-import { isCallerId } from '../../../base/caller-id.ts';
+import { MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
+import { isCallerId } from '../../base/caller-id.ts';
 import {
   allHashes,
   isRange,
@@ -10,12 +10,12 @@ import {
   isWhole,
   type SpanRange,
   type Spans,
-} from '../../../base/hash-spans.ts';
-import { isName } from '../../../base/option-table.ts';
-import type { Timestamp } from '../../../ports/clock.ts';
-import { jsonIn } from '../../data/json-codec.ts';
-import { isKey } from '../formats.ts';
-import { isListOf } from '../journal-watermarks.ts';
+} from '../../base/hash-spans.ts';
+import { isName } from '../../base/option-table.ts';
+import type { Timestamp } from '../../ports/clock.ts';
+import { jsonIn } from '../data/json-codec.ts';
+import { isKey } from './formats.ts';
+import { isListOf } from './journal-watermarks.ts';
 
 export const messagesType = 'kommander.messages';
 
@@ -90,6 +90,13 @@ export interface Message {
    * nowhere else.
    */
   readonly asked?: Pick<Message, 'command' | 'input' | 'caller'> | undefined;
+}
+
+/** A message as a command has sent it. */
+export interface SentMessage {
+  /** The name of the receiver. */
+  readonly service: string;
+  readonly message: Omit<Message, 'timestamp'>;
 }
 
 /** Why a version does not take a message. */

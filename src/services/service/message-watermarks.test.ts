@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { allHashes, evenSpans, type SpanRange } from '../../../base/hash-spans.ts';
+import { allHashes, evenSpans, type SpanRange } from '../../base/hash-spans.ts';
 import {
   isMessageMarks,
   isReceived,
@@ -11,7 +11,7 @@ import {
   noMessageMarks,
   raised,
   splitMessageMarks,
-} from './receipts.ts';
+} from './message-watermarks.ts';
 
 const space = 1;
 const [low, high] = [

@@ -3,7 +3,7 @@
 // messages have been received. Marks only grow and never expire. They are stored by ranges of
 // hashes, so their number does not grow with the number of messages.
 
-import { assert } from '../../../base/assert.ts';
+import { assert } from '../../base/assert.ts';
 import {
   allHashes,
   evenSpans,
@@ -14,9 +14,9 @@ import {
   type SpanRange,
   type Spans,
   spanAt,
-} from '../../../base/hash-spans.ts';
-import { isKey } from '../formats.ts';
-import { isListOf } from '../journal-watermarks.ts';
+} from '../../base/hash-spans.ts';
+import { isKey } from './formats.ts';
+import { isListOf } from './journal-watermarks.ts';
 
 /** What some of the partition's own hashes have received from one service. */
 interface Receipt extends SpanRange {

@@ -2,10 +2,10 @@
 // check a message or a timer. The service and the name come from definitions alone, and so are
 // equal on every replica, whatever the options of its node.
 
-import { isName } from '../../../base/option-table.ts';
-import type { Operation } from '../../commands/operations.ts';
-import type { AnyDefinition } from '../../definition.ts';
-import { isKey, keyLengthMax } from '../formats.ts';
+import { isName } from '../../base/option-table.ts';
+import type { Operation } from '../commands/operations.ts';
+import type { AnyDefinition } from '../definition.ts';
+import { isKey, keyLengthMax } from './formats.ts';
 
 interface Place {
   readonly service: string | undefined;
