@@ -80,7 +80,7 @@ export interface Chain {
 }
 
 /** The part of a record that is gathered while it is made. */
-export interface Draft {
+export interface RecordDraft {
   readonly sequence: number;
   readonly cuts: { readonly cut: TakenCut; readonly timeMs: number }[];
   readonly logs: BackupRecord['logs'][number][];
@@ -171,7 +171,11 @@ export function isBehind(chain: Chain, cut: Cut): boolean {
  *
  * @returns false if another shipper has written one; the chain must then be loaded again
  */
-export async function tryAppend(chain: Chain, draft: Draft, map: PartitionMap): Promise<boolean> {
+export async function tryAppend(
+  chain: Chain,
+  draft: RecordDraft,
+  map: PartitionMap,
+): Promise<boolean> {
   const { origin, objects, head, floor, lastCut } = chain;
   const { sequence } = draft;
   assert(sequence === nextSequence(chain), 'no record was written since the draft began');

@@ -234,7 +234,7 @@ export async function deleteObjects(
   await deleteBatch();
 }
 
-function fetching(objects: Objects, name: string): Work<Buffer | undefined> {
+function fetching(objects: Objects, name: string): StoreOperation<Buffer | undefined> {
   return async (store, call) => {
     const stream = await store.get(name, call);
     if (stream === undefined) return undefined;
@@ -249,13 +249,13 @@ function fetching(objects: Objects, name: string): Work<Buffer | undefined> {
   };
 }
 
-type Work<Result> = (store: BackupStore, call: StoreCall) => Promise<Result>;
+type StoreOperation<Result> = (store: BackupStore, call: StoreCall) => Promise<Result>;
 
 /** As `callStore`, but tells an object that cannot be read from a store that is away. */
 async function readStore<Result>(
   objects: Objects,
   name: string,
-  work: Work<Result>,
+  work: StoreOperation<Result>,
 ): Promise<Result> {
   const { clock, signal, newestName } = objects;
   if (newestName === undefined) return callStore(objects, work);
@@ -282,7 +282,7 @@ async function readStore<Result>(
   }
 }
 
-async function callStore<Result>(objects: Objects, work: Work<Result>): Promise<Result> {
+async function callStore<Result>(objects: Objects, work: StoreOperation<Result>): Promise<Result> {
   const { clock, signal } = objects;
   for (let count = 1; ; count++) {
     try {
@@ -297,7 +297,10 @@ async function callStore<Result>(objects: Objects, work: Work<Result>): Promise<
   }
 }
 
-async function callStoreOnce<Result>(objects: Objects, work: Work<Result>): Promise<Result> {
+async function callStoreOnce<Result>(
+  objects: Objects,
+  work: StoreOperation<Result>,
+): Promise<Result> {
   const { store, clock, timeoutMs, signal } = objects;
   signal.throwIfAborted();
   const call = new AbortController();

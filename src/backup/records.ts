@@ -7,7 +7,14 @@ import { encodeRuns } from '../ports/run.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import { type Entry, payloadOf } from '../raft/types.ts';
 import { timestampWallMs } from '../time/timestamp.ts';
-import { type Chain, type Draft, isBehind, nextSequence, runMsOf, shippedIndex } from './chain.ts';
+import {
+  type Chain,
+  isBehind,
+  nextSequence,
+  type RecordDraft,
+  runMsOf,
+  shippedIndex,
+} from './chain.ts';
 import { type Cuts, dequeue, forgetKnown, type TakenCut } from './cuts.ts';
 import { type Base, sequenceIn } from './format.ts';
 import { timeAfter, withCut } from './spans.ts';
@@ -27,8 +34,8 @@ export const recordLimits = {
 const renewalPauseMs = 60_000;
 
 /** Takes waiting cuts until the record is full, or needs another layout. */
-export async function draftRecord(chain: Chain, cuts: Cuts): Promise<Draft> {
-  const draft: Draft = { sequence: nextSequence(chain), cuts: [], logs: [], byteLength: 0 };
+export async function draftRecord(chain: Chain, cuts: Cuts): Promise<RecordDraft> {
+  const draft: RecordDraft = { sequence: nextSequence(chain), cuts: [], logs: [], byteLength: 0 };
   reviewUploads(chain);
   for (let cut = cuts.waiting[0]; cut !== undefined; cut = cuts.waiting[0]) {
     if (isBehind(chain, cut)) {
@@ -236,7 +243,7 @@ export function tryRenew(chain: Chain, partitionId: PartitionId): Upload | undef
  *
  * @returns false if the record is full
  */
-async function tryAddEntries(chain: Chain, draft: Draft, cut: TakenCut): Promise<boolean> {
+async function tryAddEntries(chain: Chain, draft: RecordDraft, cut: TakenCut): Promise<boolean> {
   const { origin, objects } = chain;
   for (const [partitionId, throughIndex] of cut.indexes) {
     const afterIndex = shippedIndex(chain, partitionId);
@@ -255,7 +262,7 @@ async function tryAddEntries(chain: Chain, draft: Draft, cut: TakenCut): Promise
 
 function addEntries(
   chain: Chain,
-  draft: Draft,
+  draft: RecordDraft,
   { partitionId, entries }: { readonly partitionId: PartitionId; entries: readonly Entry[] },
 ): void {
   const runs = Buffer.concat(encodeRuns(entries));
@@ -282,7 +289,7 @@ function noteChange(chain: Chain, timeMs: number | undefined): void {
   chain.changedMs = Math.min(chain.changedMs ?? Infinity, timeMs ?? chain.timeMs);
 }
 
-function addCut(chain: Chain, draft: Draft, added: Draft['cuts'][number]): void {
+function addCut(chain: Chain, draft: RecordDraft, added: RecordDraft['cuts'][number]): void {
   const { cut, timeMs } = added;
   assert(chain.broken.size === 0, 'every partition of a cut has a base');
   assert(!isBehind(chain, cut), 'a cut has all that the records before it have');

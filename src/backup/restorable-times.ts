@@ -48,7 +48,7 @@ export interface Findings {
 }
 
 /** Consecutive records that have one layout. */
-interface Stretch extends Row {
+interface RecordRange extends Row {
   readonly layout: string;
 }
 
@@ -132,11 +132,11 @@ async function surveyRecords(
 }
 
 /** Divides the records by their layouts, from the newest down. */
-async function stretchesOf(survey: Survey, listed: Row): Promise<Stretch[]> {
+async function stretchesOf(survey: Survey, listed: Row): Promise<RecordRange[]> {
   const { findings, holes } = survey;
   const layouts = [...findings.names].filter((name) => name.includes('-layout-'));
   const bySequence = Map.groupBy(layouts, sequenceIn);
-  const stretches: Stretch[] = [];
+  const stretches: RecordRange[] = [];
   let previous: string | undefined;
   for (let throughSequence = listed.throughSequence; throughSequence >= listed.fromSequence; ) {
     const hole = holes.find((each) => hasRecord(each, throughSequence));
@@ -172,7 +172,7 @@ async function recordAt(survey: Survey, sequence: number): Promise<BackupRecord 
   }
 }
 
-async function findLostBases(survey: Survey, stretches: readonly Stretch[]): Promise<void> {
+async function findLostBases(survey: Survey, stretches: readonly RecordRange[]): Promise<void> {
   const { losses } = survey;
   const check = async (at: number): Promise<Loss[]> => {
     const stretch = stretches[at];
@@ -187,7 +187,7 @@ async function findLostBases(survey: Survey, stretches: readonly Stretch[]): Pro
  * The first record that a cut needs never falls from one cut to the next. So the stretches are read
  * from the oldest up, and only while a hole may still lie after that record.
  */
-async function findLostEntries(survey: Survey, stretches: readonly Stretch[]): Promise<void> {
+async function findLostEntries(survey: Survey, stretches: readonly RecordRange[]): Promise<void> {
   const { objects, holes, losses } = survey;
   for (const hole of holes) losses.push({ ...hole, error: missing(objects, hole) });
   let neededSequence = 0;

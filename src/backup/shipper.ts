@@ -50,7 +50,7 @@ export interface Shipper {
  * fail, the first in this list is reported.
  */
 const works = ['write', 'look', 'damage', 'verify', 'probe', 'cut'] as const;
-type Work = (typeof works)[number];
+type ShipperTask = (typeof works)[number];
 
 interface Shipping {
   readonly origin: Origin;
@@ -59,7 +59,7 @@ interface Shipping {
   readonly cuts: Cuts;
   /** Undefined until it is loaded, and proved to be this cluster's. */
   chain: Chain | undefined;
-  readonly failures: Map<Work, unknown>;
+  readonly failures: Map<ShipperTask, unknown>;
   /** The waits that end when anything has happened. */
   readonly sleepers: Set<() => void>;
   /** When the last attempt at a cut began, on the monotonic clock; -Infinity asks for a cut now. */
@@ -384,7 +384,7 @@ function noteDamage(
 }
 
 /** Logs a failure when it begins, and not at every attempt. */
-function noteFailure(shipping: Shipping, work: Work, error: unknown): void {
+function noteFailure(shipping: Shipping, work: ShipperTask, error: unknown): void {
   if (shipping.signal.aborted) return;
   const isPassing = isKommanderError(error) && error.retryable;
   if (!shipping.failures.has(work)) {

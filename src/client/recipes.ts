@@ -36,7 +36,7 @@ const repeatableKinds: ReadonlySet<string> = new Set(['lease.renew', 'lease.rele
 const upgradeCodes: ReadonlySet<string> = new Set(['UPGRADE_NEEDED', 'MACHINE_VERSION']);
 const outageCodes: ReadonlySet<string> = new Set(['TRANSPORT_FAILED', 'REPLICA_STOPPED']);
 
-type Terms = Omit<RecipeOperation, 'op' | 'call'>;
+type RecipeCallOptions = Omit<RecipeOperation, 'op' | 'call'>;
 
 export function recipesOf(
   writer: Writer,
@@ -57,7 +57,7 @@ export function recipesOf(
 
 function linkOf(writer: Writer, ownerId: string): RemoteLink {
   const waits = new Waits(writer);
-  async function send(request: Request<Outcome>, limits: CallOptions): Promise<unknown> {
+  async function send(request: Request<RecipeResponse>, limits: CallOptions): Promise<unknown> {
     const { result, leader } = await callServers(writer, request, limits).catch(forRecipes);
     const { keyLeaders } = writer.servers;
     if (keyLeaders) keyLeaders.recipesLeader = leader;
@@ -70,7 +70,7 @@ function linkOf(writer: Writer, ownerId: string): RemoteLink {
     async write(call, options = {}) {
       checkOptions(options, writeRules);
       const json = jsonTextOf(call);
-      const write = (terms: Terms, limits: CallOptions): Promise<unknown> =>
+      const write = (terms: RecipeCallOptions, limits: CallOptions): Promise<unknown> =>
         send({ ...requestOf(json, terms), isWrite: true }, limits);
       // A renewal must not wait behind a burst of other calls. Its time is that of its lease, for
       // which a program that is about to end must not wait.
@@ -143,13 +143,13 @@ function forRecipes(cause: unknown): never {
   throw new KommanderError(cause.message, { code: 'SERVER_CLOSING', cause });
 }
 
-interface Outcome {
+interface RecipeResponse {
   readonly result: unknown;
   readonly leader: string | undefined;
 }
 
 /** @param json of the call, so that all attempts send the same whatever the caller changes */
-function requestOf(json: string, terms: Terms): Request<Outcome> {
+function requestOf(json: string, terms: RecipeCallOptions): Request<RecipeResponse> {
   const operation = (ageMs: number): RecipeOperation => ({
     op: 'recipe',
     call: JSON.parse(json) as OperationCall,
@@ -170,7 +170,7 @@ function requestOf(json: string, terms: Terms): Request<Outcome> {
 }
 
 /** Undefined if the fields are not those of a node. */
-function outcomeIn({ result, leader }: Fields): Outcome | undefined {
+function outcomeIn({ result, leader }: Fields): RecipeResponse | undefined {
   if (typeof leader !== 'string' && leader !== null) return undefined;
   return { result, leader: leader ?? undefined };
 }

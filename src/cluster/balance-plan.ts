@@ -33,7 +33,7 @@ const loadTolerance = 0.1;
 type Measure = 'load' | 'number';
 
 /** The layout after the moves so far. */
-interface Draft extends Nodes {
+interface LayoutDraft extends Nodes {
   readonly movable: Set<LedPartition>;
   /** The movable partitions that may break a rule. */
   readonly unchecked: Record<MoveKind, Set<LedPartition>>;
@@ -68,9 +68,9 @@ export function planBalance(layout: Layout, countMax: number): Move[] {
   return moves;
 }
 
-function draftOf({ nodes, partitions }: Layout): Draft {
+function draftOf({ nodes, partitions }: Layout): LayoutDraft {
   const votes: Tally = new Map();
-  const draft: Draft = {
+  const draft: LayoutDraft = {
     nodes,
     votes,
     movable: new Set(),
@@ -90,7 +90,7 @@ function draftOf({ nodes, partitions }: Layout): Draft {
 }
 
 function count(
-  { tallies, movable, unchecked }: Draft,
+  { tallies, movable, unchecked }: LayoutDraft,
   partition: LedPartition,
   sign: 1 | -1,
 ): void {
@@ -109,7 +109,7 @@ function holders({ voters, leader }: LedPartition, kind: MoveKind): readonly Nod
   return kind === 'replica' ? voters : [leader];
 }
 
-function firstByRule(draft: Draft, kind: MoveKind): Move | undefined {
+function firstByRule(draft: LayoutDraft, kind: MoveKind): Move | undefined {
   for (const partition of draft.unchecked[kind]) {
     const move = kind === 'leader' ? relief(draft, partition) : repair(draft, partition);
     if (move !== undefined) return move;
@@ -119,7 +119,7 @@ function firstByRule(draft: Draft, kind: MoveKind): Move | undefined {
 }
 
 /** Takes the leadership from a node that is slow, or that should lead less than another voter. */
-function relief(draft: Draft, partition: LedPartition): Move | undefined {
+function relief(draft: LayoutDraft, partition: LedPartition): Move | undefined {
   const voters = votersOf(draft.nodes, partition);
   const from = voters.find(({ nodeId }) => nodeId === partition.leader);
   if (from === undefined || !isAvailable(from)) return undefined;
@@ -145,7 +145,7 @@ export function claimToLead({ state, electionPriority }: PlacedNode): number {
 }
 
 function bestLeader(
-  draft: Draft,
+  draft: LayoutDraft,
   { heat }: LedPartition,
   voters: readonly PlacedNode[],
 ): NodeId | undefined {
@@ -159,7 +159,7 @@ function bestLeader(
   ])?.nodeId;
 }
 
-function repair(draft: Draft, partition: LedPartition): Move | undefined {
+function repair(draft: LayoutDraft, partition: LedPartition): Move | undefined {
   const { voters, learners, factor, labels } = partition;
   const shape = `${voters} ${learners} ${factor} ${labels}`;
   if (draft.sound.has(shape)) return undefined;
@@ -174,7 +174,7 @@ function repair(draft: Draft, partition: LedPartition): Move | undefined {
   return evenOut(draft, 'replica', [partition], begun) ?? replicaMove(draft, partition, ofLearners);
 }
 
-function replicaMove(draft: Draft, partition: LedPartition, change: Repair): Move {
+function replicaMove(draft: LayoutDraft, partition: LedPartition, change: Repair): Move {
   const { leader } = partition;
   const move: Move = { ...change, kind: 'replica', partition, leader, cause: 'rule' };
   if (change.from !== leader) return move;
@@ -184,7 +184,7 @@ function replicaMove(draft: Draft, partition: LedPartition, change: Repair): Mov
 
 /** Moves one of `partitions` from the fullest possible node to the emptiest possible one. */
 function evenOut(
-  draft: Draft,
+  draft: LayoutDraft,
   kind: MoveKind,
   partitions: readonly LedPartition[],
   targets: readonly PlacedNode[] = draft.nodes,
@@ -207,7 +207,7 @@ function evenOut(
 }
 
 function bestMoveFor(
-  draft: Draft,
+  draft: LayoutDraft,
   imbalance: Imbalance,
   held: readonly LedPartition[],
 ): Move | undefined {
@@ -240,7 +240,7 @@ function bestMoveFor(
 
 /** Whether no rule would undo the move. */
 function isAllowed(
-  { nodes }: Draft,
+  { nodes }: LayoutDraft,
   { kind, from, to }: Imbalance,
   partition: LedPartition,
 ): boolean {

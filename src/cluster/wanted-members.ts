@@ -19,13 +19,13 @@ export type WantedMembers =
   | readonly (NodeId | { readonly nodeId: NodeId; readonly role: MemberRole })[];
 
 /** Checked `WantedMembers`. */
-export interface Wanted {
+export interface TargetMembers {
   readonly named: ReadonlyMap<NodeId, WantedRole>;
   readonly removesOthers: boolean;
 }
 
 /** @throws INVALID_ARGUMENT */
-export function checkedWanted(wanted: unknown): Wanted {
+export function checkedWanted(wanted: unknown): TargetMembers {
   if (typeof wanted !== 'object' || wanted === null)
     throw invalid(`${wanted === null ? 'null' : typeof wanted} is neither a table nor a list`);
   const isList = Array.isArray(wanted);
@@ -57,7 +57,7 @@ function pairOf(entry: unknown): readonly [NodeId, unknown] {
  * @throws UNKNOWN_NODE
  */
 export function rolesAmong(
-  { named, removesOthers }: Wanted,
+  { named, removesOthers }: TargetMembers,
   members: readonly NodeId[],
 ): Map<NodeId, WantedRole> {
   for (const [nodeId, role] of named) {

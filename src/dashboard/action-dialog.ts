@@ -3,7 +3,7 @@
 // itself.
 
 import { html, nothing, type TemplateResult } from 'lit-html';
-import type { Action, Outcome, Plan } from './actions.ts';
+import type { Action, ActionOutcome, Plan } from './actions.ts';
 import { nodeName, notice, prose, table } from './parts.ts';
 import { refresh, refreshPage } from './polling.ts';
 import { Refusal, reasonOf } from './requests.ts';
@@ -133,7 +133,7 @@ function planView({ steps, table: rows = [], cautions = [] }: Plan): TemplateRes
     ${cautions.map((caution) => notice('warning', caution))}`;
 }
 
-function partView({ title, count, entries }: Outcome['parts'][number]): TemplateResult {
+function partView({ title, count, entries }: ActionOutcome['parts'][number]): TemplateResult {
   const groups = [...Map.groupBy(entries, ({ reason }) => reason)].map(
     ([reason, own]) => html`<li>
       ${own.map(({ name, href }) => html`<a href=${href ?? nothing}>${name}</a> `)}

@@ -32,11 +32,11 @@ export interface Plan {
   readonly table?: readonly (readonly string[])[];
   readonly cautions?: readonly string[];
   /** @returns what has happened */
-  run(signal: AbortSignal, onProgress: (text: string) => void): Promise<string | Outcome>;
+  run(signal: AbortSignal, onProgress: (text: string) => void): Promise<string | ActionOutcome>;
 }
 
 /** What has happened, if it has not gone alike for all that the action concerned. */
-export interface Outcome {
+export interface ActionOutcome {
   readonly tone: Tone;
   readonly message: string;
   readonly parts: readonly {

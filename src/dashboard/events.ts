@@ -16,11 +16,11 @@ export interface ClusterEvent {
   readonly atMs: number;
   readonly tone: Tone;
   readonly text: string;
-  readonly run?: Run;
+  readonly run?: PartitionChanges;
 }
 
 /** Changes of one kind to partitions. */
-interface Run {
+interface PartitionChanges {
   /** The beginning of a sentence, which the partitions complete. */
   readonly kind: string;
   readonly ids: readonly number[];
@@ -58,7 +58,11 @@ export function withEvents(
   return all.sort((a, b) => b.atMs - a.atMs).slice(0, eventsMax);
 }
 
-function withRun(events: readonly ClusterEvent[], run: Run, atMs: number): ClusterEvent[] {
+function withRun(
+  events: readonly ClusterEvent[],
+  run: PartitionChanges,
+  atMs: number,
+): ClusterEvent[] {
   const { kind } = run;
   const begun = events.find((each) => each.run?.kind === kind && atMs - each.atMs <= runMs);
   const ids = [...new Set([...(begun?.run?.ids ?? []), ...run.ids])];
@@ -132,7 +136,7 @@ function nodeChanges(
   ];
 }
 
-function partitionChanges(before: ClusterOverview, cluster: ClusterOverview): Run[] {
+function partitionChanges(before: ClusterOverview, cluster: ClusterOverview): PartitionChanges[] {
   const earlier = new Map(before.partitions.map((each) => [each.partitionId, each]));
   const kept = cluster.partitions.filter(({ partitionId }) => earlier.has(partitionId));
   const led = kept.filter(
@@ -146,7 +150,7 @@ function partitionChanges(before: ClusterOverview, cluster: ClusterOverview): Ru
     );
   });
   const keyOf = ({ partitionId }: Identified): string => String(partitionId);
-  const told = (kind: string, partitions: readonly Identified[]): Run[] =>
+  const told = (kind: string, partitions: readonly Identified[]): PartitionChanges[] =>
     partitions.length > 0 ? [{ kind, ids: partitions.map(({ partitionId }) => partitionId) }] : [];
   return [
     ...told('Added', missing(cluster.partitions, before.partitions, keyOf)),

@@ -1,7 +1,7 @@
 // The actions on runs, jobs, messages and events: on one, on those that are chosen, or on all of a
 // list. A `Kind` says what differs between them, and everything else is here.
 
-import type { Action, Outcome } from './actions.ts';
+import type { Action, ActionOutcome } from './actions.ts';
 import { type Account, type Batch, runBatch } from './batch.ts';
 import { answerSignal } from './requests.ts';
 import { state, update } from './state.ts';
@@ -72,7 +72,10 @@ interface Scope<Item> extends Omit<Action, 'plan'> {
 
 function batchAction<Item>(kind: Kind<Item>, verb: Verb<Item>, scope: Scope<Item>): Action {
   const { count, groups, ...words } = scope;
-  async function run(signal: AbortSignal, onProgress: (text: string) => void): Promise<Outcome> {
+  async function run(
+    signal: AbortSignal,
+    onProgress: (text: string) => void,
+  ): Promise<ActionOutcome> {
     let shownMs = 0;
     const account = await runBatch({
       groups: groups(),
@@ -96,7 +99,11 @@ function triedCount({ doneCount, unchanged, refused, unsure }: Account<unknown>)
   return doneCount + unchanged.length + refused.length + unsure.length;
 }
 
-function outcomeOf<Item>(kind: Kind<Item>, verb: Verb<Item>, account: Account<Item>): Outcome {
+function outcomeOf<Item>(
+  kind: Kind<Item>,
+  verb: Verb<Item>,
+  account: Account<Item>,
+): ActionOutcome {
   const { doneCount, unchanged, refused, unsure, stopReason } = account;
   const were = (count: number): string => counted(count, `${kind.noun} was`, `${kind.noun}s were`);
   const part = (title: string, entries: readonly { item: Item; reason?: string }[]) => ({

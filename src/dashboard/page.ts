@@ -20,7 +20,7 @@ export interface Page<Answer = unknown> {
 }
 
 /** What the page in sight has read. */
-export interface Reading {
+export interface PageData {
   readonly answer?: unknown;
   /** Wall time of `answer`. */
   readonly answeredMs?: number;

@@ -5,7 +5,7 @@ import { shellWord } from '../base/shell-word.ts';
 import type { BackupTimesJson } from '../http/operators/backup-times.ts';
 import type { BackupStatus } from '../index.ts';
 
-export interface Stretch {
+export interface TimeRange {
   /** `lacks` is the stretch since the backup was last known to have every write. */
   readonly kind: 'restorable' | 'gap' | 'lacks';
   readonly fromMs: number;
@@ -17,7 +17,7 @@ export function stretchesOf(
   { periods, isDamaged }: BackupTimesJson,
   { ageMs, newestCutMs }: Pick<BackupStatus, 'ageMs' | 'newestCutMs'>,
   nowMs: number,
-): Stretch[] {
+): TimeRange[] {
   const newest = periods.at(-1);
   if (newest === undefined) return [];
   // An idle cluster takes no cuts, so its newest cut stands for all the time since. That holds only
@@ -25,7 +25,7 @@ export function stretchesOf(
   const hasNewest = !isDamaged && newestCutMs !== undefined && newestCutMs <= newest.untilMs;
   const untilMs = Math.max(newest.untilMs, hasNewest ? nowMs - ageMs : 0);
   const sorted = periods.with(-1, { ...newest, untilMs }).sort((a, b) => a.fromMs - b.fromMs);
-  const stretches: Stretch[] = [];
+  const stretches: TimeRange[] = [];
   let endMs = sorted[0]?.fromMs ?? 0;
   for (const period of sorted) {
     if (period.fromMs > endMs)
@@ -39,7 +39,7 @@ export function stretchesOf(
 }
 
 /** The ends of a gap can be restored. Undefined before the first cut, and in the future. */
-export function stretchAt(stretches: readonly Stretch[], timeMs: number): Stretch | undefined {
+export function stretchAt(stretches: readonly TimeRange[], timeMs: number): TimeRange | undefined {
   const around = stretches.filter(({ fromMs, untilMs }) => fromMs <= timeMs && timeMs <= untilMs);
   return around.find(({ kind }) => kind === 'restorable') ?? around[0];
 }

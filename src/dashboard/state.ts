@@ -2,11 +2,11 @@
 
 import type { Access } from '../http/token-lines.ts';
 import type { NodeReport } from '../index.ts';
-import type { Action, Outcome, Plan } from './actions.ts';
+import type { Action, ActionOutcome, Plan } from './actions.ts';
 import type { Address } from './address.ts';
 import type { ClusterEvent } from './events.ts';
 import type { Point } from './history.ts';
-import type { Page, Reading } from './page.ts';
+import type { Page, PageData } from './page.ts';
 import type { Contact } from './verdict.ts';
 
 export interface State extends Contact {
@@ -14,7 +14,7 @@ export interface State extends Contact {
   address: Address;
   /** That of `address`. */
   page?: Page;
-  reading: Reading;
+  reading: PageData;
   /** The page has yet to be drawn with its first answer. */
   isArriving?: boolean;
   /** The keys of the rows whose boxes are checked. */
@@ -44,7 +44,7 @@ export interface Task {
   readonly choice: string;
   readonly plan?: Plan;
   readonly message?: string | undefined;
-  readonly outcome?: Outcome;
+  readonly outcome?: ActionOutcome;
 }
 
 const current: State = {

@@ -8,13 +8,13 @@ export const rowLimits = {
   cellLengthMax: 200,
 } as const;
 
-export interface Wanted {
+export interface PageRequest {
   readonly from: number;
   readonly isReversed: boolean;
 }
 
 /** It asks for one more row and one more character than are shown, to learn whether more follow. */
-export function selectOf(table: TableDescription, { from, isReversed }: Wanted): string {
+export function selectOf(table: TableDescription, { from, isReversed }: PageRequest): string {
   const cells = table.columns.map(({ name }) => {
     const [column, lengthMax] = [quoted(name), rowLimits.cellLengthMax];
     const isLong = `length(${column}) > ${lengthMax}`;

@@ -23,7 +23,7 @@ export interface Bundled {
 }
 
 /** What the versions are made of. */
-export interface Parts {
+export interface VersionParts {
   readonly record: VersionsRecord;
   /** By number. */
   readonly bundles: Readonly<Record<number, Bundled | undefined>>;
@@ -35,7 +35,7 @@ export interface Parts {
  * @returns the newest version, whose `previous` leads to the others
  * @throws INVALID_OPTION
  */
-export function chainOf({ record, bundles, sqlite }: Parts): Defined {
+export function chainOf({ record, bundles, sqlite }: VersionParts): Defined {
   const steps = record.versions.map((version) => {
     const written = bundles[version.number]?.definition;
     if (written !== undefined) return { ...version, written };

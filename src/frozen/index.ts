@@ -10,7 +10,7 @@ import { instanceOf } from '../services/machine.ts';
 import { placedCommands } from '../services/service/message-addresses.ts';
 import { buildsFormat } from './builds/format.ts';
 import { type BuildsFolder, openBuilds } from './builds/open-versions.ts';
-import { chainOf, type Defined, define, draftOf, type Parts } from './chain.ts';
+import { chainOf, type Defined, define, draftOf, type VersionParts } from './chain.ts';
 import { editedFiles } from './edits.ts';
 import { joinedSql, recordFormat } from './record.ts';
 
@@ -32,7 +32,7 @@ export const bundledVersions: object = {
  * @throws INVALID_OPTION
  */
 export function openVersions(
-  folder: (Parts | (BuildsFolder & { readonly record: { readonly format: number } })) & {
+  folder: (VersionParts | (BuildsFolder & { readonly record: { readonly format: number } })) & {
     readonly url?: string | undefined;
   },
 ): {

@@ -5,9 +5,9 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import { invalidArgument, KommanderError } from '../base/errors.ts';
 import {
-  type Answer,
   type CarriedRequest,
   errorAnswer,
+  type HttpAnswer,
   headersOf,
   type RequestHead,
 } from '../net/index.ts';
@@ -26,7 +26,7 @@ interface FetchHandlerOptions {
 }
 
 /** One request and what is known of its answer. */
-interface Exchange {
+interface FetchRequest {
   /** It is kept, because its signal no longer fires once it has been collected. */
   readonly request: Request;
   readonly headers: Headers;
@@ -90,19 +90,19 @@ export class FetchHandler {
     );
   }
 
-  async #take(exchange: Exchange, head: RequestHead): Promise<void> {
+  async #take(exchange: FetchRequest, head: RequestHead): Promise<void> {
     const { request, clientGone } = exchange;
     const leave = (): void => clientGone.abort();
     request.signal.addEventListener('abort', leave);
     if (request.signal.aborted) leave();
-    const send = (answer: Answer): Promise<void> | undefined => this.#send(exchange, answer);
+    const send = (answer: HttpAnswer): Promise<void> | undefined => this.#send(exchange, answer);
     await this.#options.take({ ...head, body: request.body ?? noBytes, clientGone, send });
     request.signal.removeEventListener('abort', leave);
     // If the caller is gone, there may be no answer yet, and its framework still waits for one.
     if (clientGone.signal.aborted) exchange.respond(new Response(null, { status: 499 }));
   }
 
-  #send(exchange: Exchange, answer: Answer): Promise<void> | undefined {
+  #send(exchange: FetchRequest, answer: HttpAnswer): Promise<void> | undefined {
     const { request, headers, respond, clientGone } = exchange;
     const { status } = answer;
     for (const [name, value] of Object.entries(headersOf(answer))) headers.set(name, String(value));
@@ -131,7 +131,7 @@ function headOf(request: Request, { pathname, search, host }: URL, path: string)
   return { method: request.method, url, headers, socket: {} };
 }
 
-function respondingOf({ headers, respond }: Exchange): Responding {
+function respondingOf({ headers, respond }: FetchRequest): Responding {
   let status = 200;
   const responding: Responding = {
     setHeader: (name, value) => headers.set(name, value),

@@ -2,8 +2,8 @@
 // key-value store, the recipes and the application's services each add one, with a state of its
 // own.
 
-import type { LeaderHint, Outcome } from '../client/protocol/batch.ts';
-import type { Answer, BoundedRoute, RouteContext, RouteTable } from '../net/index.ts';
+import type { LeaderHint, OperationOutcome } from '../client/protocol/batch.ts';
+import type { BoundedRoute, HttpAnswer, RouteContext, RouteTable } from '../net/index.ts';
 import type { KommanderNode } from '../node/shared/api/node.ts';
 import type { NodeOptions } from '../node/shared/api/options.ts';
 import type { Clock } from '../ports/clock.ts';
@@ -95,14 +95,17 @@ export type HttpRoute<State = Served> = (NodeRoute<State> | ServerRoute) & {
 
 /** A route that needs no node. */
 interface ServerRoute extends BoundedRoute {
-  readonly answerAlways: (context: HttpContext) => Answer | Promise<Answer>;
+  readonly answerAlways: (context: HttpContext) => HttpAnswer | Promise<HttpAnswer>;
 }
 
 interface NodeRoute<State> extends BoundedRoute {
   readonly probe?: 'health' | 'readiness';
   /** Answers while there is no node yet. Absent: SERVER_STARTING. */
-  readonly answerStarting?: (start: ServerStart, context: RouteContext) => Answer | Promise<Answer>;
-  answer(state: State, context: HttpContext): Answer | Promise<Answer>;
+  readonly answerStarting?: (
+    start: ServerStart,
+    context: RouteContext,
+  ) => HttpAnswer | Promise<HttpAnswer>;
+  answer(state: State, context: HttpContext): HttpAnswer | Promise<HttpAnswer>;
 }
 
 /** What a group of routes adds to batches. */
@@ -122,7 +125,7 @@ export interface BatchRunner {
    * The operation gets no signal, because an abort listener would cost more than a read does. The
    * node's time-out ends it.
    */
-  run(fields: Fields, part: BatchPart): Promise<Outcome>;
+  run(fields: Fields, part: BatchPart): Promise<OperationOutcome>;
   /** The leaders of the partitions that have answered since the last call. */
   takeLeaders?(): readonly LeaderHint[];
 }

@@ -6,7 +6,7 @@ import { setMaxListeners } from 'node:events';
 import { assert } from '../base/assert.ts';
 import { isKommanderError, KommanderError } from '../base/errors.ts';
 import { socketPath } from '../client/protocol/socket.ts';
-import { type Answer, jsonAnswer, openRouter, type Router } from '../net/index.ts';
+import { type HttpAnswer, jsonAnswer, openRouter, type Router } from '../net/index.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Observer } from '../ports/observer.ts';
 import { pathHeadOf } from './cors.ts';
@@ -92,7 +92,7 @@ export class Mounts<Given> {
   }
 
   /** @throws SERVER_STARTING, SERVER_CLOSING, and what the route throws */
-  answer(route: MountedRoute, context: HttpContext): Answer | Promise<Answer> {
+  answer(route: MountedRoute, context: HttpContext): HttpAnswer | Promise<HttpAnswer> {
     if ('answerAlways' in route) return route.answerAlways(context);
     if (this.#isAttached) {
       if (this.isClosing) throw refusal('SERVER_CLOSING', 'the server is shutting down');

@@ -6,7 +6,7 @@
 import process from 'node:process';
 import type { Clock } from '../ports/clock.ts';
 
-interface Sending {
+interface ActiveStream {
   /** Ends the work of the source. */
   readonly clientGone: AbortController;
   /** It is a stream of events, whose client takes any end for a reason to reconnect. */
@@ -18,7 +18,7 @@ const stopSignals = ['SIGINT', 'SIGTERM'] as const;
 export class ResponseStreams {
   readonly #clock: Clock;
   readonly #stalledMs: number;
-  readonly #open = new Set<Sending>();
+  readonly #open = new Set<ActiveStream>();
   #isListening = false;
   #isStopping = false;
 
@@ -36,7 +36,7 @@ export class ResponseStreams {
   /** @returns the body, and a promise of its end, which rejects with what the source throws */
   begin(
     source: AsyncIterable<Uint8Array>,
-    sending: Sending,
+    sending: ActiveStream,
   ): { readonly body: ReadableStream<Uint8Array>; readonly sent: Promise<void> } {
     const { clientGone, isEndless } = sending;
     const body = new Body(clientGone);

@@ -4,9 +4,9 @@
 
 export type { TlsFiles } from '../ports/tls-files.ts';
 export {
-  type Answer,
   type AnswerHeaders,
   errorAnswer,
+  type HttpAnswer,
   headersOf,
   jsonAnswer,
   type WholeAnswer,

@@ -18,7 +18,7 @@ import {
 import type { Wal } from '../ports/wal.ts';
 import { drawNonce } from '../time/seed.ts';
 import { callsOnceJoined } from './calls.ts';
-import type { Answer, DirectRequest, FirstState, Newcomer } from './control/index.ts';
+import type { DirectRequest, DirectResponse, FirstState, Newcomer } from './control/index.ts';
 import {
   answerAsMember,
   answerAsNewcomer,
@@ -141,7 +141,11 @@ async function listen(presence: Presence): Promise<Endpoint> {
   return settings.advertise ?? endpoint;
 }
 
-async function answer(presence: Presence, from: NodeId, request: DirectRequest): Promise<Answer> {
+async function answer(
+  presence: Presence,
+  from: NodeId,
+  request: DirectRequest,
+): Promise<DirectResponse> {
   const { layers, newcomer, settings } = presence;
   if (layers !== undefined) return answerAsMember(layers.control, from, request);
   if (newcomer !== undefined) return answerAsNewcomer(newcomer, request);

@@ -14,7 +14,7 @@ export type {
 export type { StoreDamage } from '../wal/closed/store-reader.ts';
 export type { StoreSurvey, SurveyedPartition } from '../wal/closed/store-survey.ts';
 export { dataNamesIn } from '../wal/directory/ignored-names.ts';
-export type { Place } from './backup/open-backup.ts';
+export type { BackupSource } from './backup/open-backup.ts';
 export { checkBackup, type Listing, listBackup } from './backup/restorable-times.ts';
 export { type Address, lookUpNodes, type Reply } from './lookup.ts';
 export { buildMember, withSurvivors } from './recovery/directories.ts';

@@ -126,7 +126,7 @@ export function checkConfState(conf: ConfState): void {
   }
 }
 
-interface Draft {
+interface MembershipDraft {
   readonly voters: Set<ReplicaId>;
   votersOutgoing: Set<ReplicaId>;
   readonly learners: Set<ReplicaId>;
@@ -134,7 +134,7 @@ interface Draft {
   autoLeave: boolean;
 }
 
-function draftOf(conf: ConfState): Draft {
+function draftOf(conf: ConfState): MembershipDraft {
   return {
     voters: new Set(conf.voters),
     votersOutgoing: new Set(conf.votersOutgoing),
@@ -144,7 +144,7 @@ function draftOf(conf: ConfState): Draft {
   };
 }
 
-function applyChanges(draft: Draft, changes: readonly SingleChange[]): void {
+function applyChanges(draft: MembershipDraft, changes: readonly SingleChange[]): void {
   for (const { kind, replica } of changes) {
     // As in etcd/raft, replica 0 marks a change that is to be ignored.
     if (replica !== 0) applyChange(draft, kind, replica);
@@ -152,7 +152,7 @@ function applyChanges(draft: Draft, changes: readonly SingleChange[]): void {
   if (draft.voters.size === 0) throw new ConfChangeError('removed all voters');
 }
 
-function applyChange(draft: Draft, kind: ConfChangeKind, replica: ReplicaId): void {
+function applyChange(draft: MembershipDraft, kind: ConfChangeKind, replica: ReplicaId): void {
   if (kind === ConfChangeKind.update) return;
   draft.voters.delete(replica);
   draft.learners.delete(replica);
@@ -164,7 +164,7 @@ function applyChange(draft: Draft, kind: ConfChangeKind, replica: ReplicaId): vo
   }
 }
 
-function settled(draft: Draft): ConfState {
+function settled(draft: MembershipDraft): ConfState {
   const conf: ConfState = {
     voters: ascending(draft.voters),
     votersOutgoing: ascending(draft.votersOutgoing),

@@ -89,14 +89,14 @@ function kindOf(error: Error | undefined): ReplayOutcome['kind'] {
   return error instanceof DivergedError ? 'diverged' : 'failed';
 }
 
-interface Run {
+interface ReplayState {
   readonly raft: Raft;
   /** What the core will ask for during the current input. */
   answers: CoreAnswer[];
   events: TraceEvent[];
 }
 
-function openRun(record: CoreRecord): Run {
+function openRun(record: CoreRecord): ReplayState {
   const config: RaftConfig = {
     ...record.config,
     // Unused: the state comes from the recording.
@@ -123,12 +123,12 @@ function openRun(record: CoreRecord): Run {
     trace: (event) => run.events.push(event),
   };
   const raft: Raft = { ...restoreCore(config, record.begin), recording: undefined };
-  const run: Run = { raft, answers: [], events: [] };
+  const run: ReplayState = { raft, answers: [], events: [] };
   return run;
 }
 
 function answer<Kind extends CoreAnswer['kind']>(
-  run: Run,
+  run: ReplayState,
   kind: Kind,
 ): Extract<CoreAnswer, { readonly kind: Kind }> {
   const next = run.answers.shift();
@@ -137,7 +137,7 @@ function answer<Kind extends CoreAnswer['kind']>(
   throw new DivergedError(`the core asked for "${kind}", but the recorded core for ${recorded}`);
 }
 
-function failureOf(run: Run, { input, answers = [] }: RecordedStep): Error | undefined {
+function failureOf(run: ReplayState, { input, answers = [] }: RecordedStep): Error | undefined {
   run.answers = [...answers];
   run.events = [];
   try {

@@ -18,7 +18,7 @@ import type { BatchOperations, HttpContext } from '../http/group.ts';
 import { onceOptions, scopedOptions, writeTimeoutMs } from '../http/idempotency.ts';
 import { whileWaiting } from '../http/waits.ts';
 import type { ReadOptions } from '../index.ts';
-import { type Answer, jsonOf, parseInteger, parseQuery } from '../net/index.ts';
+import { type HttpAnswer, jsonOf, parseInteger, parseQuery } from '../net/index.ts';
 import { idOf } from '../recipes/node/partition.ts';
 import { awaitChange, checkedCall } from '../recipes/node/remote-recipes.ts';
 import { addAll, type NewJob } from '../recipes/queues/add-commands.ts';
@@ -58,7 +58,7 @@ function isRecipeCall(given: unknown): given is Readonly<Record<string, unknown>
   return isObject(given) && given.op === 'recipe';
 }
 
-export async function callAlone(service: RecipeService, context: HttpContext): Promise<Answer> {
+export async function callAlone(service: RecipeService, context: HttpContext): Promise<HttpAnswer> {
   const age = parseQuery(context.query, ['age-ms'])['age-ms'];
   const ageMs = parseInteger('age-ms', age, { min: 0, max: Number.MAX_SAFE_INTEGER });
   // No other call of a client comes near the limit.

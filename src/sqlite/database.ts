@@ -7,15 +7,15 @@ import { noteFile } from '../base/migration-files.ts';
 import { watch } from '../base/thenables.ts';
 import type { CompilableQuery, Database, SqlChanges, Statement } from './api.ts';
 import type { Connection, Prepared, Scope } from './connection.ts';
-import { plain, type Reading, type Select, type SelectRunner, setTo } from './rows.ts';
+import { plain, type RowFormat, type Select, type SelectRunner, setTo } from './rows.ts';
 import { lastRowid, statementsOf } from './sql.ts';
 
 type Method = 'run' | 'get' | 'all';
 type Given = readonly unknown[];
 
-const usualReading: Reading = { readsBigInts: false, returnsArrays: false };
+const usualReading: RowFormat = { readsBigInts: false, returnsArrays: false };
 /** Otherwise Node.js rounds a large rowid or throws, depending on its version. */
-const exactReading: Reading = { readsBigInts: true, returnsArrays: false };
+const exactReading: RowFormat = { readsBigInts: true, returnsArrays: false };
 
 /** @param current the connection on which the application's code runs, if it does */
 export function databaseOf(current: () => Connection | undefined): Database {
@@ -38,7 +38,7 @@ export function databaseOf(current: () => Connection | undefined): Database {
     }) as never;
   }
 
-  function ownRows(sql: string, given: Given, reading: Reading): Iterator<object> {
+  function ownRows(sql: string, given: Given, reading: RowFormat): Iterator<object> {
     const connection = active();
     const prepared = connection.attempt(sql, () => connection.fresh(sql, connection.scope.role));
     if (prepared.effect !== 'read') throw new TypeError('iterate() only reads; use all()');
@@ -55,7 +55,7 @@ export function databaseOf(current: () => Connection | undefined): Database {
     };
   }
 
-  function iterate(sql: string, given: Given, reading: Reading): IterableIterator<never> {
+  function iterate(sql: string, given: Given, reading: RowFormat): IterableIterator<never> {
     const connection = active();
     const { scope } = connection;
     const rows =
@@ -131,7 +131,7 @@ export function databaseOf(current: () => Connection | undefined): Database {
   });
 }
 
-function selectOf(sql: string, given: Given, { readsBigInts, returnsArrays }: Reading): Select {
+function selectOf(sql: string, given: Given, { readsBigInts, returnsArrays }: RowFormat): Select {
   return { sql, values: given.map(bound).map(detached), readsBigInts, returnsArrays };
 }
 
@@ -156,7 +156,7 @@ function execute(
   prepared: Prepared,
   method: Method,
   values: readonly SQLInputValue[],
-  reading: Reading,
+  reading: RowFormat,
 ): unknown {
   if (method === 'run') {
     const { changes, lastInsertRowid } = setTo(prepared, exactReading).run(...values);

@@ -19,14 +19,18 @@ interface RunOptions {
 }
 
 /** Runs statements on a connection of their own. @returns the first row of each */
-type Run = (path: string, statements: readonly string[], options?: RunOptions) => Promise<Row[]>;
+type StatementRunner = (
+  path: string,
+  statements: readonly string[],
+  options?: RunOptions,
+) => Promise<Row[]>;
 
 export interface Disk {
   /** For checkpoints, for which entries may wait. */
-  readonly run: Run;
+  readonly run: StatementRunner;
   /** These two take long, and hold up neither the checkpoints nor each other. */
-  readonly copy: Run;
-  readonly scan: Run;
+  readonly copy: StatementRunner;
+  readonly scan: StatementRunner;
   sync(descriptor: number): Promise<void>;
   /** @returns the bytes that were read */
   read(descriptor: number, buffer: Uint8Array, position: number): Promise<number>;
@@ -34,7 +38,7 @@ export interface Disk {
   remove(path: string): Promise<void>;
 }
 
-const runAtOnce: Run = async (path, statements, { onTurn } = {}) => {
+const runAtOnce: StatementRunner = async (path, statements, { onTurn } = {}) => {
   onTurn?.();
   const database = new (loadSqlite().DatabaseSync)(path);
   try {
@@ -65,7 +69,7 @@ export const backgroundDisk: Disk = {
   remove: (path) => fs.promises.rm(path, { force: true }),
 };
 
-interface Answer {
+interface DiskThreadResponse {
   readonly rows?: Row[];
   readonly error: Error;
   /** The copy of an error lacks this property. */
@@ -73,10 +77,10 @@ interface Answer {
 }
 
 /** Runs one call after the other in a thread, which the first call starts. */
-function inWorker(): Run {
+function inWorker(): StatementRunner {
   let worker: Worker | undefined;
   let lastRun: Promise<unknown> = Promise.resolve();
-  const runNow: Run = async (path, statements, { onTurn, logInode } = {}) => {
+  const runNow: StatementRunner = async (path, statements, { onTurn, logInode } = {}) => {
     onTurn?.();
     // Some flags of this process, such as `--input-type`, would prevent the worker from starting.
     worker ??= new Worker(diskProgram, { eval: true, execArgv: [], name: 'kommander sqlite' });
@@ -88,7 +92,7 @@ function inWorker(): Run {
       throw error;
     });
     own.unref();
-    const { rows, error, errcode } = answer as Answer;
+    const { rows, error, errcode } = answer as DiskThreadResponse;
     if (rows === undefined) throw Object.assign(error, { errcode });
     return rows;
   };

@@ -4,13 +4,13 @@
 import type { SQLInputValue, StatementSync } from 'node:sqlite';
 
 /** How a statement gives its rows. */
-export interface Reading {
+export interface RowFormat {
   readsBigInts: boolean;
   returnsArrays: boolean;
 }
 
 /** One run of a statement that only reads. */
-export interface Select extends Readonly<Reading> {
+export interface Select extends Readonly<RowFormat> {
   readonly sql: string;
   readonly values: readonly SQLInputValue[];
 }
@@ -24,8 +24,8 @@ export interface SelectRunner {
 
 /** The statement, set to give its rows as wanted. */
 export function setTo(
-  prepared: Reading & { readonly statement: StatementSync },
-  { readsBigInts, returnsArrays }: Reading,
+  prepared: RowFormat & { readonly statement: StatementSync },
+  { readsBigInts, returnsArrays }: RowFormat,
 ): StatementSync {
   const { statement } = prepared;
   if (prepared.readsBigInts !== readsBigInts) statement.setReadBigInts(readsBigInts);

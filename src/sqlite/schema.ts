@@ -245,7 +245,7 @@ function differenceFrom(found: Definitions, version: Version): string | undefine
   return undefined;
 }
 
-interface Named {
+interface NameRow {
   readonly name: string;
 }
 
@@ -291,15 +291,15 @@ function referencesIn(connection: Connection, tables: readonly Table[]): Referen
   );
 }
 
-function isNamed({ name }: Named, wanted: string): boolean {
+function isNamed({ name }: NameRow, wanted: string): boolean {
   return name.toLowerCase() === wanted.toLowerCase();
 }
 
 function tablesIn(connection: Connection, keys: SqliteOptions['keys'] = {}): Table[] {
   const sql = `SELECT name, wr ${tableList} AND type = 'table' ORDER BY lower(name)`;
   const computed = 'SELECT name FROM pragma_table_xinfo(?) WHERE hidden = 2';
-  return rows<Named & { readonly wr: number }>(connection, sql).map(({ name, wr }) => {
-    const primary = rows<Named & { readonly coll: string; readonly desc: number }>(
+  return rows<NameRow & { readonly wr: number }>(connection, sql).map(({ name, wr }) => {
+    const primary = rows<NameRow & { readonly coll: string; readonly desc: number }>(
       connection,
       `SELECT part.* FROM pragma_index_list(?) list, pragma_index_xinfo(list.name) part
         WHERE origin = 'pk' AND key ORDER BY seqno`,
@@ -311,7 +311,9 @@ function tablesIn(connection: Connection, keys: SqliteOptions['keys'] = {}): Tab
     return {
       name,
       columns: columnsOf(connection, name).map((column) => quoted(column.name)),
-      computedColumns: rows<Named>(connection, computed, name).map((column) => quoted(column.name)),
+      computedColumns: rows<NameRow>(connection, computed, name).map((column) =>
+        quoted(column.name),
+      ),
       identity: wr ? primary.map((part) => quoted(part.name)) : [rowid],
       collations: wr ? primary.map((part) => quoted(part.coll)) : [],
       order: wr ? terms.join() : rowid,
@@ -320,7 +322,7 @@ function tablesIn(connection: Connection, keys: SqliteOptions['keys'] = {}): Tab
   });
 }
 
-function columnsOf(connection: Connection, table: string): (Named & { readonly pk: number })[] {
+function columnsOf(connection: Connection, table: string): (NameRow & { readonly pk: number })[] {
   return rows(connection, 'SELECT name, pk FROM pragma_table_info(?)', table);
 }
 
@@ -328,7 +330,7 @@ function columnsOf(connection: Connection, table: string): (Named & { readonly p
 function checkKeys(connection: Connection, keys: Readonly<Record<string, string>>): void {
   const mistake = (problem: string): Error => invalidOption('keys', `of sqlite() ${problem}`);
   const sql = `SELECT name, type ${tableList} AND type IN ('table', 'virtual')`;
-  const tables = rows<Named & { readonly type: string }>(connection, sql);
+  const tables = rows<NameRow & { readonly type: string }>(connection, sql);
   const unknown = Object.keys(keys).find((name) => !tables.some((each) => each.name === name));
   if (unknown !== undefined) throw mistake(`names "${unknown}", which is no table of the schema`);
   for (const { name, type } of tables) {
@@ -352,7 +354,7 @@ function checkKeys(connection: Connection, keys: Readonly<Record<string, string>
       throw mistake(collision({ table, key, origin: 'pk', name: '' }, primary));
     if (loose !== undefined) {
       const parts = "SELECT coalesce(name, '…') AS name FROM pragma_index_info(?)";
-      const names = rows<Named>(connection, parts, loose.name).map(({ name }) => name);
+      const names = rows<NameRow>(connection, parts, loose.name).map(({ name }) => name);
       throw mistake(collision({ table, key, ...loose }, names));
     }
     const parent = looseParent(connection, keys, table);
@@ -365,7 +367,7 @@ function checkKeys(connection: Connection, keys: Readonly<Record<string, string>
   }
 }
 
-interface Index extends Named {
+interface Index extends NameRow {
   /** A primary key, a UNIQUE constraint, or CREATE INDEX. */
   readonly origin: 'pk' | 'u' | 'c';
 }
@@ -388,7 +390,7 @@ function looseParent(
   keys: Readonly<Record<string, string>>,
   table: string,
 ): string | undefined {
-  const [loose] = rows<Named>(
+  const [loose] = rows<NameRow>(
     connection,
     `SELECT "table" AS name FROM pragma_foreign_key_list(?) pair GROUP BY id HAVING NOT max(
       "from" = ? COLLATE NOCASE AND coalesce(

@@ -41,7 +41,7 @@ import { OwnTables } from './own-tables.ts';
 import { describedStatement } from './plans.ts';
 import { Queries } from './queries/queries.ts';
 import { checkStored, migrate, schemaOf, trialSources } from './schema.ts';
-import type { Run } from './transaction.ts';
+import type { EntryApplier } from './transaction.ts';
 
 /** An empty database in memory, which answers queries until a partition has a version. */
 interface Blank {
@@ -292,7 +292,7 @@ export class SqliteStore implements ServiceStore {
 
   #applyBatch(entries: readonly CommittedEntry[], outcomeOf: OutcomeOf): unknown[] {
     const { own, files, connection, transaction } = this.#file.created();
-    const run: Run = (database, entry, isRepeated) =>
+    const run: EntryApplier = (database, entry, isRepeated) =>
       this.#applyEntry(database, entry, outcomeOf, isRepeated);
     const lastIndex = files.isKept ? own.summary.index : 0;
     if ((entries[0]?.index ?? 0) > lastIndex) return transaction.apply(entries, run);

@@ -35,7 +35,7 @@ export const transactionLimits = {
 const entryBytes = 256;
 
 /** Applies one entry. A repeated one must change nothing outside the database. */
-export type Run = (
+export type EntryApplier = (
   database: open.OpenDatabase,
   entry: CommittedEntry,
   isRepeated: boolean,
@@ -63,7 +63,7 @@ export class Transaction {
   readonly #host: Host;
   readonly #pace: CommitPace;
   #database: open.OpenDatabase;
-  #run: Run | undefined;
+  #run: EntryApplier | undefined;
   /** The entries since the last commit. Between batches, all of them are answered. */
   #entries: CommittedEntry[] = [];
   #byteCount = 0;
@@ -93,7 +93,7 @@ export class Transaction {
    * Applies a batch, after `mend` and while there is no `stall`. If that throws, the connection has
    * failed, and the batch is undone. @returns the outcomes
    */
-  apply(entries: readonly CommittedEntry[], run: Run): unknown[] {
+  apply(entries: readonly CommittedEntry[], run: EntryApplier): unknown[] {
     assert(this.stall === undefined, 'entries wait for the commit of earlier ones');
     const database = this.#database;
     const { connection, own, log } = database;
@@ -184,7 +184,7 @@ export class Transaction {
    * a damaged file, and SQLite then refuses to commit. So the transaction begins anew, and this
    * time the entry's ranked searches fail without being run.
    */
-  #outlastingSearch(entry: CommittedEntry, run: Run): unknown {
+  #outlastingSearch(entry: CommittedEntry, run: EntryApplier): unknown {
     try {
       return run(this.#database, entry, false);
     } catch (error) {

@@ -31,7 +31,7 @@ interface CountedParcel extends Parcel {
 type Handler = (...given: never) => unknown;
 /** The number by which the other thread calls a function of this one. */
 export type CallbackId<Callback> = number & { readonly callback?: Callback };
-type Answer<Callback extends Handler> = Callback extends (...given: never) => infer Result
+type HandlerResult<Callback extends Handler> = Callback extends (...given: never) => infer Result
   ? Awaited<Result>
   : never;
 
@@ -125,11 +125,11 @@ export class Channel<Own, Remote extends Record<keyof Remote, Handler>> {
   call<Name extends keyof Remote>(
     name: Name,
     ...given: Parameters<Remote[Name]>
-  ): Promise<Answer<Remote[Name]>>;
+  ): Promise<HandlerResult<Remote[Name]>>;
   call<Callback extends Handler>(
     callbackId: CallbackId<Callback>,
     ...given: Parameters<Callback>
-  ): Promise<Answer<Callback> | undefined>;
+  ): Promise<HandlerResult<Callback> | undefined>;
   call(head: unknown, ...given: unknown[]): Promise<unknown> {
     return new Promise((resolve, reject) => {
       if (this.#closedBy !== undefined) throw this.#closedBy;
@@ -147,7 +147,7 @@ export class Channel<Own, Remote extends Record<keyof Remote, Handler>> {
     timeoutMs: number,
     name: Name,
     ...given: Parameters<Remote[Name]>
-  ): { readonly answer: Answer<Remote[Name]> } | undefined {
+  ): { readonly answer: HandlerResult<Remote[Name]> } | undefined {
     const { syncPort, own } = this.#end;
     const id = -++this.#lastId;
     this.#send(id, name, given);
@@ -164,7 +164,7 @@ export class Channel<Own, Remote extends Record<keyof Remote, Handler>> {
       // An answer with another id is late, and its caller has given up.
       if (message.next() !== id) continue;
       if (message.next() === false) throw message.next();
-      return { answer: message.next() as Answer<Remote[Name]> };
+      return { answer: message.next() as HandlerResult<Remote[Name]> };
     }
   }
 

@@ -18,7 +18,7 @@ export interface Sink<Item> {
 }
 
 /** Sends a whole stream. */
-export type Source<Item> = (sink: Sink<Item>) => Promise<void>;
+export type StreamProducer<Item> = (sink: Sink<Item>) => Promise<void>;
 
 export const windowBytes = 262_144;
 /** The bytes that an item counts besides its data. */
@@ -64,7 +64,7 @@ export async function sendAll<Item extends Uint8Array | { readonly data: Uint8Ar
  */
 export async function* receiveAll<Item>(
   channel: AnyChannel,
-  source: Source<Item>,
+  source: StreamProducer<Item>,
   stop?: () => void,
 ): AsyncGenerator<Item, void> {
   const items: Item[] = [];

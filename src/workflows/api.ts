@@ -64,7 +64,7 @@ export interface Worker {
 }
 
 /** A workflow, or its name. */
-type Named<Input = never, Result = unknown> = Workflow<Input, Result> | string;
+type WorkflowOrName<Input = never, Result = unknown> = Workflow<Input, Result> | string;
 
 type Given<Input, Options> = undefined extends Input
   ? [input?: Input, options?: Options]
@@ -83,19 +83,19 @@ export interface Workflows extends AsyncDisposable {
    * @throws COMMAND_REFUSED with the refusal OTHER_INPUT: a run has this id and another input
    */
   start<Input = unknown>(
-    workflow: Named<Input>,
+    workflow: WorkflowOrName<Input>,
     ...given: Given<NoInfer<Input>, StartOptions>
   ): Promise<string>;
   /** `start` and `result` in one. */
   run<Input = unknown, Result = unknown>(
-    workflow: Named<Input, Result>,
+    workflow: WorkflowOrName<Input, Result>,
     ...given: Given<NoInfer<Input>, StartOptions & WaitOptions>
   ): Promise<Result>;
   /**
    * Waits for the end of a run. @throws WORKFLOW_FAILED, WAIT_TIMEOUT, ABORTED, RESULT_UNAVAILABLE
    */
   result<Result>(
-    workflow: Named<never, Result>,
+    workflow: WorkflowOrName<never, Result>,
     id: string,
     options?: WaitOptions,
   ): Promise<Result>;
@@ -107,7 +107,7 @@ export interface Workflows extends AsyncDisposable {
    * @throws COMMAND_REFUSED with RUN_ENDED or TOO_MANY_SIGNALS
    */
   signal(
-    workflow: Named,
+    workflow: WorkflowOrName,
     id: string,
     name: string,
     data?: unknown,
@@ -117,7 +117,11 @@ export interface Workflows extends AsyncDisposable {
    * Makes a run stop its children, undo its steps and end. With `force`, it ends at once, without
    * undos and without a worker. Resolves with false if it had ended already.
    */
-  cancel(workflow: Named, id: string, options?: { readonly force?: boolean }): Promise<boolean>;
+  cancel(
+    workflow: WorkflowOrName,
+    id: string,
+    options?: { readonly force?: boolean },
+  ): Promise<boolean>;
   /**
    * Lets a failed or stuck run go on. The step that failed and those that were undone run again. If
    * an undo has failed, only that undo runs again. For a run that waits for something that a
@@ -127,11 +131,15 @@ export interface Workflows extends AsyncDisposable {
    * @throws COMMAND_REFUSED with RETRY_UNSAFE: the retry could forget or repeat an effect, or would
    * keep something that came after an undone step. `force` retries all the same
    */
-  retry(workflow: Named, id: string, options?: { readonly force?: boolean }): Promise<boolean>;
+  retry(
+    workflow: WorkflowOrName,
+    id: string,
+    options?: { readonly force?: boolean },
+  ): Promise<boolean>;
   /** Deletes a run, and frees its id. Resolves with false if it has not ended. */
-  remove(workflow: Named, id: string): Promise<boolean>;
+  remove(workflow: WorkflowOrName, id: string): Promise<boolean>;
   /** A run with its steps; undefined if none is kept. */
-  inspect(workflow: Named, id: string): Promise<RunDetails | undefined>;
+  inspect(workflow: WorkflowOrName, id: string): Promise<RunDetails | undefined>;
   /** Lists runs, newest first. It looks at all runs, so call it rarely if there are very many. */
   list(options?: ListOptions): Promise<RunSummary[]>;
   /** How many runs each workflow has in each status. */

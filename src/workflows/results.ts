@@ -6,7 +6,7 @@ import type { WaitOptions } from './api.ts';
 import { type Link, type News, pauseMs } from './link.ts';
 import { errorOf } from './problems.ts';
 import type { Started } from './service/run-commands.ts';
-import { type Ending, nameOf } from './service/state.ts';
+import { nameOf, type RunOutcome } from './service/state.ts';
 import { stored } from './values.ts';
 
 interface Waiter {
@@ -18,7 +18,7 @@ interface Waiter {
   stamp: string | undefined;
   /** An event may have been missed before the first answer, so the service must be asked again. */
   mustAsk: boolean;
-  readonly end: (ending: Ending | { readonly thrown: Error }) => void;
+  readonly end: (ending: RunOutcome | { readonly thrown: Error }) => void;
 }
 
 /** The waiting callers of one link. */
@@ -116,7 +116,7 @@ function isTemporary(error: unknown): boolean {
   return isKommanderError(error) && (error.retryable || error.mayHaveCommitted);
 }
 
-function failureOf({ run, status, error, problem }: Ending): KommanderError {
+function failureOf({ run, status, error, problem }: RunOutcome): KommanderError {
   const { workflow, id } = nameOf(run);
   const what = status === 'cancelled' ? 'was cancelled' : `has failed: ${error}`;
   return new KommanderError(`the run ${run} ${what}`, {

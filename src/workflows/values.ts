@@ -11,7 +11,7 @@ import { KommanderError } from '../index.ts';
 const valueLimits = { sizeMax: 262_144, depthMax: 50 } as const;
 
 /** A copy of a value, as a run keeps it. */
-export interface Stored {
+export interface StoredValue {
   readonly value: unknown;
   /** About the bytes of its JSON. */
   readonly size: number;
@@ -23,7 +23,7 @@ export interface Stored {
  * @param what begins the message of the error
  * @throws INVALID_ARGUMENT it is not data, or is too large
  */
-export function stored(what: string, given: unknown): Stored {
+export function stored(what: string, given: unknown): StoredValue {
   return copied(what, given, copyOfBytes);
 }
 
@@ -45,7 +45,7 @@ function copyOfBytes(bytes: Uint8Array): Uint8Array {
   return Buffer.isBuffer(bytes) ? Buffer.from(copy.buffer) : copy;
 }
 
-function copied(what: string, given: unknown, copyBytes: typeof copyOfBytes): Stored {
+function copied(what: string, given: unknown, copyBytes: typeof copyOfBytes): StoredValue {
   const path: unknown[] = [];
   let size = 0;
   const refuse = (problem: string): never => {

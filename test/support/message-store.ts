@@ -6,7 +6,7 @@ import { command } from '../../src/services/commands/operations.ts';
 import type { AnyDefinition } from '../../src/services/definition.ts';
 import type { Instance } from '../../src/services/instance.ts';
 import { MemoryStore } from '../../src/services/memory/memory-store.ts';
-import type { Occasion } from '../../src/services/service/context.ts';
+import type { Invocation } from '../../src/services/service/context.ts';
 import { encodeValue } from '../../src/services/service/formats.ts';
 import { upgradeMarks } from '../../src/services/service/journal-watermarks.ts';
 import type { Relayed } from '../../src/services/service/message-formats.ts';
@@ -18,7 +18,7 @@ import { timestampAt } from '../../src/time/timestamp.ts';
 export interface MessageStore extends Arrival {
   readonly versions: Versions;
   /** The commands that were run. */
-  readonly runs: (Occasion & Timer)[];
+  readonly runs: (Invocation & Timer)[];
   readonly logged: unknown[];
   /** What a command returns, by its encoded input. */
   readonly outcomes: Map<string, unknown>;

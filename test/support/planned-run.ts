@@ -6,7 +6,7 @@ import { virtualClock } from '../../src/testing/virtual-clock.ts';
 import { defineWorkflow, type Flow, type Workflow } from '../../src/workflows/definition.ts';
 import type { Late } from '../../src/workflows/service/inputs.ts';
 import { serviceVersion } from '../../src/workflows/service/state.ts';
-import { type Claim, versionsOf } from '../../src/workflows/service/views.ts';
+import { type ClaimedRun, versionsOf } from '../../src/workflows/service/views.ts';
 import type { Hold } from '../../src/workflows/worker/hold.ts';
 import { Planner } from '../../src/workflows/worker/planner.ts';
 import type { Noted } from '../../src/workflows/worker/records.ts';
@@ -18,7 +18,7 @@ type Body = (flow: Flow) => Promise<unknown>;
 
 export class PlannedRun {
   readonly clock = virtualClock();
-  readonly claim = { run: 'w/1', uid: 'uid', ...versionsOf(serviceVersion) } as Claim;
+  readonly claim = { run: 'w/1', uid: 'uid', ...versionsOf(serviceVersion) } as ClaimedRun;
   /** The results that it has handed in late. */
   readonly handedIn: Late[] = [];
   readonly workflow: Workflow;

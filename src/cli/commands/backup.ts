@@ -12,7 +12,7 @@ import { developmentId } from '../../base/node-limits.ts';
 import { messageOf } from '../../base/thrown.ts';
 import { usageError } from '../../base/usage-error.ts';
 import { checkDirectory } from '../../net/index.ts';
-import type { Listing, Place } from '../../offline/index.ts';
+import type { BackupSource, Listing } from '../../offline/index.ts';
 import { backupAccessOf, backupAccessTable } from '../../server/options/backup.ts';
 import { memberItems } from '../../server/options/discovery.ts';
 import { usualListen } from '../../server/options/machines.ts';
@@ -201,7 +201,7 @@ async function* received(
 }
 
 /** How the commands reach a backup. */
-function placeOf(flags: PlaceFlags): Place {
+function placeOf(flags: PlaceFlags): BackupSource {
   const variable = (name: string): string | undefined => process.env[variableOf(name)] || undefined;
   const access = backupAccessOf({
     backupKeyFile: flags.backupKeyFile ?? variable('backupKeyFile'),

@@ -9,7 +9,7 @@ import type { Client, Lease, PatienceOptions } from '../../client/with-recipes.t
 import { badOption, timeIn, timeoutMsIn } from '../arguments.ts';
 import { clientOf } from '../remote/client.ts';
 import { targetOf } from '../remote/target.ts';
-import type { Ending, Program } from '../running/process-group.ts';
+import type { ProcessExit, Program } from '../running/process-group.ts';
 import { passedSignals, runUnderLease } from '../running/under-lease.ts';
 import { exitCodes, reportFailure } from '../terminal/failure.ts';
 import { note } from '../terminal/output.ts';
@@ -28,7 +28,7 @@ export interface Holder<Held extends Lease> {
   readonly tryObtain?: (client: Client, leaseMs: number) => Promise<Held | string>;
   readonly program: (held: Held) => Omit<Program, 'graceMs'>;
   /** Called when the program has ended under the lease. Default: releases it. */
-  readonly finish?: (held: Held, ending: Ending) => Promise<void>;
+  readonly finish?: (held: Held, ending: ProcessExit) => Promise<void>;
 }
 
 export const exitText = `The exit code is that of COMMAND, or ${exitCodes.busy} if the wait was in vain, or ${exitCodes.lost} if the lease was lost and COMMAND was stopped.`;

@@ -38,7 +38,7 @@ export interface Export {
   readonly format: TableFormat | undefined;
 }
 
-interface Outcome {
+interface ExportTotals {
   rows: number;
   partitions: readonly number[];
 }
@@ -56,7 +56,7 @@ export async function exportRows(command: Command, asked: Export): Promise<void>
   const interrupt = (): void =>
     stop.abort(new KommanderError('the command was interrupted', { code: 'ABORTED' }));
   for (const signal of signals) process.once(signal, interrupt);
-  const into = (writer: ExportWriter): Promise<Outcome> =>
+  const into = (writer: ExportWriter): Promise<ExportTotals> =>
     transfer(command, asked, { writer, stop });
   try {
     const { rows, partitions } =
@@ -78,8 +78,8 @@ async function transfer(
   command: Command,
   { service, table, partition }: Export,
   { writer, stop }: { readonly writer: ExportWriter; readonly stop: AbortController },
-): Promise<Outcome> {
-  const outcome: Outcome = { rows: 0, partitions: [] };
+): Promise<ExportTotals> {
+  const outcome: ExportTotals = { rows: 0, partitions: [] };
   const silent = (): void => {
     const message = `the node has sent nothing for ${exportSilence.msMax / 1_000} s`;
     stop.abort(new KommanderError(message, { code: 'TRANSPORT_FAILED' }));
@@ -120,8 +120,8 @@ async function transfer(
 
 async function toFile(
   { path, format }: Export,
-  into: (writer: ExportWriter) => Promise<Outcome>,
-): Promise<Outcome> {
+  into: (writer: ExportWriter) => Promise<ExportTotals>,
+): Promise<ExportTotals> {
   const checkFree = (): void => {
     if (lstatSync(path, { throwIfNoEntry: false }) === undefined) return;
     throw usageError(`${path} exists; remove it, or give another name`, { option: 'export' });

@@ -7,7 +7,7 @@ import { usageError } from '../../base/usage-error.ts';
 import type { ImportsJson } from '../../http/operators/services/imports.ts';
 import { writeBatches } from '../import/batches.ts';
 import type { FileOptions } from '../import/fields.ts';
-import { openSource, type Source } from '../import/source.ts';
+import { openSource, type RowSource } from '../import/source.ts';
 import { surveyOf } from '../import/survey.ts';
 import { callRoute } from '../remote/requests.ts';
 import { targetOf } from '../remote/target.ts';
@@ -65,7 +65,7 @@ export async function importRows(command: Command, asked: Import): Promise<void>
 
 async function importRest(
   command: Command,
-  source: Source,
+  source: RowSource,
   { asked, counts }: { readonly asked: Import; readonly counts: Counts },
 ): Promise<void> {
   const { service, table, idempotencyKey } = asked;
@@ -96,7 +96,7 @@ async function importRest(
   });
 }
 
-function noteRemarks(command: Command, { remarks }: Source): void {
+function noteRemarks(command: Command, { remarks }: RowSource): void {
   const { emptyCount, unguardedCount, joinedCount } = remarks;
   if (emptyCount > 0) note(command, `leaving out ${rowsText(emptyCount)} with only empty fields`);
   if (joinedCount > 0)

@@ -45,7 +45,7 @@ const tableMs = 500;
 const progressMs = 2_000;
 
 /** What the parts of a run share. */
-interface Run {
+interface DemoContext {
   readonly options: DemoOptions;
   readonly cluster: Cluster;
   readonly security: NodeSecurity;
@@ -103,7 +103,7 @@ export async function runDemo(
   );
   const seed = randomInt(2 ** 32);
   const ending = new AbortController();
-  const run: Run = {
+  const run: DemoContext = {
     options,
     cluster,
     security,
@@ -152,7 +152,7 @@ function meetingFlags(options: DemoOptions, ports: readonly NodePorts[], at: num
   return ['--members', members.join(), ...partitions, '--election-ticks', `${electionTicks}`];
 }
 
-async function runLoad(run: Run, directory: string): Promise<number> {
+async function runLoad(run: DemoContext, directory: string): Promise<number> {
   const { options, cluster, random, screen, ending } = run;
   const [first, second] = cluster.nodes;
   const isEndless = options.seconds === undefined && !options.grow && !options.split;
@@ -204,7 +204,7 @@ async function runLoad(run: Run, directory: string): Promise<number> {
  * Kills a leading node every `killLeaderEvery` seconds and restarts it; the next one only when the
  * cluster is healthy again.
  */
-async function killLeaders(run: Run): Promise<void> {
+async function killLeaders(run: DemoContext): Promise<void> {
   const { options, cluster, random, ending } = run;
   const { signal } = ending;
   if (options.killLeaderEvery === undefined) return;
@@ -231,7 +231,7 @@ async function killLeaders(run: Run): Promise<void> {
  * Changes the shared secret of the nodes every `rotateSecretEvery` seconds, or when the change
  * before is done.
  */
-async function rotateSecrets(run: Run): Promise<void> {
+async function rotateSecrets(run: DemoContext): Promise<void> {
   const { options, security, ending } = run;
   const { signal } = ending;
   if (options.rotateSecretEvery === undefined) return;
@@ -244,7 +244,7 @@ async function rotateSecrets(run: Run): Promise<void> {
 }
 
 /** With `grow` or `split`: makes the changes, and ends the load after the last one. */
-async function changeCluster(run: Run, load: Load): Promise<void> {
+async function changeCluster(run: DemoContext, load: Load): Promise<void> {
   const { options, cluster, screen, ending, pauses } = run;
   if (!options.grow && !options.split) return;
   const shared = { cluster, signal: ending.signal, say: screen.sayAbove };
@@ -254,7 +254,7 @@ async function changeCluster(run: Run, load: Load): Promise<void> {
 }
 
 /** Shows progress until the load ends. */
-async function watch(run: Run, load: Load): Promise<void> {
+async function watch(run: DemoContext, load: Load): Promise<void> {
   const { options, cluster, screen, ending } = run;
   const { partitions, wal, clients, transport, security = 'no security' } = options;
   const nodes = options.grow ? '1 → 5 → 3 nodes' : 'three nodes';
@@ -274,7 +274,7 @@ async function watch(run: Run, load: Load): Promise<void> {
   }
 }
 
-function event(run: Run, text: string): void {
+function event(run: DemoContext, text: string): void {
   run.lastEvent = text;
   if (!process.stdout.isTTY || run.options.json) run.screen.say(text);
 }
@@ -283,7 +283,7 @@ function event(run: Run, text: string): void {
  * The first signal ends the load, and so does a closed terminal or output; the summary follows. A
  * second signal ends everything at once. However this process ends, its nodes end too.
  */
-function stopOnSignals(run: Run): Disposable {
+function stopOnSignals(run: DemoContext): Disposable {
   const { cluster, ending, screen } = run;
   const endUnseen = (): void => ending.abort();
   const signals = onEndSignals(systemClock, {

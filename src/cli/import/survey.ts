@@ -8,7 +8,7 @@ import { hash } from 'node:crypto';
 import { usageError } from '../../base/usage-error.ts';
 import type { ImportMark, ImportsJson } from '../../http/operators/services/imports.ts';
 import { invalidLine } from './fields.ts';
-import { addDigest, type Source, type SourceRow } from './source.ts';
+import { addDigest, type RowSource, type SourceRow } from './source.ts';
 
 /** A mark of an earlier run, and the number of the last row of the file that the mark covers. */
 export interface Covering {
@@ -53,7 +53,7 @@ interface Earlier {
 }
 
 /** @throws INVALID_LINE; INVALID_OPTION the file differs from one whose import was interrupted */
-export async function surveyOf(source: Source, surveying: Surveying): Promise<Survey> {
+export async function surveyOf(source: RowSource, surveying: Surveying): Promise<Survey> {
   const { described, idempotencyKey = '', skipBy, onRow } = surveying;
   const target = shortHash([described.table.name, idempotencyKey]);
   const tallies = described.ranges.map(({ marks }) =>

@@ -31,7 +31,7 @@ export interface ApplyFlags {
   readonly wal?: string;
 }
 
-interface Place {
+interface TargetDirectory {
   readonly nodeId: string;
   readonly path: string;
 }
@@ -40,7 +40,7 @@ export async function runApply(command: Command, file: string, flags: ApplyFlags
   const plan = await loadPlan(file);
   const { id, members, newClusterId } = plan;
   const directories = memberIds(plan).map((nodeId) => ({ nodeId, path: join(flags.out, nodeId) }));
-  const due: Place[] = [];
+  const due: TargetDirectory[] = [];
   for (const place of directories) if (!(await isFinished(plan, place))) due.push(place);
   checkConfirmed(plan, flags.confirm ?? (await ask(command, plan)));
   const paths = plan.survivors.map(({ path }) => path);
@@ -116,7 +116,7 @@ function settlingLines({ unsettledMessages = [] }: Plan, machines: readonly stri
  *
  * @throws INVALID_OPTION the directory has other content
  */
-async function isFinished(plan: Plan, { nodeId, path }: Place): Promise<boolean> {
+async function isFinished(plan: Plan, { nodeId, path }: TargetDirectory): Promise<boolean> {
   const bad = (problem: string): KommanderError =>
     usageError(`--out: ${path} ${problem}; nothing was written, choose a new directory`, {
       option: 'out',

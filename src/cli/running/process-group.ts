@@ -14,7 +14,7 @@ export interface Program {
   readonly graceMs: number;
 }
 
-export interface Ending {
+export interface ProcessExit {
   /** As in a shell: 128 + n after signal n, and 126 or 127 if the program could not be started. */
   readonly exitCode: number;
   /** The lease was lost, or not known to be held, before the program had ended. */
@@ -32,7 +32,7 @@ export type Order =
 
 export interface Report {
   readonly groupId?: number | undefined;
-  readonly ending?: Ending;
+  readonly ending?: ProcessExit;
 }
 
 /** The computer's monotonic clock, which both processes share. So a late message adds no time. */

@@ -7,8 +7,8 @@ import { errorCodeOf } from '../../base/thrown.ts';
 import type { Timer } from '../../index.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import {
-  type Ending,
   type Order,
+  type ProcessExit,
   type Program,
   type Report,
   sharedTimeMs,
@@ -95,6 +95,6 @@ function report(news: Report, onSent: () => void = () => {}): void {
   process.send?.(news, onSent);
 }
 
-function end(ending: Ending): void {
+function end(ending: ProcessExit): void {
   report({ ending }, () => process.exit());
 }

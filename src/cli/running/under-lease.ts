@@ -6,8 +6,8 @@ import { constants } from 'node:os';
 import path from 'node:path';
 import { systemClock } from '../../time/system-clock.ts';
 import {
-  type Ending,
   type Order,
+  type ProcessExit,
   type Program,
   type Report,
   sharedTimeMs,
@@ -28,7 +28,7 @@ const otherSignals = ['SIGUSR1', 'SIGUSR2', 'SIGWINCH'] as const;
 const tellMs = 100;
 
 /** Resolves when the program and all that it has started in its process group have ended. */
-export function runUnderLease(lease: HeldLease, program: Program): Promise<Ending> {
+export function runUnderLease(lease: HeldLease, program: Program): Promise<ProcessExit> {
   const file = path.join(import.meta.dirname, `supervisor${path.extname(import.meta.filename)}`);
   // In a session of its own, the supervisor gets none of the signals for this process's group.
   const supervisor = fork(file, { execArgv: [], detached: true, stdio: 'inherit' });
@@ -52,7 +52,7 @@ export function runUnderLease(lease: HeldLease, program: Program): Promise<Endin
   supervisor.on('message', (news: Report) => {
     report = { ...report, ...news };
   });
-  return new Promise<Ending>((resolve, reject) => {
+  return new Promise<ProcessExit>((resolve, reject) => {
     supervisor.on('error', reject);
     supervisor.on('close', () => {
       // Somebody has killed the supervisor.

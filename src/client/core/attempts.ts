@@ -13,7 +13,7 @@ import { explainedFailure } from './hidden-answers.ts';
 import { type Reply, send } from './request-transport.ts';
 import { alarm, stopwatch } from './runtime.ts';
 import { type Server, takesBatches } from './servers.ts';
-import type { Holding } from './slow-query-failover.ts';
+import type { SlowQueryState } from './slow-query-failover.ts';
 
 /** What the calls of a client share. */
 export interface Caller extends Batcher, Pick<ClientOptions, 'token'> {
@@ -54,7 +54,7 @@ export interface Request<Result> {
   /** Instead of `key`, for a call of a service: the node that is asked first. */
   readonly leader?: () => string | undefined;
   /** Present for a query of a service, with the same request for a brief attempt. */
-  readonly holding?: Holding | undefined;
+  readonly holding?: SlowQueryState | undefined;
   brief?(): Request<Result>;
   /** Reads a 2xx answer. @returns undefined if it is not that of a node */
   readonly take?:
@@ -257,7 +257,7 @@ async function exchange<Result>(
   }
 }
 
-function tooSlow({ name }: Holding): KommanderError {
+function tooSlow({ name }: SlowQueryState): KommanderError {
   const message = `the query ${name} had no answer in time, and was stopped; allow a longer timeoutMs, or see \`kommander explain\` for its slow statement`;
   return new FreeKommanderError(message, { code: 'READ_TIMEOUT', details: { query: name } });
 }

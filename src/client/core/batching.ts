@@ -17,7 +17,7 @@ import {
 import { batchLimits, type OutcomeLine, type Part } from '../protocol/batch.ts';
 import type { CommandGroup } from '../protocol/services.ts';
 import { explainedFailure } from './hidden-answers.ts';
-import { type Sending, send } from './request-transport.ts';
+import { type SentRequest, send } from './request-transport.ts';
 import { afterTurn, alarm, stopwatch } from './runtime.ts';
 import type { Server, Servers } from './servers.ts';
 
@@ -75,7 +75,7 @@ interface Batch extends Pick<BatchedAttempt, 'credentials'> {
   /** An upper bound of the bytes of the request's body. */
   bytes: number;
   /** Present once it is sent. */
-  abort: Sending['abort'] | undefined;
+  abort: SentRequest['abort'] | undefined;
 }
 
 /** Makes an attempt together with others. @returns a function that gives it up */

@@ -26,7 +26,7 @@ import {
 import { isSameCaller, type RenewToken, tokenOf, withToken } from './credentials.ts';
 import { alarm, jittered, pause, stopwatch } from './runtime.ts';
 import { noteFailure, rankedFor, type Server } from './servers.ts';
-import type { Holding } from './slow-query-failover.ts';
+import type { SlowQueryState } from './slow-query-failover.ts';
 
 /** The state of a call. It is a class, so that V8 allocates it in the young generation. */
 class ClientCall<Result> implements Attempts<Result> {
@@ -382,7 +382,7 @@ function takeOutcome<Result>(
  */
 function tryTakeSlowness<Result>(
   call: ClientCall<Result>,
-  holding: Holding,
+  holding: SlowQueryState,
   attempt: ServerAttempt,
   outcome: Result | KommanderError,
 ): boolean {

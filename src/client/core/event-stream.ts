@@ -70,7 +70,7 @@ export function reopeningMsOf(failedCount: number, error: unknown): number {
   return pauseMsOf(failedCount) * (isKommanderError(error, 'NOT_AUTHENTICATED') ? 4 : 1);
 }
 
-export interface Reading {
+export interface StreamReadOptions {
   readonly silenceMs?: number;
   /** Present if the stream may have to make room for others. Asked between two events. */
   readonly mayEnd?: (() => boolean) | undefined;
@@ -89,7 +89,7 @@ export async function* sentEvents(
   url: string,
   body: ReadableStream<Uint8Array>,
   signal: AbortSignal | undefined,
-  { silenceMs = silenceMsMax, mayEnd, onEnded }: Reading = {},
+  { silenceMs = silenceMsMax, mayEnd, onEnded }: StreamReadOptions = {},
 ): AsyncGenerator<SentEvent, void> {
   const reader = body.getReader();
   // Only a stream that has failed cannot be cancelled, and `read` reports that.

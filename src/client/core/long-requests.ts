@@ -12,7 +12,7 @@ const pollingMs = { visible: 1_000, hidden: 3_000 } as const;
 
 const channelName = 'kommander long requests';
 
-interface Claim {
+interface ConnectionClaim {
   readonly id: string;
   /** Of the server. Undefined: the request takes no connection, or has ended. */
   readonly origin: string | undefined;
@@ -22,8 +22,8 @@ interface Claim {
 
 /** A stream or a wait, through all the requests that it makes. It does nothing outside browsers. */
 export class LongRequest {
-  #own: Claim = { id: randomId(), origin: undefined, rank: 0 };
-  readonly #others = new Map<string, Claim>();
+  #own: ConnectionClaim = { id: randomId(), origin: undefined, rank: 0 };
+  readonly #others = new Map<string, ConnectionClaim>();
   #channel: InstanceType<typeof BroadcastChannel> | undefined;
   #stopListening: (() => void) | undefined;
 
@@ -34,7 +34,7 @@ export class LongRequest {
 
   get mayStayOpen(): boolean {
     const own = this.#own;
-    const isAhead = ({ id, origin, rank }: Claim): boolean =>
+    const isAhead = ({ id, origin, rank }: ConnectionClaim): boolean =>
       origin === own.origin && (rank === own.rank ? id > own.id : rank > own.rank);
     return [...this.#others.values()].filter(isAhead).length < openRequestsMax;
   }
@@ -50,7 +50,7 @@ export class LongRequest {
     this.#own = { ...this.#own, origin };
     if (this.#channel !== undefined) return this.#channel.postMessage(this.#own);
     this.#channel = new BroadcastChannel(channelName);
-    this.#channel.onmessage = (event) => this.#hear((event as { data: Claim }).data);
+    this.#channel.onmessage = (event) => this.#hear((event as { data: ConnectionClaim }).data);
     this.#stopListening = tab.onChange((isGone) => this.#claim(isGone));
     this.#claim(false);
   }
@@ -73,7 +73,7 @@ export class LongRequest {
     this.#channel?.postMessage(isGone ? { ...this.#own, origin: undefined } : this.#own);
   }
 
-  #hear(claim: Claim): void {
+  #hear(claim: ConnectionClaim): void {
     if (claim.origin === undefined) return void this.#others.delete(claim.id);
     if (!this.#others.has(claim.id)) this.#channel?.postMessage(this.#own);
     this.#others.set(claim.id, claim);

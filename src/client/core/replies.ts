@@ -22,7 +22,7 @@ export interface Reply extends Pick<Response, 'ok' | 'status' | 'body' | 'text' 
   readonly isOnSocket?: boolean | undefined;
 }
 
-export interface Sending {
+export interface SentRequest {
   readonly reply: Promise<Reply>;
   abort(reason: Error): void;
 }

@@ -5,14 +5,20 @@
 
 import type { ClientOptions } from '../api.ts';
 import { offerHeader, passHeader } from '../protocol/socket.ts';
-import { type Message, type Reply, type Sending, WholeReply, workingStatus } from './replies.ts';
+import {
+  type Message,
+  type Reply,
+  type SentRequest,
+  WholeReply,
+  workingStatus,
+} from './replies.ts';
 import { hasFetchOfNode, tab } from './runtime.ts';
 import type { Server } from './servers.ts';
 import type { ClientSocket } from './socket.ts';
 import { takeOffer } from './socket-offers.ts';
 import { canUseSockets } from './web-socket.ts';
 
-export type { Reply, Sending };
+export type { Reply, SentRequest };
 
 /**
  * Version 1 of the interface that all copies of undici in a process share. Node.js sets it at the
@@ -24,19 +30,23 @@ interface Dispatcher {
   dispatch(request: object, handler: object): void;
 }
 
-export function send(ownFetch: ClientOptions['fetch'], server: Server, message: Message): Sending {
+export function send(
+  ownFetch: ClientOptions['fetch'],
+  server: Server,
+  message: Message,
+): SentRequest {
   if (ownFetch) return sendByFetch(ownFetch, server, message);
-  const byHttp = (): Sending => sendByHttp(server, message);
+  const byHttp = (): SentRequest => sendByHttp(server, message);
   return (canUseSockets() && server.sockets.shared?.trySend(message, byHttp)) || byHttp();
 }
 
-function sendByHttp(server: Server, message: Message): Sending {
+function sendByHttp(server: Server, message: Message): SentRequest {
   const dispatcher = Reflect.get(globalThis, dispatcherKey) as Dispatcher | undefined;
   const sending =
     dispatcher && !message.isStream && hasFetchOfNode()
       ? dispatch(dispatcher, server, message)
       : sendByFetch(fetch, server, message);
-  let moved: Sending | undefined;
+  let moved: SentRequest | undefined;
   let isAborted = false;
   // Moves a stream to a socket. Over HTTP, it would take up one of the six connections that a
   // browser has for all its tabs.
@@ -75,7 +85,7 @@ function sendByFetch(
   fetch: NonNullable<ClientOptions['fetch']>,
   server: Server,
   message: Message,
-): Sending {
+): SentRequest {
   const end = new AbortController();
   const { method, path, headers, body, onPiece, onWorking } = message;
   const fetchReply = async (): Promise<Reply> => {
@@ -103,7 +113,7 @@ function sendByFetch(
   return { reply: fetchReply(), abort: (reason) => end.abort(reason) };
 }
 
-function dispatch(dispatcher: Dispatcher, server: Server, message: Message): Sending {
+function dispatch(dispatcher: Dispatcher, server: Server, message: Message): SentRequest {
   const { url, origin } = server;
   const { method, body } = message;
   // The same user agent as `fetch` sends: some firewalls require the header.
@@ -111,9 +121,9 @@ function dispatch(dispatcher: Dispatcher, server: Server, message: Message): Sen
   const { promise: reply, resolve, reject } = Promise.withResolvers<Reply>();
   let answer: WholeReply;
   let abortReason: Error | undefined;
-  let hangUp: Sending['abort'] | undefined;
+  let hangUp: SentRequest['abort'] | undefined;
   const handler = {
-    onConnect(abort: Sending['abort']) {
+    onConnect(abort: SentRequest['abort']) {
       hangUp = abort;
       if (abortReason) abort(abortReason);
     },

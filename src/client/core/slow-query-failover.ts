@@ -10,7 +10,7 @@ import type { Server } from './servers.ts';
 export const suspicionMs = 60_000;
 
 /** A server that one query may hold. */
-export interface Suspicion {
+export interface SuspectServer {
   readonly server: Server;
   readonly ageMs: () => number;
   /** Another server has found that the query is slow. */
@@ -18,16 +18,16 @@ export interface Suspicion {
 }
 
 /** What one call of a query knows of the servers that it may hold. */
-export class Holding {
+export class SlowQueryState {
   readonly name: string;
   /** The server that has said nothing to a full attempt of this call. */
   silent: Server | undefined;
   /** A brief attempt of this call has run out of time, so no other is worth making. */
   isSlow = false;
   /** By the name of the query, so each query has at most one suspected server. */
-  readonly #suspicions: Map<string, Suspicion>;
+  readonly #suspicions: Map<string, SuspectServer>;
 
-  constructor(suspicions: Map<string, Suspicion>, name: string) {
+  constructor(suspicions: Map<string, SuspectServer>, name: string) {
     this.#suspicions = suspicions;
     this.name = name;
   }

@@ -9,7 +9,7 @@ import {
   splitMessage,
   unbegunCode,
 } from '../protocol/socket.ts';
-import { joinedPieces, type Message, type Reply, type Sending, WholeReply } from './replies.ts';
+import { joinedPieces, type Message, type Reply, type SentRequest, WholeReply } from './replies.ts';
 import { backgroundAlarm, wallMs } from './runtime.ts';
 import { type Handle, openWebSocket } from './web-socket.ts';
 
@@ -32,9 +32,9 @@ export interface SocketOwner {
   onRefused(): void;
 }
 
-interface Exchange extends Sending, Omit<PromiseWithResolvers<Reply>, 'promise'> {
+interface SocketRequest extends SentRequest, Omit<PromiseWithResolvers<Reply>, 'promise'> {
   readonly message: Message;
-  readonly sendByHttp: () => Sending;
+  readonly sendByHttp: () => SentRequest;
   answer?: WholeReply;
   stream?: ReadableStreamDefaultController<Uint8Array>;
   /** Bytes that have come, and for which the node has no new credit yet. */
@@ -48,7 +48,7 @@ export class ClientSocket {
   isRetired = false;
   readonly #owner: SocketOwner;
   readonly #socket: WebSocket;
-  readonly #exchanges = new Map<number, Exchange>();
+  readonly #exchanges = new Map<number, SocketRequest>();
   readonly #settle: () => void;
   readonly #cancelOpening: () => void;
   readonly #handle: Handle;
@@ -89,7 +89,7 @@ export class ClientSocket {
    * @param sendByHttp called if the node says that it has not begun the request
    * @returns undefined if the socket cannot take the message
    */
-  trySend(message: Message, sendByHttp: () => Sending): Sending | undefined {
+  trySend(message: Message, sendByHttp: () => SentRequest): SentRequest | undefined {
     if (this.#heardMs === 0) return undefined;
     if (wallMs() - this.#heardMs > socketSilenceMsMax) this.retire();
     const isFull = this.#exchanges.size >= socketLimits.requestsMax;
@@ -141,7 +141,7 @@ export class ClientSocket {
   }
 
   /** @throws why the exchange has failed */
-  #take(id: number, exchange: Exchange, line: NodeLine, body: string | Uint8Array): void {
+  #take(id: number, exchange: SocketRequest, line: NodeLine, body: string | Uint8Array): void {
     const [kind] = line;
     if (kind === 'unbegun') {
       this.#resend(id, exchange);
@@ -178,7 +178,7 @@ export class ClientSocket {
     }
   }
 
-  #giveCredit(id: number, exchange: Exchange): void {
+  #giveCredit(id: number, exchange: SocketRequest): void {
     if (exchange.owedBytes < socketLimits.windowBytes / 2) return;
     this.#tell(['credit', id, exchange.owedBytes]);
     exchange.owedBytes = 0;
@@ -193,7 +193,7 @@ export class ClientSocket {
     this.#remove(id);
   }
 
-  #resend(id: number, exchange: Exchange): void {
+  #resend(id: number, exchange: SocketRequest): void {
     const other = exchange.sendByHttp();
     exchange.abort = (reason) => other.abort(reason);
     exchange.resolve(other.reply);

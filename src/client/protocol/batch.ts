@@ -74,7 +74,7 @@ export interface GroupOutcome extends Omit<Written, 'index'> {
 }
 
 /** `at` is the position of the operation in the request. */
-export type Outcome = { readonly at: number } & (
+export type OperationOutcome = { readonly at: number } & (
   | Written
   | (Version & ValueFields & Expiry)
   | GroupOutcome
@@ -98,7 +98,7 @@ export interface LeaderHint {
 export interface OutcomeLine {
   readonly node: string;
   readonly leaders: readonly LeaderHint[];
-  readonly outcomes: readonly Outcome[];
+  readonly outcomes: readonly OperationOutcome[];
 }
 
 /** How recent the state of a read must be, strongest first. */

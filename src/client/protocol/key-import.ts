@@ -7,7 +7,7 @@ import { FreeKommanderError, isKommanderError, type KommanderError } from '../..
 import type { Imported } from '../api.ts';
 import type { KeyLine } from './key-lines.ts';
 import { keyTtls } from './lifetimes.ts';
-import { type Place, placeText } from './text-lines.ts';
+import { type InputPosition, placeText } from './text-lines.ts';
 
 export interface Importer {
   put(line: KeyLine, ttlMs: number | undefined): Promise<unknown>;
@@ -24,7 +24,7 @@ export async function importKeys(
   batches: AsyncIterable<readonly KeyLine[]> | Iterable<readonly KeyLine[]>,
 ): Promise<Imported> {
   let [written, skipped] = [0, 0];
-  let last: Place | undefined;
+  let last: InputPosition | undefined;
   try {
     for await (const batch of batches) {
       const nowMs = importer.nowMs();
@@ -61,12 +61,12 @@ async function writeBatch(
   if (failed === undefined) return;
   const error: unknown = failed.reason;
   if (!isKommanderError(error)) throw error;
-  const first: Place = batch[0] ?? { line: 1 };
+  const first: InputPosition = batch[0] ?? { line: 1 };
   const message = `${error.message}. The ${unitOf(first)} before ${placeText(first)} are written, and perhaps some later ones; the import can be repeated`;
   throw stoppedAt(first.line, error, message);
 }
 
-function unitOf({ item }: Place): string {
+function unitOf({ item }: InputPosition): string {
   return item === undefined ? 'lines' : 'items';
 }
 

@@ -12,12 +12,18 @@ import { bytesIn, type Fields } from './answers.ts';
 import type { ValueFields } from './batch.ts';
 import { beginsDocument, JsonCutter } from './json-items.ts';
 import { isBase64, keyValueLimits } from './limits.ts';
-import { badLine, LineCutter, type Place, type TextItem, utf8Pieces } from './text-lines.ts';
+import {
+  badLine,
+  type InputPosition,
+  LineCutter,
+  type TextItem,
+  utf8Pieces,
+} from './text-lines.ts';
 
 /** The lines of an import that are written at the same time, and about their characters. */
 export const importBatch = { linesMax: 1_000, charsMax: 4_194_304 } as const;
 
-export interface KeyLine extends Expiry, Place {
+export interface KeyLine extends Expiry, InputPosition {
   readonly key: string;
   readonly value: string | Uint8Array;
 }
@@ -46,7 +52,7 @@ export async function* keyLines(source: ImportSource): AsyncGenerator<readonly K
   // etcd leaves an empty value out, as `--keys-only` does with all. To import such a listing would
   // empty every key, so a batch waits for the proof that the file has values.
   let hasValues = false;
-  let valueless: Place | undefined;
+  let valueless: InputPosition | undefined;
   try {
     for await (const items of itemsOf(source)) {
       for (const { text, isOfEtcd, ...place } of items) {
@@ -102,7 +108,7 @@ function isEtcdEnvelope({ header, kvs, count: _count, more: _more, ...others }: 
 }
 
 /** Key and value are in base64. The revisions mean nothing in another store. */
-function fieldsOfEtcd(place: Place, { key, value, lease }: Fields): Fields {
+function fieldsOfEtcd(place: InputPosition, { key, value, lease }: Fields): Fields {
   const valueBase64 = value ?? '';
   if (!isBase64(key) || !isBase64(valueBase64))
     throw badLine(place, '"key" and "value" of etcd must be base64 with padding');
@@ -115,14 +121,14 @@ function fieldsOfEtcd(place: Place, { key, value, lease }: Fields): Fields {
   }
 }
 
-function lacksValues(place: Place): KommanderError {
+function lacksValues(place: InputPosition): KommanderError {
   return badLine(
     place,
     `the keys have no values: run etcdctl without --keys-only, or, if they are empty, say so with jq '.kvs[].value //= ""'`,
   );
 }
 
-function keyLineOf(place: Place, fields: Fields): KeyLine {
+function keyLineOf(place: InputPosition, fields: Fields): KeyLine {
   for (const name in fields) {
     if (knownNames.has(name)) continue;
     throw badLine(place, `unknown field ${shownJson(name, 64)}; valid: ${fieldNames.join(', ')}`);
@@ -134,7 +140,7 @@ function keyLineOf(place: Place, fields: Fields): KeyLine {
   return { ...place, key, value: valueIn(place, fields), ...expiryIn(place, fields) };
 }
 
-function objectIn(place: Place, text: string): Fields {
+function objectIn(place: InputPosition, text: string): Fields {
   const advice = `each ${place.item ? 'item' : 'line'} must be one whole object, such as {"key":"a","value":"b"}`;
   let parsed: unknown;
   let reason = '';
@@ -155,7 +161,7 @@ function objectIn(place: Place, text: string): Fields {
 }
 
 /** Tools that write tables as JSON put `null` in the place of an absent field. */
-function valueIn(place: Place, fields: Fields): string | Uint8Array {
+function valueIn(place: InputPosition, fields: Fields): string | Uint8Array {
   const [value, valueBase64] = [fields.value ?? undefined, fields.valueBase64 ?? undefined];
   if ((value === undefined) === (valueBase64 === undefined))
     throw badLine(place, 'it needs either "value" or "valueBase64"');
@@ -169,7 +175,7 @@ function valueIn(place: Place, fields: Fields): string | Uint8Array {
   throw badLine(place, `the value has more than ${valueBytesMax} bytes`);
 }
 
-function expiryIn(place: Place, { expiresAt, leased }: Fields): Expiry | undefined {
+function expiryIn(place: InputPosition, { expiresAt, leased }: Fields): Expiry | undefined {
   if (typeof (leased ?? false) !== 'boolean')
     throw badLine(place, '"leased" must be true or false');
   if (leased === true) return { leased };

@@ -17,7 +17,7 @@ export const streamLimits = {
 } as const;
 
 /** A live query or a subscription. */
-export interface Source {
+export interface StreamSource {
   /** Never used twice in a stream. */
   readonly id: number;
   readonly kind: 'live' | 'subscription';
@@ -40,7 +40,7 @@ export interface StreamRequest {
    * If a node lacks the service or query that the first source names, it opens no stream:
    * ROUTE_NOT_FOUND.
    */
-  readonly add: readonly Source[];
+  readonly add: readonly StreamSource[];
   readonly remove?: readonly number[];
 }
 

@@ -17,24 +17,24 @@ const strictDecoder = new TextDecoder('utf-8', { fatal: true });
 type Decoder = typeof strictDecoder;
 
 /** Both count from 1. */
-export interface Place {
+export interface InputPosition {
   readonly line: number;
   /** Only within a JSON array, all of which may be in one line. */
   readonly item?: number;
 }
 
-export interface TextItem extends Place {
+export interface TextItem extends InputPosition {
   /** Not empty, and without blanks or a byte order mark around it. */
   readonly text: string;
   /** Whether it stands in an answer of etcd. */
   readonly isOfEtcd?: boolean;
 }
 
-export function placeText({ line, item }: Place): string {
+export function placeText({ line, item }: InputPosition): string {
   return item === undefined ? `line ${line}` : `line ${line}, item ${item}`;
 }
 
-export function badLine(place: Place, problem: string): KommanderError {
+export function badLine(place: InputPosition, problem: string): KommanderError {
   return new KommanderError(`${placeText(place)}: ${problem}`, {
     code: 'INVALID_LINE',
     details: { line: place.line },

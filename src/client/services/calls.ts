@@ -6,7 +6,7 @@ import type { Request } from '../core/attempts.ts';
 import { callServers } from '../core/call-attempts.ts';
 import { stopwatch } from '../core/runtime.ts';
 import { inSession, type Writer } from '../core/sessions.ts';
-import { Holding, type Suspicion } from '../core/slow-query-failover.ts';
+import { SlowQueryState, type SuspectServer } from '../core/slow-query-failover.ts';
 import type { Limits } from '../core/write-groups.ts';
 import { errorOf, type Fields, fieldsIn } from '../protocol/answers.ts';
 import { batchLimits } from '../protocol/batch.ts';
@@ -21,10 +21,10 @@ export interface Remote {
   /** What answers have told of its commands and queries. It is a guess, which the node checks. */
   readonly names: Map<string, Pick<ServiceOutcome, 'isQuery' | 'keyPath'>>;
   /** For each query that has had no answer, the server that it may be holding. */
-  readonly suspicions: Map<string, Suspicion>;
+  readonly suspicions: Map<string, SuspectServer>;
   /** These two are absent in a client that sends each call by itself, to any server. */
   readonly ranges?: ServiceRanges;
-  readonly callInGroup?: (call: ServiceCall, limits: Limits) => Promise<Ending>;
+  readonly callInGroup?: (call: ServiceCall, limits: Limits) => Promise<FinalResult>;
 }
 
 export interface ServiceCall {
@@ -36,18 +36,18 @@ export interface ServiceCall {
 }
 
 /** A verdict that has been read. Its error is not that of an attempt, and must not be retried. */
-export type Ending =
+export type FinalResult =
   | { readonly value: unknown; readonly error?: undefined }
   | { readonly error: KommanderError };
 
-export type Terms = Omit<ServiceOperation, 'op' | 'service' | 'name' | 'input'>;
+export type OperationOptions = Omit<ServiceOperation, 'op' | 'service' | 'name' | 'input'>;
 
 export async function callAlone(
   remote: Remote,
   call: ServiceCall,
-  terms: Terms,
+  terms: OperationOptions,
   limits: CallOptions,
-): Promise<Ending> {
+): Promise<FinalResult> {
   const { writer, names } = remote;
   if (
     terms.idempotencyKey !== undefined ||
@@ -84,9 +84,9 @@ function saysCommand(error: unknown): boolean {
 function send(
   remote: Remote,
   { name, input, hash }: ServiceCall,
-  terms: Terms,
+  terms: OperationOptions,
   limits: CallOptions,
-): Promise<Ending> {
+): Promise<FinalResult> {
   const { writer, service, names } = remote;
   const operation = { op: 'service', service, name, input, ...terms } as const;
   const request = new ServiceRequest(remote, operation, hash, (fields) => {
@@ -103,7 +103,7 @@ export class ServiceRequest<Result> implements Request<Result> {
   readonly method = 'POST';
   readonly isWrite: boolean;
   readonly operation: Request<Result>['operation'];
-  readonly holding: Holding | undefined;
+  readonly holding: SlowQueryState | undefined;
   readonly #remote: Remote;
   readonly #given: ServiceOperation | CommandGroup;
   readonly #hash: number | undefined;
@@ -122,7 +122,7 @@ export class ServiceRequest<Result> implements Request<Result> {
     this.#read = read;
     this.isWrite = given.idempotencyKey !== undefined;
     const isQuery = given.op === 'service' && !this.isWrite;
-    this.holding = isQuery ? new Holding(remote.suspicions, given.name) : undefined;
+    this.holding = isQuery ? new SlowQueryState(remote.suspicions, given.name) : undefined;
     if (given.op === 'commands' || given.input.length <= batchLimits.valueBytesMax)
       this.operation = (ageMs) => (ageMs > 0 && this.isWrite ? { ...given, ageMs } : given);
   }
@@ -162,7 +162,7 @@ export class ServiceRequest<Result> implements Request<Result> {
 }
 
 /** Undefined if it is not the verdict of a node. */
-export function endingOf(verdict: unknown): Ending | undefined {
+export function endingOf(verdict: unknown): FinalResult | undefined {
   try {
     if (typeof verdict === 'string') return { value: unpackValue(verdict) };
     const fields = Object(verdict) as Fields;

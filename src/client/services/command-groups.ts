@@ -16,8 +16,8 @@ import {
 import type { Fields } from '../protocol/answers.ts';
 import {
   callAlone,
-  type Ending,
   endingOf,
+  type FinalResult,
   type Remote,
   type ServiceCall,
   ServiceRequest,
@@ -27,13 +27,13 @@ import { type ServiceRange, ServiceRanges } from './ranges.ts';
 /** The same service, whose calls go to their leaders, and together if they can. */
 export function withGroups(plain: Remote): Remote {
   const ranges = new ServiceRanges();
-  const commands: GroupKind<ServiceRange, ServiceCall, Ending> = {
+  const commands: GroupKind<ServiceRange, ServiceCall, FinalResult> = {
     leaderOf: (_, range) => range.leader,
     alone: (writer, call, limits) => callAlone({ ...remote, writer }, call, {}, limits),
     together: (writer, range, group) => callTogether({ ...remote, writer }, range, group),
     forget: (_, range) => ranges.forget(range),
   };
-  function callInGroup(call: ServiceCall, limits: Limits): Promise<Ending> {
+  function callInGroup(call: ServiceCall, limits: Limits): Promise<FinalResult> {
     const chars = call.name.length + call.input.length;
     const mayJoin =
       mayGroup(remote.writer) &&
@@ -51,13 +51,13 @@ async function callTogether(
   remote: Remote,
   { fromHash, endHash, version: rangeVersion }: ServiceRange,
   group: { readonly calls: readonly ServiceCall[]; readonly limits: Limits },
-): Promise<Outcomes<Ending>> {
+): Promise<Outcomes<FinalResult>> {
   const { writer, service } = remote;
   const calls = group.calls.map(({ name, input }) => [name, input] as const);
-  const read = ({ result }: Fields): Outcomes<Ending> | undefined => {
+  const read = ({ result }: Fields): Outcomes<FinalResult> | undefined => {
     if (!Array.isArray(result) || result.length !== calls.length) return undefined;
     const endings = result.map((each: unknown) => (each === null ? null : endingOf(each)));
-    return endings.includes(undefined) ? undefined : (endings as Outcomes<Ending>);
+    return endings.includes(undefined) ? undefined : (endings as Outcomes<FinalResult>);
   };
   try {
     return await inSession(writer, (idempotencyKey, sequence) => {

@@ -7,7 +7,7 @@ import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import { tokenThrew } from '../core/credentials.ts';
 import { malformedStream } from '../core/event-stream.ts';
 import { alarm } from '../core/runtime.ts';
-import type { Source } from '../protocol/streams.ts';
+import type { StreamSource } from '../protocol/streams.ts';
 import { unpackValue } from '../protocol/values.ts';
 import type { LiveState, LiveStore } from '../stream-api.ts';
 import type { ClientStream, Reader } from './stream.ts';
@@ -18,7 +18,7 @@ import type { ClientStream, Reader } from './stream.ts';
  */
 export const graceMs = 2_000;
 
-type Wanted = Omit<Source, 'id'>;
+type StreamRequest = Omit<StreamSource, 'id'>;
 type State = LiveState<unknown>;
 type Listener = (state: State) => void;
 /**
@@ -47,7 +47,7 @@ export class LiveStores {
     this.#admit = admit;
   }
 
-  storeOf(wanted: Wanted): LiveStore<unknown> {
+  storeOf(wanted: StreamRequest): LiveStore<unknown> {
     const id = JSON.stringify(wanted);
     const store: LiveStore<unknown> = this.#followed.get(id)?.store ?? {
       getSnapshot: () => this.#followed.get(id)?.reader.state ?? unanswered,
@@ -84,7 +84,7 @@ class StoreReader implements Reader {
   readonly listeners = new Set<Listener>();
   state = unanswered;
   readonly #stream: ClientStream;
-  readonly #wanted: Wanted;
+  readonly #wanted: StreamRequest;
   /** The text and the cursor of the answer. */
   #text: string | undefined;
   #cursor = '';
@@ -94,7 +94,7 @@ class StoreReader implements Reader {
   /** Why it has no node. */
   #reason: KommanderError | undefined;
 
-  constructor(stream: ClientStream, wanted: Wanted) {
+  constructor(stream: ClientStream, wanted: StreamRequest) {
     this.#stream = stream;
     this.#wanted = wanted;
   }
@@ -117,7 +117,7 @@ class StoreReader implements Reader {
     this.#release = undefined;
   }
 
-  source(): Wanted {
+  source(): StreamRequest {
     return { ...this.#wanted, after: this.#cursor };
   }
 

@@ -11,7 +11,7 @@ import type { Caller } from '../core/attempts.ts';
 import { malformedStream } from '../core/event-stream.ts';
 import { alarm } from '../core/runtime.ts';
 import { aborted } from '../protocol/answers.ts';
-import { type Source, streamLimits } from '../protocol/streams.ts';
+import { type StreamSource, streamLimits } from '../protocol/streams.ts';
 import { unpackValue } from '../protocol/values.ts';
 import type { FollowOptions, LiveStore, RemoteSubscribeOptions } from '../stream-api.ts';
 import { LiveStores } from './live-stores.ts';
@@ -24,7 +24,7 @@ import { ClientStream, type Reader } from './stream.ts';
 export const untakenCharsMax = 1_048_576;
 const defaultTimeoutMs = 60_000;
 
-type Wanted = Omit<Source, 'id'>;
+type StreamRequest = Omit<StreamSource, 'id'>;
 
 interface QueryName {
   readonly service: string;
@@ -92,7 +92,7 @@ export class StreamReaders {
     for (const reader of this.#open) reader.onEnd(this.#closed);
   }
 
-  #iterate(options: FollowOptions, wantedOf: () => Wanted): AsyncGenerator<unknown, void> {
+  #iterate(options: FollowOptions, wantedOf: () => StreamRequest): AsyncGenerator<unknown, void> {
     const leaving = new AbortController();
     const values = this.#values(options, wantedOf, leaving.signal);
     const finish = values.return.bind(values);
@@ -106,7 +106,7 @@ export class StreamReaders {
 
   async *#values(
     options: FollowOptions,
-    wantedOf: () => Wanted,
+    wantedOf: () => StreamRequest,
     leaving: AbortSignal,
   ): AsyncGenerator<unknown, void> {
     const wanted = wantedOf();
@@ -165,7 +165,7 @@ class Follower implements Reader {
   isPatient = false;
   onRelease = (): void => {};
   readonly #stream: ClientStream;
-  readonly #wanted: Wanted;
+  readonly #wanted: StreamRequest;
   readonly #timeoutMs: number;
   #untaken: { readonly value: string; readonly cursor: string | undefined }[] = [];
   #untakenChars = 0;
@@ -178,14 +178,14 @@ class Follower implements Reader {
   #cancelAlarm: (() => void) | undefined;
   #wake = (): void => {};
 
-  constructor(stream: ClientStream, wanted: Wanted, timeoutMs: number) {
+  constructor(stream: ClientStream, wanted: StreamRequest, timeoutMs: number) {
     this.#stream = stream;
     this.#wanted = wanted;
     this.#timeoutMs = timeoutMs;
     this.#cursor = wanted.kind === 'live' ? '' : wanted.after;
   }
 
-  source(): Wanted {
+  source(): StreamRequest {
     return { ...this.#wanted, after: this.#cursor };
   }
 

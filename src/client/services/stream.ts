@@ -20,7 +20,7 @@ import { send } from '../core/request-transport.ts';
 import { afterTurn, alarm, jittered, pause, stopwatch, tab } from '../core/runtime.ts';
 import { noteFailure, type Server } from '../core/servers.ts';
 import { errorIn, fieldsIn, timePassed } from '../protocol/answers.ts';
-import { mayPass, type Source, type StreamRequest, streamPath } from '../protocol/streams.ts';
+import { mayPass, type StreamRequest, type StreamSource, streamPath } from '../protocol/streams.ts';
 import { endingOf } from './calls.ts';
 
 /** A live query or a subscription, as the stream sees it. */
@@ -31,7 +31,7 @@ export interface Reader {
    */
   readonly isPatient: boolean;
   /** Where it stands now. */
-  source(): Omit<Source, 'id'>;
+  source(): Omit<StreamSource, 'id'>;
   onNotice(value: string | undefined, cursor: string | undefined): void;
   /** It has lost its node, until the next notice. */
   onGap(reason: KommanderError | undefined): void;
@@ -306,7 +306,7 @@ function largestOf(readers: readonly Reader[]): Reader[] {
   return readers.toSorted((one, other) => lengthOf(other) - lengthOf(one)).slice(0, 1);
 }
 
-function sourcesOf(connection: Connection, readers: Iterable<Reader>): Source[] {
+function sourcesOf(connection: Connection, readers: Iterable<Reader>): StreamSource[] {
   return Array.from(readers, (reader) => {
     const id = connection.nextId++;
     connection.readers.set(id, reader);

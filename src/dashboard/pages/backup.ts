@@ -14,13 +14,13 @@ import type { Page } from '../page.ts';
 import { blank, condition, facts, heading, tabs, waiting, when } from '../page-parts.ts';
 import { nodeName, notice } from '../parts.ts';
 import { ask } from '../requests.ts';
-import { restoreCommand, type Stretch, stretchAt, stretchesOf } from '../restorable.ts';
+import { restoreCommand, stretchAt, stretchesOf, type TimeRange } from '../restorable.ts';
 import { clusterMs, state } from '../state.ts';
 import { findingsView } from '../why.ts';
 import { age, counted, dateAndTime, size, timeOfDay } from '../words.ts';
 
 /** The times, and the status as it was when they were read. */
-interface Answer {
+interface BackupPageData {
   readonly times: BackupTimesJson;
   readonly status: BackupStatus | undefined;
   readonly nowMs: number;
@@ -39,7 +39,7 @@ const listedMax = 100;
 const lackMsMin = 15_000;
 const names = { restorable: 'can be restored', gap: 'gap', lacks: 'not in the backup' } as const;
 
-export function backupPage(query: Query): Page<Answer> {
+export function backupPage(query: Query): Page<BackupPageData> {
   return {
     title: 'Backup',
     pauseMs: 5_000,
@@ -76,7 +76,11 @@ function statusView({ to, shipper, ageMs, newestCutMs, heldBytes }: BackupStatus
   });
 }
 
-function timesView({ times, status, nowMs }: Answer, backup: BackupStatus, query: Query): unknown {
+function timesView(
+  { times, status, nowMs }: BackupPageData,
+  backup: BackupStatus,
+  query: Query,
+): unknown {
   const all = stretchesOf(times, status ?? backup, nowMs);
   const stretches = all.filter((it) => it.kind !== 'lacks' || it.untilMs - it.fromMs >= lackMsMin);
   const [first, last] = [stretches[0], stretches.at(-1)];
@@ -113,7 +117,7 @@ function choose(timeMs: number): void {
 }
 
 function barView(
-  stretches: readonly Stretch[],
+  stretches: readonly TimeRange[],
   { fromMs, untilMs, atMs }: Readonly<Record<'fromMs' | 'untilMs' | 'atMs', number>>,
 ): TemplateResult {
   const lengthMs = Math.max(1, untilMs - fromMs);
@@ -153,7 +157,7 @@ function choiceView(atMs: number, advice: unknown): TemplateResult {
     <div aria-live="polite">${advice}</div>`;
 }
 
-function adviceView(stretch: Stretch | undefined, atMs: number, to: string): TemplateResult {
+function adviceView(stretch: TimeRange | undefined, atMs: number, to: string): TemplateResult {
   if (stretch?.kind === 'restorable')
     return html`<small>This makes a read-only copy of that time, beside the running cluster:</small>
       <code class="command">${restoreCommand(to, atMs)}</code>`;
@@ -164,8 +168,8 @@ function adviceView(stretch: Stretch | undefined, atMs: number, to: string): Tem
     <p>The last time before it is ${link(stretch.fromMs)}${stretch.kind === 'gap' ? html`, and the first after it ${link(stretch.untilMs)}` : nothing}.</p>`;
 }
 
-function listView(stretches: readonly Stretch[]): TemplateResult {
-  const columns: Column<Stretch>[] = [
+function listView(stretches: readonly TimeRange[]): TemplateResult {
+  const columns: Column<TimeRange>[] = [
     {
       title: 'Period',
       look: 'state',
@@ -176,7 +180,7 @@ function listView(stretches: readonly Stretch[]): TemplateResult {
     { title: 'Length', look: 'number', cell: ({ fromMs, untilMs }) => age(untilMs - fromMs) },
   ];
   const items = stretches.slice(-listedMax).reverse();
-  const keyOf = ({ kind, fromMs }: Stretch): string => `${kind} ${fromMs}`;
+  const keyOf = ({ kind, fromMs }: TimeRange): string => `${kind} ${fromMs}`;
   return html`<section>
     <header><h2>Periods and gaps <small>${stretches.length > listedMax ? `the last ${listedMax}` : ''}</small></h2></header>
     <div class="card scrolling">${listTable({ label: 'Periods and gaps', columns, items, keyOf })}</div>

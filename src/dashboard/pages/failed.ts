@@ -25,7 +25,7 @@ interface FailedEvent extends Failed {
   readonly refused?: { readonly command: string; readonly key: string; readonly input: unknown };
 }
 
-interface Source<Item> {
+interface FailureSource<Item> {
   readonly noun: 'message' | 'event';
   readonly title: string;
   /** The fields that every request of this page has in its body. */
@@ -102,7 +102,10 @@ export function failedEventsPage(
   });
 }
 
-function failedPage<Item extends Failed>(query: Query, source: Source<Item>): Page<Listed<Item>> {
+function failedPage<Item extends Failed>(
+  query: Query,
+  source: FailureSource<Item>,
+): Page<Listed<Item>> {
   const { noun, title, place } = source;
   const { service, consumer } = place;
   const kind = kindOf(source);
@@ -141,7 +144,7 @@ function failedPage<Item extends Failed>(query: Query, source: Source<Item>): Pa
   };
 }
 
-function kindOf<Item extends Failed>(source: Source<Item>): Kind<Item> {
+function kindOf<Item extends Failed>(source: FailureSource<Item>): Kind<Item> {
   const { noun, place, nameOf, retryEffect } = source;
   const settling = (route: string): Pick<Verb<Item>, 'suits' | 'apply'> => ({
     suits: () => true,
@@ -168,7 +171,7 @@ function kindOf<Item extends Failed>(source: Source<Item>): Kind<Item> {
 }
 
 async function oldestOf<Item>(
-  { noun, place }: Source<Item>,
+  { noun, place }: FailureSource<Item>,
   limit: number,
   signal: AbortSignal,
 ): Promise<readonly Item[]> {
@@ -181,7 +184,7 @@ async function oldestOf<Item>(
  * All failed items, in groups. Those that fail from now on are left out, or the retries of a broken
  * command would never end.
  */
-async function* groupsOf<Item extends Failed>(source: Source<Item>): AsyncGenerator<Item[]> {
+async function* groupsOf<Item extends Failed>(source: FailureSource<Item>): AsyncGenerator<Item[]> {
   const seen = new Set<string>();
   const startMs = clusterMs();
   let items = await oldestOf(source, limits.listedMax, answerSignal());

@@ -10,12 +10,12 @@ import { ask, Refusal } from '../requests.ts';
 import { whyDialog } from '../why.ts';
 import { counted } from '../words.ts';
 
-interface Answer {
+interface PartitionListData {
   readonly explanation: Explanation | undefined;
   readonly failedJobs: string | undefined;
 }
 
-export function partitionsPage({ partition, key, machine }: Query): Page<Answer> {
+export function partitionsPage({ partition, key, machine }: Query): Page<PartitionListData> {
   const about = partition ? { partition } : key && { key, ...(machine && { machine }) };
   return {
     title: partition ? `Partition ${partition}` : 'Partitions',

@@ -21,7 +21,7 @@ import {
 } from '../run-actions.ts';
 import { capitalized, duration } from '../words.ts';
 
-interface Question {
+interface RunFilter {
   readonly workflow: string | undefined;
   readonly status: RunStatus | undefined;
   readonly unsettled: true | undefined;
@@ -30,7 +30,7 @@ interface Question {
   readonly id: string | undefined;
 }
 
-interface Answer {
+interface RunListData {
   readonly counts: readonly RunCounts[];
   readonly runs: readonly RunSummary[];
   readonly hasOlder: boolean;
@@ -38,8 +38,8 @@ interface Answer {
 
 const limits = { shownMax: 20, listedMax: 1_000, workflowsMax: 200 } as const;
 
-export function runsPage(workflow: string | undefined, query: Query): Page<Answer> {
-  const question: Question = {
+export function runsPage(workflow: string | undefined, query: Query): Page<RunListData> {
+  const question: RunFilter = {
     workflow,
     status: runStatuses.find((each) => each === query.status),
     unsettled: query.status === 'unsettled' || undefined,
@@ -70,10 +70,10 @@ function hasWorkflows({ services = [] }: ClusterOverview): boolean {
 }
 
 async function answerTo(
-  { id, ...listing }: Question,
+  { id, ...listing }: RunFilter,
   cluster: ClusterOverview,
   signal: AbortSignal,
-): Promise<Answer> {
+): Promise<RunListData> {
   const all = hasWorkflows(cluster) ? await callWorkflows<RunCounts[]>('counts', {}, signal) : [];
   const counts = (all ?? []).filter(({ workflow }) => workflow === (listing.workflow ?? workflow));
   if (counts.length === 0) return { counts, runs: [], hasOlder: false };
@@ -89,7 +89,7 @@ async function answerTo(
 }
 
 /** Each group continues with older runs, so a retried run that fails again is not listed twice. */
-async function* groupsOf({ workflow, status }: Question): AsyncGenerator<RunSummary[]> {
+async function* groupsOf({ workflow, status }: RunFilter): AsyncGenerator<RunSummary[]> {
   const limit = limits.listedMax;
   let runs: RunSummary[] = [];
   do {
@@ -99,7 +99,7 @@ async function* groupsOf({ workflow, status }: Question): AsyncGenerator<RunSumm
   } while (runs.length === limit);
 }
 
-function answerView(question: Question, answer: Answer, cluster: ClusterOverview): unknown {
+function answerView(question: RunFilter, answer: RunListData, cluster: ClusterOverview): unknown {
   const { workflow, id } = question;
   if (!hasWorkflows(cluster))
     return blank('This node has no workflows', 'It has no service that is named workflows.');
@@ -143,11 +143,11 @@ function countsView(counts: readonly RunCounts[]): TemplateResult {
   return html`<div class="card scrolling">${listTable({ label: 'Workflows', columns, items, keyOf: (it) => it.workflow })}</div>`;
 }
 
-function countOf({ counts }: Answer, statuses: readonly RunStatus[]): number {
+function countOf({ counts }: RunListData, statuses: readonly RunStatus[]): number {
   return sum(counts.flatMap((each) => statuses.map((status) => each[status])));
 }
 
-function tabsView(question: Question, answer: Answer): TemplateResult {
+function tabsView(question: RunFilter, answer: RunListData): TemplateResult {
   const current = question.id ?? (question.unsettled ? 'unsettled' : (question.status ?? ''));
   const tab = (status: string) => ({
     text: capitalized(status || 'all'),
@@ -161,7 +161,7 @@ function tabsView(question: Question, answer: Answer): TemplateResult {
   ]);
 }
 
-function runsView(question: Question, answer: Answer): TemplateResult {
+function runsView(question: RunFilter, answer: RunListData): TemplateResult {
   const { workflow, status, unsettled, before, id } = question;
   const { runs: items, hasOlder } = answer;
   const columns: Column<RunSummary>[] = [

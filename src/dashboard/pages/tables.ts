@@ -12,7 +12,7 @@ import type { Page } from '../page.ts';
 import { blank, heading, pager, tabs, textBlock, waiting } from '../page-parts.ts';
 import { notice } from '../parts.ts';
 import { askValues, Refusal, send } from '../requests.ts';
-import { rowLimits, selectOf, shownCell, type Wanted } from '../table-rows.ts';
+import { type PageRequest, rowLimits, selectOf, shownCell } from '../table-rows.ts';
 import { whole } from '../words.ts';
 
 /** A node runs only two statements at a time, which the page must leave to operators. */
@@ -22,7 +22,7 @@ const timeoutMs = 4_000;
 /** A text is the node's reason why there are none. */
 type Tables = readonly TableDescription[] | string;
 
-interface Rows extends Wanted {
+interface Rows extends PageRequest {
   readonly partition: number | undefined;
   /** A text says why they could not be read. */
   readonly rows: readonly (readonly SqlCell[])[] | string;

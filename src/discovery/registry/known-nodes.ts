@@ -46,7 +46,7 @@ export interface AnswerOutcome {
 export function takeAnswer(
   known: KnownNodes,
   answer: readonly DiscoveredNode[],
-  at: Moment & { readonly self: DiscoveryContext['self'] },
+  at: ObservationTime & { readonly self: DiscoveryContext['self'] },
 ): AnswerOutcome {
   const { self } = at;
   const { endpoints, refused } = endpointsByNode(answer);
@@ -83,7 +83,7 @@ interface Changes {
   readonly refused: string[];
 }
 
-interface Moment {
+interface ObservationTime {
   readonly nowMs: number;
   readonly holdMs: number;
 }
@@ -91,7 +91,7 @@ interface Moment {
 function noteFound(
   known: KnownNodes,
   { key, endpoint }: { readonly key: string; readonly endpoint: Endpoint },
-  { nowMs, holdMs }: Moment,
+  { nowMs, holdMs }: ObservationTime,
   changes: Changes,
 ): void {
   const nodeId = key.startsWith('@') ? undefined : key;
@@ -124,7 +124,7 @@ function noteFound(
 function noteMissing(
   known: KnownNodes,
   key: string,
-  { nowMs, holdMs }: Moment,
+  { nowMs, holdMs }: ObservationTime,
   changes: Changes,
 ): void {
   const missing = must(known.get(key), 'only known nodes can be missing');

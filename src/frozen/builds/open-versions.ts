@@ -3,7 +3,7 @@
 import { invalidOption } from '../../base/errors.ts';
 import type { AnyDefinition } from '../../services/definition.ts';
 import { type Deployed, deployedKey } from '../../services/deployed.ts';
-import { chainOf, type Defined, define, type Parts } from '../chain.ts';
+import { chainOf, type Defined, define, type VersionParts } from '../chain.ts';
 import { editedFiles } from '../edits.ts';
 import { joinedSql } from '../record.ts';
 import { type BuildsFile, buildsIn, checksumOf, filesOf, headsIn } from './format.ts';
@@ -18,7 +18,7 @@ export interface BuildsFolder {
   /** The entries of Kommander that the builds require, imported so that a bundler finds them. */
   readonly modules: Readonly<Record<string, object>>;
   /** The versions that release 0.5.0 has frozen, while the folder keeps them. */
-  readonly numbered?: Omit<Parts, 'sqlite'> | undefined;
+  readonly numbered?: Omit<VersionParts, 'sqlite'> | undefined;
 }
 
 /** @throws INVALID_OPTION */
@@ -70,7 +70,8 @@ export function imageOf(
   const last = numbered?.record.versions.at(-1);
   if (numbered === undefined || last === undefined) return image;
   const { migrations, migrationsFolder } = numbered.record;
-  const { sqlite } = migrationsFolder === undefined ? {} : (require('kommander/sqlite') as Parts);
+  const { sqlite } =
+    migrationsFolder === undefined ? {} : (require('kommander/sqlite') as VersionParts);
   const { definition } = chainOf({ ...numbered, sqlite });
   const migrationNames = migrations.map(({ name }) => name);
   return { ...image, numbered: { definition, id: last.id ?? last.hashes.code, migrationNames } };

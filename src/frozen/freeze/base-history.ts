@@ -5,7 +5,7 @@ import { resolve } from 'node:path';
 import type { Build, BuildMigration } from '../builds/format.ts';
 import type { VersionsRecord } from '../record.ts';
 import { pathFrom } from './bundling.ts';
-import { type Stored, storedIn } from './folder.ts';
+import { type FolderContents, storedIn } from './folder.ts';
 import { type Inheritance, inheritedFrom, inheritedFromRecord, withFiles } from './migrations.ts';
 import { refusal, shown } from './refusal.ts';
 import type { Service } from './services.ts';
@@ -21,7 +21,7 @@ export interface Order extends Service {
 export interface Start extends Inheritance {
   readonly order: Order;
   /** Without the replaced versions of release 0.5.0. */
-  readonly stored: Stored;
+  readonly stored: FolderContents;
   /** The builds that the heads name. */
   readonly currents: readonly Build[];
   /** Whether the new build stands for the code that a cluster may have run before it was frozen. */
@@ -74,12 +74,12 @@ export function startOf(order: Order): Start {
 }
 
 /** The migrations that a folder has frozen. */
-export function inheritanceOf(stored: Stored): BuildMigration[] {
+export function inheritanceOf(stored: FolderContents): BuildMigration[] {
   if (stored.heads.length > 0) return inheritedFrom(currentsOf(stored));
   return stored.record === undefined ? [] : inheritedFromRecord(stored.record);
 }
 
-function currentsOf({ heads, builds }: Stored): Build[] {
+function currentsOf({ heads, builds }: FolderContents): Build[] {
   return heads.flatMap(({ current }) => builds.get(current) ?? []);
 }
 

@@ -2,7 +2,7 @@
 // earlier ones serve only a node with an empty disk, and a restore.
 
 import { type Build, type Head, pinnedBy } from '../builds/format.ts';
-import type { Contents, Stored } from './folder.ts';
+import type { Contents, FolderContents } from './folder.ts';
 import { committedBuild } from './history.ts';
 import { refusal, shown } from './refusal.ts';
 import type { Service } from './services.ts';
@@ -18,7 +18,13 @@ const earlierMax = 4;
  */
 export function carried(
   service: Service,
-  { head, build, builds, record, heads }: Stored & { readonly head: Head; readonly build: Build },
+  {
+    head,
+    build,
+    builds,
+    record,
+    heads,
+  }: FolderContents & { readonly head: Head; readonly build: Build },
 ): Contents {
   const present = new Map(builds).set(build.id, build);
   const others = head.earlier.filter((id) => id !== build.id && present.has(id));

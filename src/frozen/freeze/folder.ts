@@ -94,7 +94,7 @@ function checkBundles(folder: string, { versions }: VersionsRecord): void {
 }
 
 /** What a folder has. It has neither a record nor a head if its service was never frozen. */
-export interface Stored {
+export interface FolderContents {
   /** The numbered versions of release 0.5.0. */
   readonly record: VersionsRecord | undefined;
   /** Several after a merge. */
@@ -103,16 +103,16 @@ export interface Stored {
 }
 
 /** What a folder is to have. It stays without a head until the source differs from its record. */
-export interface Contents extends Omit<Stored, 'heads'> {
+export interface Contents extends Omit<FolderContents, 'heads'> {
   readonly head: Head | undefined;
 }
 
-export function contentsOf({ record, heads, builds }: Stored): Contents {
+export function contentsOf({ record, heads, builds }: FolderContents): Contents {
   return { record, head: heads[0], builds };
 }
 
 /** @throws INVALID_ARGUMENT */
-export function storedIn(folder: string): Stored {
+export function storedIn(folder: string): FolderContents {
   const record = recordIn(folder);
   if (record !== undefined) checkBundles(folder, record);
   const path = join(folder, buildsName);

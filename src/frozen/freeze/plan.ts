@@ -132,7 +132,7 @@ async function isFrozen(esbuild: Esbuild, start: Start, made: Build['made']): Pr
   return currents.length === 0 && known.code === (await earlierCodeHash(esbuild, order));
 }
 
-interface Source {
+interface BundledSource {
   readonly start: Start;
   readonly bundle: Bundle;
 }
@@ -140,7 +140,7 @@ interface Source {
 /** The folder as it is, but with the lines to which comments and layout have moved the code. */
 async function refreshed(
   { esbuild, schemaIn }: Tools,
-  { start, bundle, origin }: Source & { readonly origin: Origin },
+  { start, bundle, origin }: BundledSource & { readonly origin: Origin },
 ): Promise<Contents> {
   const { order, stored, currents } = start;
   const [[head], [current]] = [stored.heads, currents];
@@ -155,7 +155,7 @@ async function refreshed(
 
 async function newBuild(
   { esbuild, schemaIn }: Tools,
-  { start, bundle, made }: Source & Pick<Build, 'made'>,
+  { start, bundle, made }: BundledSource & Pick<Build, 'made'>,
 ): Promise<Build> {
   const { order: service, currents, migrationsFolder } = start;
   const module = withSchemas(bundle, schemaIn);

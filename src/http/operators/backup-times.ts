@@ -3,7 +3,7 @@
 
 import type { BackupSettings, Findings } from '../../backup/loaded.ts';
 import { assert } from '../../base/assert.ts';
-import { type Answer, jsonAnswer, parseQuery } from '../../net/index.ts';
+import { type HttpAnswer, jsonAnswer, parseQuery } from '../../net/index.ts';
 import type { HttpContext, Served } from '../group.ts';
 
 export interface BackupTimesJson {
@@ -36,7 +36,7 @@ export interface KeepsBackupTimes extends Served {
 export async function getBackupTimes(
   served: KeepsBackupTimes,
   { query }: HttpContext,
-): Promise<Answer> {
+): Promise<HttpAnswer> {
   parseQuery(query, []);
   const { clock } = served;
   if (served.backupTimes === undefined || clock.monotonicMs() >= served.backupTimes.keptUntilMs) {

@@ -2,14 +2,14 @@
 // replica work, so it is a POST too: closed to read-only tokens, and never repeated by a proxy.
 
 import { invalidArgument } from '../../base/errors.ts';
-import { type Answer, jsonAnswer, type RouteContext } from '../../net/index.ts';
+import { type HttpAnswer, jsonAnswer, type RouteContext } from '../../net/index.ts';
 import type { Comparison } from '../../node/shared/api/comparison.ts';
 import type { Served } from '../group.ts';
 import type { ComparisonJson, RebuildJson, VerificationJson } from './json/comparison.ts';
 import { optionsOf, someNumber, someText } from './options.ts';
 
 /** Answers with 200 whatever it finds. */
-export async function verifyReplicas({ node }: Served, context: RouteContext): Promise<Answer> {
+export async function verifyReplicas({ node }: Served, context: RouteContext): Promise<HttpAnswer> {
   const fields = { partition: someNumber, timeoutMs: someNumber };
   const { partition, ...options } = await optionsOf(context, fields);
   const { outcome, partitions } = await node.verify(partition, options);
@@ -19,7 +19,7 @@ export async function verifyReplicas({ node }: Served, context: RouteContext): P
   } satisfies VerificationJson);
 }
 
-export async function rebuildReplica(served: Served, context: RouteContext): Promise<Answer> {
+export async function rebuildReplica(served: Served, context: RouteContext): Promise<HttpAnswer> {
   const fields = { node: someText, from: someText, timeoutMs: someNumber };
   const { node, from, ...options } = await optionsOf(context, fields);
   if (node === undefined || from === undefined)

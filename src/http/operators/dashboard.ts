@@ -4,7 +4,7 @@
 
 import { extname } from 'node:path';
 import { KommanderError } from '../../base/errors.ts';
-import { type Answer, jsonAnswer, parseQuery, type RouteContext } from '../../net/index.ts';
+import { type HttpAnswer, jsonAnswer, parseQuery, type RouteContext } from '../../net/index.ts';
 import type { HttpContext } from '../group.ts';
 
 const mediaTypes: Readonly<Record<string, string>> = {
@@ -30,7 +30,7 @@ const securityHeaders = {
 
 let files: Promise<ReadonlyMap<string, string>> | undefined;
 
-export async function getDashboardFile({ captured }: RouteContext): Promise<Answer> {
+export async function getDashboardFile({ captured }: RouteContext): Promise<HttpAnswer> {
   files ??= loadFiles().catch((error: unknown) => {
     files = undefined;
     throw error;
@@ -50,7 +50,7 @@ export async function getDashboardFile({ captured }: RouteContext): Promise<Answ
   });
 }
 
-export function getAccess({ query, caller: { access } }: HttpContext): Answer {
+export function getAccess({ query, caller: { access } }: HttpContext): HttpAnswer {
   parseQuery(query, []);
   return jsonAnswer(
     200,

@@ -3,12 +3,12 @@
 // because those are both stored here and committed.
 
 import { invalidArgument, KommanderError } from '../../base/errors.ts';
-import { type Answer, parseInteger, parseQuery, type RouteContext } from '../../net/index.ts';
+import { type HttpAnswer, parseInteger, parseQuery, type RouteContext } from '../../net/index.ts';
 import { encodeRuns } from '../../ports/run.ts';
 import type { Served } from '../group.ts';
 import { logBytesMax } from '../limits.ts';
 
-export async function getLog(served: Served, context: RouteContext): Promise<Answer> {
+export async function getLog(served: Served, context: RouteContext): Promise<HttpAnswer> {
   const query = parseQuery(context.query, ['from', 'end']);
   const partitionId = Number(context.captured);
   const range = { min: 1, max: Number.MAX_SAFE_INTEGER };

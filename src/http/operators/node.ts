@@ -3,7 +3,7 @@
 import * as v from 'valibot';
 import { invalidArgument } from '../../base/errors.ts';
 import {
-  type Answer,
+  type HttpAnswer,
   jsonAnswer,
   jsonOf,
   parseQuery,
@@ -22,7 +22,10 @@ import { type Members, surveyMembers } from './partition-survey.ts';
 
 const transferSchema = v.strictObject({ to: v.pipe(v.string(), v.minLength(1), v.maxLength(64)) });
 
-export async function transferLeadership(served: Served, context: RouteContext): Promise<Answer> {
+export async function transferLeadership(
+  served: Served,
+  context: RouteContext,
+): Promise<HttpAnswer> {
   parseQuery(context.query, []);
   const partition = Number(context.captured);
   const { signal } = context;
@@ -38,7 +41,7 @@ const changesSchema = v.strictObject({
 });
 
 /** The node checks the kinds and the node ids. */
-export async function changeMembers(served: Served, context: RouteContext): Promise<Answer> {
+export async function changeMembers(served: Served, context: RouteContext): Promise<HttpAnswer> {
   const query = parseQuery(context.query, ['forward']);
   const forward = parseForward(query.forward);
   const partition = Number(context.captured);
@@ -67,7 +70,7 @@ const wantedSchema = v.strictObject({
 });
 
 /** The node checks the roles, the node ids and the partitions. */
-export async function setMembers(served: Served, context: RouteContext): Promise<Answer> {
+export async function setMembers(served: Served, context: RouteContext): Promise<HttpAnswer> {
   parseQuery(context.query, []);
   const parsed = v.safeParse(wantedSchema, jsonOf(await context.readBody(membersBytesMax)));
   if (!parsed.success) {
@@ -106,12 +109,12 @@ export function stepsJson(steps: readonly MemberStep[]): StepsJson['steps'] {
 /**
  * A failure before the first piece is answered as an error; a later one is sent within the stream.
  */
-export async function takeBackup(served: Served, context: RouteContext): Promise<Answer> {
+export async function takeBackup(served: Served, context: RouteContext): Promise<HttpAnswer> {
   parseQuery(context.query, []);
   return { status: 200, stream: await beginBackup(served.node, context.signal) };
 }
 
-export async function getMembers({ node }: Served, context: RouteContext): Promise<Answer> {
+export async function getMembers({ node }: Served, context: RouteContext): Promise<HttpAnswer> {
   parseQuery(context.query, []);
   const status = node.status();
   const { nodeId, roster, rosterVersion: version, partitionCount, state } = status;
@@ -133,7 +136,7 @@ export async function getMembers({ node }: Served, context: RouteContext): Promi
   return jsonAnswer(200, { ...answer, ...(state !== 'running' && { state }) });
 }
 
-export async function startReadmission(served: Served, context: RouteContext): Promise<Answer> {
+export async function startReadmission(served: Served, context: RouteContext): Promise<HttpAnswer> {
   parseQuery(context.query, []);
   const { signal } = context;
   const { nodeId, replicaId } = await served.node.readmit(nodeIdIn(context.captured), {

@@ -3,7 +3,7 @@
 
 import * as v from 'valibot';
 import { invalidArgument } from '../../base/errors.ts';
-import { type Answer, jsonAnswer, parseQuery, type RouteContext } from '../../net/index.ts';
+import { type HttpAnswer, jsonAnswer, parseQuery, type RouteContext } from '../../net/index.ts';
 import type { BalanceStep } from '../../node/shared/api/balance.ts';
 import type { PartitionChange, PartitionInfo } from '../../node/shared/api/map.ts';
 import type { Served } from '../group.ts';
@@ -28,7 +28,7 @@ const placementFields = {
   ...changeFields,
 };
 
-export async function getPartitions(served: Served, context: RouteContext): Promise<Answer> {
+export async function getPartitions(served: Served, context: RouteContext): Promise<HttpAnswer> {
   const { node, keyCounts } = served;
   const { fromPartition, limit } = pageOf(context, pagePartitions);
   const status = node.status({ fromPartition: Math.max(1, fromPartition), limit });
@@ -75,25 +75,25 @@ export async function getPartitions(served: Served, context: RouteContext): Prom
   } satisfies PartitionsJson);
 }
 
-export async function createPartition(served: Served, context: RouteContext): Promise<Answer> {
+export async function createPartition(served: Served, context: RouteContext): Promise<HttpAnswer> {
   return changeAnswer(
     served,
     await served.node.createPartition(await optionsOf(context, placementFields)),
   );
 }
 
-export async function removePartition(served: Served, context: RouteContext): Promise<Answer> {
+export async function removePartition(served: Served, context: RouteContext): Promise<HttpAnswer> {
   const options = await optionsOf(context, changeFields);
   return changeAnswer(served, await served.node.removePartition(Number(context.captured), options));
 }
 
-export async function splitPartition(served: Served, context: RouteContext): Promise<Answer> {
+export async function splitPartition(served: Served, context: RouteContext): Promise<HttpAnswer> {
   const at = v.exactOptional(v.union([v.number(), v.string()], 'a hash or a key'));
   const options = await optionsOf(context, { at, ...changeFields });
   return changeAnswer(served, await served.node.splitPartition(Number(context.captured), options));
 }
 
-export async function mergePartitions(served: Served, context: RouteContext): Promise<Answer> {
+export async function mergePartitions(served: Served, context: RouteContext): Promise<HttpAnswer> {
   const { source, ...options } = await optionsOf(context, { source: someNumber, ...changeFields });
   if (source === undefined)
     throw invalidArgument('body', 'the body must name the partition that ends: {"source": 2}');
@@ -103,7 +103,7 @@ export async function mergePartitions(served: Served, context: RouteContext): Pr
   );
 }
 
-export async function placePartition({ node }: Served, context: RouteContext): Promise<Answer> {
+export async function placePartition({ node }: Served, context: RouteContext): Promise<HttpAnswer> {
   const partition = Number(context.captured);
   const { replicationFactor, labels = [], ...options } = await optionsOf(context, placementFields);
   // The report is fetched first, so that a failure to get it cannot hide a committed change.
@@ -122,7 +122,7 @@ export async function placePartition({ node }: Served, context: RouteContext): P
   } satisfies PlacementJson);
 }
 
-export async function getBalance({ node }: Served, context: RouteContext): Promise<Answer> {
+export async function getBalance({ node }: Served, context: RouteContext): Promise<HttpAnswer> {
   parseQuery(context.query, []);
   const report = await node.explainBalance({ signal: context.signal });
   return jsonAnswer(200, {
@@ -133,7 +133,7 @@ export async function getBalance({ node }: Served, context: RouteContext): Promi
   } satisfies BalanceJson);
 }
 
-export async function setBalance({ node }: Served, context: RouteContext): Promise<Answer> {
+export async function setBalance({ node }: Served, context: RouteContext): Promise<HttpAnswer> {
   const fields = { replicationFactor: someNumber, paused: someFlag };
   const { signal, ...settings } = await optionsOf(context, fields);
   if (Object.keys(settings).length === 0)
@@ -145,7 +145,7 @@ export async function setBalance({ node }: Served, context: RouteContext): Promi
 function changeAnswer(
   served: Served,
   { kind, partitionId, partitions, voters, steps }: PartitionChange,
-): Answer {
+): HttpAnswer {
   return jsonAnswer(200, {
     kind,
     partition: partitionId,

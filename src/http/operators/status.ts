@@ -2,7 +2,7 @@
 // They ask no other node.
 
 import {
-  type Answer,
+  type HttpAnswer,
   jsonAnswer,
   parseInteger,
   parseQuery,
@@ -21,7 +21,7 @@ export function pageOf(context: RouteContext, defaultLimit: number): Required<St
   };
 }
 
-export function getStatus(served: Attached, context: RouteContext): Answer {
+export function getStatus(served: Attached, context: RouteContext): HttpAnswer {
   const { partitions, endpoint, nodeId, clusterId, incarnation, state, ...rest } =
     served.node.status(pageOf(context, Number.MAX_SAFE_INTEGER));
   return jsonAnswer(200, {
@@ -71,7 +71,7 @@ export function getStatus(served: Attached, context: RouteContext): Answer {
 }
 
 /** Live: the process answers, and its node has not failed. */
-export function getHealth(served: Attached): Answer {
+export function getHealth(served: Attached): HttpAnswer {
   const { state, nodeId, roster } = served.node.status({ limit: 0 });
   const { phase = 'member' } = roster.find((member) => member.nodeId === nodeId) ?? {};
   const health = { status: state, ...(phase !== 'member' && { phase }) };
@@ -79,7 +79,7 @@ export function getHealth(served: Attached): Answer {
 }
 
 /** The node decides: see `node/api/readiness/verdict.ts`. */
-export async function getReadiness(served: Attached): Promise<Answer> {
+export async function getReadiness(served: Attached): Promise<HttpAnswer> {
   const reasons = await served.unreadyReasons();
   return jsonAnswer(reasons.length === 0 ? 200 : 503, { ready: reasons.length === 0, reasons });
 }

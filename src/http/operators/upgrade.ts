@@ -1,11 +1,11 @@
 // `GET /v1/upgrade`: the result of `upgradeStatus`, with the names that the HTTP API has for nodes
 // and partitions.
 
-import { type Answer, jsonAnswer, parseQuery, type RouteContext } from '../../net/index.ts';
+import { type HttpAnswer, jsonAnswer, parseQuery, type RouteContext } from '../../net/index.ts';
 import type { Served } from '../group.ts';
 import type { UpgradeJson } from './json/upgrade.ts';
 
-export async function getUpgrade({ node }: Served, context: RouteContext): Promise<Answer> {
+export async function getUpgrade({ node }: Served, context: RouteContext): Promise<HttpAnswer> {
   parseQuery(context.query, []);
   const { nodes, features, wayBack, machines } = await node.upgradeStatus({
     signal: context.signal,

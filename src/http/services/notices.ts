@@ -4,12 +4,12 @@
 import { hash } from 'node:crypto';
 import { isJson } from '../../base/json-flaws.ts';
 import { harmless } from '../../base/shown-json.ts';
-import { type Notice, type Source, streamLimits } from '../../client/protocol/streams.ts';
+import { type Notice, type StreamSource, streamLimits } from '../../client/protocol/streams.ts';
 import { packValue } from '../../client/protocol/values.ts';
 import { type SharedAnswer, valueIn } from '../../node/api/events/live.ts';
 import { answerText, queryFailed } from './admitted-call.ts';
 import { plainJson } from './plain.ts';
-import type { Parts } from './stream.ts';
+import type { EventChunks } from './stream.ts';
 
 const { noticeCharsMax } = streamLimits;
 /**
@@ -40,7 +40,7 @@ export class Encodings {
    * Returns the function that makes the notices for the successive answers of one live query. That
    * function throws REQUEST_REFUSED.
    */
-  noticesOf({ id, after }: Source): (answer: SharedAnswer) => Parts {
+  noticesOf({ id, after }: StreamSource): (answer: SharedAnswer) => EventChunks {
     let known = after;
     return (answer) => {
       const { json, digest } = this.#packed.get(answer) ?? this.#pack(answer);
@@ -55,7 +55,7 @@ export class Encodings {
   }
 
   /** @throws REQUEST_REFUSED */
-  plainEventOf(answer: SharedAnswer): Parts {
+  plainEventOf(answer: SharedAnswer): EventChunks {
     const json = this.#plain.get(answer) ?? shared(answerText(valueIn(answer), plainJson));
     this.#plain.set(answer, json);
     return ['data: ', json, '\n\n'];

@@ -4,7 +4,7 @@
 
 import { harmless } from '../../base/shown-json.ts';
 import { consistencies } from '../../client/protocol/batch.ts';
-import { type Answer, parseQuery } from '../../net/index.ts';
+import { type HttpAnswer, parseQuery } from '../../net/index.ts';
 import type { Method } from '../../node/api/routing/service-access.ts';
 import { reasonOf } from '../../services/commands/thrown.ts';
 import type { HttpContext } from '../group.ts';
@@ -62,7 +62,7 @@ const queryParameters = [
   },
 ];
 
-export function getOpenApi(state: ServedServices, { query }: HttpContext): Answer {
+export function getOpenApi(state: ServedServices, { query }: HttpContext): HttpAnswer {
   parseQuery(query, []);
   state.openApi ??= `${harmless(JSON.stringify(documentOf(state)))}\n`;
   return { status: 200, body: state.openApi };

@@ -9,7 +9,7 @@ import { clientError, errorBody } from '../../base/http-errors.ts';
 import { nextTurn } from '../../base/sleep.ts';
 import { asError, stackOf } from '../../base/thrown.ts';
 import { streamLimits } from '../../client/protocol/streams.ts';
-import type { Answer } from '../../net/index.ts';
+import type { HttpAnswer } from '../../net/index.ts';
 import type { Timer } from '../../ports/clock.ts';
 import type { Caller } from '../caller.ts';
 import type { HttpContext, Served } from '../group.ts';
@@ -48,10 +48,10 @@ export interface Sender {
 }
 
 /** The parts of one event. Bytes may be shared with other streams, and are not copied. */
-export type Parts = readonly (string | Uint8Array)[];
+export type EventChunks = readonly (string | Uint8Array)[];
 
 interface Queued {
-  readonly parts: Parts;
+  readonly parts: EventChunks;
   readonly sender: Sender | undefined;
 }
 
@@ -97,7 +97,7 @@ export class Stream {
    * @param bodyBytes the size of the request's body, which the port keeps until the answer ends
    * @throws QUEUE_FULL, after which the stream has ended
    */
-  answer(firstText: string, bodyBytes: number): Answer {
+  answer(firstText: string, bodyBytes: number): HttpAnswer {
     try {
       this.#port.budget.take('bytes for streams', this.#holder, bodyBytes);
     } catch (error) {
@@ -161,7 +161,7 @@ export class Stream {
    * @returns a promise if the feeder must wait before it sends more
    * @throws what `make` throws
    */
-  send(sender: Sender, make: () => Parts): Promise<void> | undefined {
+  send(sender: Sender, make: () => EventChunks): Promise<void> | undefined {
     const { feeder } = sender;
     assert(!this.#waiting.has(feeder), 'a feeder sends one notice at a time');
     const queue = (): undefined => {

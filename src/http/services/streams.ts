@@ -6,9 +6,19 @@ import { errorFields } from '../../base/http-errors.ts';
 import type { Rule } from '../../base/option-table.ts';
 import { isObject } from '../../base/plain-object.ts';
 import { pacedTurns } from '../../base/sleep.ts';
-import { type Source, type StreamRequest, streamLimits } from '../../client/protocol/streams.ts';
+import {
+  type StreamRequest,
+  type StreamSource,
+  streamLimits,
+} from '../../client/protocol/streams.ts';
 import { packValue } from '../../client/protocol/values.ts';
-import { type Answer, jsonAnswer, jsonOf, parseQuery, percentDecoded } from '../../net/index.ts';
+import {
+  type HttpAnswer,
+  jsonAnswer,
+  jsonOf,
+  parseQuery,
+  percentDecoded,
+} from '../../net/index.ts';
 import { type SharedAnswer, sharedAnswersOf } from '../../node/api/events/live.ts';
 import type { InnerOptions } from '../../node/api/events/subscribe-options.ts';
 import { reasonOf } from '../../services/commands/thrown.ts';
@@ -32,7 +42,7 @@ import { answerText, givenIn, queryFailed, refusalIn } from './admitted-call.ts'
 import { checkAnswerSize, Encodings, noticeText } from './notices.ts';
 import { inputIn } from './plain.ts';
 import { admitPlain } from './plain-input.ts';
-import { type Feeder, type Parts, type Sender, Stream, type StreamPort } from './stream.ts';
+import { type EventChunks, type Feeder, type Sender, Stream, type StreamPort } from './stream.ts';
 import { admitEach, StreamBudget, sourcesPerTurnMax } from './stream-limits.ts';
 
 export interface ServedStreams extends ServedServices, StreamPort {
@@ -95,7 +105,10 @@ export function parseStreamRequest(body: Uint8Array): StreamRequest {
   return request;
 }
 
-export async function openOrChange(state: ServedStreams, context: HttpContext): Promise<Answer> {
+export async function openOrChange(
+  state: ServedStreams,
+  context: HttpContext,
+): Promise<HttpAnswer> {
   parseQuery(context.query, []);
   const body = await context.readBody(streamLimits.bodyBytesMax);
   const { stream: known, add, remove = [] } = parseStreamRequest(body);
@@ -130,7 +143,7 @@ interface Adding {
  * Never rejects. All sources are added to the stream at once, so that a later request can remove
  * any of them.
  */
-async function addAll(adding: Adding, sources: readonly Source[]): Promise<void> {
+async function addAll(adding: Adding, sources: readonly StreamSource[]): Promise<void> {
   const { state, stream } = adding;
   const added = sources.flatMap((source) => {
     const { id, service, name, input, key, after } = source;
@@ -172,7 +185,7 @@ function tellError(stream: Stream, id: number, thrown: unknown): void {
 }
 
 /** @throws ROUTE_NOT_FOUND if this node lacks anything that the source names */
-function serviceOf(state: ServedStreams, source: Source): ServedService {
+function serviceOf(state: ServedStreams, source: StreamSource): ServedService {
   const service = serviceNamed(state, source.service);
   if (source.name !== undefined) methodNamed(service, source.name);
   if (source.kind === 'live' || service.definition.publicEvents?.length) return service;
@@ -180,9 +193,13 @@ function serviceOf(state: ServedStreams, source: Source): ServedService {
   throw new KommanderError(message, { code: 'ROUTE_NOT_FOUND' });
 }
 
-type Run = () => Promise<void>;
+type StreamRunner = () => Promise<void>;
 
-async function admitLive(adding: Adding, source: Source, feeder: Feeder): Promise<Run> {
+async function admitLive(
+  adding: Adding,
+  source: StreamSource,
+  feeder: Feeder,
+): Promise<StreamRunner> {
   const { state, stream, caller } = adding;
   const { name = '', input = '' } = source;
   const service = serviceOf(state, source);
@@ -199,7 +216,7 @@ async function admitQuery(...[service, caller, call]: Parameters<typeof admitCal
 
 async function runLive(
   { stream, feeder, admitted }: { stream: Stream; feeder: Feeder; admitted: Admitted },
-  partsOf: (answer: SharedAnswer) => Parts,
+  partsOf: (answer: SharedAnswer) => EventChunks,
 ): Promise<void> {
   const { method, given, input } = admitted;
   const limits = { timeoutMs, signal: feeder.ending.signal };
@@ -218,7 +235,11 @@ function combineError(error: unknown): KommanderError {
   return isKommanderError(error) ? error : queryFailed(`combine has thrown: ${reasonOf(error)}`);
 }
 
-async function admitSubscription(adding: Adding, source: Source, feeder: Feeder): Promise<Run> {
+async function admitSubscription(
+  adding: Adding,
+  source: StreamSource,
+  feeder: Feeder,
+): Promise<StreamRunner> {
   const { state, stream, caller } = adding;
   const { id, name, key, after } = source;
   const service = serviceOf(state, source);
@@ -283,7 +304,7 @@ function combined(query: Admitted | undefined, part: unknown): unknown {
   }
 }
 
-export async function livePlainly(state: ServedStreams, context: HttpContext): Promise<Answer> {
+export async function livePlainly(state: ServedStreams, context: HttpContext): Promise<HttpAnswer> {
   const { caller, captured, further, query } = context;
   const service = serviceNamed(state, percentDecoded(captured) ?? captured);
   const name = percentDecoded(further[0] ?? '') ?? '';

@@ -14,7 +14,7 @@ import {
   socketLimits,
   unbegunCode,
 } from '../../client/protocol/socket.ts';
-import type { Answer, CarriedRequest } from '../../net/index.ts';
+import type { CarriedRequest, HttpAnswer } from '../../net/index.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import type { HttpLimits } from '../limits.ts';
 import { lineBytesMax, parseClientMessage } from './messages.ts';
@@ -43,7 +43,7 @@ export interface SocketTerms {
 }
 
 /** A request whose answer has not ended. */
-class Exchange {
+class OpenRequest {
   readonly id: number;
   readonly clientGone = new AbortController();
   /** Bytes that may be sent. */
@@ -62,7 +62,7 @@ export class SocketConnection {
   readonly #webSocket: WebSocket;
   readonly #socket: Socket;
   readonly #terms: SocketTerms;
-  readonly #exchanges = new Map<number, Exchange>();
+  readonly #exchanges = new Map<number, OpenRequest>();
   #lastId = 0;
   #begunCount = 0;
   #isClosing = false;
@@ -176,7 +176,7 @@ export class SocketConnection {
       return;
     }
     assert(!this.#exchanges.has(id), 'each open request of a socket has its own id');
-    const exchange = new Exchange(id);
+    const exchange = new OpenRequest(id);
     this.#begunCount += 1;
     this.#exchanges.set(id, exchange);
     if (this.#exchanges.size === 1) terms.onIdle(false);
@@ -191,7 +191,7 @@ export class SocketConnection {
     });
   }
 
-  #answer(exchange: Exchange, answer: Answer): Promise<void> | undefined {
+  #answer(exchange: OpenRequest, answer: HttpAnswer): Promise<void> | undefined {
     if ('stream' in answer) return this.#answerInPieces(exchange, answer, answer.stream);
     const { status, headers = {}, body } = answer;
     if (body.length > pieceBytesMax)
@@ -206,8 +206,8 @@ export class SocketConnection {
 
   /** @throws what the stream throws; the client is told that the answer is not whole */
   async #answerInPieces(
-    exchange: Exchange,
-    { status, headers = {} }: Answer,
+    exchange: OpenRequest,
+    { status, headers = {} }: HttpAnswer,
     pieces: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
   ): Promise<void> {
     const { id } = exchange;
@@ -253,7 +253,7 @@ export class SocketConnection {
     if (this.#socket.writableLength > unsentBytesMax) this.#webSocket.pause();
   }
 
-  #abort(exchange: Exchange): void {
+  #abort(exchange: OpenRequest): void {
     this.#send(['abort', exchange.id]);
     this.#drop(exchange);
   }
@@ -267,13 +267,13 @@ export class SocketConnection {
     for (const exchange of this.#exchanges.values()) this.#drop(exchange);
   }
 
-  #drop(exchange: Exchange): void {
+  #drop(exchange: OpenRequest): void {
     this.#remove(exchange);
     exchange.clientGone.abort();
     exchange.stall?.wake();
   }
 
-  #remove({ id }: Exchange): void {
+  #remove({ id }: OpenRequest): void {
     this.#exchanges.delete(id);
     // A socket that has failed must not be drained: `unbegunCode` would tell the client that its
     // unanswered requests were never begun, although they may have had an effect.
@@ -284,12 +284,12 @@ export class SocketConnection {
   }
 }
 
-function stalled(exchange: Exchange): Promise<void> {
+function stalled(exchange: OpenRequest): Promise<void> {
   return new Promise((wake) => {
     exchange.stall = { sinceMs: exchange.stall?.sinceMs ?? systemClock.monotonicMs(), wake };
   });
 }
 
-function headOf(answer: Answer): Answer {
+function headOf(answer: HttpAnswer): HttpAnswer {
   return 'body' in answer ? { ...answer, body: '' } : answer;
 }

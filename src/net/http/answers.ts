@@ -26,7 +26,7 @@ export interface StreamedAnswer extends AnswerHead {
   readonly stream: AsyncIterable<Uint8Array>;
 }
 
-export type Answer = WholeAnswer | StreamedAnswer;
+export type HttpAnswer = WholeAnswer | StreamedAnswer;
 
 /** With which a pipeline of Node.js ends when the other side goes, or is gone already. */
 const goneCodes: readonly unknown[] = ['ERR_STREAM_PREMATURE_CLOSE', 'ERR_STREAM_UNABLE_TO_PIPE'];
@@ -57,7 +57,7 @@ export function errorAnswer(error: KommanderError): WholeAnswer {
 export async function sendAnswer(
   request: HttpRequest,
   response: HttpResponse,
-  { answer, stalledMs }: { readonly answer: Answer; readonly stalledMs: number },
+  { answer, stalledMs }: { readonly answer: HttpAnswer; readonly stalledMs: number },
 ): Promise<void> {
   if ('stream' in answer) {
     const source = Readable.from(answer.stream, { objectMode: false });
@@ -110,13 +110,13 @@ function hangUpWhenStalled(request: HttpRequest, response: HttpResponse, stalled
   });
 }
 
-function writeHead(response: HttpResponse, answer: Answer): void {
+function writeHead(response: HttpResponse, answer: HttpAnswer): void {
   // It is the same function over HTTP/1.1 and HTTP/2, with types that do not fit together.
   (response as ServerResponse).writeHead(answer.status, headersOf(answer));
 }
 
 /** All headers with which an answer is sent over HTTP. */
-export function headersOf(answer: Answer): AnswerHeaders {
+export function headersOf(answer: HttpAnswer): AnswerHeaders {
   // A cache would take a type or a length for those of what it has stored.
   if (answer.status === 304) return { 'cache-control': 'no-store', ...answer.headers };
   const body = 'body' in answer ? answer.body : undefined;

@@ -8,7 +8,7 @@ import { clientError } from '../../base/http-errors.ts';
 import { stackOf } from '../../base/thrown.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Observer } from '../../ports/observer.ts';
-import { type Answer, type AnswerHeaders, errorAnswer, sendAnswer } from './answers.ts';
+import { type AnswerHeaders, errorAnswer, type HttpAnswer, sendAnswer } from './answers.ts';
 import {
   falsePrecondition,
   type Preconditions,
@@ -89,7 +89,7 @@ export interface CarriedRequest extends RequestHead {
   /** Its signal fires when the client is gone, or has given the request up. */
   readonly clientGone: ClientGone;
   /** Called once. @throws what a stream throws before it has ended */
-  readonly send: (answer: Answer) => Promise<void> | undefined;
+  readonly send: (answer: HttpAnswer) => Promise<void> | undefined;
 }
 
 export interface RouteServerOptions<Route, Caller> {
@@ -104,7 +104,10 @@ export interface RouteServerOptions<Route, Caller> {
   /** Throws what the caller is answered. Nothing else of the request was looked at before. */
   readonly authorize: (request: RequestHead, readBody: ReadBody) => Caller | Promise<Caller>;
   /** Does what the route says. */
-  readonly answer: (route: Route, context: RouteContext<Caller>) => Answer | Promise<Answer>;
+  readonly answer: (
+    route: Route,
+    context: RouteContext<Caller>,
+  ) => HttpAnswer | Promise<HttpAnswer>;
   /** Headers that answers with this error have besides the usual ones. */
   readonly errorHeaders?: (error: KommanderError) => AnswerHeaders;
 }
@@ -116,7 +119,7 @@ export interface BoundedRoute {
   /** It has entity tags, and evaluates `If-Match` and `If-None-Match` itself. */
   readonly hasTags?: boolean;
   /** The answer to an error before the first byte. Undefined: the usual one. */
-  readonly answerError?: (error: KommanderError, request: RequestHead) => Answer | undefined;
+  readonly answerError?: (error: KommanderError, request: RequestHead) => HttpAnswer | undefined;
 }
 
 export class RouteServer<Route extends BoundedRoute, Caller = void> {
@@ -219,7 +222,7 @@ export class RouteServer<Route extends BoundedRoute, Caller = void> {
       return whole;
     };
     const readBody: ReadBody = (bytesMax, subject) => (reading ??= read(bytesMax, subject));
-    let answer: Answer | undefined;
+    let answer: HttpAnswer | undefined;
     try {
       answer = await this.#answerOf(request, readBody, clientGone);
       await request.send(answer);
@@ -239,7 +242,7 @@ export class RouteServer<Route extends BoundedRoute, Caller = void> {
     else await this.#send(request, response, this.#refusalOf(request, thrown));
   }
 
-  #refusalOf(request: RequestHead, thrown: unknown): Answer {
+  #refusalOf(request: RequestHead, thrown: unknown): HttpAnswer {
     const error = clientError(thrown);
     if (error !== thrown) this.#report(request, thrown);
     const answer = errorAnswer(error);
@@ -256,7 +259,7 @@ export class RouteServer<Route extends BoundedRoute, Caller = void> {
     request: RequestHead,
     readBody: ReadBody,
     clientGone: ClientGone,
-  ): Promise<Answer> {
+  ): Promise<HttpAnswer> {
     const { router, authorize, answer, limits } = this.#options;
     const caller = await authorize(request, readBody);
     const { path, query } = parseTarget(request.url);
@@ -300,7 +303,7 @@ export class RouteServer<Route extends BoundedRoute, Caller = void> {
     return body;
   }
 
-  async #send(request: HttpRequest, response: HttpResponse, answer: Answer): Promise<void> {
+  async #send(request: HttpRequest, response: HttpResponse, answer: HttpAnswer): Promise<void> {
     const { limits } = this.#options;
     if (!request.complete && request.listenerCount('data') === 0) {
       const isAuthenticated = answer.status !== 401 && answer.status !== 403;
@@ -339,8 +342,8 @@ function isEndedBy({ aborted, reason }: AbortSignal, thrown: unknown): boolean {
 async function withoutTags(
   preconditions: Preconditions,
   method: string,
-  answer: () => Answer | Promise<Answer>,
-): Promise<Answer> {
+  answer: () => HttpAnswer | Promise<HttpAnswer>,
+): Promise<HttpAnswer> {
   const isRead = method === 'GET' || method === 'HEAD';
   // Whoever sends `*` with an action or a batch means something else than its path, so neither form
   // passes.

@@ -13,13 +13,13 @@ export interface NeededBuilds {
 }
 
 /** A partition's state, and its version; 0 if it has none yet. */
-interface Stored {
+interface PartitionVersion {
   readonly partitionId: PartitionId;
   readonly machineVersion?: number | undefined;
 }
 
 /** The builds that lead from these states to the latest version in the map. */
-export function buildsFrom(map: PartitionMap, states: readonly Stored[]): NeededBuilds[] {
+export function buildsFrom(map: PartitionMap, states: readonly PartitionVersion[]): NeededBuilds[] {
   return (map.builds?.histories ?? []).flatMap((history) => {
     const own = states.filter(
       ({ partitionId }) => (spaceOf(map, partitionId) ?? 0) === history.space,
@@ -34,7 +34,7 @@ export function buildsFrom(map: PartitionMap, states: readonly Stored[]): Needed
 }
 
 /** A single backup does not tell the versions of its states, but the history bounds them. */
-function oldestOf({ versions }: BuildHistory, { machineVersion }: Stored): number {
+function oldestOf({ versions }: BuildHistory, { machineVersion }: PartitionVersion): number {
   return machineVersion ?? versions.at(-1)?.since ?? 0;
 }
 

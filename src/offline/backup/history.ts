@@ -22,7 +22,7 @@ export interface History {
   readonly last: FoundCut;
 }
 
-export interface Wanted {
+export interface HistoryFilter {
   readonly sinceMs: number;
   /**
    * Whether to read this base.
@@ -42,7 +42,7 @@ interface Followed {
 /** Begins with the last cut up to `sinceMs`, or else with the first cut. @throws BACKUP_CORRUPT */
 export async function* historyContents(
   history: History,
-  wanted: Wanted,
+  wanted: HistoryFilter,
 ): AsyncGenerator<HistoryContent, undefined> {
   const { objects, spans, last } = history;
   const followed = new Map<PartitionId, Followed>();

@@ -26,7 +26,7 @@ import type { ChosenSource } from './source.ts';
 const attemptsMax = 7;
 
 /** The location of a backup, and what is needed to read it there. */
-export interface Place extends BackupAccess {
+export interface BackupSource extends BackupAccess {
   readonly from: BackupLocation;
 }
 
@@ -41,10 +41,10 @@ export type OpenedBackup =
       readonly damage: string | undefined;
     };
 
-const placeOptionTable: OptionTable<Place> = { from: locationRule, ...accessOptionTable };
+const placeOptionTable: OptionTable<BackupSource> = { from: locationRule, ...accessOptionTable };
 
 /** @throws INVALID_OPTION, BACKUP_CORRUPT, BACKUP_STORE_FAILED */
-export async function openPlace(place: Place): Promise<OpenedBackup> {
+export async function openPlace(place: BackupSource): Promise<OpenedBackup> {
   const { from: location, ...access } = settingsOf(placeOptionTable, place);
   const opened = await openStore({ location, access, option: 'from', clock: systemClock });
   const isPath = typeof location === 'string' && !location.includes('://');
@@ -114,7 +114,7 @@ export async function keptAlive<Result>(work: () => Promise<Result>): Promise<Re
  * @throws as `openPlace`
  */
 export async function openSource(
-  { at, ...place }: Place & { readonly at?: Date | string | undefined },
+  { at, ...place }: BackupSource & { readonly at?: Date | string | undefined },
   onProgress?: (share: number) => void,
 ): Promise<ChosenSource & { readonly history?: History }> {
   const atMs = at === undefined ? undefined : millisecondsOf(at, 'at');

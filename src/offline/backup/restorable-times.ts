@@ -13,7 +13,13 @@ import { timestampWallMs } from '../../time/timestamp.ts';
 import { buildsFrom, type NeededBuilds, united } from './builds.ts';
 import { entriesOf, piecesOf } from './continuous-source.ts';
 import { openBackup } from './directory.ts';
-import { keptAlive, type OpenedBackup, openPlace, type Place, problemOf } from './open-backup.ts';
+import {
+  type BackupSource,
+  keptAlive,
+  type OpenedBackup,
+  openPlace,
+  problemOf,
+} from './open-backup.ts';
 import { singleSource } from './single-source.ts';
 import { checkSource } from './source.ts';
 
@@ -45,7 +51,7 @@ const problemsMax = 20;
  * The times that the newest record lists, and whose objects are there.
  * @throws INVALID_OPTION, BACKUP_CORRUPT, BACKUP_STORE_FAILED
  */
-export function listBackup(place: Place): Promise<Listing> {
+export function listBackup(place: BackupSource): Promise<Listing> {
   return keptAlive(async () => listingOf(await openPlace(place)));
 }
 
@@ -62,7 +68,10 @@ async function listingOf(backup: OpenedBackup): Promise<Listing> {
 }
 
 /** @throws as `listBackup`; BACKUP_CORRUPT also for any damage to a single backup */
-export function checkBackup(place: Place, onProgress?: (share: number) => void): Promise<Check> {
+export function checkBackup(
+  place: BackupSource,
+  onProgress?: (share: number) => void,
+): Promise<Check> {
   return keptAlive(async () => {
     const backup = await openPlace(place);
     if (backup.kind === 'continuous') {
@@ -82,7 +91,7 @@ export function checkBackup(place: Place, onProgress?: (share: number) => void):
 }
 
 /** What a check knows after the records that it has read so far. */
-interface Reading {
+interface CheckProgress {
   readonly objects: Objects;
   readonly problems: string[];
   /** For each partition, the last stretch of entries that has no hole. */
@@ -103,7 +112,7 @@ export async function checkSpans(
   spans: readonly Span[],
   onProgress?: (share: number) => void,
 ): Promise<Omit<Check, 'clusterId'>> {
-  const reading: Reading = {
+  const reading: CheckProgress = {
     objects,
     problems: [],
     logs: new Map(),
@@ -172,14 +181,18 @@ function isWithin(span: Span, sequence: number, timeMs: number): boolean {
   return timeMs >= span.fromMs && timeMs <= span.throughMs;
 }
 
-function noteRun({ logs }: Reading, id: PartitionId, run: readonly { index: LogIndex }[]): void {
+function noteRun(
+  { logs }: CheckProgress,
+  id: PartitionId,
+  run: readonly { index: LogIndex }[],
+): void {
   const afterIndex = (run[0]?.index ?? 0) - 1;
   const log = logs.get(id);
   const start = log?.index === afterIndex ? log.afterIndex : afterIndex;
   logs.set(id, { afterIndex: start, index: afterIndex + run.length });
 }
 
-async function soundLayout(reading: Reading, name: string): Promise<Layout | undefined> {
+async function soundLayout(reading: CheckProgress, name: string): Promise<Layout | undefined> {
   if (reading.layout?.name === name) return reading.layout.sound;
   let sound = await notingDamage(reading, () => getObject(reading.objects, name, layoutCodec));
   for (const base of sound?.bases ?? []) if (!(await isSound(reading, base))) sound = undefined;
@@ -188,7 +201,7 @@ async function soundLayout(reading: Reading, name: string): Promise<Layout | und
   return sound;
 }
 
-async function isSound(reading: Reading, base: Base): Promise<boolean> {
+async function isSound(reading: CheckProgress, base: Base): Promise<boolean> {
   const read = async (): Promise<boolean> => {
     for await (const _ of piecesOf(reading.objects, base, (bytes) => bytes));
     return true;
@@ -200,7 +213,7 @@ async function isSound(reading: Reading, base: Base): Promise<boolean> {
 
 /** The result of `read`. If that meets damage, notes the problem and returns undefined. */
 async function notingDamage<Value>(
-  { problems }: Reading,
+  { problems }: CheckProgress,
   read: () => Promise<Value>,
 ): Promise<Value | undefined> {
   try {

@@ -43,7 +43,7 @@ export interface Layout {
   readonly spaces: ReadonlyMap<PartitionId, number>;
 }
 
-interface Draft {
+interface LayoutDraft {
   readonly choice: Choice;
   readonly logs: NewLog[];
   readonly spaces: Map<PartitionId, number>;
@@ -61,7 +61,7 @@ export function layOut(choice: Choice): Layout {
   const continued = partitions.filter(
     ({ partitionId, stage }) => stage?.replica.partitionId === partitionId && !stage.parent,
   );
-  const draft: Draft = {
+  const draft: LayoutDraft = {
     choice,
     logs: [],
     spaces: new Map(),
@@ -87,7 +87,7 @@ export function layOut(choice: Choice): Layout {
   return { map: checkedMap(map), logs, spaces: draft.spaces };
 }
 
-function addPartition(draft: Draft, chosen: Chosen): MapEntry {
+function addPartition(draft: LayoutDraft, chosen: Chosen): MapEntry {
   const { partitionId, range, stage } = chosen;
   const parts = partsOf(stage);
   const steps = stepsOf(draft, { partitionId, parts, sealedFor: undefined });
@@ -129,7 +129,7 @@ function surplusOf({ history }: Choice, { range, stage }: Chosen): Hashes[] {
 }
 
 function stepsOf(
-  draft: Draft,
+  draft: LayoutDraft,
   { partitionId, parts, sealedFor }: Omit<NewLog, 'steps' | 'lastIndex'>,
 ): Map<LogIndex, RangeStep> {
   const steps = new Map<LogIndex, RangeStep>();
@@ -162,7 +162,7 @@ function stepsOf(
 }
 
 function deletion(
-  draft: Draft,
+  draft: LayoutDraft,
   step: Pick<RangeStep, 'sourceId' | 'range' | 'version'>,
 ): RangeStep {
   draft.nobodyId ??= draft.nextPartitionId++;
@@ -170,7 +170,7 @@ function deletion(
 }
 
 /** @returns the id under which the new stores have the source of a merge */
-function addSource(draft: Draft, source: Prefix, sealedFor: PartitionId): PartitionId {
+function addSource(draft: LayoutDraft, source: Prefix, sealedFor: PartitionId): PartitionId {
   const oldId = source.replica.partitionId;
   const partitionId = draft.takenIds.has(oldId) ? draft.nextPartitionId++ : oldId;
   draft.takenIds.add(partitionId);

@@ -74,12 +74,12 @@ export const lossLimits = { countMax: 100_000, lengthMax: 67_108_864 } as const;
 /**
  * A message as a kept entry names it. Its hashes are relative to the hash spaces of their machines.
  */
-interface Named extends Pick<UnsettledMessage, 'lost' | 'timestamp'> {
+interface MessageReference extends Pick<UnsettledMessage, 'lost' | 'timestamp'> {
   readonly message: Omit<LostMessage, 'input'> & { readonly input?: string };
   readonly receiverSpace: number;
 }
 
-interface Found extends Named {
+interface LocatedMessage extends MessageReference {
   readonly partitionId: PartitionId;
 }
 
@@ -87,7 +87,7 @@ export async function lossesOf(
   contents: Contents,
   timelines: ReadonlyMap<PartitionId, Timeline>,
 ): Promise<Losses> {
-  const found = new Map<string, Found>();
+  const found = new Map<string, LocatedMessage>();
   const firstTimes = new Map<NewLog, Timestamp>();
   let hasMessages = false;
   let isCut = false;
@@ -125,7 +125,7 @@ export async function lossesOf(
 function namedIn(
   step: MessageStep | undefined,
   own: { readonly contents: Contents; readonly space: number },
-): Named[] {
+): MessageReference[] {
   if (step?.kind === 'forget') {
     const sender = { service: step.service ?? '', space: own.space };
     return step.messages.map((each) => forgotten(each, sender));
@@ -133,7 +133,10 @@ function namedIn(
   return step?.kind === 'batch' ? step.messages.flatMap((each) => received(each, step, own)) : [];
 }
 
-function forgotten(delivered: Delivered, sender: Pick<Batch, 'service' | 'space'>): Named {
+function forgotten(
+  delivered: Delivered,
+  sender: Pick<Batch, 'service' | 'space'>,
+): MessageReference {
   const [position, from, command, key, place, timestamp, said] = delivered;
   const hashes = { hash: place % hashEnd, fromHash: 0 };
   const message = { ...sender, position, from, command, key, ...hashes, ...said };
@@ -148,7 +151,7 @@ function received(
   relayed: Relayed,
   { service, space }: Batch,
   own: { readonly contents: Contents; readonly space: number },
-): Named[] {
+): MessageReference[] {
   const { timestamp, asked, answers, from, key, fromHash, hash, input, refusal } = relayed;
   if (asked !== undefined && answers !== undefined) {
     const sender = { service: own.contents.system.map.machines[own.space] ?? '', space: own.space };
@@ -166,7 +169,7 @@ function received(
 }
 
 /** The partition that has the other side of the message; undefined if its machine was removed. */
-function loserOf({ system }: Contents, named: Named): PartitionId | undefined {
+function loserOf({ system }: Contents, named: MessageReference): PartitionId | undefined {
   const { lost, message, receiverSpace } = named;
   const [space, hash] =
     lost === 'sending' ? [message.space, message.fromHash] : [receiverSpace, message.hash];
@@ -180,7 +183,7 @@ function spaceOfLog({ system }: Contents, { partitionId, sealedFor }: NewLog): n
 }
 
 function idOf(
-  lost: Named['lost'],
+  lost: MessageReference['lost'],
   { space, position, from }: Pick<LostMessage, 'space' | 'position' | 'from'>,
 ): string {
   return JSON.stringify([lost, space, position, from]);
@@ -190,12 +193,15 @@ function idOf(
  * The receipts that seem lost, but are in a kept log after all. A sender notes only the time of a
  * message's last delivery. That delivery may have repeated an earlier one, which is kept.
  */
-async function keptReceipts(contents: Contents, all: readonly Found[]): Promise<Set<Found>> {
+async function keptReceipts(
+  contents: Contents,
+  all: readonly LocatedMessage[],
+): Promise<Set<LocatedMessage>> {
   const receipts = all.filter(({ lost }) => lost === 'receipt');
   const byId = new Map(receipts.map((each) => [idOf('receipt', each.message), each]));
   const ids = new Set(receipts.map(({ partitionId }) => partitionId));
   const logs = contents.logs.filter((log) => ids.has(log.sealedFor ?? log.partitionId));
-  const kept = new Set<Found>();
+  const kept = new Set<LocatedMessage>();
   for await (const { entries } of keptEntries(contents, logs))
     for (const step of entries.map(messageStepIn))
       if (step?.kind === 'batch')
@@ -206,7 +212,7 @@ async function keptReceipts(contents: Contents, all: readonly Found[]): Promise<
   return kept;
 }
 
-function listed({ system }: Contents, found: Found): UnsettledMessage {
+function listed({ system }: Contents, found: LocatedMessage): UnsettledMessage {
   const { lost, partitionId, timestamp, message, receiverSpace } = found;
   const { from, key: to, command, input, tag, refusal: answer } = message;
   const [sender, receiver] = [message.space, receiverSpace].map((at) => system.map.machines[at]);
@@ -218,7 +224,7 @@ function listed({ system }: Contents, found: Found): UnsettledMessage {
   return { lost, partitionId, machine, sender, receiver, from, to, ...said, timestamp };
 }
 
-function unreceivedOf(all: readonly Found[]): Losses['unreceived'] {
+function unreceivedOf(all: readonly LocatedMessage[]): Losses['unreceived'] {
   const unreceived = new Map<PartitionId, LostMessage[]>();
   for (const { lost, partitionId, message } of all) {
     const { input } = message;

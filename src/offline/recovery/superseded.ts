@@ -12,11 +12,11 @@ import { keptEntries, messageStepIn } from './message-steps.ts';
 import type { Stage } from './stages.ts';
 
 /** For each term in a partition's committed log, the lowest index that is known to have it. */
-type Terms = Map<Term, LogIndex>;
+type FirstIndexByTerm = Map<Term, LogIndex>;
 
 /** @param contents the logs that result from `choice` */
 export async function withoutSuperseded(choice: Choice, contents: Contents): Promise<Choice> {
-  const known = new Map<PartitionId, Terms>();
+  const known = new Map<PartitionId, FirstIndexByTerm>();
   for (const { stage } of choice.partitions)
     if (stage !== undefined && stage.throughIndex > stage.commitIndex)
       known.set(stage.replica.partitionId, new Map());
@@ -38,7 +38,7 @@ export async function withoutSuperseded(choice: Choice, contents: Contents): Pro
  * The last index to keep. If the committed log has a later term at some index than this replica
  * has, the two logs differ from that index on.
  */
-function endOf({ replica, commitIndex, throughIndex }: Stage, terms: Terms): LogIndex {
+function endOf({ replica, commitIndex, throughIndex }: Stage, terms: FirstIndexByTerm): LogIndex {
   let end = throughIndex;
   for (const [term, index] of terms) {
     const own = replica.termRuns.findLast(({ firstIndex }) => firstIndex <= index)?.term;

@@ -14,7 +14,7 @@ export interface RemoteLink extends Omit<Link, 'follow'> {
   awaitChange(call: OperationCall, unlike: string, signal: AbortSignal): Promise<unknown>;
 }
 
-interface Question {
+interface PolledCall {
   readonly call: OperationCall;
   /** The last answer that the attempt got. */
   answerText: string;
@@ -26,8 +26,8 @@ interface Question {
 
 /** The questions of one waiting call, by their JSON. */
 interface Questions {
-  earlier: Map<string, Question>;
-  present: Map<string, Question>;
+  earlier: Map<string, PolledCall>;
+  present: Map<string, PolledCall>;
 }
 
 /** The form in which answers are compared. */
@@ -38,7 +38,7 @@ export function answerText(answer: unknown): string {
 export function followingLink(remote: RemoteLink): Link {
   const followed = new WeakMap<AbortSignal, Questions>();
 
-  async function hold(question: Question, ended: AbortSignal): Promise<void> {
+  async function hold(question: PolledCall, ended: AbortSignal): Promise<void> {
     const unlike = question.answerText;
     question.heldText = unlike;
     try {

@@ -5,9 +5,9 @@ import type { ItemList, StoredItem, StoredQueue } from '../state.ts';
 import { noteRemoved } from './ages.ts';
 import type { FoundItem } from './job-search.ts';
 import { itemsOf, removeItem, shiftWhile } from './list.ts';
-import { dropItem, type Place, removeFailedItem, timerIdOf, wake } from './store.ts';
+import { dropItem, type QueueScope, removeFailedItem, timerIdOf, wake } from './store.ts';
 
-type Writable = Place & { readonly log: Log };
+type Writable = QueueScope & { readonly log: Log };
 
 /**
  * One command stops draining once it has removed so many jobs, or so many characters of their

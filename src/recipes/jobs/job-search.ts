@@ -4,7 +4,7 @@
 import type { JobState } from '../queues/types.ts';
 import type { StoredItem } from '../state.ts';
 import { findItem, itemsOf } from './list.ts';
-import type { Place } from './store.ts';
+import type { QueueScope } from './store.ts';
 
 /** A job, and where it is. */
 export interface FoundItem {
@@ -16,7 +16,7 @@ export interface FoundItem {
   readonly failedAtMs?: number;
 }
 
-export function findJob(place: Place, id: number): FoundItem | undefined {
+export function findJob(place: QueueScope, id: number): FoundItem | undefined {
   const { ready, extension } = place.queue;
   const failure = extension?.failed.get(id);
   if (failure !== undefined) return { ...failure, state: 'failed' };
@@ -31,7 +31,7 @@ export function findJob(place: Place, id: number): FoundItem | undefined {
 }
 
 export function* jobsIn(
-  { state: { leases }, name, queue }: Place,
+  { state: { leases }, name, queue }: QueueScope,
   state: JobState,
 ): Generator<FoundItem> {
   const { ready, extension } = queue;

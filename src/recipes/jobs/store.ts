@@ -9,7 +9,7 @@ import { grow, limits, sizeOf, stateFull } from '../state.ts';
 import { appendItem, appendList, emptyList, shiftItems } from './list.ts';
 
 /** What a command works on. */
-export interface Place {
+export interface QueueScope {
   readonly state: State;
   readonly name: string;
   readonly queue: StoredQueue;
@@ -22,7 +22,7 @@ const unpackedMax = 1_024;
 const dueStepMs = 10;
 
 /** Undefined if the queue has no job. */
-export function placeOf(state: State, name: string, log?: Log): Place | undefined {
+export function placeOf(state: State, name: string, log?: Log): QueueScope | undefined {
   const queue = state.queues.get(name);
   return queue && { state, name, queue, log };
 }
@@ -32,13 +32,13 @@ export function countReady({ ready, extension }: StoredQueue): number {
 }
 
 /** The ready jobs that workers can get: none while the queue is paused. */
-export function countOffered({ state, name, queue }: Omit<Place, 'log'>): number {
+export function countOffered({ state, name, queue }: Omit<QueueScope, 'log'>): number {
   return state.pausedQueues?.has(name) ? 0 : countReady(queue);
 }
 
 /** Returns the id of the job. Must come before any other change. @throws STATE_FULL */
 export function addItem(
-  { state, name, log }: Omit<Place, 'queue'>,
+  { state, name, log }: Omit<QueueScope, 'queue'>,
   fields: Omit<StoredItem, 'id' | 'attempt'>,
   delayMs = 0,
 ): number {
@@ -56,7 +56,7 @@ export function addItem(
 }
 
 /** Puts a job at the end of the queue, now or later. */
-export function enqueue({ name, queue, log }: Place, item: StoredItem, delayMs = 0): void {
+export function enqueue({ name, queue, log }: QueueScope, item: StoredItem, delayMs = 0): void {
   if (log !== undefined && delayMs > 0) {
     const extension = extensionOf(queue);
     const atMs = Math.ceil((log.timeMs + delayMs) / dueStepMs) * dueStepMs;
@@ -90,7 +90,7 @@ export const wake: Operation<{ name: string; atMs: number }, void> = laterOperat
 );
 
 /** Takes the first ready job, which the caller must put into a lease. */
-export function takeItem({ queue }: Place): StoredItem | undefined {
+export function takeItem({ queue }: QueueScope): StoredItem | undefined {
   const { ready, head, extension } = queue;
   if (ready.size === 0 && extension !== undefined)
     for (const item of shiftItems(extension.backlog)) ready.set(head + ready.size, item);
@@ -103,7 +103,12 @@ export function takeItem({ queue }: Place): StoredItem | undefined {
 }
 
 /** Ends an attempt that has failed. The job's own `Retries` go before those that are given. */
-export function failItem(place: Place, item: StoredItem, error: string, retries: Retries): void {
+export function failItem(
+  place: QueueScope,
+  item: StoredItem,
+  error: string,
+  retries: Retries,
+): void {
   const { attempts = retries.attempts, backoffMs = retries.backoffMs } = item;
   const { state, queue, log } = place;
   queue.takenCount -= 1;
@@ -114,7 +119,7 @@ export function failItem(place: Place, item: StoredItem, error: string, retries:
 }
 
 /** Ends an attempt whose lease has ended. The job has waited for that, and gets no back-off. */
-export function returnItem(place: Place, item: StoredItem, attempts: number = Infinity): void {
+export function returnItem(place: QueueScope, item: StoredItem, attempts: number = Infinity): void {
   const error = 'the lease of the last attempt has expired or was released';
   if (item.attempt >= (item.attempts ?? attempts))
     return failItem(place, item, error, { attempts, backoffMs: 0 });
@@ -123,13 +128,13 @@ export function returnItem(place: Place, item: StoredItem, attempts: number = In
 }
 
 /** Puts back a job that was taken but never started, which does not count as an attempt. */
-export function restoreItem(place: Place, item: StoredItem, delayMs = 0): void {
+export function restoreItem(place: QueueScope, item: StoredItem, delayMs = 0): void {
   place.queue.takenCount -= 1;
   enqueue(place, { ...item, attempt: item.attempt - 1 }, delayMs);
 }
 
 /** Removes a job from the failed ones. The caller must put it elsewhere, or drop it. */
-export function removeFailedItem({ state, queue }: Place, id: number): StoredItem | undefined {
+export function removeFailedItem({ state, queue }: QueueScope, id: number): StoredItem | undefined {
   const failure = queue.extension?.failed.get(id);
   queue.extension?.failed.delete(id);
   resize(state, -(failure?.error.length ?? 0));
@@ -137,7 +142,7 @@ export function removeFailedItem({ state, queue }: Place, id: number): StoredIte
 }
 
 /** Forgets a job that is in no other place any more, and with the last job its queue. */
-export function dropItem({ state, name, queue }: Place, item: StoredItem): void {
+export function dropItem({ state, name, queue }: QueueScope, item: StoredItem): void {
   const { extension } = queue;
   resize(state, -itemSize(name, item));
   if (item.uniqueId !== undefined) extension?.ids.delete(item.uniqueId);

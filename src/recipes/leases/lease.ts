@@ -19,7 +19,7 @@ import {
 } from '../calls/context.ts';
 import { checkPatience } from '../calls/state-waits.ts';
 import { onAbort, type Timer, type WaitOptions } from '../library.ts';
-import { elapsedMs, type Moment, momentOf } from './moments.ts';
+import { type ClockReading, elapsedMs, momentOf } from './moments.ts';
 import { type LeaseRequest, leaseLost, release, renew } from './table.ts';
 
 /** A right that is renewed until it is released or lost. */
@@ -45,7 +45,7 @@ export interface Lease extends AsyncDisposable {
 /**
  * A lease, the result of the command that made it, and a way to stop renewing it without a write.
  */
-export interface Holding<Grant> {
+export interface HeldLease<Grant> {
   readonly lease: Lease;
   readonly grant: Grant;
   readonly forget: () => void;
@@ -62,7 +62,7 @@ export async function obtain<Grant extends { readonly token: number }>(
   context: Context,
   { name, leaseMs, options = {} }: LeaseRequest & { readonly options: WaitOptions | undefined },
   write: (limits: WaitOptions) => Promise<Grant | undefined>,
-): Promise<Holding<Grant> | undefined> {
+): Promise<HeldLease<Grant> | undefined> {
   // With an idempotency key, two callers would get one lease.
   checkPatience(options);
   const { signal, ...limits } = options;
@@ -107,8 +107,8 @@ export async function obtain<Grant extends { readonly token: number }>(
 function hold(
   context: Context,
   { name, token, leaseMs }: Omit<LeaseRequest, 'nodeId'> & { readonly token: number },
-  sent: Moment,
-): Omit<Holding<never>, 'grant'> {
+  sent: ClockReading,
+): Omit<HeldLease<never>, 'grant'> {
   const { clock } = context;
   const ending = new AbortController();
   const { signal } = ending;

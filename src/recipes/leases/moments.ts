@@ -4,16 +4,16 @@
 import type { Clock } from '../library.ts';
 
 /** A reading of both clocks. */
-export interface Moment {
+export interface ClockReading {
   readonly monotonicMs: number;
   readonly wallMs: number;
 }
 
-export function momentOf(clock: Clock): Moment {
+export function momentOf(clock: Clock): ClockReading {
   return { monotonicMs: clock.monotonicMs(), wallMs: clock.wallMs() };
 }
 
 /** The time since a moment, by the clock that has counted more. */
-export function elapsedMs(clock: Clock, { monotonicMs, wallMs }: Moment): number {
+export function elapsedMs(clock: Clock, { monotonicMs, wallMs }: ClockReading): number {
   return Math.max(clock.monotonicMs() - monotonicMs, clock.wallMs() - wallMs);
 }

@@ -2,7 +2,7 @@
 // in earlier releases.
 
 import * as v from 'valibot';
-import { addItem, type Place } from '../jobs/store.ts';
+import { addItem, type QueueScope } from '../jobs/store.ts';
 import { isKommanderError } from '../library.ts';
 import { aName, aNumber, aValue, laterOperation, type Operation, operation } from '../operation.ts';
 import { aRetries } from './exchange.ts';
@@ -65,7 +65,7 @@ export const addAll: Operation<{ name: string; jobs: NewJob[] }, number[]> = lat
   },
 );
 
-function addJob(place: Omit<Place, 'queue'>, job: NewJob): number {
+function addJob(place: Omit<QueueScope, 'queue'>, job: NewJob): number {
   const { json, delayMs, uniqueId, attempts, backoffMs } = job;
   const known = uniqueId && place.state.queues.get(place.name)?.extension?.ids.get(uniqueId);
   if (known) return known;

@@ -4,7 +4,7 @@
 import * as v from 'valibot';
 import { drainJobs, removeJob } from '../jobs/job-removal.ts';
 import { type FoundItem, findJob, jobsIn } from '../jobs/job-search.ts';
-import { dropItem, enqueue, type Place, placeOf } from '../jobs/store.ts';
+import { dropItem, enqueue, placeOf, type QueueScope } from '../jobs/store.ts';
 import {
   aName,
   aNumber,
@@ -17,7 +17,7 @@ import { limits, type State, type StoredItem, stateFull } from '../state.ts';
 import { countsOf, listLengthMax } from './operations.ts';
 import type { JobState } from './types.ts';
 
-interface Named {
+interface QueueName {
   readonly name: string;
 }
 
@@ -27,7 +27,7 @@ export const jobStates: readonly JobState[] = ['ready', 'taken', 'delayed', 'fai
 export const jobPageLimits = { offsetMax: 100_000, limitMax: 1_000 } as const;
 
 export const listJobs: Operation<
-  Named & { state: JobState; offset: number; limit: number },
+  QueueName & { state: JobState; offset: number; limit: number },
   FoundItem[]
 > = operation(
   'queue.jobs',
@@ -51,30 +51,31 @@ export const listJobs: Operation<
 );
 
 /** Finds one job. An `id` that is a string is the job's `uniqueId`. */
-export const find: Operation<Named & { id: number | string }, FoundItem | undefined> = operation(
-  'queue.find',
-  { name: aName, id: v.union([aNumber(), aName]) },
-  (state, { name, id }) => {
-    const place = placeOf(state, name);
-    const number = typeof id === 'number' ? id : place?.queue.extension?.ids.get(id);
-    return place === undefined || number === undefined ? undefined : findJob(place, number);
-  },
-);
+export const find: Operation<QueueName & { id: number | string }, FoundItem | undefined> =
+  operation(
+    'queue.find',
+    { name: aName, id: v.union([aNumber(), aName]) },
+    (state, { name, id }) => {
+      const place = placeOf(state, name);
+      const number = typeof id === 'number' ? id : place?.queue.extension?.ids.get(id);
+      return place === undefined || number === undefined ? undefined : findJob(place, number);
+    },
+  );
 
-export const cancel: Operation<Named & { id: number }, boolean> = jobOperation(
+export const cancel: Operation<QueueName & { id: number }, boolean> = jobOperation(
   'queue.cancel',
   ['ready', 'delayed', 'failed'],
   dropItem,
 );
 
-export const promote: Operation<Named & { id: number }, boolean> = jobOperation(
+export const promote: Operation<QueueName & { id: number }, boolean> = jobOperation(
   'queue.promote',
   ['delayed'],
   enqueue,
 );
 
 /** Pauses or resumes a queue. The result is whether that has changed anything. */
-export const pause: Operation<Named & { isPaused: boolean }, boolean> = {
+export const pause: Operation<QueueName & { isPaused: boolean }, boolean> = {
   ...laterOperation('queue.pause', { name: aName, isPaused: v.boolean() }, (state, fields) => {
     if (isAlreadySet(state, fields)) return false;
     state.pausedQueues ??= new Set();
@@ -96,7 +97,7 @@ export interface Drained {
 
 const nothingDrained: Drained = { count: 0, throughId: 0, isDone: true };
 
-export const drain: Operation<Named & { throughId?: number | undefined }, Drained> = {
+export const drain: Operation<QueueName & { throughId?: number | undefined }, Drained> = {
   ...laterOperation(
     'queue.drain',
     { name: aName, throughId: v.optional(aNumber()) },
@@ -134,7 +135,10 @@ export const controlOperations: Operations = {
   queries: [listJobs, find],
 };
 
-function isAlreadySet(state: State, { name, isPaused }: Named & { isPaused: boolean }): boolean {
+function isAlreadySet(
+  state: State,
+  { name, isPaused }: QueueName & { isPaused: boolean },
+): boolean {
   return (state.pausedQueues?.has(name) ?? false) === isPaused;
 }
 
@@ -142,9 +146,9 @@ function isAlreadySet(state: State, { name, isPaused }: Named & { isPaused: bool
 function jobOperation(
   kind: string,
   states: readonly JobState[],
-  move: (place: Place, item: StoredItem) => void,
-): Operation<Named & { id: number }, boolean> {
-  const foundIn = (place: Place | undefined, id: number): FoundItem | undefined => {
+  move: (place: QueueScope, item: StoredItem) => void,
+): Operation<QueueName & { id: number }, boolean> {
+  const foundIn = (place: QueueScope | undefined, id: number): FoundItem | undefined => {
     const found = place && findJob(place, id);
     return found && states.includes(found.state) ? found : undefined;
   };

@@ -9,8 +9,8 @@ import {
   countOffered,
   dropItem,
   failItem,
-  type Place,
   placeOf,
+  type QueueScope,
   restoreItem,
   takeItem,
 } from '../jobs/store.ts';
@@ -54,7 +54,7 @@ export function backoffMsOf(options: BackoffOptions): number | undefined {
   );
 }
 
-export interface Exchange extends LeaseRequest, Retries {
+export interface WorkerExchange extends LeaseRequest, Retries {
   /** The lease, or 0 to get a new one. */
   readonly token: number;
   /** 0 for a new lease, and then one more each time. */
@@ -78,7 +78,7 @@ export interface Grant {
 }
 
 /** The result is undefined if the lease has ended before, or a new one would get no job. */
-export const exchange: Operation<Exchange, Grant | undefined> = laterOperation(
+export const exchange: Operation<WorkerExchange, Grant | undefined> = laterOperation(
   'queue.exchange',
   {
     ...aLeaseRequest,
@@ -96,7 +96,7 @@ export const exchange: Operation<Exchange, Grant | undefined> = laterOperation(
   runExchange,
 );
 
-function runExchange(state: State, asked: Exchange, log: Log): Grant | undefined {
+function runExchange(state: State, asked: WorkerExchange, log: Log): Grant | undefined {
   const { name, turn } = asked;
   const place = placeOf(state, name, log);
   if (place === undefined) return undefined;
@@ -118,13 +118,13 @@ function runExchange(state: State, asked: Exchange, log: Log): Grant | undefined
 }
 
 /** Returns 0 if no job is ready. @throws STATE_FULL */
-function openLease(place: Place, { name, nodeId, leaseMs, attempts }: Exchange): number {
+function openLease(place: QueueScope, { name, nodeId, leaseMs, attempts }: WorkerExchange): number {
   if (countOffered(place) === 0) return 0;
   const batch = { items: new Map(), attempts, turn: -1, lastIds: [], jobToken: 0 };
   return addLease(place.state, { name, nodeId, leaseMs, batch });
 }
 
-function endAttempts(place: Place, { items }: StoredBatch, asked: Exchange): void {
+function endAttempts(place: QueueScope, { items }: StoredBatch, asked: WorkerExchange): void {
   for (const [id, error] of asked.failed) {
     const item = items.get(id);
     if (items.delete(id) && item !== undefined) failItem(place, item, error, asked);
@@ -141,7 +141,7 @@ function endAttempts(place: Place, { items }: StoredBatch, asked: Exchange): voi
   }
 }
 
-function takeItems(place: Place, batch: StoredBatch, count: number): void {
+function takeItems(place: QueueScope, batch: StoredBatch, count: number): void {
   batch.lastIds = [];
   let hasSuspect: boolean | undefined;
   for (let length = 0; batch.lastIds.length < count && length < exchangeLimits.lengthMax; ) {

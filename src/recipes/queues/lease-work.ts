@@ -4,11 +4,11 @@
 
 import { type Context, send } from '../calls/context.ts';
 import { waitFor } from '../calls/state-waits.ts';
-import type { Holding, Lease } from '../leases/lease.ts';
+import type { HeldLease, Lease } from '../leases/lease.ts';
 import type { LeaseRequest } from '../leases/table.ts';
 import { errorText, onAbort } from '../library.ts';
 import type { Retries } from '../state.ts';
-import { type Exchange, exchange, exchangeLimits, type Grant } from './exchange.ts';
+import { exchange, exchangeLimits, type Grant, type WorkerExchange } from './exchange.ts';
 import type { JobHandler, RunningJob } from './types.ts';
 
 /** The state of one worker. */
@@ -30,7 +30,7 @@ export interface WorkerState<Value> {
 }
 
 /** The lists have the jobs that are not reported yet. */
-interface LeaseWork extends Pick<Exchange, 'done' | 'failed'> {
+interface LeaseWork extends Pick<WorkerExchange, 'done' | 'failed'> {
   readonly unstarted: number[];
   readonly lease: Lease;
   runningCount: number;
@@ -64,7 +64,7 @@ export function roomOf<Value>(worker: WorkerState<Value>, isWriting = false): nu
 /** Resolves when the handlers of this lease have ended, and what can be reported of them is. */
 export async function workUnderLease<Value>(
   worker: WorkerState<Value>,
-  holding: Holding<Grant>,
+  holding: HeldLease<Grant>,
 ): Promise<void> {
   const { lease, grant, forget } = holding;
   const work: LeaseWork = { lease, done: [], failed: [], unstarted: [], runningCount: 0 };
@@ -95,7 +95,7 @@ export async function workUnderLease<Value>(
 async function answerTo<Value>(
   { context, report }: WorkerState<Value>,
   { signal }: Lease,
-  asked: Exchange,
+  asked: WorkerExchange,
 ): Promise<Grant | undefined> {
   const write = async () => ({ answer: await send(context, exchange, asked) });
   try {

@@ -9,8 +9,8 @@ import {
   dropItem,
   enqueue,
   failItem,
-  type Place,
   placeOf,
+  type QueueScope,
   removeFailedItem,
   takeItem,
   wake,
@@ -24,7 +24,7 @@ import { add, addAll, push } from './add-commands.ts';
 import { exchange, usualRetries } from './exchange.ts';
 import type { QueueCounts, QueueSize } from './types.ts';
 
-interface Named {
+interface QueueName {
   readonly name: string;
 }
 
@@ -58,18 +58,18 @@ export const fail: Operation<LeaseId & { error: string }, boolean> = laterOperat
     tryEndAttempt(state, { id, log }, (place, item) => failItem(place, item, error, usualRetries)),
 );
 
-export const retryFailed: Operation<Named & { id: number }, boolean> = failedOperation(
+export const retryFailed: Operation<QueueName & { id: number }, boolean> = failedOperation(
   'queue.retry',
   (place, item) => enqueue(place, { ...item, attempt: 0 }),
 );
 
-export const removeFailed: Operation<Named & { id: number }, boolean> = failedOperation(
+export const removeFailed: Operation<QueueName & { id: number }, boolean> = failedOperation(
   'queue.remove',
   dropItem,
 );
 
 /** Workers wait for this answer, also those of releases that cannot pause a queue. */
-export const size: Operation<Named, QueueSize> = operation(
+export const size: Operation<QueueName, QueueSize> = operation(
   'queue.size',
   { name: aName },
   (state, { name }) => {
@@ -81,13 +81,13 @@ export const size: Operation<Named, QueueSize> = operation(
   },
 );
 
-export const counts: Operation<Named, QueueCounts> = operation(
+export const counts: Operation<QueueName, QueueCounts> = operation(
   'queue.counts',
   { name: aName },
   (state, { name }) => countsOf(state.queues.get(name)),
 );
 
-export const listFailed: Operation<Named & { offset: number; limit: number }, StoredFailure[]> =
+export const listFailed: Operation<QueueName & { offset: number; limit: number }, StoredFailure[]> =
   operation(
     'queue.failed',
     { name: aName, offset: aNumber(), limit: aNumber(1, 1_000) },
@@ -124,7 +124,7 @@ export function countsOf(queue: StoredQueue | undefined): QueueCounts {
 function tryEndAttempt(
   state: State,
   { id, log }: { readonly id: LeaseId; readonly log?: Log },
-  end: (place: Place, item: StoredItem) => void,
+  end: (place: QueueScope, item: StoredItem) => void,
 ): boolean {
   const lease = leaseOf(state, id);
   const place = lease && placeOf(state, lease.name, log);
@@ -137,8 +137,8 @@ function tryEndAttempt(
 /** A command for one failed job. Its result is whether the job was among the failed ones. */
 function failedOperation(
   kind: string,
-  move: (place: Place, item: StoredItem) => void,
-): Operation<Named & { id: number }, boolean> {
+  move: (place: QueueScope, item: StoredItem) => void,
+): Operation<QueueName & { id: number }, boolean> {
   return laterOperation(kind, { name: aName, id: aNumber() }, (state, { name, id }, log) => {
     const place = placeOf(state, name, log);
     const item = place && removeFailedItem(place, id);

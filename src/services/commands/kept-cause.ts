@@ -10,8 +10,8 @@ import { builtInOf } from '../../base/json-flaws.ts';
 import { errorClassOf, propertyOf, reasonOf } from './thrown.ts';
 
 /** A JSON value stands for itself. Any other, or one with a key `$`, is `{ $: kind, value }`. */
-export type Kept = string | number | boolean | null | readonly Kept[] | KeptFields;
-type KeptFields = { readonly [name: string]: Kept };
+export type StoredValue = string | number | boolean | null | readonly StoredValue[] | KeptFields;
+type KeptFields = { readonly [name: string]: StoredValue };
 
 /** The limit of a cause without its message: 1 per character or byte, `valueSize` per value. */
 export const causeSizeMax = 16_384;
@@ -30,7 +30,7 @@ interface Walk {
 }
 
 /** Leaves out what is not data or closes a cycle, and each property that does not fit whole. */
-export function keptCause(thrown: unknown): Kept | undefined {
+export function keptCause(thrown: unknown): StoredValue | undefined {
   if (typeof thrown === 'string') return reasonOf(thrown);
   const walk: Walk = { room: causeSizeMax, path: [] };
   const kept = thrown === undefined ? undefined : keptValue(thrown, walk);
@@ -59,7 +59,7 @@ export function causeIn(kept: unknown, depth = 0): unknown {
   return kind === 'Map' ? new Map(items.filter(Array.isArray) as [unknown, unknown][]) : undefined;
 }
 
-function keptValue(value: unknown, walk: Walk): Kept | undefined {
+function keptValue(value: unknown, walk: Walk): StoredValue | undefined {
   walk.room -= valueSize + (typeof value === 'string' ? value.length : 0);
   if (walk.room < 0) return undefined;
   if (typeof value !== 'object') return keptPrimitive(value, walk);
@@ -78,7 +78,7 @@ function keptValue(value: unknown, walk: Walk): Kept | undefined {
   }
 }
 
-function keptPrimitive(value: unknown, walk: Walk): Kept | undefined {
+function keptPrimitive(value: unknown, walk: Walk): StoredValue | undefined {
   if (typeof value === 'string' || typeof value === 'boolean') return value;
   if (value === undefined) return { $: 'undefined' };
   if (Object.is(value, -0)) return { $: 'number', value: '-0' };
@@ -90,7 +90,7 @@ function keptPrimitive(value: unknown, walk: Walk): Kept | undefined {
   return walk.room < 0 ? undefined : { $: 'bigint', value: String(value) };
 }
 
-function keptObject(object: object, walk: Walk): Kept | undefined {
+function keptObject(object: object, walk: Walk): StoredValue | undefined {
   if (Array.isArray(object)) return keptItems(object, walk);
   if (types.isSet(object)) return { $: 'Set', value: keptItems(object, walk) };
   if (types.isMap(object)) return { $: 'Map', value: keptItems(object, walk) };
@@ -116,8 +116,8 @@ function keptObject(object: object, walk: Walk): Kept | undefined {
   return Object.hasOwn(fields, '$') ? { $: 'Object', value: fields } : fields;
 }
 
-function keptItems(items: Iterable<unknown>, walk: Walk): Kept[] {
-  const kept: Kept[] = [];
+function keptItems(items: Iterable<unknown>, walk: Walk): StoredValue[] {
+  const kept: StoredValue[] = [];
   for (const item of items) {
     kept.push(keptValue(item, walk) ?? (item === null ? null : { $: 'undefined' }));
     if (walk.room < 0) break;
@@ -137,8 +137,8 @@ function keptProperties(
   const first = isInstance || isThrown ? namedProperties : [];
   const names = new Set([...first, ...ownNames.slice(0, isThrown ? propertiesMax : causeSizeMax)]);
   if (isInstance || isThrown) names.delete('stack');
-  const value: [string, Kept][] = [];
-  const hidden: [string, Kept][] = [];
+  const value: [string, StoredValue][] = [];
+  const hidden: [string, StoredValue][] = [];
   for (const name of names) {
     if (walk.room < 0) break;
     const own = Object.getOwnPropertyDescriptor(object, name);

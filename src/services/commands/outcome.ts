@@ -14,7 +14,7 @@ import {
 } from '../../base/errors.ts';
 import type { Codec } from '../../ports/state-machine.ts';
 import { jsonIn } from '../data/json-codec.ts';
-import { causeIn, type Kept, keptCause } from './kept-cause.ts';
+import { causeIn, keptCause, type StoredValue } from './kept-cause.ts';
 import { errorClassOf, propertyOf, reasonOf } from './thrown.ts';
 
 interface ErrorFacts {
@@ -22,7 +22,7 @@ interface ErrorFacts {
   readonly message: string;
   readonly details: ErrorDetails;
   /** The plain data of what was thrown. Earlier releases neither write nor read it. */
-  readonly cause?: Kept | undefined;
+  readonly cause?: StoredValue | undefined;
 }
 
 /** Where a program is wrong: in `apply`, in its result, or in an entry that is no command. */
@@ -117,7 +117,7 @@ export function outcomeCodec(results: Codec<unknown>): Codec<unknown> {
         typeof message === 'string' &&
         isErrorDetails(details)
       )
-        return new Failure({ code, message, details, cause: cause as Kept }, causeIn(cause));
+        return new Failure({ code, message, details, cause: cause as StoredValue }, causeIn(cause));
       throw new MalformedBytesError('neither the result nor the failure of a command');
     },
   };

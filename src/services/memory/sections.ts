@@ -41,7 +41,7 @@ export interface Sections {
 
 /** Reading a section throws MalformedBytesError if the snapshot ends within it. */
 export async function readSections(data: SnapshotData): Promise<Sections> {
-  const source = new Source(data);
+  const source = new SectionReader(data);
   const head = await source.exactly(Math.min(magic.byteLength, data.byteLength));
   const isService = head.equals(magic);
   if (!isService) source.putBack(head);
@@ -78,7 +78,7 @@ async function filled<Bytes extends Uint8Array>(
   return bytes;
 }
 
-class Source {
+class SectionReader {
   restBytes: number;
   readonly #pieces: AsyncIterator<Uint8Array, undefined>;
   /** Taken from the snapshot but not given out yet, in reverse order. */

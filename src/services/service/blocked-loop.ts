@@ -4,10 +4,10 @@ import { thresholds } from '../../base/thresholds.ts';
 import type { SlowWork } from '../incidents.ts';
 import type { Instance } from '../instance.ts';
 
-type Named = Pick<SlowWork, 'kind' | 'name' | 'unmovable'>;
+type WorkDescription = Pick<SlowWork, 'kind' | 'name' | 'unmovable'>;
 
 /** Reports work that has just ended, if it was slow. */
-export function noteHeld(instance: Instance<unknown>, what: Named, heldMs: number): void {
+export function noteHeld(instance: Instance<unknown>, what: WorkDescription, heldMs: number): void {
   const { kind, name, unmovable } = what;
   const isAvoidable = unmovable !== undefined && unmovable !== 'process';
   if (heldMs < (isAvoidable ? thresholds.unmovableMs : thresholds.slowMs)) return;
@@ -19,7 +19,7 @@ export function noteHeld(instance: Instance<unknown>, what: Named, heldMs: numbe
 /** Runs work on the event loop, and reports it if it was slow, even if it has thrown. */
 export function holding<Result>(
   instance: Instance<unknown>,
-  what: Named,
+  what: WorkDescription,
   run: () => Result,
 ): Result {
   const beganMs = instance.clock?.monotonicMs() ?? 0;

@@ -88,7 +88,7 @@ export function buildSpanOf({
 }
 
 /** A call before any schema has run. */
-export interface Asked {
+export interface UnparsedCall {
   readonly name: string;
   readonly key: string;
   readonly given: unknown;
@@ -103,7 +103,7 @@ export interface Asked {
 export async function callIn(
   version: Version,
   kind: 'commands' | 'queries',
-  { name, key, given }: Asked,
+  { name, key, given }: UnparsedCall,
 ): Promise<Call | undefined> {
   const operation = version[kind].get(name);
   if (operation === undefined) return undefined;

@@ -3,7 +3,7 @@
 // of the state, and a replica that nobody has asked keeps nothing.
 
 import type { ChangeLog, Instance } from '../instance.ts';
-import type { Occasion } from './context.ts';
+import type { Invocation } from './context.ts';
 import { isKey } from './formats.ts';
 import { type ServiceStore, storageOf } from './store.ts';
 import type { Version, Versions } from './versions.ts';
@@ -14,7 +14,7 @@ import type { Version, Versions } from './versions.ts';
  */
 export const keptLength = 262_144;
 
-interface Source {
+interface ChangeSource {
   readonly instance: Instance<object>;
   readonly store: ServiceStore;
   readonly versions: Versions;
@@ -40,7 +40,10 @@ export interface Changes {
 }
 
 /** Called before a command runs, and so before the journal has its records. */
-export function noteCommand({ instance, store }: Source, { version, entry, key }: Occasion): void {
+export function noteCommand(
+  { instance, store }: ChangeSource,
+  { version, entry, key }: Invocation,
+): void {
   if (instance.changes === undefined) return;
   instance.listener?.onProgress(entry.index, store.header.marks.lastPosition);
   note(instance, key, key === '' || !keepsToKeys(version));
@@ -51,7 +54,7 @@ export function noteCommand({ instance, store }: Source, { version, entry, key }
  * so its first switch changes no answer if it leads to the newest version and that version keeps
  * its keys apart. Any other switch may change every answer.
  */
-export function noteSwitch({ instance, store, versions }: Source, version: Version): void {
+export function noteSwitch({ instance, store, versions }: ChangeSource, version: Version): void {
   const isSame = store.header.version === 0 && version === versions.newest && keepsToKeys(version);
   if (!isSame) noteChangeOfAnyKey(instance);
 }
@@ -82,7 +85,7 @@ function note({ changes: log, listener }: Instance<unknown>, key: string, isWide
 }
 
 /** The request may come from any client of the network. @throws TypeError */
-export function changesOf({ instance, store }: Source, given: unknown): Changes {
+export function changesOf({ instance, store }: ChangeSource, given: unknown): Changes {
   const { id, after } = Object(given) as ChangesRequest;
   if (!isKey(id) || !(after === undefined || Number.isSafeInteger(after)))
     throw new TypeError('the request for changes is not valid');

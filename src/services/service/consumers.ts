@@ -13,13 +13,13 @@ import {
 import { isName } from '../../base/option-table.ts';
 import { Failure } from '../commands/outcome.ts';
 import {
-  type Exchange,
+  type EntryContext,
   endClaims,
   forgetFinished,
-  isExchange,
+  isRunnerWrite,
   noteFailure,
   type RecordPlace,
-  type Scene,
+  type RunnerWrite,
   settleFailed,
 } from './deliveries.ts';
 import { isKey } from './formats.ts';
@@ -36,7 +36,7 @@ import {
   type ReadKind,
 } from './journal-watermarks.ts';
 import { failedName } from './message-formats.ts';
-import { isPlace, type Loss, type Place, startOf } from './pages.ts';
+import { isJournalCursor, type JournalCursor, type Loss, startOf } from './pages.ts';
 import type { ServiceStore } from './store.ts';
 
 /** The name of the call. Those of the application cannot begin with `_`. */
@@ -47,7 +47,7 @@ export const leaseMsMax = 86_400_000;
 
 export type ConsumerStep = { readonly name: string } & (
   | /** Gives a hold these positions, and a consumer those that it lacks. */
-  ({ readonly kind: 'open'; readonly isHold: boolean } & Place)
+  ({ readonly kind: 'open'; readonly isHold: boolean } & JournalCursor)
   /** Does nothing while another runner has a claim. */
   | { readonly kind: 'claim'; readonly runner: string; readonly leaseMs: number }
   /** Also ends the runner's claim. */
@@ -55,7 +55,7 @@ export type ConsumerStep = { readonly name: string } & (
   | { readonly kind: 'remove' }
   /** Without `guarded`, it only shows that the journal is upgraded. */
   | { readonly kind: 'configure'; readonly guarded?: readonly ReadKind[] }
-  | ({ readonly kind: 'exchange' } & Exchange)
+  | ({ readonly kind: 'exchange' } & RunnerWrite)
   /** Retries or removes a record that has failed for good. */
   | ({ readonly kind: 'settle'; readonly isRetried: boolean } & RecordPlace)
 );
@@ -69,7 +69,7 @@ export function isEarlyStep({ header }: ServiceStore, step: unknown): boolean {
 }
 
 /** Any program may have written the entry, so the step is checked. */
-export function applyConsumerStep(scene: Scene, step: unknown): Failure | undefined {
+export function applyConsumerStep(scene: EntryContext, step: unknown): Failure | undefined {
   const { store, version } = scene;
   if (isEarlyStep(store, step) || !isStep(step))
     return invalid('the step of a consumer is not valid');
@@ -88,7 +88,7 @@ export function applyConsumerStep(scene: Scene, step: unknown): Failure | undefi
 }
 
 function applyRunnerStep(
-  scene: Scene,
+  scene: EntryContext,
   consumer: Consumer,
   step: Extract<ConsumerStep, { readonly runner: string }>,
 ): void {
@@ -139,7 +139,7 @@ function open(marks: Marks, step: ConsumerStep & { kind: 'open' }): Failure | un
 function isStep(value: unknown): value is ConsumerStep {
   const step = (value ?? {}) as ConsumerStep;
   if (!isName(step.name)) return false;
-  if (step.kind === 'open') return isPlace(step) && typeof step.isHold === 'boolean';
+  if (step.kind === 'open') return isJournalCursor(step) && typeof step.isHold === 'boolean';
   if (step.kind === 'remove') return true;
   if (step.kind === 'configure')
     return step.guarded === undefined || isListOf(step.guarded, isReadKind);
@@ -148,7 +148,7 @@ function isStep(value: unknown): value is ConsumerStep {
   if (typeof step.runner !== 'string' || step.runner.length > 1_024) return false;
   if (step.kind === 'acknowledge') return isSpans(step.positions);
   if (!isWhole(step.leaseMs) || step.leaseMs > leaseMsMax) return false;
-  return step.kind === 'claim' || (step.kind === 'exchange' && isExchange(step));
+  return step.kind === 'claim' || (step.kind === 'exchange' && isRunnerWrite(step));
 }
 
 function invalid(message: string): Failure {

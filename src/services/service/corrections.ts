@@ -7,7 +7,7 @@ import { codeOf, Failure } from '../commands/outcome.ts';
 import { reasonOf } from '../commands/thrown.ts';
 import type { Instance } from '../instance.ts';
 import { noteChangeOfAnyKey } from './changes.ts';
-import { Context, type Occasion, Refused } from './context.ts';
+import { Context, type Invocation, Refused } from './context.ts';
 import { importCall, marksAfter, parseImportStep } from './imports.ts';
 import type { ServiceStore, Sources } from './store.ts';
 import { parseRowChanges, sqlCall } from './tables.ts';
@@ -20,7 +20,7 @@ export function isRowChange(name: string | undefined): boolean {
 /** Any program may have written the entry, so it is checked. @throws APPLY_FAILED */
 export function applyRowChanges(
   { store, instance }: { readonly store: ServiceStore; readonly instance: Instance<object> },
-  occasion: Occasion,
+  occasion: Invocation,
   { name, inputs: [given] }: Call,
 ): Failure | undefined {
   try {

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { evenSpans } from '../../base/hash-spans.ts';
-import { deliveryLimits, forgetFinished, hashRange, isExchange } from './deliveries.ts';
+import { deliveryLimits, forgetFinished, hashRange, isRunnerWrite } from './deliveries.ts';
 import type { Consumer } from './journal-watermarks.ts';
 
 const { keptCountMax, keyCountMax, reportedCountMax } = deliveryLimits;
@@ -26,7 +26,7 @@ test('a consumer keeps only the latest of very many failures and losses', () => 
 
 test('an exchange is refused if it reports or takes too much', () => {
   const isTaken = (failedCount: number, takenCount: number): boolean =>
-    isExchange({
+    isRunnerWrite({
       runner: 'a',
       leaseMs: 1_000,
       positions: evenSpans(1),

@@ -21,7 +21,7 @@ import {
   isReadKind,
   isStretch,
   type LostDelivery,
-  type Stretch,
+  type PositionRange,
 } from './journal-watermarks.ts';
 import type { JournalRecord, ServiceStore } from './store.ts';
 import type { Version } from './versions.ts';
@@ -47,17 +47,17 @@ export interface FailureReport {
   readonly count: number;
   readonly backoffMs: number;
   /** Present if it was the last attempt. */
-  readonly final?: Verdict & { readonly key: string };
+  readonly final?: DeliveryFailure & { readonly key: string };
 }
 
-interface Verdict {
+interface DeliveryFailure {
   readonly id: string;
   readonly attempt: number;
   readonly error: string;
 }
 
 /** The data of a record of the kind `failed`, as JSON. */
-export interface Failed extends Verdict {
+export interface Failed extends DeliveryFailure {
   readonly record: Pick<JournalRecord, 'kind' | 'name' | 'timeMs' | 'data'>;
 }
 
@@ -65,16 +65,16 @@ export interface Failed extends Verdict {
  * One write of a runner, which is the subscription that delivers a partition's records to a
  * consumer. It says which records the runner has finished, and which it takes or keeps.
  */
-export interface Exchange {
+export interface RunnerWrite {
   readonly runner: string;
   /** 0 ends the claim. */
   readonly leaseMs: number;
   readonly positions: Spans;
   readonly failures: readonly FailureReport[];
-  readonly taken: readonly Stretch[];
+  readonly taken: readonly PositionRange[];
 }
 
-export interface Scene {
+export interface EntryContext {
   readonly store: ServiceStore;
   readonly version: Version;
   readonly entry: CommandEntry;
@@ -95,7 +95,7 @@ export function endClaims(consumer: Consumer, runner: string, timeMs: number): v
     if (untilMs <= timeMs) for (const stretch of taken) addLoss(consumer, stretch);
 }
 
-function addLoss(consumer: Consumer, { fromHash, endHash, after, through }: Stretch): void {
+function addLoss(consumer: Consumer, { fromHash, endHash, after, through }: PositionRange): void {
   const { failures = [], losses = [] } = consumer.deliveries ?? {};
   const same = losses.find(
     (it) =>
@@ -112,7 +112,7 @@ function addLoss(consumer: Consumer, { fromHash, endHash, after, through }: Stre
  * After the last attempt, stores the record as `failed` and acknowledges it. After an earlier
  * attempt, or if there is no room for failed records, the record waits for another attempt.
  */
-export function noteFailure(scene: Scene, consumer: Consumer, report: FailureReport): void {
+export function noteFailure(scene: EntryContext, consumer: Consumer, report: FailureReport): void {
   const { hash, position, count, backoffMs } = report;
   const acknowledged = spanAt(consumer.positions, hash).value;
   if (acknowledged === 0 || acknowledged >= position) return;
@@ -126,7 +126,11 @@ export function noteFailure(scene: Scene, consumer: Consumer, report: FailureRep
   };
 }
 
-function trySetAside(scene: Scene, consumer: string, { position, final }: FailureReport): boolean {
+function trySetAside(
+  scene: EntryContext,
+  consumer: string,
+  { position, final }: FailureReport,
+): boolean {
   const { store, version } = scene;
   if (final === undefined || store.journal.tally.bytes.failed >= boundsOf(version).bytesMax)
     return false;
@@ -162,7 +166,7 @@ export interface RecordPlace {
 
 /** Removes a failed record, if it is there. A retry appends its event for this consumer alone. */
 export function settleFailed(
-  scene: Scene,
+  scene: EntryContext,
   { name: consumer, isRetried, ...place }: RecordPlace & { name: string; isRetried: boolean },
 ): void {
   const { store } = scene;
@@ -206,7 +210,7 @@ export function failedRecords({ journal }: ServiceStore, request: unknown): Jour
   return records;
 }
 
-export function isExchange(step: Exchange): boolean {
+export function isRunnerWrite(step: RunnerWrite): boolean {
   const { positions, failures, taken } = step;
   return (
     isSpans(positions) &&

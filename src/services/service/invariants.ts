@@ -9,10 +9,10 @@ import { JournalTally, type RecordKind } from './journal-tally.ts';
 import { gapCountMax, isMarks, isUpgraded, type Marks } from './journal-watermarks.ts';
 import type { ServiceStore } from './store.ts';
 
-type Kept = Pick<ServiceStore, 'header' | 'journal' | 'timers'>;
+type CheckedStore = Pick<ServiceStore, 'header' | 'journal' | 'timers'>;
 
 /** @throws AssertionError naming the broken invariant, and what reading the store throws */
-export function checkServiceInvariants(store: Kept): void {
+export function checkServiceInvariants(store: CheckedStore): void {
   checkMarks(store.header.marks);
   checkConsumers(store.header.marks);
   checkJournal(store);
@@ -42,7 +42,7 @@ function checkConsumers(marks: Marks): void {
   }
 }
 
-function checkJournal({ header: { marks, timeMs }, journal }: Kept): void {
+function checkJournal({ header: { marks, timeMs }, journal }: CheckedStore): void {
   const { tally } = journal;
   const counted = new JournalTally();
   let position = 0;
@@ -67,7 +67,7 @@ function checkJournal({ header: { marks, timeMs }, journal }: Kept): void {
   assert(isCounted, 'Invariant: the tally counts the failed events of each consumer');
 }
 
-function checkTimers({ timers }: Kept): void {
+function checkTimers({ timers }: CheckedStore): void {
   let firstMs: number | undefined;
   const names = new Set<string>();
   for (const { key, id, dueMs } of timers.all()) {

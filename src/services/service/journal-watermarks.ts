@@ -22,23 +22,23 @@ import type { LogIndex } from '../../raft/types.ts';
 export const firstPosition = 1;
 
 /** The positions of some hashes, above `after` and up to `through`. */
-export interface Stretch extends SpanRange {
+export interface PositionRange extends SpanRange {
   readonly after: number;
   readonly through: number;
 }
 
 /** No record and no cursor of these hashes has a position between the two. */
-export type PositionGap = Stretch;
+export type PositionGap = PositionRange;
 
 /** The kinds of records that subscribers read, and that the bounds of the journal drop. */
 export type ReadKind = 'event' | 'refusal';
 
 /** The right of one subscription to deliver a partition's records to a consumer. */
-export interface Claim {
+export interface DeliveryLease {
   readonly runner: string;
   readonly untilMs: number;
   /** The records that a runner with attempts may be delivering. */
-  readonly taken?: readonly Stretch[];
+  readonly taken?: readonly PositionRange[];
 }
 
 /** The attempts that have failed at the next record of a hash, which waits until `dueMs`. */
@@ -50,7 +50,7 @@ export interface FailedDelivery {
 }
 
 /** Records that were taken under `count` claims that have run out. */
-export interface LostDelivery extends Stretch {
+export interface LostDelivery extends PositionRange {
   readonly count: number;
 }
 
@@ -66,7 +66,7 @@ export interface Consumer {
   /** The acknowledged positions. */
   readonly positions: Spans;
   /** Several only after a merge. */
-  claims: Claim[];
+  claims: DeliveryLease[];
   /** Commands are refused before a record of these kinds is dropped unread. */
   guarded?: readonly ReadKind[];
   deliveries?: Deliveries;
@@ -213,7 +213,7 @@ function deliveriesWithin({ failures, losses }: Deliveries, ranges: SpanRange[])
   };
 }
 
-export function stretchWithin<Part extends Stretch>(gap: Part, range: SpanRange): Part[] {
+export function stretchWithin<Part extends PositionRange>(gap: Part, range: SpanRange): Part[] {
   const fromHash = Math.max(gap.fromHash, range.fromHash);
   const endHash = Math.min(gap.endHash, range.endHash);
   return fromHash < endHash ? [{ ...gap, fromHash, endHash }] : [];
@@ -256,7 +256,7 @@ export function mergedMarks(
 }
 
 /** The latest claim of each runner. */
-function joinedClaims(claims: Claim[]): Claim[] {
+function joinedClaims(claims: DeliveryLease[]): DeliveryLease[] {
   claims.sort((one, next) => one.untilMs - next.untilMs || (one.runner < next.runner ? -1 : 1));
   return claims.filter(({ runner }, at) => claims.findLastIndex((c) => c.runner === runner) === at);
 }
@@ -274,7 +274,7 @@ export function addConsumer(marks: Marks, consumer: Consumer): void {
 
 export function isMarks(value: unknown): value is Marks {
   const marks = (value ?? {}) as Marks;
-  const isClaim = (claim?: Claim): boolean =>
+  const isClaim = (claim?: DeliveryLease): boolean =>
     typeof claim?.runner === 'string' &&
     isWhole(claim.untilMs) &&
     isListOf(claim.taken ?? [], isStretch);
@@ -306,7 +306,7 @@ function isDeliveries(deliveries: Deliveries): boolean {
   );
 }
 
-export function isStretch(stretch: Stretch): boolean {
+export function isStretch(stretch: PositionRange): boolean {
   return isRange(stretch) && [stretch.after, stretch.through].every(isWhole);
 }
 

@@ -7,7 +7,7 @@ import type { Operation } from '../commands/operations.ts';
 import type { AnyDefinition } from '../definition.ts';
 import { isKey, keyLengthMax } from './formats.ts';
 
-interface Place {
+interface CommandAddress {
   readonly service: string | undefined;
   readonly command: string;
   /**
@@ -32,15 +32,17 @@ export function placedCommands({
 }: AnyDefinition): object {
   const version = _code?.alias ?? number;
   const placed = Object.entries(commands).map(([command, run]) => {
-    const place: Place = { service, command, version };
+    const place: CommandAddress = { service, command, version };
     return [command, Object.assign(run.bind(undefined), run, { [placeKey]: place })] as const;
   });
   return Object.fromEntries(placed);
 }
 
 /** Undefined for anything but a command of `service.commands`. */
-export function placeOf(command: unknown): Place | undefined {
-  return typeof command === 'function' ? (Reflect.get(command, placeKey) as Place) : undefined;
+export function placeOf(command: unknown): CommandAddress | undefined {
+  return typeof command === 'function'
+    ? (Reflect.get(command, placeKey) as CommandAddress)
+    : undefined;
 }
 
 /**
@@ -63,7 +65,7 @@ export function checkedAddress(
   prefix: string,
 ): ReturnType<typeof addressOf> {
   const place = placeOf(target);
-  const { service, command } = place ?? (Object(target) as Partial<Place>);
+  const { service, command } = place ?? (Object(target) as Partial<CommandAddress>);
   if (place !== undefined && service === undefined)
     throw new TypeError(`${prefix}the service that has "${command}" needs the option name`);
   if (service === undefined || !isName(service) || !isKey(command))

@@ -12,9 +12,9 @@ import {
   type Spans,
 } from '../../base/hash-spans.ts';
 import {
-  type Claim,
   consumerIn,
   type Deliveries,
+  type DeliveryLease,
   firstPosition,
   type Marks,
   type PositionGap,
@@ -32,7 +32,7 @@ export type Beginning = (typeof beginnings)[number];
 /** Why a position cannot be continued. */
 export type Loss = 'dropped' | 'foreign' | 'lost';
 
-export interface Place {
+export interface JournalCursor {
   /** All hashes of the partition. */
   readonly range: SpanRange;
   readonly positions: Spans;
@@ -40,7 +40,7 @@ export interface Place {
   readonly refusals: boolean;
 }
 
-export interface PageRequest extends Place {
+export interface PageRequest extends JournalCursor {
   readonly origins: Spans;
   /** Reads from this consumer's positions instead. */
   readonly consumer: string | undefined;
@@ -62,7 +62,7 @@ export interface Page {
   readonly through: number;
   readonly isLast: boolean;
   /** Undefined unless the consumer has a position for the whole range, and is no hold. */
-  readonly claims: readonly Claim[] | undefined;
+  readonly claims: readonly DeliveryLease[] | undefined;
   readonly deliveries?: Deliveries | undefined;
   readonly timeMs: number;
 }
@@ -115,7 +115,7 @@ export function pageOf({ header, journal }: ServiceStore, given: unknown): Page 
 /** The positions at which reading goes on, and the lowest of them. */
 export function startOf(
   marks: Marks,
-  { range, positions: given, from, refusals }: Place,
+  { range, positions: given, from, refusals }: JournalCursor,
 ): { readonly positions: Spans; readonly lowest: number } | Loss {
   const { lastPosition, leaps } = marks;
   const isLost =
@@ -139,13 +139,13 @@ export function startOf(
   return { positions, lowest: pieces.reduce((low, { value }) => Math.min(low, value), Infinity) };
 }
 
-export function isPlace(value: unknown): value is Place {
-  const { range, positions, from } = (value ?? {}) as Place;
+export function isJournalCursor(value: unknown): value is JournalCursor {
+  const { range, positions, from } = (value ?? {}) as JournalCursor;
   return isRange(range) && isSpans(positions) && beginnings.includes(from);
 }
 
 function checkedRequest(given: unknown): PageRequest {
   const { origins, ahead = origins } = Object(given) as PageRequest;
-  if (isPlace(given) && isSpans(origins) && isSpans(ahead)) return given as PageRequest;
+  if (isJournalCursor(given) && isSpans(origins) && isSpans(ahead)) return given as PageRequest;
   throw new TypeError('the request for a page of events is not valid');
 }

@@ -4,7 +4,7 @@
 
 import { FreeKommanderError, isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { PartitionId } from '../../ports/wal.ts';
-import { causeIn, type Kept, keptCause } from '../commands/kept-cause.ts';
+import { causeIn, keptCause, type StoredValue } from '../commands/kept-cause.ts';
 import { reasonOf } from '../commands/thrown.ts';
 
 /**
@@ -135,6 +135,6 @@ export function throwPacked(error: unknown): never {
 export function throwUnpacked(error: unknown): never {
   if (!isQueryError(error) || typeof error.details.json !== 'string') throw error;
   const { json, ...details } = error.details;
-  const cause = causeIn(JSON.parse(json) as Kept);
+  const cause = causeIn(JSON.parse(json) as StoredValue);
   throw new FreeKommanderError(error.message, { code: error.code, details, cause });
 }

@@ -19,7 +19,7 @@ interface Look {
 }
 
 /** An object with the number of its row. */
-interface Place {
+interface NumberedObject {
   readonly object: object;
   readonly row: number;
 }
@@ -29,16 +29,16 @@ interface HashedPart {
   readonly part: Part;
   readonly key: Hash;
   readonly value: Hash;
-  readonly place: Place | undefined;
+  readonly place: NumberedObject | undefined;
 }
 
 /** @throws NotDataError */
 export function* outlineOf(state: object, focus: Focus): Steps<Outline> {
   const { graph, keyLists } = yield* silent(tableOf(state));
   const look: Look = { graph: yield* fold(graph), keyLists, work: 0 };
-  let place: Place | undefined = { object: state, row: 0 };
+  let place: NumberedObject | undefined = { object: state, row: 0 };
   for (const wanted of focus.keys) {
-    const outer: Place = place;
+    const outer: NumberedObject = place;
     const [high, low] = [0, 8].map((at) => Number.parseInt(wanted.slice(at, at + 8), 16) | 0);
     place = undefined;
     yield* visitParts(look, outer, (each) => {
@@ -51,7 +51,7 @@ export function* outlineOf(state: object, focus: Focus): Steps<Outline> {
   return yield* outlineAt(look, place, focus);
 }
 
-function* outlineAt(look: Look, place: Place, focus: Focus): Steps<Outline> {
+function* outlineAt(look: Look, place: NumberedObject, focus: Focus): Steps<Outline> {
   const groupLength = groupLengthOf(focus);
   const parts: PartOutline[] = [];
   const groups: Hash[] = [];
@@ -74,7 +74,7 @@ function* outlineAt(look: Look, place: Place, focus: Focus): Steps<Outline> {
 /** Visits the parts of an object until `visit` returns false. @returns the kind of the object */
 function* visitParts(
   look: Look,
-  place: Place,
+  place: NumberedObject,
   visit: (part: HashedPart) => boolean,
 ): Steps<string> {
   const { graph } = look;
@@ -89,7 +89,7 @@ function* visitParts(
       key.reset().primitive(part.way);
       value.reset();
       if (!tryHash(look, key, part.key)) yield* hashText(key, part.key as string);
-      let inner: Place | undefined;
+      let inner: NumberedObject | undefined;
       if (!isObject(part.value)) {
         if (!tryHash(look, value, part.value)) yield* hashText(value, part.value as string);
         // There are more objects than edges only if a read has wrongly added some.

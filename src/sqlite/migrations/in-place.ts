@@ -6,7 +6,7 @@ import type { OpenDatabase } from '../open-database.ts';
 import { ownStatements } from '../own-tables.ts';
 import type { Span } from '../schema.ts';
 import { walSettings } from '../write-ahead-log.ts';
-import type { Moment, RemoteConnection } from './remote.ts';
+import type { MigrationSeed, RemoteConnection } from './remote.ts';
 
 /** One attempt at a trial or a switch. */
 export interface Job {
@@ -19,7 +19,7 @@ export interface Job {
 }
 
 interface Lent {
-  readonly moment: Moment;
+  readonly moment: MigrationSeed;
   /** From `log.lending`. */
   readonly dropUncommitted: () => void;
 }

@@ -28,7 +28,7 @@ export const remoteLimits = {
 };
 
 /** What determines `'now'` and `random()` in a migration. */
-export interface Moment {
+export interface MigrationSeed {
   readonly entry: CommandEntry;
   readonly timeMs: number;
 }
@@ -52,7 +52,7 @@ export class RemoteConnection {
   }
 
   /** Foreign keys are off, so that a table can be rebuilt. */
-  async open(path: string, { entry, timeMs }: Moment, readOnly = false): Promise<void> {
+  async open(path: string, { entry, timeMs }: MigrationSeed, readOnly = false): Promise<void> {
     const seed = [entry.partitionId, entry.index, entry.timestamp, 0];
     await this.#ask({ kind: 'open', path, readOnly, timeMs, seed });
     const directory = temporaryDirectoryOf(path) ?? process.env.SQLITE_TMPDIR ?? '';

@@ -8,7 +8,7 @@ import type { OpenDatabase } from '../open-database.ts';
 import { ownStatements } from '../own-tables.ts';
 import { stagesOf } from '../schema.ts';
 import { inPlace, type Job } from './in-place.ts';
-import type { Moment } from './remote.ts';
+import type { MigrationSeed } from './remote.ts';
 
 /** @throws what the migration throws, a `ProcessFailure`, or the reason of the signal */
 export async function tryRemotely(job: Job, isLast: boolean): Promise<void> {
@@ -24,7 +24,7 @@ export async function tryRemotely(job: Job, isLast: boolean): Promise<void> {
 }
 
 /** @returns false if the disk had no room */
-async function tryOnCopy(job: Job, moment: Moment): Promise<boolean> {
+async function tryOnCopy(job: Job, moment: MigrationSeed): Promise<boolean> {
   const { database, withRemote, onStep } = job;
   const { files, log } = database;
   let hasRoom = true;

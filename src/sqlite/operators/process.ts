@@ -17,7 +17,7 @@ export interface Job extends Selection {
   readonly isOnlyPrepared?: boolean;
 }
 
-type Answer = SqlRows | { readonly thrown: Thrown } | { readonly isTooLong: true };
+type SelectResponse = SqlRows | { readonly thrown: Thrown } | { readonly isTooLong: true };
 
 /** Operators take turns with the queries, under this name. No query's name can begin with `_`. */
 const partyName = '_operators';
@@ -36,7 +36,7 @@ export async function runJob(job: Job, check: () => void): Promise<SqlRows> {
   };
   const answer = await watched(checkedRestMs, (signal) =>
     readers.lend(partyName, signal, (reader) =>
-      reader.ask<Answer>({ ...job, step: 'job' }, signal),
+      reader.ask<SelectResponse>({ ...job, step: 'job' }, signal),
     ),
   ).catch((error: unknown) => {
     const isOfReaders = error instanceof ProcessFailure || isKommanderError(error, 'QUEUE_FULL');

@@ -18,7 +18,7 @@ import { columnsOf, type Extract, extractsFor } from './needed-rows.ts';
 import { type Job, runJob } from './process.ts';
 import { isNamed, isPlanWanted, readingIn, refusal, tooLate } from './statements.ts';
 
-type Wanted = Omit<Selection, 'timeoutMs'>;
+type SelectRequest = Omit<Selection, 'timeoutMs'>;
 
 const planBytesMax = 1_048_576;
 
@@ -63,7 +63,7 @@ export async function checkValid(
     throw refusal('each partition has rowids of its own; name a partition, or use a primary key');
 }
 
-export async function selectChecked(reading: SqlReading, wanted: Wanted): Promise<SqlRows> {
+export async function selectChecked(reading: SqlReading, wanted: SelectRequest): Promise<SqlRows> {
   const [only, second] = reading.partitions;
   if (only !== undefined && second === undefined) return await selectIn(reading, only, wanted);
   const { extracts, views } = extractsFor(schemaOf(reading.version), wanted.sql);
@@ -128,7 +128,7 @@ function runHere(reading: SqlReading, job: Omit<Job, 'timeoutMs'>): Promise<SqlR
 async function selectIn(
   reading: SqlReading,
   { ask }: SqlPartition,
-  wanted: Wanted,
+  wanted: SelectRequest,
 ): Promise<SqlRows> {
   if (ask === undefined)
     return await runHere(reading, { ...wanted, definitions: definitionsOf(reading.version) });

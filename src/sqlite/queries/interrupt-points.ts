@@ -39,7 +39,7 @@ interface Span {
 }
 
 /** One statement while it is rewritten. */
-interface Draft {
+interface StatementDraft {
   readonly sql: string;
   readonly tokens: readonly Token[];
   /** For each opening parenthesis, the position of the closing one. */
@@ -65,10 +65,13 @@ const outerTick = `${rowFunction}()`;
  * @param sql one statement that SQLite has accepted
  * @returns undefined if it has a loop that cannot be given a condition
  */
-export function withTicks(sql: string, relationOf: Draft['relationOf']): TickedSql | undefined {
+export function withTicks(
+  sql: string,
+  relationOf: StatementDraft['relationOf'],
+): TickedSql | undefined {
   const tokens = statementsOf(sql)[0]?.tokens ?? [];
   const closings = closingsIn(tokens);
-  const draft: Draft = {
+  const draft: StatementDraft = {
     sql,
     tokens,
     closings,
@@ -91,7 +94,7 @@ export function withTicks(sql: string, relationOf: Draft['relationOf']): TickedS
   return { sql: parts.join(''), hasShortcut: draft.hasShortcut, hasSearch: draft.hasSearch };
 }
 
-function tryTickSelect(draft: Draft, select: number): boolean {
+function tryTickSelect(draft: StatementDraft, select: number): boolean {
   const { tokens } = draft;
   const end = find(draft, { start: select, end: tokens.length }, (at) =>
     afterWhere.includes(wordOf(tokens[at])),
@@ -126,7 +129,7 @@ function tryTickSelect(draft: Draft, select: number): boolean {
  * `IN (SELECT column FROM table)` uses an index.
  */
 function isShortcut(
-  { tokens, relationOf }: Draft,
+  { tokens, relationOf }: StatementDraft,
   { select, from, end }: Readonly<Record<'select' | 'from' | 'end', number>>,
 ): boolean {
   const kind = relationOf(tokens[from + 1]?.value ?? '')?.kind;
@@ -142,7 +145,7 @@ function isShortcut(
 }
 
 /** The tables and subqueries of a FROM clause, each with its ON or USING. */
-function sourcesIn(draft: Draft, clause: Span): (Span & { readonly isOuter: boolean })[] {
+function sourcesIn(draft: StatementDraft, clause: Span): (Span & { readonly isOuter: boolean })[] {
   const { tokens } = draft;
   const isJoin = (at: number): boolean => isSign(tokens[at], ',') || wordOf(tokens[at]) === 'join';
   const sources = [];
@@ -160,7 +163,7 @@ function sourcesIn(draft: Draft, clause: Span): (Span & { readonly isOuter: bool
 }
 
 /** The condition for the loop over one source. A view is replaced by its own rewritten text. */
-function tickOf(draft: Draft, { start, end }: Span): string | undefined {
+function tickOf(draft: StatementDraft, { start, end }: Span): string | undefined {
   const { tokens, relationOf } = draft;
   if (isSign(tokens[start], '('))
     return /^(?:select|with|values)$/.test(wordOf(tokens[start + 1])) ? outerTick : undefined;
@@ -207,7 +210,7 @@ function bodyOf(definition: string): string | undefined {
  * Puts the ticks before a condition, because SQLite tests conditions in their order, and stops at
  * the first that fails.
  */
-function putFirst(draft: Draft, { start, end }: Span, ticks: readonly string[]): void {
+function putFirst(draft: StatementDraft, { start, end }: Span, ticks: readonly string[]): void {
   append(draft, start, ` ${conditionOf(ticks)} AND (`);
   append(draft, end - 1, ') ');
 }
@@ -217,7 +220,7 @@ function conditionOf(ticks: readonly string[]): string {
   return ticks.map((tick) => `likelihood(${tick}, 1.0)`).join(' AND ');
 }
 
-function append({ appended }: Draft, at: number, text: string): void {
+function append({ appended }: StatementDraft, at: number, text: string): void {
   appended.set(at, (appended.get(at) ?? '') + text);
 }
 
@@ -225,14 +228,18 @@ function append({ appended }: Draft, at: number, text: string): void {
  * The first position outside of parentheses that passes a test. Otherwise, the end of the span, or
  * of the parentheses around its start.
  */
-function find({ tokens, closings }: Draft, span: Span, test: (at: number) => boolean): number {
+function find(
+  { tokens, closings }: StatementDraft,
+  span: Span,
+  test: (at: number) => boolean,
+): number {
   for (let at = span.start; at < span.end; at = (closings.get(at) ?? at) + 1)
     if (isSign(tokens[at], ')') || test(at)) return at;
   return span.end;
 }
 
 /** A token with the spaces and comments before it. */
-function textAt({ sql, tokens }: Draft, at: number): string {
+function textAt({ sql, tokens }: StatementDraft, at: number): string {
   return sql.slice(tokens[at - 1]?.end ?? 0, tokens[at]?.end);
 }
 
@@ -247,7 +254,7 @@ function closingsIn(tokens: readonly Token[]): Map<number, number> {
 }
 
 /** Finds `name AS (` and `name (columns) AS (`, which may also be the name of a window. */
-function ownNamesIn(tokens: readonly Token[], closings: Draft['closings']): Set<string> {
+function ownNamesIn(tokens: readonly Token[], closings: StatementDraft['closings']): Set<string> {
   const names = new Set<string>();
   for (const [at, { value }] of tokens.entries()) {
     const as = (closings.get(at + 1) ?? at) + 1;

@@ -15,7 +15,7 @@ import { readers } from '../processes/readers.ts';
 import { Guard } from './guard.ts';
 import type { Trust } from './known-quick-statements.ts';
 import { type CheckHeap, memoryLimits, shortageOf } from './memory.ts';
-import { type Fetched, Replay, type Stop, type Wanted } from './replay.ts';
+import { type Fetched, Replay, type RowRequest, type Stop } from './replay.ts';
 import type { Session } from './session.ts';
 
 export const queryLimits = {
@@ -135,7 +135,7 @@ export class MovedQuery<Result> {
     return shortageOf(this.#runner.checkHeap, byteCount) === undefined;
   }
 
-  #fetch(wanted: Wanted): Promise<Fetched> {
+  #fetch(wanted: RowRequest): Promise<Fetched> {
     const { clock, checkHeap } = this.#runner;
     const { job, session, run } = this.#start;
     this.#running = { sql: wanted.sql, sinceMs: clock.monotonicMs() };

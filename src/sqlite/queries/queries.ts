@@ -37,11 +37,11 @@ export interface Host extends Runner {
 }
 
 /** The replica's database, or until its first command the initial state in memory. */
-type Source = Pick<OpenDatabase, 'connection' | 'own'>;
+type QueriedDatabase = Pick<OpenDatabase, 'connection' | 'own'>;
 
 /** One call that has left the event loop. */
 interface Call<Result> extends Pick<Start<Result>, 'job' | 'slowSql'> {
-  readonly source: Source;
+  readonly source: QueriedDatabase;
   /** The replica's database, once the call reads it. */
   database?: OpenDatabase;
   /** Present while it has a session. */
@@ -68,7 +68,7 @@ export class Queries {
   }
 
   /** As `ServiceStore.querying`. */
-  run<Result>(source: Source, job: QueryJob<Result>): Result | Promise<Result> {
+  run<Result>(source: QueriedDatabase, job: QueryJob<Result>): Result | Promise<Result> {
     if (!this.#hasProcesses) job.unmovable = 'process';
     const guard = this.#guardOf(source);
     if (job.unmovable !== undefined) return this.#runToTheEnd(guard, job);
@@ -98,7 +98,7 @@ export class Queries {
     return result;
   }
 
-  #guardOf({ connection, own }: Source): Guard {
+  #guardOf({ connection, own }: QueriedDatabase): Guard {
     const { clock, checkHeap } = this.#host;
     const { version } = own.summary.header;
     if (this.#guard?.connection !== connection)

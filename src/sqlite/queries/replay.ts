@@ -19,7 +19,7 @@ const aheadFactor = 16;
 const statementBytes = 256;
 
 /** A statement, and the number of its first rows that are wanted. */
-export interface Wanted extends Select {
+export interface RowRequest extends Select {
   readonly rowCountMax: number;
 }
 
@@ -34,13 +34,13 @@ export interface Stop {
   /** The position of the statement among those of the run. */
   readonly at: number;
   /** The statement that a process has to run. Without it, the run has only given way. */
-  readonly wanted: Wanted | undefined;
+  readonly wanted: RowRequest | undefined;
   /** An earlier run had another statement there, or other values. A further run would not help. */
   readonly isInVain: boolean;
 }
 
 interface Known {
-  readonly wanted: Wanted;
+  readonly wanted: RowRequest;
   /** Throws what the statement has thrown. Absent while a process runs the statement. */
   readonly rows?: () => readonly (readonly unknown[])[];
   /** Absent if the rows are wanted as arrays. */
@@ -161,7 +161,7 @@ export class Replay implements SelectRunner {
   }
 
   /** Runs a statement here, unless it is slow, or the run is late before it begins. */
-  #tried(wanted: Wanted): Answered | 'slow' | 'late' {
+  #tried(wanted: RowRequest): Answered | 'slow' | 'late' {
     const guard = this.#guard;
     if (this.#isReplaying) {
       // A run does at least as much new work as it has repeated, which bounds the total time of the
@@ -181,7 +181,7 @@ export class Replay implements SelectRunner {
     }
   }
 
-  #knownOf(wanted: Wanted, rows: readonly (readonly unknown[])[]): Answered {
+  #knownOf(wanted: RowRequest, rows: readonly (readonly unknown[])[]): Answered {
     assert(rows.length <= wanted.rowCountMax, 'a statement gives no more rows than are wanted');
     const { statement } = this.#guard.connection.prepared(wanted.sql, 'query');
     const isNamed = !wanted.returnsArrays && rows.length > 0;
@@ -200,11 +200,11 @@ export class Replay implements SelectRunner {
   }
 }
 
-function failure(wanted: Wanted, fail: () => never): Answered {
+function failure(wanted: RowRequest, fail: () => never): Answered {
   return { wanted, rows: fail, byteCount: statementBytes };
 }
 
-function cellsOf(guard: Guard, wanted: Wanted): unknown[][] {
+function cellsOf(guard: Guard, wanted: RowRequest): unknown[][] {
   const { rowCountMax } = wanted;
   if (rowCountMax === Infinity) return guard.all(wanted) as unknown[][];
   if (rowCountMax === 1) {

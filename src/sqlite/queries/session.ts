@@ -15,7 +15,7 @@ import type { SqlProcess } from '../processes/sql-process.ts';
 import { temporaryDirectoryOf } from '../temporary-files.ts';
 import { walLimits } from '../write-ahead-log.ts';
 import { memoryLimits } from './memory.ts';
-import type { Fetched, Wanted } from './replay.ts';
+import type { Fetched, RowRequest } from './replay.ts';
 
 const sessionLimits = {
   /** The longest that entries wait while the reader begins its transaction. */
@@ -90,7 +90,7 @@ export class Session {
    *   piece and of those before it. It may throw
    */
   async select(
-    wanted: Wanted,
+    wanted: RowRequest,
     timeMs: number,
     admit: (pieceBytes: number, earlierBytes: number) => void,
   ): Promise<Fetched> {

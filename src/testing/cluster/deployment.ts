@@ -32,7 +32,7 @@ export interface DeploymentCheck<From, To> {
   readonly cluster?: TestClusterOptions;
 }
 
-interface Run<From, To> {
+interface DeploymentRun<From, To> {
   readonly check: DeploymentCheck<From, To>;
   readonly cluster: TestCluster;
   /** What each node runs. */
@@ -88,7 +88,13 @@ async function deploy<From extends Defined, To extends Defined>(
   const { from, to } = check;
   const cluster = await testCluster({ ...check.cluster, ...optionsFor(check, from) });
   const machines = new Map<string, From | To>(cluster.nodeIds.map((nodeId) => [nodeId, from]));
-  const run: Run<From, To> = { check, cluster, machines, loadCount: 0, isSwitched: false };
+  const run: DeploymentRun<From, To> = {
+    check,
+    cluster,
+    machines,
+    loadCount: 0,
+    isSwitched: false,
+  };
   try {
     await step(run, 'before the deployment', async () => {});
     await roll(run, 'the deployment with holdVersions', to, await versionToHold(run));
@@ -103,7 +109,7 @@ async function deploy<From extends Defined, To extends Defined>(
   }
 }
 
-async function rollBackAndForward(run: Run<Defined, Defined>): Promise<void> {
+async function rollBackAndForward(run: DeploymentRun<Defined, Defined>): Promise<void> {
   const { check } = run;
   if (!(await canStart(run, check.from))) return;
   run.isSwitched = false;
@@ -121,7 +127,7 @@ async function rollBackAndForward(run: Run<Defined, Defined>): Promise<void> {
 
 /** A node refuses to start with a build that cannot work on the state. */
 async function canStart(
-  { cluster, check }: Run<Defined, Defined>,
+  { cluster, check }: DeploymentRun<Defined, Defined>,
   machine: Defined,
 ): Promise<boolean> {
   const { nodeId } = cluster.node();
@@ -150,7 +156,7 @@ function optionsFor(
 }
 
 async function roll<From extends Defined, To extends Defined>(
-  run: Run<From, To>,
+  run: DeploymentRun<From, To>,
   title: string,
   machine: From | To,
   held?: number,
@@ -167,7 +173,7 @@ async function roll<From extends Defined, To extends Defined>(
 
 /** Makes a change, puts load on all nodes, and checks the replicas. */
 async function step<From extends Defined, To extends Defined>(
-  run: Run<From, To>,
+  run: DeploymentRun<From, To>,
   where: string,
   change: () => Promise<void>,
 ): Promise<void> {
@@ -184,7 +190,7 @@ async function step<From extends Defined, To extends Defined>(
   }
 }
 
-async function load<From, To>(run: Run<From, To>, node: KommanderNode): Promise<void> {
+async function load<From, To>(run: DeploymentRun<From, To>, node: KommanderNode): Promise<void> {
   const machine = run.machines.get(node.nodeId) as From | To;
   for (let count = 0; count < loadsPerStep; count++) {
     try {
@@ -232,14 +238,14 @@ async function checkEqual(
   }
 }
 
-async function requireSwitch(run: Run<Defined, Defined>): Promise<void> {
+async function requireSwitch(run: DeploymentRun<Defined, Defined>): Promise<void> {
   const obstacle = await awaitSwitch(run, run.check.to);
   if (obstacle !== undefined) throw new Error(obstacle.message);
 }
 
 /** @returns what blocks the switch to the machine that all nodes run, if anything does */
 async function awaitSwitch(
-  run: Run<Defined, Defined>,
+  run: DeploymentRun<Defined, Defined>,
   machine: Defined,
 ): Promise<VersionObstacle | undefined> {
   let wanted = versionOf(machine);
@@ -256,7 +262,7 @@ async function awaitSwitch(
   throw new Error(`the partitions have not switched to version ${wanted}`);
 }
 
-async function versionToHold(run: Run<Defined, Defined>): Promise<number> {
+async function versionToHold(run: DeploymentRun<Defined, Defined>): Promise<number> {
   const { from } = run.check;
   const { nodes = [] } = (hasBuilds(from) ? await statusOf(run) : undefined) ?? {};
   return nodes[0]?.newestVersion ?? versionOf(from);
@@ -265,7 +271,7 @@ async function versionToHold(run: Run<Defined, Defined>): Promise<number> {
 async function statusOf({
   cluster,
   check,
-}: Run<Defined, Defined>): Promise<MachineVersions | undefined> {
+}: DeploymentRun<Defined, Defined>): Promise<MachineVersions | undefined> {
   const { machines = [] } = await cluster.node().upgradeStatus();
   return machines.find((each) => each.machine === nameOf(check));
 }

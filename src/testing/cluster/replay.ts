@@ -87,7 +87,7 @@ interface Partition {
   index: number;
 }
 
-type Place = Omit<CommittedEntry, 'type' | 'data'>;
+type EntryPosition = Omit<CommittedEntry, 'type' | 'data'>;
 
 /** As `checkDeployment`. */
 export function replayBackup(check: BackupCheck): Promise<ReplayReport> {
@@ -202,7 +202,7 @@ async function playCommands(
 ): Promise<void> {
   const { old, copy } = partition;
   let rest = entries;
-  const isDue = ({ timestamp }: Place): boolean =>
+  const isDue = ({ timestamp }: EntryPosition): boolean =>
     timestampWallMs(timestamp) >= replay.wantedSinceMs;
   // What ran before `since`, or before the deployed version did, is not compared.
   for (let first = rest[0]; first !== undefined && partition.next === undefined; first = rest[0]) {
@@ -241,7 +241,7 @@ async function playCommands(
 }
 
 /** Gives the new code the present state of the old, and switches it to the new version. */
-async function migrate(replay: Replay, partition: Partition, place: Place): Promise<void> {
+async function migrate(replay: Replay, partition: Partition, place: EntryPosition): Promise<void> {
   const { file, to } = replay;
   const { old } = partition;
   if ((await versionOf(old)) === 0) return;
@@ -297,7 +297,7 @@ function commandOrBytes(versions: Versions, entry: CommittedEntry): unknown {
   }
 }
 
-function stepAt(place: Place, serviceStep: ServiceStep): CommittedEntry {
+function stepAt(place: EntryPosition, serviceStep: ServiceStep): CommittedEntry {
   return { ...place, type: serviceStepType, data: encode(serviceStepCodec, serviceStep) };
 }
 

@@ -6,11 +6,11 @@ import { isDeepStrictEqual } from 'node:util';
 import type { CommittedEntry, StateMachine } from '../../ports/state-machine.ts';
 import { instanceOf } from '../../services/machine.ts';
 import { differenceOf, type Specimen, shown } from './differences.ts';
-import { type Disguise, disguised, newDisguise, type Source } from './disguises.ts';
+import { type Disguise, disguised, type NondeterministicCall, newDisguise } from './disguises.ts';
 
 export interface Dependence {
   /** The sources that the machines have read. */
-  readonly sources: readonly Source[];
+  readonly sources: readonly NondeterministicCall[];
   /** How two machines differed; undefined if none did. */
   readonly difference: string | undefined;
 }
@@ -51,7 +51,7 @@ export async function findDependence(specimen: Specimen, replay: Replay): Promis
     machine: await disguised(disguise, () => specimen.machine(), isGentle),
     entries: replay.entries(),
   });
-  const sources = new Map<string, Source>();
+  const sources = new Map<string, NondeterministicCall>();
   for (let count = 1; ; count++) {
     const one = await twinOf(newDisguise(count === 1 ? 'low' : 2 * count));
     const other = await twinOf(newDisguise(count === 1 ? 'high' : 2 * count + 1));

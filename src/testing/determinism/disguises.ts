@@ -12,7 +12,7 @@ import { type Random, seededRandom } from '../../base/random.ts';
 export type Bias = 'low' | 'high' | number;
 
 /** A function that gives each replica another value, and where a machine first called it. */
-export interface Source {
+export interface NondeterministicCall {
   readonly name: string;
   readonly kind: 'clock' | 'randomness';
   readonly caller: string;
@@ -23,7 +23,7 @@ export interface Disguise {
   readonly bias: Bias;
   readonly random: Random;
   /** By name. */
-  readonly sources: Map<string, Source>;
+  readonly sources: Map<string, NondeterministicCall>;
   readCount: number;
   nowMs: number;
 }
@@ -106,7 +106,11 @@ function replaceSources(): void {
   syncBuiltinESMExports();
 }
 
-function replaceFunction(owner: object, source: Omit<Source, 'caller'>, falsify: Falsify): void {
+function replaceFunction(
+  owner: object,
+  source: Omit<NondeterministicCall, 'caller'>,
+  falsify: Falsify,
+): void {
   const key = source.name.slice(source.name.lastIndexOf('.') + 1);
   function apply(target: () => unknown, self: unknown, given: unknown[]): unknown {
     const real: unknown = Reflect.apply(target, self, given);
@@ -144,7 +148,10 @@ function replace(owner: object, key: string, value: unknown): void {
 }
 
 /** @returns the call of a machine that reads the source; undefined if other code does */
-function noteRead(source: Omit<Source, 'caller'>, trap: AnyFunction): Visit | undefined {
+function noteRead(
+  source: Omit<NondeterministicCall, 'caller'>,
+  trap: AnyFunction,
+): Visit | undefined {
   const visit = visits.getStore();
   if (visit === undefined || visit.isOver) return undefined;
   const { disguise } = visit;

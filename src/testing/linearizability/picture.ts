@@ -35,7 +35,7 @@ export interface PictureRow<Input, Output> {
 }
 
 /** An operation's columns while they are found. */
-interface Draft<Input, Output> {
+interface ColumnsDraft<Input, Output> {
   readonly operation: HistoryOperation<Input, Output>;
   readonly standing: PictureInterval<Input, Output>['standing'];
   readonly label: string;
@@ -44,7 +44,7 @@ interface Draft<Input, Output> {
 }
 
 interface PictureEvent<Input, Output> {
-  readonly draft: Draft<Input, Output>;
+  readonly draft: ColumnsDraft<Input, Output>;
   /** The row of the operation's client. */
   readonly row: number;
   readonly isReturn: boolean;
@@ -66,7 +66,7 @@ export function pictureRows<State, Input, Output>(
   const prefix = result?.verdict === 'illegal' ? result.prefix : [];
   const stuck = result?.verdict === 'illegal' ? result.stuck : undefined;
   const places = new Map(prefix.map((operation, at) => [operation, at + 1]));
-  const rows = new Map<string | number, Draft<Input, Output>[]>();
+  const rows = new Map<string | number, ColumnsDraft<Input, Output>[]>();
   for (const operation of [...operations].sort(compareTimes)) {
     const { client } = operation;
     const drafts = rows.get(client) ?? [];
@@ -124,7 +124,9 @@ function printable(text: string): string {
   return text.replace(/\p{Cc}/gu, (character) => JSON.stringify(character).slice(1, -1));
 }
 
-function placeColumns<Input, Output>(rows: readonly (readonly Draft<Input, Output>[])[]): void {
+function placeColumns<Input, Output>(
+  rows: readonly (readonly ColumnsDraft<Input, Output>[])[],
+): void {
   const events = rows.flatMap(eventsOfClient).sort(compareEvents);
   const freeFrom = rows.map(() => 0);
   let column = 0;
@@ -147,7 +149,7 @@ function placeColumns<Input, Output>(rows: readonly (readonly Draft<Input, Outpu
 
 /** Calls and returns of one client in their order. */
 function eventsOfClient<Input, Output>(
-  drafts: readonly Draft<Input, Output>[],
+  drafts: readonly ColumnsDraft<Input, Output>[],
   row: number,
 ): PictureEvent<Input, Output>[] {
   const events: PictureEvent<Input, Output>[] = [];

@@ -130,7 +130,7 @@ export interface Life {
  * yet answered. `changeCommitted`: it has committed a change of the members, and no other replica
  * knows yet. `joint`: it has entered a joint configuration.
  */
-export type Moment =
+export type FaultPoint =
   | 'elected'
   | 'fragile'
   | 'handingOver'
@@ -154,7 +154,7 @@ export const rangeMoments = [
   'released',
 ] as const;
 
-export type MomentListener = (moment: Moment, partitionId: PartitionId, nodeId: NodeId) => void;
+export type MomentListener = (moment: FaultPoint, partitionId: PartitionId, nodeId: NodeId) => void;
 
 /** Many clients that all call one node at once. */
 export interface Rush {
@@ -316,7 +316,7 @@ export function leaderOf(world: World, partitionId: PartitionId): Life | undefin
 
 export function tellMoment(
   world: World,
-  moment: Moment,
+  moment: FaultPoint,
   partitionId: PartitionId,
   { seat }: Life,
 ): void {

@@ -25,7 +25,7 @@ import {
   ServerReflectionResponseSchema as ServerReflectionResponseAlphaSchema,
 } from '../generated/grpc/reflection/v1alpha/reflection_pb.ts';
 
-type Answer = NonNullable<
+type ReflectionResponse = NonNullable<
   MessageInitShape<typeof ServerReflectionResponseSchema>['messageResponse']
 >;
 
@@ -91,7 +91,7 @@ function definitionsOf(files: readonly DescFile[]): Definitions {
 function answerOf(
   { services, files, paths, messages }: Definitions,
   request: ServerReflectionRequest['messageRequest'],
-): Answer {
+): ReflectionResponse {
   switch (request.case) {
     case 'listServices':
       return {
@@ -115,11 +115,11 @@ function answerOf(
   }
 }
 
-function fileAnswer(file: Uint8Array | undefined): Answer {
+function fileAnswer(file: Uint8Array | undefined): ReflectionResponse {
   if (file === undefined) return errorAnswer(Code.NotFound, 'there is no such definition');
   return { case: 'fileDescriptorResponse', value: { fileDescriptorProto: [file] } };
 }
 
-function errorAnswer(errorCode: Code, errorMessage: string): Answer {
+function errorAnswer(errorCode: Code, errorMessage: string): ReflectionResponse {
   return { case: 'errorResponse', value: { errorCode, errorMessage } };
 }

@@ -35,7 +35,7 @@ import {
 export const answeringMax = 64;
 
 /** One HTTP request. */
-interface Exchange {
+interface DirectRequestContext {
   readonly session: Http2Session;
   readonly stream: ServerHttp2Stream;
   readonly headers: IncomingHttpHeaders;
@@ -60,7 +60,7 @@ export class DirectHandler {
   /** Handles a request to `introduceRoute` or `askRoute`. */
   take(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
     const session = must(stream.session, 'a stream that is open has its session');
-    const exchange: Exchange = { session, stream, headers };
+    const exchange: DirectRequestContext = { session, stream, headers };
     try {
       if (headers[':method'] !== 'POST') throw malformed('only POST is taken here');
       if (headers[':path'] === introduceRoute) this.#introduce(exchange);
@@ -71,7 +71,7 @@ export class DirectHandler {
     }
   }
 
-  #introduce({ session, stream, headers }: Exchange): void {
+  #introduce({ session, stream, headers }: DirectRequestContext): void {
     const { context, security, settings } = this.#gate.node;
     if (this.#introduced.has(session)) throw malformed('a connection has one introduction');
     const client = readIntroduction(headers);
@@ -88,7 +88,7 @@ export class DirectHandler {
     stream.respond({ ':status': 200, ...introductionHeaders(server) }, { endStream: true });
   }
 
-  #authenticated(exchange: Exchange): Required<Exchange> {
+  #authenticated(exchange: DirectRequestContext): Required<DirectRequestContext> {
     const { session, headers } = exchange;
     const introduced = this.#introduced.get(session);
     if (introduced === undefined)
@@ -103,7 +103,7 @@ export class DirectHandler {
     return { ...exchange, transcript, secret };
   }
 
-  #receive(exchange: Required<Exchange>): void {
+  #receive(exchange: Required<DirectRequestContext>): void {
     const { session, stream } = exchange;
     const { context, settings } = this.#gate.node;
     if (this.#answeringCount >= answeringMax) {
@@ -127,7 +127,7 @@ export class DirectHandler {
     });
   }
 
-  async #answer(exchange: Required<Exchange>, request: Uint8Array): Promise<void> {
+  async #answer(exchange: Required<DirectRequestContext>, request: Uint8Array): Promise<void> {
     const { secret, transcript } = exchange;
     const { nodeId } = transcript.client;
     if (this.#gate.isRemoved(secret)) return this.#refuse(exchange, notProven(nodeId));
@@ -136,12 +136,15 @@ export class DirectHandler {
     this.#reply(exchange, await answerOf(this.#gate.node.context, nodeId, request));
   }
 
-  #refuse(exchange: Exchange, error: KommanderError): void {
+  #refuse(exchange: DirectRequestContext, error: KommanderError): void {
     this.#gate.countRefused(exchange.session, exchange.transcript?.client.nodeId, error);
     this.#reply(exchange, error);
   }
 
-  #reply({ stream, secret, transcript }: Exchange, outcome: Uint8Array | KommanderError): void {
+  #reply(
+    { stream, secret, transcript }: DirectRequestContext,
+    outcome: Uint8Array | KommanderError,
+  ): void {
     if (stream.destroyed || stream.closed) return;
     const reply = isKommanderError(outcome)
       ? { status: 403, type: 'application/json', body: encodeFailure(outcome) }

@@ -33,7 +33,7 @@ export function isPeerRoute(path: string): boolean {
 }
 
 /** One request of a handshake. */
-interface Exchange {
+interface HandshakeRequest {
   readonly session: Http2Session;
   readonly stream: ServerHttp2Stream;
   /** Set when the caller has proved that it has the secret: then our answers carry proofs too. */
@@ -59,7 +59,7 @@ export class RestHandler {
   /** Handles a request to a path for peers. */
   take(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
     const session = must(stream.session, 'a stream that is open has its session');
-    const exchange: Exchange = { session, stream, proven: undefined };
+    const exchange: HandshakeRequest = { session, stream, proven: undefined };
     const lane = this.#lanes.get(session);
     if (headers[':method'] !== 'POST' || this.#gate.isClosed) {
       answerAndClose(stream, { ':status': 405, allow: 'POST' }, 'only POST is taken here');
@@ -73,7 +73,7 @@ export class RestHandler {
    * Receives a handshake or a proof: one at a time, with a timeout for receiving it and for
    * delivering the answer.
    */
-  #read(exchange: Exchange): void {
+  #read(exchange: HandshakeRequest): void {
     const { session, stream } = exchange;
     const { context, settings } = this.#gate.node;
     if (this.#arriving.has(session))
@@ -98,7 +98,7 @@ export class RestHandler {
     });
   }
 
-  #greet(exchange: Exchange, body: Uint8Array): void {
+  #greet(exchange: HandshakeRequest, body: Uint8Array): void {
     const { session, stream } = exchange;
     const { secrets } = this.#gate.node.security;
     const challenge = this.#challenges.get(session);
@@ -122,7 +122,7 @@ export class RestHandler {
     }
   }
 
-  #judge(exchange: Exchange, handshake: Handshake): void {
+  #judge(exchange: HandshakeRequest, handshake: Handshake): void {
     const { session, stream, proven } = exchange;
     const gate = this.#gate;
     gate.judge(session, { handshake, secret: proven?.secret }, (error) => {
@@ -133,7 +133,7 @@ export class RestHandler {
     });
   }
 
-  #accept({ session, stream, proven }: Exchange, handshake: Handshake): void {
+  #accept({ session, stream, proven }: HandshakeRequest, handshake: Handshake): void {
     const { context, settings } = this.#gate.node;
     const protocolVersion = commonVersion(handshake, settings.protocolVersionMax);
     const accepted = { ...context.identity, protocolVersion };
@@ -146,7 +146,11 @@ export class RestHandler {
   }
 
   /** Sends the reason, and closes the session. */
-  #refuse({ session, stream, proven }: Exchange, error: KommanderError, caller?: Handshake): void {
+  #refuse(
+    { session, stream, proven }: HandshakeRequest,
+    error: KommanderError,
+    caller?: Handshake,
+  ): void {
     this.#gate.countRefused(session, caller?.nodeId, error);
     const proof = proofText(proven, refusedAnswer(error));
     this.#gate.closeAfter(stream);

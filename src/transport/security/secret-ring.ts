@@ -83,7 +83,7 @@ export async function openSecretRing(
   return new FileRing(secretFile, await validKeys(secretFile), context);
 }
 
-async function validKeys(file: string): Promise<Found> {
+async function validKeys(file: string): Promise<LoadedSecrets> {
   const found = await findKeys(file);
   if (found.problem !== undefined) throw invalid('secretFile', `${file}: ${found.problem}`);
   return found;
@@ -95,7 +95,7 @@ class FileRing implements SecretRing {
   readonly #listeners: Set<() => void> = new Set();
   #secrets: readonly Secret[];
   /** The result of the last read. */
-  #last: Found;
+  #last: LoadedSecrets;
   /** A problem with the file is reported once, until it is solved. */
   #isProblemReported = false;
   #isExposureReported = false;
@@ -103,7 +103,7 @@ class FileRing implements SecretRing {
   #timer: Timer | undefined;
   #isClosed = false;
 
-  constructor(file: string, found: Found, context: SecretContext) {
+  constructor(file: string, found: LoadedSecrets, context: SecretContext) {
     this.#file = file;
     this.#context = context;
     this.#last = found;
@@ -156,7 +156,7 @@ class FileRing implements SecretRing {
     if (!this.#isClosed) this.#lookIn(isSettled ? lookMs : settleMs);
   }
 
-  #take(found: Found): void {
+  #take(found: LoadedSecrets): void {
     this.#reportExposure(found);
     if (found.problem !== undefined) return this.#reportProblem(found.problem);
     this.#isProblemReported = false;
@@ -183,7 +183,7 @@ class FileRing implements SecretRing {
     });
   }
 
-  #reportExposure({ mode }: Found): void {
+  #reportExposure({ mode }: LoadedSecrets): void {
     // Windows has no such permissions, and Node.js reports made-up ones.
     const isExposed = process.platform !== 'win32' && (mode & 0o077) !== 0;
     if (!isExposed || this.#isExposureReported) return;
@@ -197,7 +197,7 @@ class FileRing implements SecretRing {
 }
 
 /** The result of reading secrets: keys, or a problem. */
-interface Found {
+interface LoadedSecrets {
   readonly keys: readonly KeyObject[];
   /** Never includes any content of the file. */
   readonly problem: string | undefined;
@@ -209,7 +209,7 @@ function keyOf({ key }: Secret): KeyObject {
   return key;
 }
 
-function isSame(a: Found, b: Found): boolean {
+function isSame(a: LoadedSecrets, b: LoadedSecrets): boolean {
   return a.problem === b.problem && isSameKeys(a.keys, b.keys);
 }
 
@@ -224,7 +224,7 @@ function secretOf(key: KeyObject): Secret {
   return { id: `secret-${secretCount}`, key };
 }
 
-async function findKeys(file: string): Promise<Found> {
+async function findKeys(file: string): Promise<LoadedSecrets> {
   let handle: FileHandle | undefined;
   try {
     // Without O_NONBLOCK, opening a pipe without a writer would block one of the few threads for
@@ -247,7 +247,7 @@ async function findKeys(file: string): Promise<Found> {
   }
 }
 
-function problem(text: string, mode = 0): Found {
+function problem(text: string, mode = 0): LoadedSecrets {
   return { keys: [], problem: text, mode };
 }
 
@@ -265,7 +265,7 @@ export function problemOfSecrets(secrets: readonly string[]): string | undefined
 }
 
 /** Spaces around a secret are ignored: they are invisible, and other nodes may not have them. */
-function keysOf(texts: readonly string[]): Found {
+function keysOf(texts: readonly string[]): LoadedSecrets {
   const secrets = [...new Set(texts.map((text) => text.trim()))];
   const shortAt = secrets.findIndex((secret) => secret.length < secretCharsMin);
   // For example the text of a whole file, from which other nodes would read several secrets.

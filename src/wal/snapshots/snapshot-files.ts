@@ -180,7 +180,7 @@ function checkName(name: string): void {
   assert(/^[a-z0-9-]{1,128}$/.test(name), 'a snapshot has a name that any file system accepts');
 }
 
-interface Draft extends SnapshotFacts {
+interface SnapshotDraft extends SnapshotFacts {
   readonly files: Files;
   readonly name: string;
   readonly file: StoredFile;
@@ -188,7 +188,7 @@ interface Draft extends SnapshotFacts {
 }
 
 /** An unfinished file that ends with a complete block. `checksum` covers the bytes so far. */
-function writerOf(draft: Draft): SnapshotWriter {
+function writerOf(draft: SnapshotDraft): SnapshotWriter {
   const { files, name, file, checkRoom } = draft;
   const block = new Uint8Array(blockBytes);
   let blockNumber = draft.byteLength / blockBytes;
@@ -258,7 +258,7 @@ function writerOf(draft: Draft): SnapshotWriter {
   };
 }
 
-type DraftFile = Pick<Draft, 'files' | 'name' | 'file'>;
+type DraftFile = Pick<SnapshotDraft, 'files' | 'name' | 'file'>;
 
 /**
  * After a failed sync, the page cache shows blocks that the disk lacks. So the draft is removed,

@@ -47,7 +47,7 @@ import type { Machines } from './machines.ts';
 import type { Thread } from './thread.ts';
 import type { View } from './view.ts';
 
-export interface Parts {
+export interface ProxyParts {
   readonly settings: NodeSettings;
   readonly thread: Thread;
   readonly view: View;
@@ -60,7 +60,7 @@ export interface Parts {
   readonly life: Life;
 }
 
-export function nodeProxy(parts: Parts): KommanderNode {
+export function nodeProxy(parts: ProxyParts): KommanderNode {
   const { settings, thread, view, machines, events, life } = parts;
   const close = (): Promise<void> => life.close();
   const { nodeId } = settings;
@@ -207,7 +207,7 @@ export function nodeProxy(parts: Parts): KommanderNode {
 }
 
 function write<Name extends keyof WritingMethods>(
-  { thread, machines: { results }, telemetry, settings }: Parts,
+  { thread, machines: { results }, telemetry, settings }: ProxyParts,
   name: Name,
   given: Parameters<Methods[Name]>,
 ): Promise<CommitResult> {
@@ -248,7 +248,7 @@ function dated(clock: Clock, argument: unknown): unknown {
   return { _beganMs: clock.monotonicMs(), ...options, signal: options.signal };
 }
 
-function routeAt(parts: Parts, hash: number): Route {
+function routeAt(parts: ProxyParts, hash: number): Route {
   const { thread, view, machines } = parts;
   return {
     get partitionId() {

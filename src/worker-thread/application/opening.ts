@@ -11,7 +11,7 @@ import { checkOptions } from '../../node/shared/options.ts';
 import type { ApplicationHandlers } from '../protocol.ts';
 import { redirectAdapters } from './adapters.ts';
 import { Machines } from './machines.ts';
-import { nodeProxy, type Parts } from './node.ts';
+import { nodeProxy, type ProxyParts } from './node.ts';
 import { openTelemetry } from './telemetry.ts';
 import { Thread } from './thread.ts';
 import { View } from './view.ts';
@@ -100,7 +100,7 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
 }
 
 async function closeThread(
-  { thread, view }: Pick<Parts, 'thread' | 'view'>,
+  { thread, view }: Pick<ProxyParts, 'thread' | 'view'>,
   { discovery }: NodeOptions,
 ): Promise<void> {
   const [closed] = await Promise.allSettled([thread.call('close', [])]);

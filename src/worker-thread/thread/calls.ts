@@ -26,14 +26,14 @@ import type { StandIns } from './machines.ts';
 import { withFreeing } from './memory.ts';
 import { sentCommit } from './results.ts';
 
-interface Parts {
+interface ThreadParts {
   readonly channel: ChannelToApplication;
   readonly layers: Layers;
   readonly node: KommanderNode;
   readonly standIns: StandIns;
 }
 
-export function callHandlers(parts: Parts): Pick<ThreadHandlers, 'call' | 'abort'> {
+export function callHandlers(parts: ThreadParts): Pick<ThreadHandlers, 'call' | 'abort'> {
   const { channel, layers, node } = parts;
   const methods = methodsOf(parts);
   const controllers = new Map<number, AbortController>();
@@ -60,7 +60,7 @@ export function callHandlers(parts: Parts): Pick<ThreadHandlers, 'call' | 'abort
   };
 }
 
-function methodsOf(parts: Parts): Methods {
+function methodsOf(parts: ThreadParts): Methods {
   const { channel, layers, node, standIns } = parts;
   /**
    * The node would count the call as routed by its own map, which may be newer than the

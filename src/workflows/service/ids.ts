@@ -32,7 +32,7 @@ export interface Ids {
 }
 
 /** How the run of a remembered id has ended. */
-export interface Outcome {
+export interface RememberedOutcome {
   readonly status: keyof typeof statusLetters;
   readonly result?: unknown;
   /** The result was too large to be remembered. */
@@ -40,7 +40,7 @@ export interface Outcome {
 }
 
 /** A run that is about to be deleted. */
-export interface Remembered extends Outcome {
+export interface Remembered extends RememberedOutcome {
   readonly key: string;
   readonly input: unknown;
   readonly untilMs: number;
@@ -91,7 +91,7 @@ export function recalledId(
   ids: Ids | undefined,
   key: string,
   timeMs: number,
-): { readonly outcome: Outcome; hasInput(input: unknown): boolean } | undefined {
+): { readonly outcome: RememberedOutcome; hasInput(input: unknown): boolean } | undefined {
   const found = ids && find(ids, key);
   if (found === undefined) return undefined;
   const line = found.text.slice(found.at, endOf(found.text, found.at));
@@ -155,7 +155,7 @@ function shortTextOf(result: unknown): string | undefined {
   return Buffer.from(text, 'latin1').toString('latin1');
 }
 
-function outcomeIn(line: string): Outcome {
+function outcomeIn(line: string): RememberedOutcome {
   const letter = line.charAt(fields.status);
   if (letter === partialLetter) return { status: 'completed', isPartial: true };
   if (letter === statusLetters.failed) return { status: 'failed' };

@@ -23,13 +23,13 @@ import {
 /**
  * How a wait has ended. An outcome that is `done` has an `error` if its result could not be sent.
  */
-export interface Outcome
+export interface WaitOutcome
   extends Pick<Change, 'value' | 'error' | 'left' | 'obstacle' | 'kept' | 'hasUndone'> {
   readonly state: 'done' | 'failed';
 }
 
 /** An outcome on its way to a wait. */
-export interface Answer extends Address, Outcome {
+export interface AddressedOutcome extends Address, WaitOutcome {
   /** The child that answers, if it is kept until its parent releases it. */
   readonly pinned?: RunName | undefined;
   /**
@@ -200,7 +200,7 @@ export function keepingParentInformed(turn: Turn, run: Run, change: () => unknow
   if (hasTold && worstOf(remainingOf(run)) !== before) answerParent(turn, run);
 }
 
-function outcomeOfStopped({ version }: Turn, run: Run, wasToUndo: boolean): Outcome {
+function outcomeOfStopped({ version }: Turn, run: Run, wasToUndo: boolean): WaitOutcome {
   const left = worstOf(remainingOf(run));
   const obstacle = obstacleToRetry(run, { version });
   const hasUndone = run.history.some((entry) => isUndo(entry.name) || entry.hasUndone);
@@ -217,7 +217,7 @@ function outcomeOfStopped({ version }: Turn, run: Run, wasToUndo: boolean): Outc
 }
 
 /** Sends an outcome to its wait. */
-export function sendAnswer(turn: Turn, answer: Answer): void {
+export function sendAnswer(turn: Turn, answer: AddressedOutcome): void {
   sendOwn(turn, 'answer', answer.run, answer);
 }
 
@@ -230,7 +230,7 @@ interface OwnInputs {
   undoChild: ChildCall;
   abandon: RunName;
   release: Release;
-  answer: Answer;
+  answer: AddressedOutcome;
   enter: Entering;
   leave: Leaving;
 }

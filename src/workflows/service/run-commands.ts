@@ -9,13 +9,13 @@ import { hasFailedUndos, obstacleToRetry, type Rewinding, rewind } from './retry
 import { addRun, arrive, endRun, entryOf, lease, removeRun, reopen, setStatus } from './runs.ts';
 import { runAt } from './shard-runs.ts';
 import {
-  type Ending,
   isEnd,
   keyOf,
   lineOf,
   noteOf,
   type Run,
   type RunName,
+  type RunOutcome,
   sizeOf,
   type Turn,
 } from './state.ts';
@@ -27,7 +27,7 @@ export interface Started extends Versions {
   readonly stamp: string;
   /** The token of the lease, if the start has claimed the run for the caller's worker. */
   readonly token?: number;
-  readonly ending?: Ending | undefined;
+  readonly ending?: RunOutcome | undefined;
 }
 
 /** Starts a run. If a run with this id and input exists, it only tells how far that run is. */

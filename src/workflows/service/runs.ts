@@ -24,12 +24,12 @@ import {
   isEnd,
   isNote,
   isStop,
-  type Kept,
   type Line,
   limits,
   lineOf,
   nameOf,
   noteOf,
+  type RetainedRuns,
   type Run,
   type RunStatus,
   runStatuses,
@@ -329,6 +329,6 @@ export function unkeep(shard: Shard, run: Run): void {
   lineOf(shard, run).unsettled?.delete(run.key);
 }
 
-function keptOf(shard: Shard, { status }: Run): Kept {
+function keptOf(shard: Shard, { status }: Run): RetainedRuns {
   return status === 'failed' ? shard.failed : shard.finished;
 }

@@ -295,8 +295,8 @@ export interface Run {
   /** The wait that gets the run's outcome. */
   parent?: Address | undefined;
   /**
-   * Its parent may still undo it, so once it has completed, it is not among the `Kept`, and their
-   * limits cannot drop it.
+   * Its parent may still undo it, so once it has completed, it is not among the `RetainedRuns`, and
+   * their limits cannot drop it.
    */
   isPinned?: boolean;
   /** The limit of concurrency at which the run holds or awaits a place. */
@@ -387,7 +387,7 @@ export interface Line {
 /**
  * The keys of the ended runs that a shard still keeps, oldest first, and the bytes of those runs.
  */
-export interface Kept {
+export interface RetainedRuns {
   readonly keys: Set<string>;
   size: number;
 }
@@ -415,8 +415,8 @@ export interface Shard {
   /** Invariant: has exactly the runs that are `running`. */
   readonly leases: Map<string, Lease>;
   lastToken: number;
-  readonly failed: Kept;
-  readonly finished: Kept;
+  readonly failed: RetainedRuns;
+  readonly finished: RetainedRuns;
   readonly places: Map<string, Places>;
 }
 
@@ -432,7 +432,7 @@ export type AnyShard = Pick<
 export type Shards = ReadonlyMap<string, AnyShard>;
 
 /** How a run has ended. An event, and a remembered id, leave out a large result. */
-export interface Ending {
+export interface RunOutcome {
   readonly run: string;
   readonly stamp: string;
   readonly status: EndStatus;
@@ -449,7 +449,7 @@ export const events: {
   readonly ready: Schema<string>;
   /** Something has arrived for this run, which a worker holds. */
   readonly arrived: Schema<string>;
-  readonly ended: Schema<Ending>;
+  readonly ended: Schema<RunOutcome>;
 } = { ready: unchecked(), arrived: unchecked(), ended: unchecked() };
 
 /** The context of the service's commands. */

@@ -1,7 +1,7 @@
 // What the queries of the service, and the answers to workers, show of runs.
 
 import { must } from '../../base/assert.ts';
-import type { Outcome } from './ids.ts';
+import type { RememberedOutcome } from './ids.ts';
 import type { Listing } from './inputs.ts';
 import { keyBaseOf } from './key-base.ts';
 import { statusOf, uidOf } from './packed-runs.ts';
@@ -9,7 +9,6 @@ import { remainingOf, targetOf } from './remaining-effects.ts';
 import { indexedRun } from './shard-runs.ts';
 import {
   type AnyShard,
-  type Ending,
   type Entry,
   isEffectNote,
   isEnd,
@@ -25,6 +24,7 @@ import {
   type RemainingEffect,
   type Run,
   type RunningStep,
+  type RunOutcome,
   type RunStatus,
   runStatuses,
   type Shards,
@@ -102,7 +102,7 @@ export interface RunDetails extends RunSummary {
 /** How a run has ended, if it has. The stamp tells it from other runs with the same id. */
 export interface Progress {
   readonly stamp: string;
-  readonly ending: Ending | undefined;
+  readonly ending: RunOutcome | undefined;
   /** Of a child: its parent, as `WORKFLOW/ID`. */
   readonly parent?: string | undefined;
 }
@@ -117,7 +117,7 @@ export interface Published {
 export type RunCounts = { readonly workflow: string } & Readonly<Record<RunStatus, number>>;
 
 /** The end of a history, and its whole length. */
-export interface Tail {
+export interface HistoryTail {
   readonly length: number;
   readonly entries: readonly Entry[];
   /** A write may bring a signal or an overdue timer. */
@@ -125,7 +125,7 @@ export interface Tail {
 }
 
 /** A run as a worker needs it. */
-export interface Script extends Tail {
+export interface Script extends HistoryTail {
   readonly run: string;
   readonly uid: string;
   readonly stamp: string;
@@ -152,7 +152,7 @@ export function versionIn({ version = 1, laterVersion }: Versions): number {
 }
 
 /** A run that a worker has taken. */
-export interface Claim extends Script, Versions {
+export interface ClaimedRun extends Script, Versions {
   readonly token: number;
   /** A step may have been running on a worker that has fallen silent. */
   readonly wasLost: boolean;
@@ -166,7 +166,7 @@ export interface Claim extends Script, Versions {
 const tailSize = 4_096;
 
 /** The last entries from `from` on that have at most `sizeMax` bytes together. */
-export function tailOf({ history }: Run, from = 0, sizeMax: number = tailSize): Tail {
+export function tailOf({ history }: Run, from = 0, sizeMax: number = tailSize): HistoryTail {
   let at = history.length;
   for (let size = 0; at > from; at--) {
     size += must(history[at - 1], 'a history has no gaps').size;
@@ -191,14 +191,21 @@ export function pageOf({ history }: Run, from: number): Entry[] {
 }
 
 /** Undefined if the run has not ended. */
-export function endingOf({ key, stamp, status, result, error, history }: Run): Ending | undefined {
+export function endingOf({
+  key,
+  stamp,
+  status,
+  result,
+  error,
+  history,
+}: Run): RunOutcome | undefined {
   if (!isEnd(status)) return undefined;
   const problem = status === 'failed' ? history.find(isStop)?.error : undefined;
   return { run: key, stamp, status, result, error, ...(problem && { problem }) };
 }
 
 /** What a start, and the query `progress`, tell of a run of which only the id is remembered. */
-export function progressOfId(run: string, outcome: Outcome): Progress {
+export function progressOfId(run: string, outcome: RememberedOutcome): Progress {
   const error = outcome.status === 'failed' ? 'the reason is no longer kept' : undefined;
   return { stamp: '', ending: { run, stamp: '', ...outcome, error } };
 }

@@ -4,13 +4,13 @@
 import { ownProblem } from '../problems.ts';
 import { stored } from '../values.ts';
 import {
-  type Answer,
+  type AddressedOutcome,
   keepingParentInformed,
-  type Outcome,
   sendFor,
   sendRelease,
   stopChildren,
   unavailable,
+  type WaitOutcome,
 } from './messages.ts';
 import { targetOf } from './remaining-effects.ts';
 import {
@@ -124,7 +124,7 @@ function waitAt({ shard }: Turn, to: Address): { run: Run; wait: Entry } | undef
 }
 
 /** Ends a wait with the outcome of its call, child or place. */
-export function answer(turn: Turn, given: Answer): void {
+export function answer(turn: Turn, given: AddressedOutcome): void {
   const found = waitAt(turn, given);
   const canUndo = found !== undefined && !isEnd(found.run.status);
   if (given.pinned !== undefined && !canUndo) sendRelease(turn, [given.pinned]);
@@ -140,7 +140,7 @@ export function answer(turn: Turn, given: Answer): void {
  * left. The function never sees that part of an outcome, so the entry is replaced and no worker is
  * needed.
  */
-function correctLeft(turn: Turn, given: Answer): void {
+function correctLeft(turn: Turn, given: AddressedOutcome): void {
   const run = runAt(turn.shard, given.run);
   if (run === undefined || given.child === undefined) return;
   const isPresent = run.history.some((entry) => targetOf(entry) === given.child);
@@ -153,7 +153,7 @@ function correctLeft(turn: Turn, given: Answer): void {
  * The stamp is not compared, because the entry may have outlasted a retry. The answers of one child
  * arrive in their order, so the latest one is right.
  */
-function correctEntry({ history, arrived = [] }: Run, { name, left }: Answer): void {
+function correctEntry({ history, arrived = [] }: Run, { name, left }: AddressedOutcome): void {
   for (const entries of [history, arrived]) {
     const at = entries.findLastIndex((entry) => entry.name === name);
     const entry = entries[at];
@@ -165,7 +165,7 @@ function correctEntry({ history, arrived = [] }: Run, { name, left }: Answer): v
  * Corrects what a child has left after the run has continued as new, which it may have done even
  * before the child's first answer.
  */
-function correctCarried(run: Run, { child, left, pinned }: Answer): void {
+function correctCarried(run: Run, { child, left, pinned }: AddressedOutcome): void {
   if (run.continuation === undefined) return;
   const reason = left ?? (pinned === undefined ? 'no-undo' : 'not-undone');
   const remaining = run.continuation.remaining.flatMap((effect) => {
@@ -179,7 +179,7 @@ function correctCarried(run: Run, { child, left, pinned }: Answer): void {
  * What the run can keep of an answer. A value that cannot be stored, such as an error in the
  * details of a refusal, is left out.
  */
-function keptOf(given: Answer): Outcome & { size: number } {
+function keptOf(given: AddressedOutcome): WaitOutcome & { size: number } {
   const { state, value, error, left, obstacle, hasUndone } = given;
   const forRetry = {
     ...(obstacle && { obstacle }),
@@ -224,7 +224,7 @@ function postpone(turn: Turn, run: Run, wait: Entry, reason: string): void {
   setTimer(turn, run, wait.name, timeMs + pauseMs);
 }
 
-function outcomeIn({ refusal, result }: Context): Outcome {
+function outcomeIn({ refusal, result }: Context): WaitOutcome {
   if (refusal === undefined) return { state: 'done', value: result };
   const { code, details } = refusal;
   if (code === 'RESULT_UNAVAILABLE') return { state: 'done', error: unavailable };

@@ -16,7 +16,7 @@ import { presentStep, type Task, uniqueIdOf } from './tasks.ts';
 const defaults = { attempts: 5, backoff: 1_000 } as const;
 
 /** How an attempt has ended. */
-export type Outcome = { readonly value: unknown } | { readonly error: unknown };
+export type AttemptOutcome = { readonly value: unknown } | { readonly error: unknown };
 
 /** What an attempt needs of its execution. */
 export interface Owner {
@@ -34,7 +34,7 @@ export class StepAttempt {
   /** Counts from 1. */
   readonly number: number;
   readonly beganMs: number;
-  outcome: Outcome | undefined;
+  outcome: AttemptOutcome | undefined;
   readonly #owner: Owner;
   /**
    * Most steps never look at their signal, and an AbortController costs more than the rest of an
@@ -149,7 +149,7 @@ export class StepAttempt {
     }
   }
 
-  #end(outcome: Outcome): void {
+  #end(outcome: AttemptOutcome): void {
     if (this.outcome !== undefined) return;
     this.outcome = outcome;
     this.#timer?.cancel();

@@ -9,7 +9,7 @@ import { changedInputOf } from './history-check.ts';
 import { hasLost } from './listeners.ts';
 import type { Loan } from './loans.ts';
 import { Replay } from './replay.ts';
-import { type Asked, signalsOf } from './tasks.ts';
+import { type RequestedTask, signalsOf } from './tasks.ts';
 
 /** How many signals return at one time, so that their notes fit into a write. */
 export const returnedCountMax = 16;
@@ -74,7 +74,7 @@ async function getsAsFarWithout(replay: Replay, loans: readonly Loan[]): Promise
     (asked) => asked.round < dueRound && !(answer === 'begun' && hasLost(asked)),
   );
   if (other.isOver || !earlier.every(({ task }) => other.open.has(task.name))) return false;
-  const wants = (asked: Asked): boolean =>
+  const wants = (asked: RequestedTask): boolean =>
     signalsOf(asked.task).includes(signal) && !hasLost(asked);
   return answer === 'declined' || [...other.open.values()].some(wants);
 }

@@ -10,7 +10,7 @@ import { pauseMs } from '../link.ts';
 import { problemOf } from '../problems.ts';
 import type { Save } from '../service/inputs.ts';
 import { isEnd, noteOf } from '../service/state.ts';
-import { type Claim, type Tail, versionIn } from '../service/views.ts';
+import { type ClaimedRun, type HistoryTail, versionIn } from '../service/views.ts';
 import type { Saved } from '../service/worker-commands.ts';
 import { unreadNotesOf } from './borrowed-signals.ts';
 import { errorAt } from './error-reports.ts';
@@ -38,7 +38,7 @@ export class Execution implements Hold {
   readonly host: Host;
   readonly replay: Replay;
   readonly steps: Steps;
-  claim: Claim;
+  claim: ClaimedRun;
   /** When the last write was sent that the service has taken as a renewal. */
   confirmedMs = 0;
   /**
@@ -55,7 +55,7 @@ export class Execution implements Hold {
   #mayHaveEnded = false;
   #wake: (() => void) | undefined;
 
-  constructor(host: Host, workflow: Workflow, claim: Claim) {
+  constructor(host: Host, workflow: Workflow, claim: ClaimedRun) {
     this.host = host;
     this.claim = claim;
     this.replay = new Replay(workflow, claim);
@@ -121,7 +121,7 @@ export class Execution implements Hold {
    * @returns whether the run waits, so that this execution can go on with a later claim
    * @throws why the service has not answered
    */
-  async drive(claim: Claim, sentMs: number): Promise<boolean> {
+  async drive(claim: ClaimedRun, sentMs: number): Promise<boolean> {
     assert(!this.#isLost, 'an execution that has lost its run is not used again');
     assert(this.steps.isAtRest, 'only an execution at rest takes a claim');
     this.claim = claim;
@@ -196,7 +196,7 @@ export class Execution implements Hold {
     });
   }
 
-  async #catchUp(tail: Tail): Promise<void> {
+  async #catchUp(tail: HistoryTail): Promise<void> {
     const { replay } = this;
     const { length } = replay.records.entries;
     if (tail.length > length) {

@@ -2,7 +2,7 @@
 // `execution.ts` changes the `Hold`.
 
 import type { Link } from '../link.ts';
-import type { Claim } from '../service/views.ts';
+import type { ClaimedRun } from '../service/views.ts';
 import type { Reporter } from './error-reports.ts';
 
 /** What an execution needs of its worker. */
@@ -17,7 +17,7 @@ export interface Host {
 export interface Hold {
   readonly host: Host;
   /** The newest claim. A run that has waited goes on with a new one. */
-  readonly claim: Claim;
+  readonly claim: ClaimedRun;
   /** The version of the service. Earlier ones lack some notes and features. */
   readonly version: number;
   /** Nothing may be written under the lease any more. */

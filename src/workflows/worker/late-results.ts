@@ -5,7 +5,7 @@ import { doubled } from '../../base/backoff.ts';
 import { isKommanderError } from '../../index.ts';
 import { type Link, pauseMs } from '../link.ts';
 import { type Change, stepOf } from '../service/state.ts';
-import { type Claim, versionIn } from '../service/views.ts';
+import { type ClaimedRun, versionIn } from '../service/views.ts';
 
 /**
  * How often a result is sent. The pauses double, so all tries take about four minutes. After that,
@@ -17,7 +17,7 @@ export const handInsMax = 10;
  * The service ignores a result that it already has, so the call may be repeated. @throws its last
  * error
  */
-export async function handIn(link: Link, claim: Claim, change: Change): Promise<void> {
+export async function handIn(link: Link, claim: ClaimedRun, change: Change): Promise<void> {
   if (versionIn(claim) === 1) return;
   const { run, uid, repeats } = claim;
   const repeat = repeats?.get(stepOf(change.name)) ?? 0;

@@ -5,8 +5,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Change, Listening } from '../service/state.ts';
 import { type Activity, holdLimits, Listeners } from './listeners.ts';
-import type { Asked, Task } from './tasks.ts';
-import { type Answer, Tracer } from './tracer.ts';
+import type { RequestedTask, Task } from './tasks.ts';
+import { type PendingResult, Tracer } from './tracer.ts';
 import { newTrace } from './traces.ts';
 
 const idle: Activity = { busyRound: undefined, isIdle: true };
@@ -23,8 +23,8 @@ class Scene {
     this.tracer.round = 1;
   }
 
-  ask(task: Task): Asked {
-    const answer = { trace: newTrace('answer') } as Answer;
+  ask(task: Task): RequestedTask {
+    const answer = { trace: newTrace('answer') } as PendingResult;
     const asked = { task, answer, round: this.tracer.round, since: 0 };
     const outcome = this.listeners.add(asked);
     if (outcome !== undefined) this.passedOn.push(outcome.value);
@@ -32,13 +32,13 @@ class Scene {
   }
 
   /** A wait that nothing uses. Its signal is the first letter of its name. */
-  wait(name: string, afterMs?: number): Asked {
+  wait(name: string, afterMs?: number): RequestedTask {
     const wait = { target: name.slice(0, 1), size: 0, ...(afterMs !== undefined && { afterMs }) };
     return this.ask({ name, kind: 'signal', wait });
   }
 
   /** A wait that the function has put into a race, which is over if `isLost`. */
-  racing(name: string, isLost: boolean): Asked {
+  racing(name: string, isLost: boolean): RequestedTask {
     const asked = this.wait(name);
     const { trace } = asked.answer;
     trace.lastRound = this.tracer.round;
@@ -48,19 +48,19 @@ class Scene {
   }
 
   /** A wait that has lost a race, and has a callback. */
-  loser(name: string): Asked {
+  loser(name: string): RequestedTask {
     const asked = this.racing(name, true);
     asked.answer.trace.uses.push({ kind: 'then', by: newTrace('callback') });
     return asked;
   }
 
-  end(asked: Asked, value?: string, state: Change['state'] = 'done'): void {
+  end(asked: RequestedTask, value?: string, state: Change['state'] = 'done'): void {
     this.tracer.round += 1;
     this.listeners.noteOutcome(asked, { ...asked.task, state, value } as Change);
   }
 
   /** Ends a wait whose value goes only to a race that is over. */
-  drop(asked: Asked, value: string, state?: Change['state']): void {
+  drop(asked: RequestedTask, value: string, state?: Change['state']): void {
     this.end(asked, value, state);
     asked.answer.trace.hasValueDropped = true;
   }

@@ -6,7 +6,7 @@
 
 import { LazyMap } from '../../base/lazy-collections.ts';
 import type { Change, Listening } from '../service/state.ts';
-import { type Asked, signalsOf } from './tasks.ts';
+import { type RequestedTask, signalsOf } from './tasks.ts';
 import type { Tracer } from './tracer.ts';
 import { hasCodeBehind, lastUseOf, standingOf, type Trace } from './traces.ts';
 
@@ -59,14 +59,14 @@ interface Listener {
 export class Listeners {
   readonly #tracer: Tracer;
   /** By the name of their signal, oldest first. */
-  readonly #waits = new LazyMap<string, Map<Asked, Listener>>();
+  readonly #waits = new LazyMap<string, Map<RequestedTask, Listener>>();
   /** The newest wait for each signal. */
   readonly #newest = new LazyMap<string, Listener>();
   /** By the name of their signal. */
   readonly #unheeded = new LazyMap<string, Unheeded>();
   #sleepCount = 0;
   /** The last round in which a signal wait has ended, and that wait. */
-  #last: { readonly round: number; readonly asked: Asked } | undefined;
+  #last: { readonly round: number; readonly asked: RequestedTask } | undefined;
   /**
    * The last round in which a signal wait has ended and the function has then asked for a step or
    * wait.
@@ -78,13 +78,13 @@ export class Listeners {
   }
 
   /** The open waits of earlier rounds for one of these signals. */
-  earlierFor(signals: readonly string[]): Asked[] {
+  earlierFor(signals: readonly string[]): RequestedTask[] {
     const all = signals.flatMap((signal) => [...(this.#waits.get(signal)?.keys() ?? [])]);
     return all.filter(({ round }) => round < this.#tracer.round);
   }
 
   /** Whether a wait has lost a race, and no later one has begun for its signal. */
-  isLeftBehind(asked: Asked): boolean {
+  isLeftBehind(asked: RequestedTask): boolean {
     return hasLost(asked) && this.#waits.get(signalOf(asked))?.get(asked)?.isReplaced === false;
   }
 
@@ -94,7 +94,7 @@ export class Listeners {
    * @returns for a signal wait, the outcome of an earlier wait for the same signal that the
    * function has left unheeded. Only version 2 of the service needs that, for lack of loans.
    */
-  add(asked: Asked): Change | undefined {
+  add(asked: RequestedTask): Change | undefined {
     if (this.#last?.round === asked.round) {
       this.#reactionRound = asked.round;
       this.#unheeded.delete(signalOf(this.#last.asked));
@@ -105,7 +105,7 @@ export class Listeners {
       const listener = { sleepCount: this.#sleepCount, isReplaced: false, isFirst: !before };
       if (before !== undefined) before.isReplaced = true;
       this.#newest.set(signal, listener);
-      const own = this.#waits.get(signal) ?? new Map<Asked, Listener>();
+      const own = this.#waits.get(signal) ?? new Map<RequestedTask, Listener>();
       this.#waits.set(signal, own.set(asked, listener));
     }
     const signal = signalOf(asked);
@@ -125,7 +125,7 @@ export class Listeners {
   }
 
   /** Call it in the round of an outcome of any kind, before the function gets it. */
-  noteOutcome(asked: Asked, outcome: Change): void {
+  noteOutcome(asked: RequestedTask, outcome: Change): void {
     if (asked.task.kind === 'sleep') this.#sleepCount += 1;
     if (asked.task.kind !== 'signal') return;
     const { round } = this.#tracer;
@@ -153,7 +153,7 @@ export class Listeners {
     return { waits: [...waits], ...(yielding.size > 0 && { yielding: [...yielding] }) };
   }
 
-  #stanceOf(asked: Asked, listener: Listener, activity: Activity): Stance {
+  #stanceOf(asked: RequestedTask, listener: Listener, activity: Activity): Stance {
     const { task, answer } = asked;
     const { attention, traces } = standingOf(answer.trace);
     if (attention === 'lost') return this.#stanceOfLoser(asked, listener, activity);
@@ -177,7 +177,11 @@ export class Listeners {
    * The stance of a wait that has lost a race. A callback on it may set a flag, which the function
    * reads without awaiting the wait again.
    */
-  #stanceOfLoser(asked: Asked, listener: Listener, { isIdle, mayBorrow }: Activity): Stance {
+  #stanceOfLoser(
+    asked: RequestedTask,
+    listener: Listener,
+    { isIdle, mayBorrow }: Activity,
+  ): Stance {
     const { isReplaced, isFirst, sleepCount } = listener;
     if (isReplaced || !hasCodeBehind(asked.answer.trace)) return 'deaf';
     if (isIdle || this.#sleepCount - sleepCount >= holdLimits.sleepsMax) return 'listens';
@@ -193,7 +197,7 @@ function isDropped({ traces, round }: Unheeded): boolean {
 }
 
 /** Whether the function has left an open step or wait behind, and has not come back to it. */
-export function hasLost({ answer }: Asked): boolean {
+export function hasLost({ answer }: RequestedTask): boolean {
   return isLost(answer.trace);
 }
 
@@ -202,6 +206,6 @@ export function isLost(trace: Trace | undefined): boolean {
   return trace !== undefined && standingOf(trace).attention === 'lost';
 }
 
-function signalOf({ task }: Asked): string {
+function signalOf({ task }: RequestedTask): string {
   return signalsOf(task)[0] ?? task.name;
 }

@@ -5,7 +5,7 @@
 
 import { isLost } from './listeners.ts';
 import type { Records } from './records.ts';
-import { type Asked, signalsOf } from './tasks.ts';
+import { type RequestedTask, signalsOf } from './tasks.ts';
 import type { Tracer } from './tracer.ts';
 import { lastUseOf, standingOf, type Trace } from './traces.ts';
 
@@ -46,7 +46,7 @@ export class Loans {
   }
 
   /** Call it in the round in which a wait gets a signal, before the function does. */
-  noteSignal({ task: { name }, answer }: Asked, signal: string): void {
+  noteSignal({ task: { name }, answer }: RequestedTask, signal: string): void {
     if (this.#tracer.isSurelyAwaited(answer.trace)) return;
     // Version 2 passes a signal on to a later wait without the service, which cannot take it back.
     if (this.#records.get(name)?.first.state !== 'waiting') return;
@@ -56,7 +56,7 @@ export class Loans {
   }
 
   /** The function has asked for a step or wait of any kind. */
-  noteAsked({ task, round }: Asked): void {
+  noteAsked({ task, round }: RequestedTask): void {
     const isNew = !this.#records.has(task.name);
     const isByLoser = isLost(this.#tracer.caller);
     const newest = this.#all.at(-1);

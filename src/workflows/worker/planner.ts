@@ -30,7 +30,7 @@ export const stopLimits = {
 export type Next = Pick<Save, 'status' | 'result' | 'error' | 'next' | 'hasLostWork'>;
 
 /** The other parts of an execution. */
-export interface Parts {
+export interface ExecutionParts {
   readonly hold: Hold;
   readonly workflow: Workflow;
   readonly replay: Replay;
@@ -41,11 +41,11 @@ export interface Parts {
 /** The decisions of one execution. */
 export class Planner {
   readonly undos: Undos;
-  readonly #parts: Parts;
+  readonly #parts: ExecutionParts;
   /** Once the function has returned: the unused effects that still lack their note. */
   #unnoted: string[] | undefined;
 
-  constructor(parts: Parts) {
+  constructor(parts: ExecutionParts) {
     const { replay, unsaved, steps } = parts;
     this.#parts = parts;
     this.undos = new Undos(replay, unsaved, steps.unstored);

@@ -22,19 +22,19 @@ import {
   serviceVersion,
 } from '../service/state.ts';
 import type { Script } from '../service/views.ts';
-import { invalid, type Stored, stored } from '../values.ts';
+import { invalid, type StoredValue, stored } from '../values.ts';
 import type { FanOut } from './fan-out.ts';
 import { hasLost } from './listeners.ts';
 import { type Noted, Records } from './records.ts';
 import { catchUnhandled } from './rounds.ts';
 import { SignalWaits } from './signal-waits.ts';
 import {
-  type Asked,
   checkName,
   flowOf,
   placeName,
   placeOf,
   presentStep,
+  type RequestedTask,
   type Task,
 } from './tasks.ts';
 import { Tracer } from './tracer.ts';
@@ -70,7 +70,7 @@ export class Replay {
   /** The version of the service that has the run. */
   version = serviceVersion;
   /** What has been asked for, and has had no outcome. */
-  readonly open = new Map<string, Asked>();
+  readonly open = new Map<string, RequestedTask>();
   /** The open tasks that have to begin, or to be tried again. Whoever begins one deletes it. */
   readonly fresh = new Set<Task>();
   /**
@@ -79,17 +79,17 @@ export class Replay {
    */
   readonly inherited = new LazyMap<Task, Change>();
   /** The steps, calls and children that the function has asked for, in that order. */
-  readonly effects: Asked[] = [];
+  readonly effects: RequestedTask[] = [];
   /** The round in which the function has got the outcome of each name. */
   readonly outcomeRounds = new Map<string, number>();
-  result: Stored | undefined;
+  result: StoredValue | undefined;
   /** The input with which the function wants to continue as new. */
-  nextInput: Stored | undefined;
+  nextInput: StoredValue | undefined;
   thrown: Failure | undefined;
   /** A wrong use of `flow`. The function is not told, so it cannot catch it. */
   mistake: Failure | undefined;
   /** What has been published, until the execution takes it. */
-  progress: Stored | undefined;
+  progress: StoredValue | undefined;
   /** Something that the function has done, and the version of the service that it needs. */
   newFeature: { readonly title: string; readonly version: number } | undefined;
   /** What `hasPassed` has answered for names that the history lacks, in the order of the calls. */
@@ -112,14 +112,14 @@ export class Replay {
   /** The errors that the function has been given, and the names of their steps. */
   readonly #errors = new LazyMap<unknown, string>();
   /** The tasks that nothing awaited when their outcomes came. */
-  readonly #unawaited: Asked[] = [];
+  readonly #unawaited: RequestedTask[] = [];
   #lastFailed: string | undefined;
   #otherKind: string | undefined;
   /** The guards that answer false only for their note `reached`. */
   readonly #reachedGuards = new Set<string>();
   /** Those of them that have been tried with true, and whether that has fitted the history. */
   readonly #skipped = new LazyMap<string, boolean>();
-  /** See `Asked.since`. */
+  /** See `RequestedTask.since`. */
   #seenLength = 0;
 
   /** @param assumed answers of `hasPassed` that replace those which follow from the history */
@@ -231,7 +231,7 @@ export class Replay {
   }
 
   /** Opens a task. The execution does so for undos. */
-  add(task: Task): Asked {
+  add(task: Task): RequestedTask {
     const { round } = this.#tracer;
     const asked = { task, answer: this.#tracer.answer(), round, since: this.#seenLength };
     const { first, entry } = this.records.get(task.name) ?? {};
@@ -415,7 +415,7 @@ export class Replay {
    * do not count towards `openMax`.
    */
   #wantedCount(): number {
-    const isWanted = (asked: Asked): boolean => hasEffect(asked.task) || !hasLost(asked);
+    const isWanted = (asked: RequestedTask): boolean => hasEffect(asked.task) || !hasLost(asked);
     return [...this.open.values()].filter(isWanted).length;
   }
 
@@ -454,8 +454,8 @@ export class Replay {
    * awaited; an effect that the last round has begun does not.
    */
   #checkAwaited(): void {
-    const isUnused = ({ answer }: Asked): boolean => answer.trace.lastRound === undefined;
-    const isForgotten = (asked: Asked): boolean =>
+    const isUnused = ({ answer }: RequestedTask): boolean => answer.trace.lastRound === undefined;
+    const isForgotten = (asked: RequestedTask): boolean =>
       (isUnused(asked) || (asked.round === this.#tracer.round && hasEffect(asked.task))) &&
       !hasLost(asked);
     const forgotten = this.#unawaited.find(isUnused) ?? [...this.open.values()].find(isForgotten);

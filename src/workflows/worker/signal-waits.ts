@@ -7,15 +7,15 @@ import { invalid, isSameValue, stored } from '../values.ts';
 import { hasLost, isLost, Listeners } from './listeners.ts';
 import { Loans } from './loans.ts';
 import type { Records } from './records.ts';
-import { type Asked, signalsOf, type Task } from './tasks.ts';
+import { type RequestedTask, signalsOf, type Task } from './tasks.ts';
 import type { Tracer } from './tracer.ts';
 
 /** What the waits need to know of their replay. */
 export interface Replayed {
   readonly version: number;
   readonly records: Records;
-  readonly open: ReadonlyMap<string, Asked>;
-  readonly effects: readonly Asked[];
+  readonly open: ReadonlyMap<string, RequestedTask>;
+  readonly effects: readonly RequestedTask[];
 }
 
 /** The signal waits of one call of a function. */
@@ -50,7 +50,7 @@ export class SignalWaits {
     const { records, version } = this.#replay;
     if (this.unclear() !== undefined) return { waits: [] };
     const open = [...this.#replay.open.values()];
-    const isBusy = (asked: Asked): boolean =>
+    const isBusy = (asked: RequestedTask): boolean =>
       (asked.task.kind === 'step' || asked.task.kind === 'call') && !hasLost(asked);
     const changed = open.flatMap(({ task: { name, wait } }) => {
       const [now, then] = [wait?.signals, records.get(name)?.first.signals];
@@ -91,7 +91,7 @@ export class SignalWaits {
    *
    * @returns under version 2, the outcome of a new wait that gets the signal of an earlier one
    */
-  noteAsked(asked: Asked): Change | undefined {
+  noteAsked(asked: RequestedTask): Change | undefined {
     const { name, kind } = asked.task;
     const unheeded = this.#listeners.add(asked);
     if (!this.loans.isEmpty) this.loans.noteAsked(asked);
@@ -106,7 +106,7 @@ export class SignalWaits {
    *
    * @returns what the function gets, if it is no error
    */
-  noteOutcome(asked: Asked, outcome: Change): unknown {
+  noteOutcome(asked: RequestedTask, outcome: Change): unknown {
     this.#listeners.noteOutcome(asked, outcome);
     if (outcome.state !== 'done') return undefined;
     const { value: data } = stored('the result', outcome.value);

@@ -2,11 +2,11 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type Answer, Tracer } from './tracer.ts';
+import { type PendingResult, Tracer } from './tracer.ts';
 
 test('a function counts as settled when it has returned, and not after each await', async () => {
   const tracer = new Tracer();
-  const answers: Answer[] = [];
+  const answers: PendingResult[] = [];
   const body = async (): Promise<void> => {
     for (let count = 0; count < 2; count++) {
       const answer = tracer.answer();

@@ -14,7 +14,7 @@ import { catchUnhandled, drained, owning } from './rounds.ts';
 import { isUnused, newTrace, standingOf, type Trace } from './traces.ts';
 
 /** The promise of a step or wait, and what settles it. */
-export interface Answer {
+export interface PendingResult {
   readonly promise: Promise<unknown>;
   readonly trace: Trace;
   fulfil(value: unknown): void;
@@ -135,7 +135,7 @@ export class Tracer {
   }
 
   /** Makes the promise of a step or wait. */
-  answer(): Answer {
+  answer(): PendingResult {
     const { promise, resolve, reject } = quietly(() => Promise.withResolvers<unknown>());
     const trace = this.follow(promise, newTrace('answer', this.caller));
     const fail = (error: unknown): void => {

@@ -5,7 +5,11 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { sentEvents } from '../../../src/client/core/event-stream.ts';
-import { type Source, streamLimits, streamPath } from '../../../src/client/protocol/streams.ts';
+import {
+  type StreamSource,
+  streamLimits,
+  streamPath,
+} from '../../../src/client/protocol/streams.ts';
 import { untakenCharsMax } from '../../../src/client/services/stream-readers.ts';
 import { portLimits, StreamBudget } from '../../../src/http/services/stream-limits.ts';
 import { command, defineMachine, query, unchecked } from '../../../src/index.ts';
@@ -194,7 +198,12 @@ test('a client and a node refuse more sources than a stream carries (slow)', asy
   await Promise.all(all);
   await client.close();
 
-  const source = (id: number): Source => ({ id, kind: 'live', service: 'counts', name: 'size' });
+  const source = (id: number): StreamSource => ({
+    id,
+    kind: 'live',
+    service: 'counts',
+    name: 'size',
+  });
   const add = all.map((_, id) => source(id));
   const { body } = await ports.post(streamPath, JSON.stringify({ add }));
   for await (const { event, data = '' } of sentEvents('', body as never, undefined)) {
@@ -266,7 +275,13 @@ test('a quiet stream loses a token that is withdrawn, and moves its cursors on (
   await until(() => withdrawn.items.length > 0);
   writeFileSync(file, `${fullToken}\n`);
 
-  const source: Source = { id: 0, kind: 'subscription', service: 'counts', key: 'x', from: 'now' };
+  const source: StreamSource = {
+    id: 0,
+    kind: 'subscription',
+    service: 'counts',
+    key: 'x',
+    from: 'now',
+  };
   const { body } = await own.post(streamPath, JSON.stringify({ add: [source] }));
   const cursors: string[] = [];
   for await (const { event, data } of sentEvents('', body as never, undefined)) {

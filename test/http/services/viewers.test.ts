@@ -6,7 +6,7 @@ import { after, before, test } from 'node:test';
 import { sentEvents } from '../../../src/client/core/event-stream.ts';
 import {
   type Notice,
-  type Source,
+  type StreamSource,
   streamLimits,
   streamPath,
 } from '../../../src/client/protocol/streams.ts';
@@ -47,7 +47,7 @@ before(async () => {
 after(() => ports.close());
 
 const fill = (key: string, length: number) => ports.nodes[0]?.service(texts).fill([key, length]);
-const sourceOf = (key: string, id = 0): Source => ({
+const sourceOf = (key: string, id = 0): StreamSource => ({
   id,
   kind: 'live',
   service: 'texts',
@@ -55,7 +55,7 @@ const sourceOf = (key: string, id = 0): Source => ({
   input: JSON.stringify(key),
 });
 
-async function* noticesOf(add: readonly Source[]): AsyncGenerator<Notice, void> {
+async function* noticesOf(add: readonly StreamSource[]): AsyncGenerator<Notice, void> {
   const { body } = await ports.post(streamPath, JSON.stringify({ add }));
   for await (const { event, data } of sentEvents('', body as never, undefined))
     if (event === undefined && data !== undefined) yield JSON.parse(data) as Notice;

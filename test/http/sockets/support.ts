@@ -17,7 +17,7 @@ import {
 import { openHttpApi } from '../../../src/http/api.ts';
 import type { RouteGroup } from '../../../src/http/group.ts';
 import type { HttpLimits } from '../../../src/http/limits.ts';
-import type { Answer } from '../../../src/net/index.ts';
+import type { HttpAnswer } from '../../../src/net/index.ts';
 import type { ObservedEvent } from '../../../src/ports/observer.ts';
 import { flagNames, type ServerApiOptions } from '../../../src/server/api.ts';
 import { fakeService, openFakeApi } from '../../server/fake-node.ts';
@@ -37,7 +37,7 @@ export async function openStore(t: TestContext, options: Partial<ServerApiOption
 /** A port whose route `/v1/test` answers as the test says. */
 export async function openRoute(
   t: TestContext,
-  answer: () => Answer,
+  answer: () => HttpAnswer,
   limits: Partial<HttpLimits> = {},
 ) {
   const events: ObservedEvent[] = [];
@@ -63,7 +63,7 @@ export function endless() {
       source.hasEnded = true;
     }
   }
-  return { source, answer: (): Answer => ({ status: 200, stream: pieces() }) };
+  return { source, answer: (): HttpAnswer => ({ status: 200, stream: pieces() }) };
 }
 
 export interface Received {

@@ -12,7 +12,7 @@ import { singleSource } from '../../../src/offline/backup/single-source.ts';
 import { checkedContents, type RestoreSource } from '../../../src/offline/backup/source.ts';
 import { serviceStepCodec, serviceStepType } from '../../../src/ports/service-steps.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
-import type { Answer } from '../../../src/services/instance.ts';
+import type { CallAnswer } from '../../../src/services/instance.ts';
 import { hashRange } from '../../../src/services/service/deliveries.ts';
 import { encodeRequest } from '../../../src/services/service/formats.ts';
 import {
@@ -145,7 +145,7 @@ async function outboxOf(machine: StateMachine): Promise<OutboxPage> {
   const inputs = [{ after: 0, watched: [] }];
   const call = { name: outboxCall, key: '', firstVersion: 1, lastVersion: 1, inputs };
   const bytes = must(await machine.query?.(encodeRequest(call, 0)), 'a service answers');
-  return JSON.parse((dataCodec.decode(bytes) as Answer)[1] as string) as OutboxPage;
+  return JSON.parse((dataCodec.decode(bytes) as CallAnswer)[1] as string) as OutboxPage;
 }
 
 async function restored(bank: Bank, source: RestoreSource): Promise<Map<number, ReturnType<Bank>>> {

@@ -7,7 +7,7 @@ import { advanceTime } from '../../../src/base/log-time.ts';
 import type { CommittedEntry } from '../../../src/ports/state-machine.ts';
 import { type Queue, type RunningJob, recipeMachine } from '../../../src/recipes/index.ts';
 import type { NewJob } from '../../../src/recipes/queues/add-commands.ts';
-import type { Exchange, Grant } from '../../../src/recipes/queues/exchange.ts';
+import type { Grant, WorkerExchange } from '../../../src/recipes/queues/exchange.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
 import { timestampWallMs } from '../../../src/time/timestamp.ts';
 import type { Model } from './support/model.ts';
@@ -37,7 +37,7 @@ interface Known {
 }
 
 /** The fields of all commands of this model. */
-type Command = Exchange & {
+type Command = WorkerExchange & {
   kind: string;
   value?: number;
   delayMs?: number;
@@ -82,7 +82,7 @@ export const model: Model = recipeModel(counters, (run) => {
     }
   }
 
-  function noteExchange(asked: Exchange, grant: Grant, timeMs: number): void {
+  function noteExchange(asked: WorkerExchange, grant: Grant, timeMs: number): void {
     const { turn, done, failed, unstarted = [] } = asked;
     if (turn <= (turns.get(grant.token) ?? -1)) return;
     turns.set(grant.token, turn);

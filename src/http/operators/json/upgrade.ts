@@ -32,12 +32,12 @@ export interface MachineJson
     MachineVersions,
     'machine' | 'builds' | 'neededVersion' | 'backupNeededVersion' | 'isBuiltIn'
   > {
-  readonly nodes: readonly Named<MachineVersions['nodes'][number]>[];
+  readonly nodes: readonly WithNodeField<MachineVersions['nodes'][number]>[];
   readonly versions: readonly {
     readonly version: number;
     readonly partitions: readonly number[];
   }[];
-  readonly heldBackBy: readonly Named<VersionObstacle>[];
+  readonly heldBackBy: readonly WithNodeField<VersionObstacle>[];
   readonly progress?:
     | (Omit<NonNullable<MachineVersions['progress']>, 'running'> & {
         readonly running: readonly RunningJson[];
@@ -45,11 +45,11 @@ export interface MachineJson
     | undefined;
 }
 
-export type RunningJson = Named<Omit<RunningMigration, 'partitionId'>> & {
+export type RunningJson = WithNodeField<Omit<RunningMigration, 'partitionId'>> & {
   readonly partition: number;
 };
 
-type Named<Value> = Omit<Value, 'nodeId'> & { readonly node: string };
+type WithNodeField<Value> = Omit<Value, 'nodeId'> & { readonly node: string };
 
 export interface UpgradeJson {
   readonly nodes: readonly NodeJson[];

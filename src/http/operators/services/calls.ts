@@ -11,7 +11,7 @@ import {
 } from '../../../base/errors.ts';
 import { shownJson } from '../../../base/shown-json.ts';
 import { callBytesMax } from '../../../client/protocol/services.ts';
-import type { Answer } from '../../../net/index.ts';
+import type { HttpAnswer } from '../../../net/index.ts';
 import { isKey, keyLengthMax } from '../../../services/service/formats.ts';
 import { valueCall } from '../../../services/service/state-values.ts';
 import { storageOf } from '../../../services/service/store.ts';
@@ -39,7 +39,7 @@ const fields = {
   ageMs: someNumber,
 };
 
-export async function callOperation(served: Served, context: HttpContext): Promise<Answer> {
+export async function callOperation(served: Served, context: HttpContext): Promise<HttpAnswer> {
   const asked = await optionsOf(context, fields, callBytesMax);
   const { service, name = '', input = '', signal } = asked;
   const { machine, versions } = serviceFor(served, service);
@@ -70,7 +70,7 @@ export async function callOperation(served: Served, context: HttpContext): Promi
   }
 }
 
-export async function showState(served: Served, context: HttpContext): Promise<Answer> {
+export async function showState(served: Served, context: HttpContext): Promise<HttpAnswer> {
   const aKey = v.exactOptional(
     v.custom<string>(isKey, `a text of at most ${keyLengthMax} characters`),
   );
@@ -95,6 +95,6 @@ export async function showState(served: Served, context: HttpContext): Promise<A
 }
 
 /** @throws REQUEST_REFUSED */
-function answerOf(json: CallJson): Answer {
+function answerOf(json: CallJson): HttpAnswer {
   return { status: 200, body: `${answerText(json, plainJson)}\n` };
 }

@@ -3,7 +3,7 @@
 
 import { KommanderError } from '../../../base/errors.ts';
 import { clientError, errorBody } from '../../../base/http-errors.ts';
-import type { Answer } from '../../../net/index.ts';
+import type { HttpAnswer } from '../../../net/index.ts';
 import type { SqlCell, TableShape } from '../../../services/service/tables.ts';
 import type { HttpContext, Served } from '../../group.ts';
 import { optionsOf, someNumber, someText } from '../options.ts';
@@ -29,7 +29,7 @@ export interface ExportSection {
 }
 
 /** @throws REQUEST_REFUSED there is no such table; and as a read */
-export async function exportRows(served: Served, context: HttpContext): Promise<Answer> {
+export async function exportRows(served: Served, context: HttpContext): Promise<HttpAnswer> {
   const fields = { service: someText, table: someText, partition: someNumber };
   const asked = await optionsOf(context, fields);
   // A caller who leaves ends the stream, which must still be able to end its cursor.

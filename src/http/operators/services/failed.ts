@@ -2,7 +2,7 @@
 // `remove` beside it act on one such message. `/v1/events` has the same for the events of a
 // consumer.
 
-import type { Answer } from '../../../net/index.ts';
+import type { HttpAnswer } from '../../../net/index.ts';
 import type { FailedMessage } from '../../../node/shared/api/events.ts';
 import type { AnyDefinition } from '../../../services/definition.ts';
 import type { HttpContext, Served } from '../../group.ts';
@@ -15,7 +15,10 @@ export interface FailedMessagesJson {
   readonly messages: readonly FailedMessage[];
 }
 
-export async function listFailedMessages(served: Served, context: HttpContext): Promise<Answer> {
+export async function listFailedMessages(
+  served: Served,
+  context: HttpContext,
+): Promise<HttpAnswer> {
   const { service, ...options } = await optionsOf(context, {
     service: someText,
     limit: someNumber,
@@ -26,7 +29,7 @@ export async function listFailedMessages(served: Served, context: HttpContext): 
 
 export function settlingBy(
   method: 'retryFailedMessage' | 'removeFailedMessage',
-): (served: Served, context: HttpContext) => Promise<Answer> {
+): (served: Served, context: HttpContext) => Promise<HttpAnswer> {
   return async (served, context) => {
     const { service, id, signal } = await optionsOf(context, { service: someText, id: someText });
     const receiver = receiverNamed(served, service);
@@ -35,7 +38,7 @@ export function settlingBy(
   };
 }
 
-export async function listFailedEvents(served: Served, context: HttpContext): Promise<Answer> {
+export async function listFailedEvents(served: Served, context: HttpContext): Promise<HttpAnswer> {
   const fields = { service: someText, consumer: someText, limit: someNumber };
   const { service, consumer = '', ...options } = await optionsOf(context, fields);
   const events = await served.node.failedEvents(receiverNamed(served, service), consumer, options);
@@ -44,7 +47,7 @@ export async function listFailedEvents(served: Served, context: HttpContext): Pr
 
 export function settlingEventBy(
   method: 'retryFailedEvent' | 'removeFailedEvent',
-): (served: Served, context: HttpContext) => Promise<Answer> {
+): (served: Served, context: HttpContext) => Promise<HttpAnswer> {
   return async (served, context) => {
     const fields = { service: someText, consumer: someText, id: someText };
     const { service, consumer = '', id, signal } = await optionsOf(context, fields);

@@ -4,7 +4,7 @@
 
 import { KommanderError } from '../../../base/errors.ts';
 import type { KeyRouting } from '../../../cluster/hash-ranges.ts';
-import { type Answer, jsonAnswer } from '../../../net/index.ts';
+import { type HttpAnswer, jsonAnswer } from '../../../net/index.ts';
 import { type ImportMark, importCall } from '../../../services/service/imports.ts';
 import type { TableShape } from '../../../services/service/tables.ts';
 import type { HttpContext, Served } from '../../group.ts';
@@ -29,7 +29,7 @@ export interface ImportsJson {
 }
 
 /** @throws REQUEST_REFUSED there is no such table; UPGRADE_NEEDED, and as a read */
-export async function describeImports(served: Served, context: HttpContext): Promise<Answer> {
+export async function describeImports(served: Served, context: HttpContext): Promise<HttpAnswer> {
   const asked = await optionsOf(context, { service: someText, table: someText });
   const { signal } = asked;
   return await withStatement(served, asked, async ({ access, tools, version, ...statement }) => {

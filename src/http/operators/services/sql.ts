@@ -4,7 +4,7 @@
 import * as v from 'valibot';
 import { invalidArgument, isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { listed, sizeText } from '../../../base/wording.ts';
-import { type Answer, jsonAnswer } from '../../../net/index.ts';
+import { type HttpAnswer, jsonAnswer } from '../../../net/index.ts';
 import { versionAt } from '../../../node/api/routing/encoded-queries.ts';
 import type { MachineRange } from '../../../node/api/routing/machine-keys.ts';
 import type { ServiceAccess } from '../../../node/api/routing/service-access.ts';
@@ -79,7 +79,7 @@ const fields = {
 const bodyBytesMax = 8 * statementLengthMax;
 
 /** What a request says of the partitions and the time for its statement. */
-export interface Asked {
+export interface StatementScope {
   readonly service?: string;
   readonly partition?: number;
   readonly timeoutMs?: number;
@@ -94,7 +94,7 @@ export interface Statement extends SqlReading {
 }
 
 /** The answer has a line with the names of the columns, and then one for each row. */
-export async function selectRows(served: Served, context: HttpContext): Promise<Answer> {
+export async function selectRows(served: Served, context: HttpContext): Promise<HttpAnswer> {
   const flags = { eachPartition: someFlag, describe: someFlag };
   const asked = await optionsOf(context, { ...fields, ...flags }, bodyBytesMax);
   const { sql, describe, eachPartition = asked.partition !== undefined } = asked;
@@ -112,7 +112,7 @@ export async function selectRows(served: Served, context: HttpContext): Promise<
   });
 }
 
-export async function planRows(served: Served, context: HttpContext): Promise<Answer> {
+export async function planRows(served: Served, context: HttpContext): Promise<HttpAnswer> {
   const asked = await optionsOf(context, fields, bodyBytesMax);
   return await withStatement(served, asked, async (statement) => {
     const { access, tools, ranges, version } = statement;
@@ -150,9 +150,9 @@ export async function planRows(served: Served, context: HttpContext): Promise<An
 /** Calls `run`, and again if the ranges in this node's map have changed while it ran. */
 export async function withStatement(
   served: Served,
-  asked: Asked,
-  run: (statement: Statement) => Promise<Answer>,
-): Promise<Answer> {
+  asked: StatementScope,
+  run: (statement: Statement) => Promise<HttpAnswer>,
+): Promise<HttpAnswer> {
   const { clock, closing } = served;
   const access = serviceFor(served, asked.service);
   const load = storageOf(access.versions.newest.definition)?.tools;

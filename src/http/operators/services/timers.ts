@@ -4,7 +4,7 @@
 import { must } from '../../../base/assert.ts';
 import { invalidArgument } from '../../../base/errors.ts';
 import { shownJson } from '../../../base/shown-json.ts';
-import { type Answer, jsonAnswer } from '../../../net/index.ts';
+import { type HttpAnswer, jsonAnswer } from '../../../net/index.ts';
 import type { OwnNode } from '../../../node/shared/api/node.ts';
 import type { HttpContext, Served } from '../../group.ts';
 import type { CancelledTimersJson } from '../json/upgrade.ts';
@@ -14,7 +14,7 @@ import { serviceFor } from './lookup.ts';
 /** Far longer than the name of any real command. The partition map keeps it. */
 const commandLengthMax = 256;
 
-export async function cancelTimers(served: Served, context: HttpContext): Promise<Answer> {
+export async function cancelTimers(served: Served, context: HttpContext): Promise<HttpAnswer> {
   const fields = { service: someText, command: someText, force: someFlag };
   const { service = '', command = '', force, signal } = await optionsOf(context, fields);
   checkCommand(served, { service, command, force });

@@ -17,7 +17,7 @@ import {
 import { nextTurn } from '../../../base/sleep.ts';
 import { cursorGone } from '../../../services/service/consumers.ts';
 import { deliveryLimits, hashRange } from '../../../services/service/deliveries.ts';
-import { passGaps, type Stretch } from '../../../services/service/journal-watermarks.ts';
+import { type PositionRange, passGaps } from '../../../services/service/journal-watermarks.ts';
 import {
   batchOf,
   failureOf,
@@ -347,7 +347,7 @@ async function exchange(
   {
     taken = [],
     isLast = false,
-  }: { readonly taken?: readonly Stretch[]; readonly isLast?: boolean },
+  }: { readonly taken?: readonly PositionRange[]; readonly isLast?: boolean },
 ): Promise<void> {
   const { pool, range, runner } = assignment;
   const { journals, leaseMs } = pool.subscription;

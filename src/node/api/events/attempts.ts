@@ -4,7 +4,7 @@
 import { pauseAfterAttempt } from '../../../base/backoff.ts';
 import { spanAt } from '../../../base/hash-spans.ts';
 import { type FailureReport, hashRange } from '../../../services/service/deliveries.ts';
-import type { Stretch } from '../../../services/service/journal-watermarks.ts';
+import type { PositionRange } from '../../../services/service/journal-watermarks.ts';
 import type { JournalRecord } from '../../../services/service/store.ts';
 import type { WorkSettings } from './subscribe-options.ts';
 import type { ReadPage } from './subscription.ts';
@@ -77,7 +77,7 @@ function attemptAt({ record, hash, id }: Task, { deliveries }: ReadPage): Handle
   };
 }
 
-export function stretchOf({ hash, record: { position } }: Task): Stretch {
+export function stretchOf({ hash, record: { position } }: Task): PositionRange {
   return { ...hashRange(hash), after: position - 1, through: position };
 }
 

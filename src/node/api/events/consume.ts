@@ -19,7 +19,7 @@ const restartMs = 1_000;
 /** Without `onError`, at most one error is logged in this time. */
 const logPauseMs = 10_000;
 
-export interface Work extends ConsumeSettings {
+export interface ConsumerContext extends ConsumeSettings {
   readonly access: ServiceAccess;
   readonly handler: (item: object) => unknown;
   /** Gives a name that no other subscription or assignment has. */
@@ -27,7 +27,7 @@ export interface Work extends ConsumeSettings {
 }
 
 /** As `EventMethods.consume`. */
-export async function consume(work: Work): Promise<void> {
+export async function consume(work: ConsumerContext): Promise<void> {
   const { access } = work;
   const { limits } = work.reading;
   const report = reporterOf(work);
@@ -47,7 +47,7 @@ export async function consume(work: Work): Promise<void> {
 }
 
 /** Ends only by throwing: the first error of an assignment, or ABORTED. Waits for all handlers. */
-async function runPool(work: Work, report: HandlerPool['report']): Promise<never> {
+async function runPool(work: ConsumerContext, report: HandlerPool['report']): Promise<never> {
   const { access, reading, handler, name, newRunner } = work;
   const ending = new AbortController();
   const given = reading.limits.signal;
@@ -122,7 +122,11 @@ function newAssignment(pool: HandlerPool, range: MachineRange, runner: string): 
   };
 }
 
-function reporterOf({ access, name: consumer, working: { onError } }: Work): HandlerPool['report'] {
+function reporterOf({
+  access,
+  name: consumer,
+  working: { onError },
+}: ConsumerContext): HandlerPool['report'] {
   const { owner, keys } = access;
   let quietUntilMs = Number.NEGATIVE_INFINITY;
   const log = (error: unknown): void => {

@@ -4,7 +4,7 @@
 
 import type { Spans } from '../../../base/hash-spans.ts';
 import type { FailureReport } from '../../../services/service/deliveries.ts';
-import type { Stretch } from '../../../services/service/journal-watermarks.ts';
+import type { PositionRange } from '../../../services/service/journal-watermarks.ts';
 import type { MachineRange } from '../routing/machine-keys.ts';
 import type { WorkSettings } from './subscribe-options.ts';
 import type { Subscription } from './subscription.ts';
@@ -36,11 +36,11 @@ export interface Assignment {
   /** Invariant: every record up to these positions is handled, or not for this consumer. */
   readonly done: Spans;
   /** The record that is being handled, by its hash. */
-  readonly running: Map<number, Stretch>;
+  readonly running: Map<number, PositionRange>;
   /** The failures that the partition has not been told yet, by hash. */
   readonly failures: Map<number, FailureReport>;
   /** The place in the pool that is reserved for the next handler. */
-  place: Place | undefined;
+  place: HandlerSlot | undefined;
   /** Whether the assignment has asked for a claim, which it must then end. */
   hasClaimed: boolean;
   /** When the assignment's last write to the partition began, on the monotonic clock. */
@@ -56,7 +56,7 @@ export interface Assignment {
 }
 
 /** The right to run one handler. A pool has `concurrency` places. */
-export interface Place {
+export interface HandlerSlot {
   readonly isSuspect: boolean;
 }
 
@@ -92,7 +92,7 @@ export function unreserve(assignment: Assignment): void {
   if (place !== undefined) free(assignment.pool, place);
 }
 
-export function free(pool: HandlerPool, { isSuspect }: Place): void {
+export function free(pool: HandlerPool, { isSuspect }: HandlerSlot): void {
   pool.usedCount -= 1;
   wakeNext(pool);
   if (!isSuspect) return;

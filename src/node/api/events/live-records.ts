@@ -11,7 +11,7 @@ import { waited } from '../../shared/index.ts';
 import type { MachineRange } from '../routing/machine-keys.ts';
 import type { ServiceAccess } from '../routing/service-access.ts';
 import { type Cursor, formatCursor, parseCursor } from './cursor.ts';
-import { type Place, type Step, type Steps, sharedItems } from './shared-reads.ts';
+import { type Step, type Steps, type SubscriptionPosition, sharedItems } from './shared-reads.ts';
 import type { SubscriptionSettings } from './subscribe-options.ts';
 import {
   adopt,
@@ -71,7 +71,7 @@ async function nextRange({ access, alarms, limits }: Subscription): Promise<Mach
   return range;
 }
 
-function placeOf(subscription: Subscription): Place {
+function placeOf(subscription: Subscription): SubscriptionPosition {
   const { key, refusals, from, limits, unbound } = subscription;
   const cursor = formatCursor(subscription.cursor);
   const beginning = unbound.some(({ value }) => value > 0) && [from, unbound];

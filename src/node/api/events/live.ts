@@ -43,7 +43,7 @@ export const liveLimits = {
 } as const;
 
 /** A query with its checked input. */
-interface Question {
+interface CheckedQuery {
   /** Equal for the questions that may share an answer. */
   readonly id: string;
   readonly name: string;
@@ -54,15 +54,15 @@ interface Question {
 
 /** The question that hides its caller, and the one that tells it. */
 interface Questions {
-  readonly common: Question;
-  readonly personal: () => Question;
+  readonly common: CheckedQuery;
+  readonly personal: () => CheckedQuery;
 }
 
 type Asking = WaitOptions & Pick<LiveOptions, 'caller'>;
 
 const optionTable = { ...limitsTable, caller: aCallerId };
 
-interface Asked {
+interface LiveQueryInput {
   readonly given: unknown;
   /** The input, if the schema has been run already. */
   readonly checked?: Parsed;
@@ -85,7 +85,7 @@ interface Reader {
 }
 
 /** A question with all its readers. */
-interface Shared extends Question {
+interface Shared extends CheckedQuery {
   readonly timeoutMs: number;
   readerCount: number;
   readonly waiting: Set<Reader>;
@@ -113,7 +113,7 @@ export function liveOf(
 /** As `liveOf`, but all readers get an answer as the same object, without a copy. */
 export function sharedAnswersOf(
   method: Method,
-  asked: Asked,
+  asked: LiveQueryInput,
   options: LiveOptions,
 ): AsyncGenerator<SharedAnswer, void> {
   const ask = (asking: Asking): Promise<Questions> => questionsOf(method, asked, asking);
@@ -128,7 +128,7 @@ export function valueIn(answer: SharedAnswer): unknown {
 /** The input is parsed once, because a schema may give another default each time. */
 async function questionsOf(
   method: Method,
-  { given, checked, checkAnswer }: Asked,
+  { given, checked, checkAnswer }: LiveQueryInput,
   { caller = method.caller, ...limits }: Asking,
 ): Promise<Questions> {
   const { access, name, operation } = method;
@@ -140,7 +140,7 @@ async function questionsOf(
   const text = valid(encodeValue, value);
   // A copy, because the caller may change its input afterwards.
   const input = { value: decodeValue(text) };
-  const questionOf = (who: string, asker: Method): Question => ({
+  const questionOf = (who: string, asker: Method): CheckedQuery => ({
     id: `${checkAnswer ? 'checked' : 'any'} ${who} ${name} ${text}`,
     name,
     key: operation.options?.key && key,
@@ -237,7 +237,7 @@ class LiveQueries {
   }
 
   /** @throws QUEUE_FULL */
-  #join(question: Question, timeoutMs: number): Shared {
+  #join(question: CheckedQuery, timeoutMs: number): Shared {
     const { readersMax } = liveLimits;
     if (this.#readerCount >= readersMax) {
       throw new KommanderError(

@@ -11,7 +11,7 @@ import { checkRetry, failedMessageOf } from '../messages/failed.ts';
 import type { MachineRange } from '../routing/machine-keys.ts';
 import { accessTo } from '../routing/service-access.ts';
 import type { Owner } from '../routing/typed-handles.ts';
-import { consume, type Work } from './consume.ts';
+import { type ConsumerContext, consume } from './consume.ts';
 import { failedEventOf, listFailed, settleFailed } from './failed-events.ts';
 import { Journals } from './journals.ts';
 import { itemsOf } from './live-records.ts';
@@ -58,7 +58,7 @@ export function eventMethods(ownerOf: () => Owner): EventMethods {
     async consume(machine, given, options) {
       const access = accessTo(ownerOf(), machine);
       if (typeof given !== 'function') throw badArgument('handler', given);
-      const handler = given as Work['handler'];
+      const handler = given as ConsumerContext['handler'];
       const settings = await consumeSettings(access, options);
       await consume({ ...settings, access, handler, newRunner });
     },

@@ -12,7 +12,7 @@ import { contentOf } from './items.ts';
 import type { SubscriptionSettings } from './subscribe-options.ts';
 
 /** Where a subscription stands. */
-export interface Place {
+export interface SubscriptionPosition {
   /** Equal for subscriptions that will get the same items, and the same errors. */
   readonly name: string;
   readonly cursor: string;
@@ -29,7 +29,7 @@ export interface PlacedRecord {
 /** The records of one page, and the place after them. */
 export interface Step {
   readonly records: readonly PlacedRecord[];
-  readonly place: Place;
+  readonly place: SubscriptionPosition;
 }
 
 /**
@@ -37,23 +37,23 @@ export interface Step {
  * tells how far the cursor has moved meanwhile, and `undefined` when the wait has ended.
  */
 export type Steps = (
-  place: Place,
+  place: SubscriptionPosition,
   signal: AbortSignal,
   onWait: (cursorNow: (() => string) | undefined) => void,
 ) => AsyncGenerator<Step, never>;
 
 /** The readings of one service on one node, by the names of their places. */
-const newReadings = (): Map<string, Reading> => new Map();
+const newReadings = (): Map<string, SharedReader> => new Map();
 
 export async function* sharedItems(
   access: ServiceAccess,
   { limits: { signal }, onBegun }: Pick<SubscriptionSettings, 'limits' | 'onBegun'>,
-  first: Place,
+  first: SubscriptionPosition,
   steps: Steps,
 ): AsyncGenerator<object, never> {
   const readings = partOf(access, newReadings);
   let [place, cursor] = [first, first.cursor];
-  let held: Reading | undefined;
+  let held: SharedReader | undefined;
   let isWaiting = false;
   const cursorOfWait = (): string | undefined =>
     isWaiting && held?.name === place.name ? held.cursorNow?.() : undefined;
@@ -61,7 +61,7 @@ export async function* sharedItems(
   try {
     for (;;) {
       const found = readings.get(place.name);
-      const reading = found ?? new Reading(readings, place, steps);
+      const reading = found ?? new SharedReader(readings, place, steps);
       // A reading that nobody was waiting for may hold an error whose cause is long gone.
       const isDoubtful = found !== undefined && found !== held && !found.isAsked;
       reading.hold();
@@ -90,19 +90,19 @@ export async function* sharedItems(
 }
 
 /** Reads the next page when a subscriber asks, and gives it to all who have asked by then. */
-class Reading {
+class SharedReader {
   /** The name of the place at which this reading stands. */
   name: string;
   /** Whether the next page is being read. */
   isAsked = false;
   cursorNow: (() => string) | undefined;
-  readonly #readings: Map<string, Reading>;
+  readonly #readings: Map<string, SharedReader>;
   readonly #steps: AsyncGenerator<Step, unknown>;
   readonly #ending = new AbortController();
   readonly #waits = new Set<Wait<Step>>();
   #holderCount = 0;
 
-  constructor(readings: Map<string, Reading>, place: Place, steps: Steps) {
+  constructor(readings: Map<string, SharedReader>, place: SubscriptionPosition, steps: Steps) {
     this.name = place.name;
     this.#readings = readings.set(place.name, this);
     this.#steps = steps(place, this.#ending.signal, (cursorNow) => {

@@ -15,11 +15,11 @@ import { isObject } from '../../../base/plain-object.ts';
 import type { Call } from '../../../services/call.ts';
 import { parsed } from '../../../services/commands/schema.ts';
 import {
-  type Asked,
   buildSpanOf,
   keyOf,
   refusedArgument,
   sameSince,
+  type UnparsedCall,
 } from '../../../services/service/calls.ts';
 import { leaseMsMax } from '../../../services/service/consumers.ts';
 import { deliveryLimits, hashRange } from '../../../services/service/deliveries.ts';
@@ -180,7 +180,7 @@ export async function subscriptionSettings(
 
 /** The query for the first items, and what another build's call would be made from. */
 export interface StateCall extends Call {
-  readonly asked: Asked;
+  readonly asked: UnparsedCall;
 }
 
 async function stateCall(

@@ -17,7 +17,7 @@ import {
 } from '../../../base/hash-spans.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import type { Call } from '../../../services/call.ts';
-import type { Answer } from '../../../services/instance.ts';
+import type { CallAnswer } from '../../../services/instance.ts';
 import { versionFailure } from '../../../services/service/apply-entry.ts';
 import { cursorGone } from '../../../services/service/consumers.ts';
 import { passGaps } from '../../../services/service/journal-watermarks.ts';
@@ -194,7 +194,7 @@ export async function* stateItems(
     // After a merge, the answer would repeat keys that an earlier part has had.
     if (!isUntouched(range)) subscription.cursor = emptyCursor();
     const input = { ...requestOf(subscription, range, true), call };
-    const read = await journals.read<[Page, Answer]>(
+    const read = await journals.read<[Page, CallAnswer]>(
       range,
       { name: '_state', input, caller },
       'linearizable',

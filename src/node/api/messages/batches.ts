@@ -9,7 +9,7 @@ import { advance, evenSpans, update } from '../../../base/hash-spans.ts';
 import { messageOf } from '../../../base/thrown.ts';
 import { hashEnd } from '../../../cluster/hash-ranges.ts';
 import { Failure, outcomeCodec } from '../../../services/commands/outcome.ts';
-import type { Answer } from '../../../services/instance.ts';
+import type { CallAnswer } from '../../../services/instance.ts';
 import { hashRange } from '../../../services/service/deliveries.ts';
 import { encodeRequest } from '../../../services/service/formats.ts';
 import {
@@ -138,7 +138,7 @@ async function askVersion(api: Api, relay: Relay, recipient: Recipient): Promise
   const { partitionId } = recipient;
   const options = { consistency: 'local', timeoutMs: api.settings.electionMs } as const;
   const { answer } = await query(api, () => partitionId, encodeRequest(versionCall, 0), options);
-  const version = (dataCodec.decode(answer) as Answer)[1] as number;
+  const version = (dataCodec.decode(answer) as CallAnswer)[1] as number;
   const { firstVersion = 0, command = '' } = recipient.early ?? {};
   recipient.version = Math.max(recipient.version, version);
   recipient.early = undefined;
@@ -199,7 +199,7 @@ function historyOf({ partition: { id, raft, applying } }: Relay): LogHistory {
   return { partitionId: id, terms };
 }
 
-interface Sending {
+interface AddressedBatch {
   readonly recipient: Recipient;
   readonly batch: Batch;
 }
@@ -208,7 +208,7 @@ interface Sending {
 async function write(
   api: Api,
   relay: Relay,
-  { recipient, batch }: Sending,
+  { recipient, batch }: AddressedBatch,
 ): Promise<CommitResult | undefined> {
   const { replicas, peers, settings } = api;
   // A silent leader must not hold the messages up for long, and a slow one must get enough time.
@@ -224,7 +224,11 @@ async function write(
 }
 
 /** @throws the failure of a batch that the receiver has not understood */
-function settle(api: Api, relay: Relay, sent: Sending & { readonly commit: CommitResult }): void {
+function settle(
+  api: Api,
+  relay: Relay,
+  sent: AddressedBatch & { readonly commit: CommitResult },
+): void {
   const { recipient, batch, commit } = sent;
   const { held, answered, reason } = reportIn(api, recipient, commit);
   for (const [at, message] of batch.messages.entries()) {

@@ -68,11 +68,11 @@ function isFinal(error: Error): boolean {
   return isKommanderError(error, 'ABORTED') || isKommanderError(error, 'NODE_CLOSED');
 }
 
-type Question = Addressed & Pick<SendingCommand, 'key' | 'index'>;
+type DeliveryRequest = Addressed & Pick<SendingCommand, 'key' | 'index'>;
 
-export const messagesTopic: Topic<Question, void, Api> = {
+export const messagesTopic: Topic<DeliveryRequest, void, Api> = {
   name: 'messages',
-  request: record<Question>({ ...addressed, key: text, index: whole }),
+  request: record<DeliveryRequest>({ ...addressed, key: text, index: whole }),
   response: nothing,
   isReadOnly: true,
   async answer(api, { partitionId, rangeVersion, timeoutMs, key, index }) {

@@ -1,7 +1,7 @@
 // Asks the state machine of a relay's partition for its unsent messages. The machine may be in
 // another thread.
 
-import type { Answer } from '../../../services/instance.ts';
+import type { CallAnswer } from '../../../services/instance.ts';
 import { encodeRequest } from '../../../services/service/formats.ts';
 import type { Parsed, Relayed } from '../../../services/service/message-formats.ts';
 import {
@@ -45,5 +45,5 @@ async function ask<Reply>(
   check();
   const bytes = await partition.machine?.query?.(encodeRequest(call, 0));
   check();
-  return JSON.parse((dataCodec.decode(bytes as Uint8Array) as Answer)[1] as string) as Reply;
+  return JSON.parse((dataCodec.decode(bytes as Uint8Array) as CallAnswer)[1] as string) as Reply;
 }

@@ -8,7 +8,7 @@ import { resultOf } from '../../../services/commands/outcome.ts';
 import type { Parsed } from '../../../services/commands/schema.ts';
 import type { CallOptions, RoutedCommit } from '../../shared/index.ts';
 import { checkedOptions, noOptions } from '../../shared/index.ts';
-import type { Ending } from '../state/sessions.ts';
+import type { ResultHandler } from '../state/sessions.ts';
 import { isOvertaken } from './build-calls.ts';
 import { CallTime } from './call-time.ts';
 import { withRetry, writeOptionsOf } from './command-options.ts';
@@ -63,7 +63,7 @@ export function writeParsed(
   given: unknown,
   input: unknown,
   options: CallOptions,
-  ending?: Ending,
+  ending?: ResultHandler,
 ): Promise<unknown> {
   const { access, operation } = method;
   const { direct } = access.owner;
@@ -91,7 +91,7 @@ export function writeParsed(
 }
 
 /** Counts the call, and gives its caller the result or the refusal. */
-function endingOf({ counter }: Method, startMs: number | undefined): Ending {
+function endingOf({ counter }: Method, startMs: number | undefined): ResultHandler {
   return {
     finish(commit) {
       const result = resultOf(commit.result);
@@ -102,9 +102,9 @@ function endingOf({ counter }: Method, startMs: number | undefined): Ending {
   };
 }
 
-async function ended(ending: Ending, writing: Promise<unknown>): Promise<unknown> {
+async function ended(ending: ResultHandler, writing: Promise<unknown>): Promise<unknown> {
   try {
-    return ending.finish((await writing) as Parameters<Ending['finish']>[0]);
+    return ending.finish((await writing) as Parameters<ResultHandler['finish']>[0]);
   } catch (error) {
     ending.noteFailure(error);
     throw error;

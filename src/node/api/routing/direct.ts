@@ -18,7 +18,7 @@ import type { HandleOptions, ReadOptions } from '../../shared/index.ts';
 import { nowMs, restMs, writeProbe } from '../../shared/index.ts';
 import { writeOnce } from '../sessions/pending-writes.ts';
 import type { Api } from '../state/context.ts';
-import type { Destination, Ending } from '../state/sessions.ts';
+import type { Destination, ResultHandler } from '../state/sessions.ts';
 
 export interface Direct {
   /**
@@ -30,7 +30,7 @@ export interface Direct {
     to: Destination,
     data: Uint8Array,
     options: HandleOptions | undefined,
-    ending: Ending | undefined,
+    ending: ResultHandler | undefined,
   ): Promise<unknown>;
   /**
    * @param send sends the query the ordinary way, if this node's replica cannot answer it

@@ -3,7 +3,7 @@
 import { KommanderError } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Call } from '../../../services/call.ts';
-import type { Answer } from '../../../services/instance.ts';
+import type { CallAnswer } from '../../../services/instance.ts';
 import { instanceOf } from '../../../services/machine.ts';
 import { encodeRequest } from '../../../services/service/formats.ts';
 import { needsCaller, throwUnpacked } from '../../../services/service/query-errors.ts';
@@ -16,7 +16,7 @@ import { answerIn } from './typed-handles.ts';
 interface Reply {
   readonly partitionId: PartitionId;
   readonly index: number;
-  readonly answer: Answer;
+  readonly answer: CallAnswer;
 }
 
 /**
@@ -62,7 +62,7 @@ async function send(
   return {
     partitionId,
     index,
-    answer: (await answerIn(answer, instanceOf(machine)?.checkHeap)) as Answer,
+    answer: (await answerIn(answer, instanceOf(machine)?.checkHeap)) as CallAnswer,
   };
 }
 

@@ -6,7 +6,7 @@ import { sleep } from '../../../base/sleep.ts';
 import type { Call } from '../../../services/call.ts';
 import { parsed } from '../../../services/commands/schema.ts';
 import { versionFailure } from '../../../services/service/apply-entry.ts';
-import { type Asked, callIn, keyOf } from '../../../services/service/calls.ts';
+import { callIn, keyOf, type UnparsedCall } from '../../../services/service/calls.ts';
 import { lastNumberOf } from '../../../services/service/versions.ts';
 import { type EarlyCall, versionRefusal } from '../../replica/index.ts';
 import type { CallOptions, ReadOptions, Route, WaitOptions } from '../../shared/index.ts';
@@ -141,7 +141,7 @@ async function versionWithRetries(
  */
 export async function queryInBuild(
   access: ServiceAccess,
-  asked: Asked,
+  asked: UnparsedCall,
   early: EarlyCall,
   options: WaitOptions,
 ): Promise<Call | undefined> {

@@ -9,7 +9,7 @@ import {
   type Outcomes,
   wasRefused,
 } from '../../../services/commands/recent-outcomes.ts';
-import type { Answer, Instance } from '../../../services/instance.ts';
+import type { CallAnswer, Instance } from '../../../services/instance.ts';
 import { encodeRequest } from '../../../services/service/formats.ts';
 import { dataCodec } from '../../../services/table/data-codec.ts';
 import type { KommanderNode, TypedEntry } from '../../shared/index.ts';
@@ -17,7 +17,7 @@ import type { KommanderNode, TypedEntry } from '../../shared/index.ts';
 /** Log indexes for which a feed does not ask again, after a question has failed. */
 const skippedCount = 256;
 
-interface Source {
+interface OutcomeSource {
   readonly node: KommanderNode;
   readonly partitionId: PartitionId;
   readonly instance: Instance<unknown> | undefined;
@@ -26,7 +26,7 @@ interface Source {
 
 /** The function is called with ascending indexes. */
 export function outcomeFinder(
-  source: Source,
+  source: OutcomeSource,
 ): (index: LogIndex) => Promise<TypedEntry<unknown>['outcome']> {
   let told = noOutcomes();
   return async (index) => {
@@ -38,12 +38,15 @@ export function outcomeFinder(
   };
 }
 
-async function asked({ node, partitionId, signal }: Source, index: LogIndex): Promise<Outcomes> {
+async function asked(
+  { node, partitionId, signal }: OutcomeSource,
+  index: LogIndex,
+): Promise<Outcomes> {
   const call = { name: '_outcomes', key: '', firstVersion: 1, lastVersion: 1, inputs: [index] };
   try {
     const options = { consistency: 'local', ...(signal && { signal }) } as const;
     const { answer } = await node.query(partitionId, encodeRequest(call, 0), options);
-    return (dataCodec.decode(answer) as Answer)[1] as Outcomes;
+    return (dataCodec.decode(answer) as CallAnswer)[1] as Outcomes;
   } catch (error) {
     // The machine may have no queries, and the leader may run an earlier release.
     if (!isKommanderError(error) || signal?.aborted) throw error;

@@ -5,7 +5,7 @@
 import { isKommanderError } from '../../../base/errors.ts';
 import { plainConstructor, type Unfinished } from '../../../base/plain-object.ts';
 import type { ProposalInput } from '../../../ports/state-machine.ts';
-import type { EntryPlace, Outcome, Receipt } from '../../replica/index.ts';
+import type { EntryPlace, Receipt, SessionOutcome } from '../../replica/index.ts';
 import { resultsThere, sessionExpired, timedOut } from '../../replica/index.ts';
 import type { RoutedCommit, WriteId, WriteRequest, WriteTrace } from '../../shared/index.ts';
 import { aborted, unpackResults } from '../../shared/index.ts';
@@ -135,7 +135,7 @@ class Group implements SentGroup {
   }
 
   /** For an outcome without a receipt. @throws SESSION_EXPIRED if there may have been one */
-  #checkNoEffect({ forgottenStamp }: Outcome): void {
+  #checkNoEffect({ forgottenStamp }: SessionOutcome): void {
     const { wasUncertain, hasMoved, partition } = this.#submission;
     if (wasUncertain && !(hasMoved && forgottenStamp < this.#id.stamp))
       throw sessionExpired(partition.id, 'the call took too long for sessionMs');
@@ -150,7 +150,10 @@ class Group implements SentGroup {
     return { ...receipt, results: await resultsThere(this.#api.replicas, partition, wanted) };
   }
 
-  #answerAll({ ownResults, isRecalled }: Outcome, { place, results: packed }: Receipt): void {
+  #answerAll(
+    { ownResults, isRecalled }: SessionOutcome,
+    { place, results: packed }: Receipt,
+  ): void {
     const { machine } = this.#submission.partition;
     // The last command has the index of the entry.
     let laterCount = 0;

@@ -4,7 +4,7 @@ import { list, record, text, whole } from '../../../base/codec.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/index.ts';
 import { retry, throwWithoutEffect, whenMisrouted } from '../../peers/index.ts';
-import type { Addressed, Outcome, Partition, Receipt } from '../../replica/index.ts';
+import type { Addressed, Partition, Receipt, SessionOutcome } from '../../replica/index.ts';
 import {
   addressed,
   callLeader,
@@ -54,7 +54,7 @@ async function decide(
   options: WaitOptions | undefined,
 ): Promise<{
   readonly partition: Partition;
-  readonly outcome: Outcome;
+  readonly outcome: SessionOutcome;
   readonly receipt: Receipt;
 }> {
   const checked = checkedOptions(options);

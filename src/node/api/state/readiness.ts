@@ -22,7 +22,7 @@ export interface CatchUp {
 }
 
 /** A partition whose other replicas may count on a vote that this node cannot give yet. */
-export interface Claim {
+export interface PendingVoter {
   /** The node had no replica when it started. Otherwise it has begun to get one since. */
   readonly isFromStart: boolean;
   /** Whether the other replicas count on the vote; undefined until they were asked. */
@@ -41,7 +41,7 @@ export interface Readiness {
   /** When the node began to run. */
   sinceTick: number | undefined;
   readonly catchUps: Map<PartitionId, CatchUp>;
-  readonly claims: Map<PartitionId, Claim>;
+  readonly claims: Map<PartitionId, PendingVoter>;
   /** The reads that are running. */
   readCount: number;
   /** When the peers are asked about `claims` next; infinite while they are being asked. */

@@ -20,7 +20,7 @@ export interface OwnSession {
 }
 
 /** Makes a caller's result of a commit, so that the caller needs no second promise. */
-export interface Ending {
+export interface ResultHandler {
   /** What it throws is the caller's error. */
   finish(commit: RoutedCommit): unknown;
   noteFailure(error: unknown): void;
@@ -36,7 +36,7 @@ export class SessionWrite implements Destination {
   /** Resolves with the commit, or with what `ending` makes of it. */
   declare readonly promise: Promise<unknown>;
   declare isAnswered: boolean;
-  declare ending: Ending | undefined;
+  declare ending: ResultHandler | undefined;
   declare private readonly probe: Probe;
   declare private readonly resolve: (result: unknown) => void;
   declare private readonly reject: (error: unknown) => void;

@@ -34,7 +34,7 @@ import { nodesOf } from '../../peers/index.ts';
 import { hasReplica, partitionOf } from '../../replica/index.ts';
 import type { PlacementOptions } from '../../shared/index.ts';
 import { areLabels, badArgument, labelsRule } from '../../shared/index.ts';
-import { type Found, findMembers } from '../members/member-lookup.ts';
+import { findMembers, type MembersWithLeader } from '../members/member-lookup.ts';
 import {
   changePartitions,
   changeWithNewPartitions,
@@ -205,7 +205,7 @@ export async function placedGoal(operation: Operation, goal: Goal): Promise<Plac
   // A choice is kept while its facts stay the same, so that the steps are those of the plan.
   const choices = new Map<PartitionId, { readonly facts: string; readonly roles: Goal['roles'] }>();
   const substitutes = new Set<NodeId>();
-  const rolesIn = (found: Found): Goal['roles'] => {
+  const rolesIn = (found: MembersWithLeader): Goal['roles'] => {
     const { partitionId, returning } = found;
     const { voters, learners } = lastingMembers(found);
     const placement = control.cluster.map.entries.get(partitionId)?.placement;

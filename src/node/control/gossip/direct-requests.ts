@@ -84,10 +84,10 @@ export interface NewcomerAnswer {
   readonly about: About;
 }
 
-export type Answer = MemberAnswer | NewcomerAnswer;
+export type DirectResponse = MemberAnswer | NewcomerAnswer;
 
 /** An answer, with the node that gave it. */
-export type Heard<Kind extends Answer = Answer> = Kind & {
+export type Heard<Kind extends DirectResponse = DirectResponse> = Kind & {
   readonly nodeId: NodeId;
   readonly askedAt: Endpoint;
 };
@@ -160,7 +160,7 @@ export function decodeRequest(bytes: Uint8Array): DirectRequest {
   }
 }
 
-export function encodeAnswer(answer: Answer): Uint8Array {
+export function encodeAnswer(answer: DirectResponse): Uint8Array {
   const writer = new ByteWriter();
   writer.uint8(formatVersion);
   writer.uint8(answerKinds.indexOf(answer.kind));
@@ -183,7 +183,7 @@ export function encodeAnswer(answer: Answer): Uint8Array {
 }
 
 /** As `decodeRequest`. @throws MalformedBytesError, WAL_VERSION */
-export function decodeAnswer(bytes: Uint8Array): Answer {
+export function decodeAnswer(bytes: Uint8Array): DirectResponse {
   const reader = readerOf(bytes);
   const kind = reader.choice(answerKinds);
   const pairs = reader.list(memberCountMax, () => [reader.text(), reader.text()] as const);

@@ -8,7 +8,7 @@ import type { RangeChange } from '../../../cluster/partition-map.ts';
 import { isJoining, memberNamed } from '../../../cluster/roster.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { partitionOf } from '../../replica/index.ts';
-import { type Found, findMembers } from '../members/member-lookup.ts';
+import { findMembers, type MembersWithLeader } from '../members/member-lookup.ts';
 import type { Goal } from '../members/partition-steps.ts';
 import { isCallable, type Operation } from '../operation.ts';
 import type { Control } from '../state/context.ts';
@@ -36,8 +36,8 @@ export async function alignment(
 }
 
 interface Sides {
-  readonly source: Found;
-  readonly target: Found;
+  readonly source: MembersWithLeader;
+  readonly target: MembersWithLeader;
 }
 
 function alignedRoles(control: Control, { source, target }: Sides): Map<NodeId, MemberRole> {

@@ -10,7 +10,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import { nodesOf } from '../../peers/index.ts';
 import { partitionOf } from '../../replica/index.ts';
 import { collectReports } from '../balance/reports.ts';
-import type { Found } from '../members/member-lookup.ts';
+import type { MembersWithLeader } from '../members/member-lookup.ts';
 import { changePartitions } from '../members/partition-steps.ts';
 import { backgroundOperation } from '../operation.ts';
 import type { Control } from '../state/context.ts';
@@ -25,7 +25,7 @@ export async function supplySource(
   voters: readonly NodeId[],
 ): Promise<void> {
   if (voters.length === 0) return;
-  const rolesIn = (source: Found): Map<NodeId, MemberRole> => {
+  const rolesIn = (source: MembersWithLeader): Map<NodeId, MemberRole> => {
     const members = [...source.voters, ...source.learners];
     const lacking = voters.filter((nodeId) => !members.includes(nodeId));
     return new Map(lacking.map((nodeId) => [nodeId, 'learner']));

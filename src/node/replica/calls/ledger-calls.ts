@@ -25,7 +25,7 @@ import { type LedgerAttempt, submitAttempt } from '../sessions/requests.ts';
 import { receiptCodec } from '../sessions/table-format.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import type { Outcome } from '../state/sessions.ts';
+import type { SessionOutcome } from '../state/sessions.ts';
 import { type Addressed, addressed, addressOf } from './remote.ts';
 import { checkServing } from './requests.ts';
 
@@ -34,7 +34,7 @@ export function askHere(
   replicas: Replicas,
   partition: Partition,
   attempt: LedgerAttempt,
-): Promise<Outcome> {
+): Promise<SessionOutcome> {
   checkOpen(replicas);
   checkServing(replicas, partition);
   return submitAttempt(replicas, partition, attempt);
@@ -44,7 +44,7 @@ export async function askThere(
   replicas: Replicas,
   partition: Partition,
   { payload, rangeVersion, limits }: LedgerAttempt,
-): Promise<Outcome> {
+): Promise<SessionOutcome> {
   const request = { ...addressOf(replicas, partition, rangeVersion, limits), bytes: payload.data };
   const outcome = await callLeader(replicas, partition, { topic: ledgerTopic, request, limits });
   const place = outcome.receipt?.place;
@@ -54,10 +54,10 @@ export async function askThere(
 
 type RemoteRequest = Addressed & { readonly bytes: Uint8Array };
 
-export const ledgerTopic: Topic<RemoteRequest, Outcome, Replicas> = {
+export const ledgerTopic: Topic<RemoteRequest, SessionOutcome, Replicas> = {
   name: 'ledger',
   request: record<RemoteRequest>({ ...addressed, bytes: block }),
-  response: record<Omit<Outcome, 'ownResults'>>({
+  response: record<Omit<SessionOutcome, 'ownResults'>>({
     receipt: optional(receiptCodec),
     isRecalled: flag,
     forgottenStamp: whole,

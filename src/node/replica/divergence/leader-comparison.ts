@@ -37,19 +37,19 @@ const outlinesMax = 24;
  * Why replicas are compared: at a checkpoint, some time after a write, or because somebody has
  * asked.
  */
-export type Occasion =
+export type ComparisonTrigger =
   | { readonly kind: 'checkpoint'; readonly index: LogIndex }
   | { readonly kind: 'write' }
   | { readonly kind: 'call' };
 
-interface Work {
+interface ComparisonContext {
   readonly replicas: Replicas;
   readonly partition: Partition;
   /** On the monotonic clock. */
   readonly deadlineMs: number;
 }
 
-type Wanted = Pick<SampleRequest, 'isOnlyIfSmall' | 'focus'>;
+type SampleOptions = Pick<SampleRequest, 'isOnlyIfSmall' | 'focus'>;
 
 interface Round {
   readonly index: LogIndex;
@@ -57,7 +57,10 @@ interface Round {
 }
 
 /** Compares the replicas of a partition that this node leads, and tells them the verdict. */
-export async function compareReplicas(work: Work, occasion: Occasion): Promise<Comparison> {
+export async function compareReplicas(
+  work: ComparisonContext,
+  occasion: ComparisonTrigger,
+): Promise<Comparison> {
   const { replicas, partition } = work;
   const nodeIds = replicaNodes(replicas, partition);
   const wanted = { isOnlyIfSmall: occasion.kind === 'write', focus: undefined };
@@ -75,7 +78,11 @@ export async function compareReplicas(work: Work, occasion: Occasion): Promise<C
   return { ...verdict, outcome, skipped };
 }
 
-async function verdictOf(work: Work, { index, samples }: Round, why: Occasion): Promise<Verdict> {
+async function verdictOf(
+  work: ComparisonContext,
+  { index, samples }: Round,
+  why: ComparisonTrigger,
+): Promise<Verdict> {
   const { id: partitionId } = work.partition;
   const taken = [...samples].flatMap(([nodeId, sample]) =>
     sample.kind === 'taken' ? { nodeId, ...sample } : [],
@@ -101,7 +108,10 @@ async function verdictOf(work: Work, { index, samples }: Round, why: Occasion): 
  * Follows the outlines of two replicas to the place where they differ. Writes go on meanwhile; if
  * one ends the difference, the path ends where the search has got to.
  */
-async function differingPath(work: Work, pair: readonly NodeId[]): Promise<string | undefined> {
+async function differingPath(
+  work: ComparisonContext,
+  pair: readonly NodeId[],
+): Promise<string | undefined> {
   if (work.partition.machine?.stateOutline === undefined) return undefined;
   let place: { readonly path?: string; readonly focus?: Uint8Array } = { focus: rootFocus };
   for (let count = 0; count < outlinesMax && place.focus !== undefined; count++) {
@@ -121,7 +131,11 @@ async function differingPath(work: Work, pair: readonly NodeId[]): Promise<strin
   return place.path;
 }
 
-async function sampleSoon(work: Work, nodeIds: readonly NodeId[], wanted: Wanted): Promise<Round> {
+async function sampleSoon(
+  work: ComparisonContext,
+  nodeIds: readonly NodeId[],
+  wanted: SampleOptions,
+): Promise<Round> {
   const { replicas, partition } = work;
   for (let attempt = 1; ; attempt++) {
     const { lastIndex: index } = partition.raft.log;
@@ -133,7 +147,7 @@ async function sampleSoon(work: Work, nodeIds: readonly NodeId[], wanted: Wanted
 }
 
 async function sampleAt(
-  work: Work,
+  work: ComparisonContext,
   nodeIds: readonly NodeId[],
   wanted: Omit<SampleRequest, 'partitionId'>,
 ): Promise<Round> {
@@ -144,7 +158,11 @@ async function sampleAt(
   return { index: request.index, samples: new Map(await Promise.all(askings)) };
 }
 
-async function ask(work: Work, nodeId: NodeId, request: SampleRequest): Promise<Sample> {
+async function ask(
+  work: ComparisonContext,
+  nodeId: NodeId,
+  request: SampleRequest,
+): Promise<Sample> {
   const { replicas, deadlineMs } = work;
   const isOwn = nodeId === replicas.settings.nodeId;
   for (let attempt = 0; ; attempt++) {

@@ -27,7 +27,7 @@ export const trailLimits = {
 const chunkBytes = 256;
 
 /** The outcomes of consecutive indexes. */
-export interface Stretch {
+export interface OutcomeRange {
   readonly fromIndex: LogIndex;
   readonly bytes: Uint8Array;
 }
@@ -141,8 +141,8 @@ function addChunk({ outcomes: all }: Replicas, trail: Chunk[], fromIndex: LogInd
 export function stretchesOf(
   trail: readonly Chunk[],
   { afterIndex, throughIndex }: { readonly afterIndex: LogIndex; readonly throughIndex: LogIndex },
-): Stretch[] {
-  const stretches: Stretch[] = [];
+): OutcomeRange[] {
+  const stretches: OutcomeRange[] = [];
   for (const chunk of trail) {
     const fromIndex = Math.max(chunk.fromIndex, afterIndex + 1);
     const count = Math.min(chunk.fromIndex + chunk.count, throughIndex + 1) - fromIndex;
@@ -162,7 +162,7 @@ export function outcomeAt(trail: readonly Chunk[], index: LogIndex): string | un
 }
 
 /** As `outcomeAt`. */
-export function outcomeIn(stretches: readonly Stretch[], index: LogIndex): string | undefined {
+export function outcomeIn(stretches: readonly OutcomeRange[], index: LogIndex): string | undefined {
   for (const stretch of stretches) {
     const offset = (index - stretch.fromIndex) * outcomeBytes;
     if (offset < 0 || offset + outcomeBytes > stretch.bytes.byteLength) continue;
@@ -173,6 +173,6 @@ export function outcomeIn(stretches: readonly Stretch[], index: LogIndex): strin
   return undefined;
 }
 
-export function viewOf({ bytes }: Stretch): DataView {
+export function viewOf({ bytes }: OutcomeRange): DataView {
   return new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }

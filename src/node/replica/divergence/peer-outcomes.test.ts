@@ -13,10 +13,10 @@ import {
   told,
 } from '../../../../test/support/compared-replica.ts';
 import { outcomesOf, stretchesOf } from './outcome-history.ts';
-import { type Answer, type Question, takeAnswer } from './peer-outcomes.ts';
+import { type OutcomesRequest, type OutcomesResponse, takeAnswer } from './peer-outcomes.ts';
 import type { DoubtFacts } from './stored-divergences.ts';
 
-interface Telling extends Partial<Answer & Question> {
+interface Telling extends Partial<OutcomesResponse & OutcomesRequest> {
   readonly peer?: string;
 }
 

@@ -14,17 +14,17 @@ import { differenceOf, isBinding, isWorse, weightOf } from './divergence-rules.t
 import { type Evidence, raiseDoubt, reviewDoubt } from './divergences.ts';
 import {
   isToldSuccess,
+  type OutcomeRange,
   outcomeAt,
   outcomeBytes,
   outcomeIn,
   outcomesOf,
-  type Stretch,
   stretchesOf,
   viewOf,
 } from './outcome-history.ts';
 import type { DoubtFacts } from './stored-divergences.ts';
 
-export interface Question {
+export interface OutcomesRequest {
   readonly partitionId: PartitionId;
   readonly afterIndex: LogIndex;
   readonly throughIndex: LogIndex;
@@ -32,11 +32,11 @@ export interface Question {
   readonly doubtIndex: LogIndex | undefined;
 }
 
-export interface Answer {
+export interface OutcomesResponse {
   readonly partitionId: PartitionId;
   /** The peer has no further outcomes up to this index, and will get none. */
   readonly throughIndex: LogIndex;
-  readonly stretches: readonly Stretch[];
+  readonly stretches: readonly OutcomeRange[];
   /** The peer's outcome at `doubtIndex`. */
   readonly doubtedOutcome: string | undefined;
   /** Present if the peer is fenced itself. */
@@ -47,8 +47,8 @@ export interface Answer {
 
 interface Reply {
   readonly peer: NodeId;
-  readonly question: Question;
-  readonly answer: Answer;
+  readonly question: OutcomesRequest;
+  readonly answer: OutcomesResponse;
 }
 
 export function takeAnswer(replicas: Replicas, partition: Partition, reply: Reply): void {
@@ -103,7 +103,11 @@ function hasBecomeEqual(replicas: Replicas, partition: Partition, peer: NodeId):
  * before its restart. Only the doubts of those peers still show that, and they end if this replica
  * gets a worse doubt. So this replica must note it.
  */
-function lacksForgotten({ settings }: Replicas, partition: Partition, answer: Answer): boolean {
+function lacksForgotten(
+  { settings }: Replicas,
+  partition: Partition,
+  answer: OutcomesResponse,
+): boolean {
   const { doubt, isChecked } = answer;
   if (!isChecked || !doubt?.isTold || !doubt.dissenters.includes(settings.nodeId)) return false;
   if (2 * doubt.dissenters.length > partition.raft.confState.voters.length) return false;

@@ -4,7 +4,7 @@
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { asError } from '../../../base/thrown.ts';
-import type { Answer, Instance, QueryLimits } from '../../../services/instance.ts';
+import type { CallAnswer, Instance, QueryLimits } from '../../../services/instance.ts';
 import { instanceOf } from '../../../services/machine.ts';
 import { versionFailure } from '../../../services/service/apply-entry.ts';
 import { readProbe, Wait } from '../../shared/index.ts';
@@ -90,7 +90,7 @@ function awaitAnswer(
   replicas: Replicas,
   partition: Partition,
   query: ReadableQuery,
-  { answer, limits }: { readonly answer: Promise<Answer>; readonly limits: QueryLimits },
+  { answer, limits }: { readonly answer: Promise<CallAnswer>; readonly limits: QueryLimits },
 ): void {
   const { caller } = query;
   const { applied } = partition.ranging;
@@ -113,7 +113,7 @@ function hasMoved(replicas: Replicas, partition: Partition, query: ReadableQuery
 function giveAnswer(
   { id: partitionId, versioning }: Partition,
   caller: QueryCaller,
-  answer: Answer,
+  answer: CallAnswer,
 ): void {
   if (answer.length > 1) return caller.resolve(answer[1]);
   // The ordinary way waits for the partition's first version, and asks another build again.

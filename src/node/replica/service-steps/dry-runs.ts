@@ -13,7 +13,7 @@ import { addPause, cancelPause } from '../pauses.ts';
 import type { Pause } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
 import { isUnusable, type Partition } from '../state/partition.ts';
-import type { Trial, Versioning } from '../state/service-steps.ts';
+import type { DryRun, Versioning } from '../state/service-steps.ts';
 import { codeIdAt, holdsWrites, reviewVersion } from '../versions/own-version.ts';
 import { inTurn, migrationKindOf } from './migration-cost.ts';
 
@@ -56,7 +56,7 @@ export const trialTopic: Topic<TrialRequest, boolean, Replicas> = {
  * passed trial must stay valid until all other replicas of all partitions have made their trials,
  * which run one at a time and each after a call from the leader.
  */
-export function validTrial(replicas: Replicas, partition: Partition): Trial | undefined {
+export function validTrial(replicas: Replicas, partition: Partition): DryRun | undefined {
   const { serviceSteps, partitions, settings } = replicas;
   const trial = lastTrialOf(partition);
   if (trial === undefined) return undefined;
@@ -68,13 +68,13 @@ export function validTrial(replicas: Replicas, partition: Partition): Trial | un
 }
 
 /** The most recent trial, unless its version has come to mean other code. */
-export function lastTrialOf({ versioning }: Partition): Trial | undefined {
+export function lastTrialOf({ versioning }: Partition): DryRun | undefined {
   const { trial, facts } = versioning ?? {};
   return trial && facts && trial.id === codeIdAt(facts, trial.version) ? trial : undefined;
 }
 
 /** Whether a trial can be repeated without taking much of the node's time. */
-export function isLongAgo(replicas: Replicas, { endedMs, durationMs }: Trial): boolean {
+export function isLongAgo(replicas: Replicas, { endedMs, durationMs }: DryRun): boolean {
   return nowMs(replicas) >= endedMs + failedFactor * (replicas.settings.electionMs + durationMs);
 }
 
@@ -125,7 +125,7 @@ function tryFromPause(
   const id = codeIdAt(versioning.facts, version);
   const triedIndex = (): LogIndex =>
     Math.max(partition.applying.lastApplied, partition.ranging.sinceIndex);
-  const note = (found: Pick<Trial, 'failure' | 'index' | 'durationMs'>): void => {
+  const note = (found: Pick<DryRun, 'failure' | 'index' | 'durationMs'>): void => {
     const trial = { ...found, version, id, endedMs: nowMs(replicas) };
     replicas.serviceSteps.trialsMs += costMs(replicas, trial) - costMs(replicas, versioning.trial);
     versioning.trial = trial;
@@ -167,7 +167,7 @@ function tryFromPause(
  * The time that a trial adds to a series of trials. After one that outlasts a tick, the leader may
  * need an election timeout to ask for the next.
  */
-function costMs({ settings }: Replicas, trial: Trial | undefined): number {
+function costMs({ settings }: Replicas, trial: DryRun | undefined): number {
   const durationMs = trial?.durationMs ?? 0;
   return durationMs > settings.tickMs ? durationMs + settings.electionMs : durationMs;
 }
@@ -182,7 +182,7 @@ async function verdictOf(
   replicas: Replicas,
   partition: Partition,
   version: number,
-): Promise<Pick<Trial, 'failure'> | undefined> {
+): Promise<Pick<DryRun, 'failure'> | undefined> {
   const { id: partitionId, machine } = partition;
   // This switch has stopped replicas although it had passed its trial. Another trial would prove
   // nothing, and might hang as the switch did.

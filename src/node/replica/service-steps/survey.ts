@@ -33,17 +33,17 @@ const askedMax = 1_024;
 /** Election timeouts of silence after which a member is taken to be down. */
 const downElections = 2;
 
-interface Question {
+interface SurveyRequest {
   readonly partitionIds: readonly PartitionId[];
   /** Whether a caller waits for the switch of these partitions. */
   readonly isAwaited: boolean;
 }
 
-export const versionsTopic: Topic<Question, readonly Facts[], Replicas> = {
+export const versionsTopic: Topic<SurveyRequest, readonly Facts[], Replicas> = {
   name: 'versions',
   room: 'upkeep',
   isReadOnly: true,
-  request: record<Question>({ partitionIds: list(whole, askedMax), isAwaited: flag }),
+  request: record<SurveyRequest>({ partitionIds: list(whole, askedMax), isAwaited: flag }),
   response: list(
     record<Facts>({
       partitionId: whole,
@@ -158,7 +158,7 @@ export async function survey(
     isAwaited = false,
     deadlineMs = Infinity,
     signal,
-  }: Partial<WaitLimits & Pick<Question, 'isAwaited'>> = {},
+  }: Partial<WaitLimits & Pick<SurveyRequest, 'isAwaited'>> = {},
 ): Promise<Survey> {
   const { peers, settings } = replicas;
   const members = await Promise.all(
@@ -262,7 +262,7 @@ function hasFrozen({ partitions }: Replicas, id: PartitionId, theirNewest: numbe
 async function askMember(
   replicas: Replicas,
   nodeId: NodeId,
-  { partitionIds, isAwaited, deadlineMs, signal }: WaitLimits & Question,
+  { partitionIds, isAwaited, deadlineMs, signal }: WaitLimits & SurveyRequest,
 ): Promise<Member['facts']> {
   if (peerLacks(replicas.peers, nodeId, 'services')) return undefined;
   const facts = new Map<PartitionId, CodeFacts>();

@@ -12,7 +12,7 @@ import { submitProposal } from '../proposals/proposals.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { LocalOrigin, Proposal } from '../state/proposals.ts';
-import type { Outcome } from '../state/sessions.ts';
+import type { SessionOutcome } from '../state/sessions.ts';
 
 export interface LedgerAttempt {
   readonly request: LedgerRequest | Expiry;
@@ -28,9 +28,13 @@ export function submitAttempt(
   replicas: Replicas,
   partition: Partition,
   { request, payload, rangeVersion, mayForward, limits }: LedgerAttempt,
-): Promise<Outcome> {
-  const { promise, resolve, reject } = Promise.withResolvers<Outcome>();
-  const wait = new Wait<CommitResult>(({ result }) => resolve(result as Outcome), reject, limits);
+): Promise<SessionOutcome> {
+  const { promise, resolve, reject } = Promise.withResolvers<SessionOutcome>();
+  const wait = new Wait<CommitResult>(
+    ({ result }) => resolve(result as SessionOutcome),
+    reject,
+    limits,
+  );
   if (wait.isSettled) return promise;
   const origin = new LocalOrigin(wait);
   const handling = { isBatch: false, mayForward, origin, rangeVersion, request };

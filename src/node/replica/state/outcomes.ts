@@ -106,7 +106,7 @@ export interface Outcomes {
 }
 
 /** @owner replica/divergence */
-export interface Exchange<Partition> {
+export interface OutcomeExchange<Partition> {
   /** The partitions about which the peer has yet to be asked. */
   readonly due: Set<Partition>;
   /** The call that is under way. It never rejects. */
@@ -120,7 +120,7 @@ export interface NodeOutcomes<Partition> {
   byteCount: number;
   /** The partitions that have new outcomes since the last exchange. */
   readonly changed: Set<Partition>;
-  readonly exchanges: Map<NodeId, Exchange<Partition>>;
+  readonly exchanges: Map<NodeId, OutcomeExchange<Partition>>;
   exchangeAtMs: number;
   /** The partitions that have a `doubt`. */
   readonly doubted: Set<Partition>;

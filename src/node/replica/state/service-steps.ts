@@ -106,7 +106,7 @@ export interface Versioning {
   /** The last switch that was applied since the start, or 0. @owner replica/versions */
   switchIndex: LogIndex;
   /** The most recent trial that has ended. */
-  trial: Trial | undefined;
+  trial: DryRun | undefined;
   /** The trial that is under way. */
   trying: Promise<void> | undefined;
   /**
@@ -122,7 +122,7 @@ export interface Versioning {
   demand?: { readonly version: number; readonly untilTick: number };
 }
 
-export interface Trial {
+export interface DryRun {
   readonly version: number;
   /** That of the version's code, since a build's number may go to another build. */
   readonly id: string | undefined;

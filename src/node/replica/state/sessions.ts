@@ -54,7 +54,7 @@ export interface TicketSighting {
 }
 
 /** What applying an entry tells the node that has proposed it. */
-export interface Outcome {
+export interface SessionOutcome {
   readonly receipt: Receipt | undefined;
   /** The receipt is that of an earlier entry. */
   readonly isRecalled: boolean;

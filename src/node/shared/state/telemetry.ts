@@ -3,17 +3,17 @@
 import type { DurationName } from '../api/metrics.ts';
 
 /** Is told once how a call has ended. Its methods never throw. */
-interface Ending {
+interface CallObserver {
   readonly succeed: (result: unknown) => void;
   readonly fail: (error: unknown) => void;
 }
 
-export interface Probe extends Ending {
+export interface Probe extends CallObserver {
   readonly trace: WriteTrace | undefined;
 }
 
 /** The span of a write, with the steps on its way. */
-export interface WriteTrace extends Ending {
+export interface WriteTrace extends CallObserver {
   routed(partitionId: number): void;
   forwarded(peer: string): void;
   appended(index: number, term: number): void;

@@ -12,7 +12,7 @@ import { timedPerTick, timedStride } from './probes.ts';
 /** What the meters need of a node, which may run in another thread than its callers. */
 export type Metering = Pick<Observed, 'settings' | 'telemetry' | 'node'> & Pick<Shared, 'meters'>;
 
-type Outcome = keyof OperationMeter['outcomes'];
+type OutcomeLabel = keyof OperationMeter['outcomes'];
 
 /** How many names of one machine have their own meters. Further ones share the meter `_OTHER`. */
 export const meteredNamesMax = 128;
@@ -97,7 +97,7 @@ function meterOf({ meters }: Metering, machine: string, wanted: string): Operati
 
 const refusalCodes: readonly string[] = ['COMMAND_REFUSED', 'REQUEST_REFUSED', 'INVALID_ARGUMENT'];
 
-function outcomeOf({ code, details }: Fault): Outcome {
+function outcomeOf({ code, details }: Fault): OutcomeLabel {
   if (code === 'COMMAND_FAILED') return details.bug === undefined ? 'refused' : 'bug';
   if (details.bug !== undefined) return 'bug';
   if (details.stoppedBy !== undefined) return 'failed';

@@ -4,7 +4,7 @@
 import type { Clock } from '../../../ports/clock.ts';
 
 /** A reading of both clocks of this process. */
-export interface Moment {
+export interface ClockReading {
   readonly monotonicMs: number;
   readonly wallMs: number;
 }
@@ -13,7 +13,7 @@ export interface Moment {
 const clockDriftMax = 0.05;
 const fastestToSlowest = (1 + clockDriftMax) / (1 - clockDriftMax);
 
-export function momentOf(clock: Clock): Moment {
+export function momentOf(clock: Clock): ClockReading {
   return { monotonicMs: clock.monotonicMs(), wallMs: clock.wallMs() };
 }
 
@@ -22,7 +22,7 @@ export function momentOf(clock: Clock): Moment {
  * stands still while a computer is suspended, and the wall clock may be set back, so the one that
  * has counted more is believed.
  */
-export function ageMs(clock: Clock, moment: Moment): number {
+export function ageMs(clock: Clock, moment: ClockReading): number {
   const monotonicMs = clock.monotonicMs() - moment.monotonicMs;
   const wallMs = clock.wallMs() - moment.wallMs;
   return Math.max(monotonicMs, wallMs) * fastestToSlowest;

@@ -1,7 +1,11 @@
 // The operations on keys in a batch: gets, puts, deletes, and groups of writes.
 
 import { errorFields } from '../../../base/http-errors.ts';
-import { batchLimits, type Operation, type Outcome } from '../../../client/protocol/batch.ts';
+import {
+  batchLimits,
+  type Operation,
+  type OperationOutcome,
+} from '../../../client/protocol/batch.ts';
 import { countAs } from '../../../http/batch.ts';
 import type { Fields } from '../../../http/fields.ts';
 import type { BatchOperations, BatchPart, HttpContext } from '../../../http/group.ts';
@@ -42,7 +46,7 @@ export function keyOperations(store: ServedKeys): BatchOperations {
   };
 }
 
-async function runGroup(batch: Batch, fields: Fields, part: BatchPart): Promise<Outcome> {
+async function runGroup(batch: Batch, fields: Fields, part: BatchPart): Promise<OperationOutcome> {
   const group = parseGroup(fields);
   countAs(batch.context, part, group.writes.length);
   const outcome = await writeGroup(batch.store, batch.context.caller, group);
@@ -50,7 +54,7 @@ async function runGroup(batch: Batch, fields: Fields, part: BatchPart): Promise<
   return { at: part.at, ...outcome };
 }
 
-async function runOne(batch: Batch, fields: Fields, { at }: BatchPart): Promise<Outcome> {
+async function runOne(batch: Batch, fields: Fields, { at }: BatchPart): Promise<OperationOutcome> {
   const operation = parseOperation(fields);
   const { op, key } = operation;
   batch.context.caller.check(op === 'get' ? 'read' : 'write', operation);
@@ -66,7 +70,7 @@ function write({ store, context }: Batch, operation: Operation): Promise<RoutedC
   return writeKey(store, commandOf(operation), scopedOptions(context.caller, operation.key, once));
 }
 
-function written(key: string, commit: RoutedCommit, at: number): Outcome {
+function written(key: string, commit: RoutedCommit, at: number): OperationOutcome {
   const index = versionOf(key, commit);
   if (typeof index !== 'number') return { at, error: errorFields(index) };
   const { partitionId: partition, term, timestamp, repeated = false } = commit;
@@ -78,7 +82,7 @@ function found(
   key: string,
   { partitionId: partition, stored }: KeyState,
   at: number,
-): Outcome {
+): OperationOutcome {
   if (stored === undefined) return { at, error: errorFields(keyNotFound(key, partition)) };
   const { index, term, value, expiry } = stored;
   const roomBytes = Math.min(batchLimits.valueBytesMax, batchLimits.bytesMax - batch.valueBytes);

@@ -6,7 +6,7 @@ import { decode, encode, flag } from '../../../base/codec.ts';
 import { invalidArgument } from '../../../base/errors.ts';
 import { leaseIdLength, leaseTtls } from '../../../client/protocol/lifetimes.ts';
 import type { HttpContext } from '../../../http/group.ts';
-import { type Answer, jsonAnswer, parseInteger, parseQuery } from '../../../net/index.ts';
+import { type HttpAnswer, jsonAnswer, parseInteger, parseQuery } from '../../../net/index.ts';
 import { leaseNotFound, releaseKeys } from '../leases/calls.ts';
 import type { LeaseCommand } from '../store/extended-command.ts';
 import { visitRanges } from '../store/key-partitions.ts';
@@ -18,7 +18,7 @@ import { parseLeaseId } from './parameters.ts';
 import type { ServedKeys } from './state.ts';
 
 /** A repeated request makes a second lease, which has no keys and ends by itself. */
-export async function grantLease(store: ServedKeys, context: HttpContext): Promise<Answer> {
+export async function grantLease(store: ServedKeys, context: HttpContext): Promise<HttpAnswer> {
   context.caller.checkWriter();
   const ttlMs = parseInteger('ttl-ms', parseQuery(context.query, ['ttl-ms'])['ttl-ms'], leaseTtls);
   if (ttlMs === undefined)
@@ -27,21 +27,21 @@ export async function grantLease(store: ServedKeys, context: HttpContext): Promi
   return answerOf(store, lease, await write(store, { kind: 'grant', lease, ttlMs }, context));
 }
 
-export async function renewLease(store: ServedKeys, context: HttpContext): Promise<Answer> {
+export async function renewLease(store: ServedKeys, context: HttpContext): Promise<HttpAnswer> {
   context.caller.checkWriter();
   const lease = leaseIn(context);
   if (!(await hasSwitched(store, lease, context))) throw leaseNotFound();
   return answerOf(store, lease, await write(store, { kind: 'renew', lease }, context));
 }
 
-export async function getLease(store: ServedKeys, context: HttpContext): Promise<Answer> {
+export async function getLease(store: ServedKeys, context: HttpContext): Promise<HttpAnswer> {
   const lease = leaseIn(context);
   const state = await findLease(store.node, lease, { signal: context.signal });
   return answerOf(store, lease, state);
 }
 
 /** It may be repeated. If it fails after its first step, the sweeps delete the keys. */
-export async function revokeLease(store: ServedKeys, context: HttpContext): Promise<Answer> {
+export async function revokeLease(store: ServedKeys, context: HttpContext): Promise<HttpAnswer> {
   context.caller.checkWriter();
   const lease = leaseIn(context);
   if (!(await hasSwitched(store, lease, context))) return jsonAnswer(200, { lease });
@@ -71,7 +71,7 @@ async function write(
 }
 
 /** @throws LEASE_NOT_FOUND */
-function answerOf(store: ServedKeys, lease: string, state: LeaseState | undefined): Answer {
+function answerOf(store: ServedKeys, lease: string, state: LeaseState | undefined): HttpAnswer {
   const { node } = store;
   if (state === undefined) throw leaseNotFound();
   const answer = jsonAnswer(200, { lease, ...state });

@@ -4,7 +4,7 @@ import { KommanderError } from '../../../base/errors.ts';
 import type { HttpContext } from '../../../http/group.ts';
 import { parseIdempotency, scopedOptions } from '../../../http/idempotency.ts';
 import type { RoutedCommit } from '../../../index.ts';
-import { type Answer, jsonAnswer, jsonOf, parseQuery } from '../../../net/index.ts';
+import { type HttpAnswer, jsonAnswer, jsonOf, parseQuery } from '../../../net/index.ts';
 import { keysOf, type Transaction } from '../store/extended-command.ts';
 import { readBytesMax, type TransactionResult } from '../store/transaction.ts';
 import { valueField } from '../watch/events.ts';
@@ -13,7 +13,7 @@ import type { ServedKeys } from './state.ts';
 import { parseTransaction } from './transaction-body.ts';
 import { commitTransaction } from './transaction-routing.ts';
 
-export async function runTransaction(store: ServedKeys, context: HttpContext): Promise<Answer> {
+export async function runTransaction(store: ServedKeys, context: HttpContext): Promise<HttpAnswer> {
   const { node } = store;
   const { caller, headers, signal } = context;
   const query = parseQuery(context.query, ['idempotency-age-ms']);

@@ -6,9 +6,9 @@ import { parseIdempotency, scopedOptions } from '../../../http/idempotency.ts';
 import { consistencyNames, parseConsistency, parseForward } from '../../../http/parameters.ts';
 import type { WriteOptions } from '../../../index.ts';
 import {
-  type Answer,
   errorAnswer,
   falsePrecondition,
+  type HttpAnswer,
   type Preconditions,
   parsePreconditions,
 } from '../../../net/index.ts';
@@ -27,13 +27,13 @@ interface WriteTerms {
 const writeNames = ['if-index', 'forward', 'idempotency-age-ms'] as const;
 const putNames = [...writeNames, 'ttl-ms', 'lease'] as const;
 
-export async function putValue(store: ServedKeys, context: HttpContext): Promise<Answer> {
+export async function putValue(store: ServedKeys, context: HttpContext): Promise<HttpAnswer> {
   const { key, ifIndex, lifetime, terms } = writeOf(store, context, putNames);
   const value = await context.readBody(keyValueLimits.valueBytesMax, 'value');
   return await writeCommand(store, { operation: 'put', key, value, ifIndex, lifetime }, terms);
 }
 
-export async function deleteValue(store: ServedKeys, context: HttpContext): Promise<Answer> {
+export async function deleteValue(store: ServedKeys, context: HttpContext): Promise<HttpAnswer> {
   const { key, ifIndex, terms } = writeOf(store, context, writeNames);
   return await writeCommand(store, { operation: 'delete', key, ifIndex }, terms);
 }
@@ -64,7 +64,7 @@ async function writeCommand(
   store: ServedKeys,
   command: KeyValueCommand,
   { preconditions, options }: WriteTerms,
-): Promise<Answer> {
+): Promise<HttpAnswer> {
   const { node } = store;
   const { key, operation, ifIndex } = command;
   const commit = await (preconditions === undefined
@@ -86,7 +86,7 @@ async function writeCommand(
   };
 }
 
-export async function getValue(store: ServedKeys, context: HttpContext): Promise<Answer> {
+export async function getValue(store: ServedKeys, context: HttpContext): Promise<HttpAnswer> {
   const { key, parameters } = parseKeyed(context, [...consistencyNames, 'forward']);
   context.caller.check('read', { key });
   const consistency = parseConsistency(parameters, 'linearizable');

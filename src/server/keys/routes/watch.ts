@@ -4,7 +4,7 @@ import type { KommanderError } from '../../../base/errors.ts';
 import { invalidArgument } from '../../../base/errors.ts';
 import { httpStatusOf, retryAfterSeconds } from '../../../base/http-errors.ts';
 import type { HttpContext } from '../../../http/group.ts';
-import { type Answer, parseChoice, parseQuery, type RequestHead } from '../../../net/index.ts';
+import { type HttpAnswer, parseChoice, parseQuery, type RequestHead } from '../../../net/index.ts';
 import { failureEvent } from '../watch/events.ts';
 import type { ServedKeys } from './state.ts';
 
@@ -14,7 +14,7 @@ const revisionBytesMax = 1_048_576;
 /** `x-accel-buffering` keeps nginx from collecting the events. */
 const headers = { 'content-type': 'text/event-stream', 'x-accel-buffering': 'no' };
 
-export async function watchKeys(store: ServedKeys, context: HttpContext): Promise<Answer> {
+export async function watchKeys(store: ServedKeys, context: HttpContext): Promise<HttpAnswer> {
   const { method, signal } = context;
   const query = parseQuery(context.query, ['prefix', 'from', 'list']);
   const wantsList = parseChoice('list', query.list, ['true', 'false']) === 'true';
@@ -44,7 +44,10 @@ export async function watchKeys(store: ServedKeys, context: HttpContext): Promis
  * An `EventSource` gives up for good at any status but 200, so a transient error is sent to it as
  * an event.
  */
-export function answerEventSource(error: KommanderError, request: RequestHead): Answer | undefined {
+export function answerEventSource(
+  error: KommanderError,
+  request: RequestHead,
+): HttpAnswer | undefined {
   const { accept = '', 'last-event-id': lastId } = request.headers;
   const isTransient = error.retryable || httpStatusOf[error.code] >= 503;
   if (!isTransient || !/\btext\/event-stream\b/i.test(accept)) return undefined;

@@ -12,7 +12,7 @@ export const readBytesMax = 1_048_576;
 export type Write = Exclude<Step, { readonly kind: 'get' }>;
 
 /** What a step has found. It is kept and sent as JSON. */
-export interface Found {
+export interface StepResult {
   /** The key's version before the step; 0 if there was no such key. A put does not look. */
   readonly index?: number;
   /** In base64; only for a get. */
@@ -26,7 +26,7 @@ export type TransactionResult =
       readonly outcome: 'succeeded' | 'failed';
       /** The version of its writes; 0 if it has changed nothing. */
       readonly index: number;
-      readonly found: readonly Found[];
+      readonly found: readonly StepResult[];
     }
   /** It would read more than `readBytesMax`, and has changed nothing. */
   | { readonly outcome: 'tooLarge'; readonly bytes: number };
@@ -48,7 +48,7 @@ export function planTransaction(
 ): { readonly writes: readonly Write[]; readonly result: TransactionResult } {
   const isSuccess = conditions.every((condition) => holds(state, condition));
   const written = new Map<string, Write>();
-  const found: Found[] = [];
+  const found: StepResult[] = [];
   let bytes = 0;
   for (const step of isSuccess ? success : failure) {
     const own = written.get(step.key);

@@ -10,7 +10,7 @@ import {
 } from '../../../../test/support/message-store.ts';
 import { allHashes, evenSpans } from '../../../base/hash-spans.ts';
 import { thresholds } from '../../../base/thresholds.ts';
-import type { Kept } from '../../commands/kept-cause.ts';
+import type { StoredValue } from '../../commands/kept-cause.ts';
 import { Failure } from '../../commands/outcome.ts';
 import { decodeValue } from '../formats.ts';
 import { addRecord } from '../journal.ts';
@@ -31,7 +31,7 @@ function receive(bank: MessageStore, messages: Relayed[], more: Partial<Batch> =
 
 const inputsOf = ({ runs }: MessageStore): string => runs.map(({ input }) => input).join();
 
-function refused(refusal: string, cause?: Kept): Failure {
+function refused(refusal: string, cause?: StoredValue): Failure {
   return new Failure({ code: 'COMMAND_REFUSED', message: 'no', details: { refusal }, cause });
 }
 

@@ -1,7 +1,7 @@
 // Applies the entries that deliver messages. A batch runs the messages that are above their marks
-// (`../message-watermarks.ts`) and then raises the marks, so a repeated batch does no harm. A message that
-// cannot run yet holds back only the later ones from the same hash. A message that fails is
-// answered, or kept as failed, in the same entry.
+// (`../message-watermarks.ts`) and then raises the marks, so a repeated batch does no harm. A
+// message that cannot run yet holds back only the later ones from the same hash. A message that
+// fails is answered, or kept as failed, in the same entry.
 
 import { assert } from '../../../base/assert.ts';
 import { type Spans, update } from '../../../base/hash-spans.ts';
@@ -12,8 +12,8 @@ import { keptCause } from '../../commands/kept-cause.ts';
 import { Failure } from '../../commands/outcome.ts';
 import { NotDataError } from '../../data/rows.ts';
 import type { Instance } from '../../instance.ts';
-import type { Occasion } from '../context.ts';
-import { type Failed, hashRange, type Scene } from '../deliveries.ts';
+import type { Invocation } from '../context.ts';
+import { type EntryContext, type Failed, hashRange } from '../deliveries.ts';
 import { encodeValue } from '../formats.ts';
 import { addRecord, blockerOf, boundsOf } from '../journal.ts';
 import {
@@ -34,11 +34,14 @@ import type { Timer } from '../store.ts';
 import { editedVersion } from '../versions.ts';
 import { addMessage, isFull } from './outgoing-messages.ts';
 
-export interface Arrival extends Scene {
+export interface Arrival extends EntryContext {
   readonly entry: CommittedEntry;
   readonly instance: Instance<object>;
   /** Runs a command as a timer is run. */
-  readonly run: (occasion: Occasion & { readonly entry: CommittedEntry }, cause: Timer) => unknown;
+  readonly run: (
+    occasion: Invocation & { readonly entry: CommittedEntry },
+    cause: Timer,
+  ) => unknown;
 }
 
 /**

@@ -6,7 +6,7 @@ import type { AnyDefinition } from '../../definition.ts';
 import type { Health, MachineFinding } from '../../health.ts';
 import { failedName, lostInRecovery, type Message } from '../message-formats.ts';
 import type { Version } from '../versions.ts';
-import { type Source, serviceNamed } from './outbox.ts';
+import { type OutboxSource, serviceNamed } from './outbox.ts';
 import { isFull } from './outgoing-messages.ts';
 
 /** A chain of messages counts as ended after this time without a further message. */
@@ -15,7 +15,7 @@ const chainPauseMs = 10_000;
 /** Adds to what the machine itself reports. Without messages it adds nothing. */
 export function withMessages(
   health: Health | undefined,
-  source: Source,
+  source: OutboxSource,
   { version, nowMs }: { readonly version: Version; readonly nowMs: number },
 ): Health | undefined {
   const { store, instance } = source;
@@ -79,7 +79,7 @@ export function withMessages(
  * have a key that differs from their name.
  * @param name empty for the service itself
  */
-function shownName({ instance, versions }: Source, name: string): string {
+function shownName({ instance, versions }: OutboxSource, name: string): string {
   const wanted = name || versions.newest.definition.name;
   for (const [key, machine] of instance.machines ?? []) {
     const { definition } = Object(machine) as { readonly definition?: AnyDefinition };

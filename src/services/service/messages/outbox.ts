@@ -57,7 +57,7 @@ export interface OutboxPage {
   readonly gone: readonly number[];
 }
 
-export interface Source {
+export interface OutboxSource {
   readonly store: ServiceStore;
   readonly versions: Versions;
   readonly instance: Instance<object>;
@@ -69,7 +69,7 @@ export interface Source {
  *   `PendingRequest` the parsed message, or null if it is gone
  * @throws TypeError
  */
-export async function outboxOf(source: Source, given: unknown): Promise<string> {
+export async function outboxOf(source: OutboxSource, given: unknown): Promise<string> {
   const { after, watched, pending } = Object(given) as OutboxRequest & Partial<PendingRequest>;
   if (pending !== undefined && isPlace(pending))
     return JSON.stringify((await pendingAt(source, pending)) ?? null);
@@ -82,7 +82,7 @@ function isPlace(place: RecordPlace): boolean {
   return isWhole(place?.position) && isKey(place.key);
 }
 
-function pageAfter(source: Source, { after, watched }: OutboxRequest): OutboxPage {
+function pageAfter(source: OutboxSource, { after, watched }: OutboxRequest): OutboxPage {
   const { store, versions } = source;
   const records: JournalRecord[] = [];
   let [length, isLast] = [0, true];
@@ -103,7 +103,10 @@ function pageAfter(source: Source, { after, watched }: OutboxRequest): OutboxPag
   };
 }
 
-function messagesIn(source: Source, records: readonly JournalRecord[]): OutboxPage['messages'] {
+function messagesIn(
+  source: OutboxSource,
+  records: readonly JournalRecord[],
+): OutboxPage['messages'] {
   const names = new Set(records.map(({ name }) => name));
   const services = new Map(Array.from(names, (name) => [name, serviceNamed(source, name)]));
   const all = records.map((record) => ({ ...messageIn(record), ...services.get(record.name) }));
@@ -117,7 +120,7 @@ function messagesIn(source: Source, records: readonly JournalRecord[]): OutboxPa
   });
 }
 
-async function pendingAt(source: Source, place: RecordPlace): Promise<Parsed | undefined> {
+async function pendingAt(source: OutboxSource, place: RecordPlace): Promise<Parsed | undefined> {
   const { store, schemas, instance } = source;
   const record = recordAt(store, place);
   if (record?.kind !== 'message') return undefined;
@@ -135,7 +138,7 @@ function messageIn({ name, position, key, data }: JournalRecord): Omit<Unparsed,
 }
 
 export function serviceNamed(
-  { versions: own, instance }: Source,
+  { versions: own, instance }: OutboxSource,
   name: string,
 ): { readonly receiver: Receiver; readonly versions: Versions } | undefined {
   const found = (versions: Versions, place: Pick<Receiver, 'machine'>) => {

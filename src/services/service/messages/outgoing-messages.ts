@@ -3,14 +3,18 @@
 // sender's key, and their positions only grow.
 
 import { Failure } from '../../commands/outcome.ts';
-import type { Scene } from '../deliveries.ts';
+import type { EntryContext } from '../deliveries.ts';
 import { addRecord, boundsOf } from '../journal.ts';
 import type { SentMessage } from '../message-formats.ts';
 import { noMessageMarks } from '../message-watermarks.ts';
 import type { ServiceStore } from '../store.ts';
 import type { Version } from '../versions.ts';
 
-export function addMessage(scene: Scene, key: string, { service, message }: SentMessage): void {
+export function addMessage(
+  scene: EntryContext,
+  key: string,
+  { service, message }: SentMessage,
+): void {
   const data = JSON.stringify({ ...message, timestamp: scene.entry.timestamp });
   addRecord(scene.store, scene, { key, kind: 'message', name: service, data });
 }

@@ -46,7 +46,7 @@ export interface StateMachineSubject<Machine extends StateMachine = StateMachine
 export type Rule = (name: string, body: (bench: Bench) => Promise<void>) => void;
 
 /** A machine under test, and what it has answered. */
-export interface Trial {
+export interface MachineUnderTest {
   readonly machine: StateMachine;
   /** Applies one batch; the results are checked to be one per entry, or none at all. */
   apply(entries: readonly CommittedEntry[]): Promise<void>;
@@ -59,7 +59,7 @@ export interface Trial {
 export interface Bench {
   readonly specimen: Specimen;
   /** A trial with a machine in its first state. */
-  trial(): Trial;
+  trial(): MachineUnderTest;
   /** The commands of this seed as committed entries, in fresh objects and buffers. */
   entries(placing?: Placing): CommittedEntry[];
   /** Other valid commands, at later places of the log. */
@@ -165,7 +165,7 @@ function drawEntries(
 export async function applied(
   bench: Bench,
   batches: readonly (readonly CommittedEntry[])[],
-): Promise<Trial> {
+): Promise<MachineUnderTest> {
   const trial = bench.trial();
   for (const batch of batches) await trial.apply(batch);
   return trial;

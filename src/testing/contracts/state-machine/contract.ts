@@ -19,12 +19,12 @@ import {
   applied,
   type Bench,
   benchOf,
+  type MachineUnderTest,
   type Rule,
   restoreOf,
   type StateMachineSubject,
   snapshotOf,
   sourceOf,
-  type Trial,
 } from './bench.ts';
 import { defineFigures } from './figures.ts';
 import { defineRanges } from './ranges.ts';
@@ -349,7 +349,10 @@ function garbled(bytes: Uint8Array, random: Random): Uint8Array {
  * Takes snapshots after no entry, after all entries, and at some places between. Each snapshot is
  * restored into a machine from `into`, which then applies the remaining entries.
  */
-async function tryCuts(bench: Bench, into: () => Trial | Promise<Trial>): Promise<void> {
+async function tryCuts(
+  bench: Bench,
+  into: () => MachineUnderTest | Promise<MachineUnderTest>,
+): Promise<void> {
   const whole = await applied(bench, [bench.entries()]);
   const count = bench.entries().length;
   const random = bench.random();
@@ -364,7 +367,7 @@ async function tryCuts(bench: Bench, into: () => Trial | Promise<Trial>): Promis
   }
 }
 
-async function expectEqual(actual: Trial, expected: Trial): Promise<void> {
+async function expectEqual(actual: MachineUnderTest, expected: MachineUnderTest): Promise<void> {
   assert.deepStrictEqual(actual.results, expected.results);
   assert.deepStrictEqual(await actual.state(), await expected.state());
 }

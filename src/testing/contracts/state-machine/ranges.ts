@@ -6,11 +6,11 @@ import { bytesOfSnapshot, snapshotDataOf } from '../../snapshot-bytes.ts';
 import {
   applied,
   type Bench,
+  type MachineUnderTest,
   otherFirstIndex,
   type Rule,
   restoreOf,
   snapshotOf,
-  type Trial,
 } from './bench.ts';
 import { digestOf } from './figures.ts';
 
@@ -70,7 +70,11 @@ export function defineRanges(rule: Rule): void {
 }
 
 /** The digest must equal that of a replica that has passed the split or merge by a snapshot. */
-async function checkDigest(bench: Bench, { machine }: Trial, which: string): Promise<void> {
+async function checkDigest(
+  bench: Bench,
+  { machine }: MachineUnderTest,
+  which: string,
+): Promise<void> {
   if (machine.stateDigest === undefined) return;
   const restored = bench.trial().machine;
   await restoreOf(restored, await snapshotOf(machine));
@@ -81,7 +85,11 @@ async function checkDigest(bench: Bench, { machine }: Trial, which: string): Pro
   );
 }
 
-async function expectSame(one: Trial, other: Trial, change: string): Promise<void> {
+async function expectSame(
+  one: MachineUnderTest,
+  other: MachineUnderTest,
+  change: string,
+): Promise<void> {
   assert.deepStrictEqual(await one.state(), await other.state(), `in ${change}`);
   const digests = [await digestOf(one.machine), await digestOf(other.machine)];
   assert.equal(digests[0], digests[1], `the digests of ${change} differ`);

@@ -104,7 +104,7 @@ export async function findForeignChange(
   return mistake;
 }
 
-interface Run {
+interface CommandRun {
   readonly name: string;
   /** Counts the runs of all commands. */
   readonly number: number;
@@ -122,7 +122,7 @@ interface RunWatcher {
 async function applyWatched(
   definition: AnyDefinition,
   entries: readonly CommittedEntry[],
-  before: (run: Run) => RunWatcher | undefined,
+  before: (run: CommandRun) => RunWatcher | undefined,
 ): Promise<void> {
   let count = 0;
   const commands = Object.entries<Operation>(definition.commands ?? {}).map(([name, command]) => {

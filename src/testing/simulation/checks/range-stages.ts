@@ -5,7 +5,7 @@ import { partOf } from '../../../base/parts.ts';
 import { storedVersion } from '../../../node/replica/ranges/fence.ts';
 import type { Partition } from '../../../node/replica/state/partition.ts';
 import type { RangeState } from '../../../node/shared/formats/snapshot-descriptor.ts';
-import { type Life, type Moment, rangesOf, tellMoment, type World } from '../world.ts';
+import { type FaultPoint, type Life, rangesOf, tellMoment, type World } from '../world.ts';
 
 interface Stage {
   readonly applied: RangeState;
@@ -28,7 +28,7 @@ export function noteStage(world: World, life: Life, partition: Partition): void 
   const where = { nodeId: life.seat.nodeId, partitionId };
   world.log.note('range', where, { ...applied, sinceIndex, isChanging, stored });
   if (former === undefined) return;
-  const tell = (moment: Moment): void => tellMoment(world, moment, partitionId, life);
+  const tell = (moment: FaultPoint): void => tellMoment(world, moment, partitionId, life);
   if (isChanging && !former.isChanging) tell('stepBegun');
   if (stored > former.stored) tell('stepStored');
   if (applied.isEmptied !== former.applied.isEmptied) {

@@ -99,7 +99,7 @@ type AnyOperation = SimulatedOperation<unknown, unknown, StateMachine>;
 type AnyRead = Extract<AnyOperation, { kind: 'read' }>;
 type AnyWorkload = SimulatedWorkload<unknown, unknown, StateMachine>;
 
-type Outcome<Value> =
+type ClientOutcome<Value> =
   | { readonly kind: 'done'; readonly value: Value }
   | { readonly kind: 'noEffect'; readonly code: string; readonly retryable: boolean }
   | { readonly kind: 'unknown' };
@@ -309,8 +309,8 @@ async function attempt<Value>(
   world: World,
   { random, home, isHomeOnly, way }: Turn<unknown> & { readonly way: Way },
   call: (node: KommanderNode, options: CallOptions, life: Life) => Promise<Value>,
-): Promise<Outcome<Value>> {
-  let outcome: Outcome<Value> = { kind: 'noEffect', code: 'no node', retryable: true };
+): Promise<ClientOutcome<Value>> {
+  let outcome: ClientOutcome<Value> = { kind: 'noEffect', code: 'no node', retryable: true };
   for (let count = 0; count < attemptsMax; count++) {
     const lives = openLives(world);
     if (lives.length > 0) {
@@ -341,17 +341,17 @@ function callOnce<Value>(
   random: Random,
   life: Life,
   call: (node: KommanderNode, options: CallOptions, life: Life) => Promise<Value>,
-): Promise<Outcome<Value>> {
+): Promise<ClientOutcome<Value>> {
   const timeoutMs = 1 + random.below(oneOf(random, [100, 1_000, 4_000]));
   const abort = random.below(50) === 0 ? new AbortController() : undefined;
   const abortMs = random.below(timeoutMs);
   const options = abort === undefined ? { timeoutMs } : { timeoutMs, signal: abort.signal };
   return new Promise((resolve, reject) => {
     // The request may wait in the socket of a paused process, or be lost with a process that dies.
-    const gone: Outcome<Value> = { kind: 'unknown' };
+    const gone: ClientOutcome<Value> = { kind: 'unknown' };
     life.end.then(() => resolve(gone), reject);
     const deadline = world.time.setTimer(timeoutMs + graceMs, () => resolve(gone));
-    const answered = (outcome: Outcome<Value>): void => {
+    const answered = (outcome: ClientOutcome<Value>): void => {
       deadline.cancel();
       resolve(outcome);
     };

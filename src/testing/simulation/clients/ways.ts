@@ -92,7 +92,7 @@ export async function writeBy(
   return { ...commit, partitionId };
 }
 
-export interface Reading {
+export interface ReadOutput {
   readonly partitionId: PartitionId;
   /** Undefined without a state machine. */
   readonly output: unknown;
@@ -102,8 +102,8 @@ export async function readBy(
   world: World,
   { way, node, life, options }: Visit<ReadOptions>,
   look: (machine: StateMachine) => unknown,
-): Promise<Reading> {
-  const readHere = (partitionId: PartitionId): Reading => {
+): Promise<ReadOutput> {
+  const readHere = (partitionId: PartitionId): ReadOutput => {
     const watched = life.machines.get(partitionId);
     return { partitionId, output: watched && look(watched.inner) };
   };

@@ -12,9 +12,9 @@ import { oneOf } from '../plan/options.ts';
 import type { LinkState } from '../platform/network.ts';
 import { restartLife } from '../processes/lives.ts';
 import {
+  type FaultPoint,
   type Life,
   leaderOf,
-  type Moment,
   type MomentListener,
   raftOf,
   type World,
@@ -105,7 +105,7 @@ const momentElections = 8;
 /** Calls `then` with the node that next reaches the moment, or with undefined after a timeout. */
 function atNext(
   world: World,
-  awaited: { readonly moment: Moment; readonly partitionId: PartitionId },
+  awaited: { readonly moment: FaultPoint; readonly partitionId: PartitionId },
   then: (nodeId: NodeId | undefined) => void,
 ): void {
   const end = (nodeId: NodeId | undefined): void => {

@@ -27,7 +27,7 @@ import {
 import { mergeRanges, moveReplicas, splitRange } from './range-changes.ts';
 import { isExpendable } from './rot.ts';
 
-interface Scene {
+interface AmbushTarget {
   readonly random: Random;
   readonly seat: Seat;
   readonly partitionId: PartitionId;
@@ -59,7 +59,7 @@ export function ambush(world: World, random: Random): void {
   else splitRange(world, random);
 }
 
-const strikes: Readonly<Record<string, (world: World, scene: Scene) => void>> = {
+const strikes: Readonly<Record<string, (world: World, scene: AmbushTarget) => void>> = {
   kill: (world, scene) => crash(world, scene, 'kill'),
   power: (world, scene) => crash(world, scene, 'power'),
   blackout(world, scene) {
@@ -90,7 +90,7 @@ const strikes: Readonly<Record<string, (world: World, scene: Scene) => void>> = 
   },
 };
 
-function crash(world: World, { random, seat }: Scene, kind: CrashKind): void {
+function crash(world: World, { random, seat }: AmbushTarget, kind: CrashKind): void {
   if (seat.life === undefined) return;
   endLife(world, seat.life, kind);
   beginLater(world, seat, random.below(2) === 0 ? random.below(20) : someMs(world, random));

@@ -15,9 +15,9 @@ import {
   insertRecord,
   lengthOf,
   type Page,
-  type Place,
   pageBytes,
   pageBytesMax,
+  type RecordLocation,
   recordsOf,
   removeRecord,
   resizeRecord,
@@ -80,7 +80,7 @@ export class KeyTable {
     unreachableTables.register(this, this.#index);
   }
 
-  find(key: string): Place | undefined {
+  find(key: string): RecordLocation | undefined {
     const page = pageAt(this.#index, pathOf(this.#index, key));
     if (page === undefined) return undefined;
     const position = findKey(page, probeOf(key));
@@ -95,7 +95,7 @@ export class KeyTable {
    * Visits the keys from `from` on, ascending, until `visit` returns false. It must not change the
    * table.
    */
-  scan(from: string, visit: (key: string, place: Place) => boolean): void {
+  scan(from: string, visit: (key: string, place: RecordLocation) => boolean): void {
     const cursor = this.cursor(from);
     for (let { key } = cursor; key !== undefined && visit(key, cursor); { key } = cursor)
       cursor.skip(1);
@@ -117,7 +117,7 @@ export class KeyTable {
   }
 
   /** Puts the record that `key` has in another table. */
-  copy(key: string, source: Place): void {
+  copy(key: string, source: RecordLocation): void {
     this.#announce(key);
     const byteLength = lengthOf(source.page, source.position);
     const { page, position } = this.#makeRoom(key, probeOf(key), byteLength);
@@ -183,7 +183,7 @@ export class KeyTable {
   }
 
   /** Gives the key a record of `byteLength` bytes, which the caller writes and counts. */
-  #makeRoom(key: string, probe: Probe, byteLength: number): Place {
+  #makeRoom(key: string, probe: Probe, byteLength: number): RecordLocation {
     // Each division leaves the key in a page with fewer records, and one record always fits.
     for (;;) {
       const path = pathOf(this.#index, key);
@@ -213,7 +213,7 @@ export class KeyTable {
   }
 
   /** A cut at either end makes an empty page for the new `key`. */
-  #divide(path: Path, cut: Place, key: string): void {
+  #divide(path: Path, cut: RecordLocation, key: string): void {
     const { page, position } = cut;
     const keyOf = (at: number): string =>
       at < 0 || at === page.count ? key : keyAt(page.segment.bytes, startOf(page, at));
@@ -242,14 +242,14 @@ export class KeyTable {
 }
 
 /** What a record holds. Its value is a copy. */
-export function storedOf({ page, position }: Place): StoredValue {
+export function storedOf({ page, position }: RecordLocation): StoredValue {
   return storedAt(page.segment.bytes, startOf(page, position));
 }
 
-export function versionOf(place: Place): number {
+export function versionOf(place: RecordLocation): number {
   return fieldsOf(place).index;
 }
 
-export function fieldsOf({ page, position }: Place): Fields {
+export function fieldsOf({ page, position }: RecordLocation): Fields {
   return fieldsAt(page.segment.bytes, startOf(page, position));
 }

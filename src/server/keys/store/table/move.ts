@@ -8,7 +8,7 @@ import type { KeyRange } from '../../../../index.ts';
 import type { StoredValue } from '../stored-value.ts';
 import { type Cursor, lowestOf } from './cursor.ts';
 import { absent, KeyTable, versionOf } from './key-table.ts';
-import { lengthOf, type Place } from './page.ts';
+import { lengthOf, type RecordLocation } from './page.ts';
 
 /** Keys and kept writes that a move handles in one turn of the event loop. */
 export const stepsPerTurn = 512;
@@ -74,7 +74,7 @@ export class TableMove {
     return Math.round(this.table.totals.bytes * (this.#former === undefined ? 1 : scale));
   }
 
-  find(key: string): Place | undefined {
+  find(key: string): RecordLocation | undefined {
     for (let at = this.#layers.length - 1; at >= 0; at--) {
       const written = this.#layers[at]?.writes.find(key);
       if (written !== undefined) return versionOf(written) === absent.index ? undefined : written;
@@ -85,7 +85,7 @@ export class TableMove {
   }
 
   /** Works like `KeyTable.scan`. */
-  scan(from: string, visit: (key: string, place: Place) => boolean): void {
+  scan(from: string, visit: (key: string, place: RecordLocation) => boolean): void {
     const written = this.#layers.map(({ writes }) => writes.cursor(from)).reverse();
     const moved = this.table.cursor(from);
     const former = this.#former;

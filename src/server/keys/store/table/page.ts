@@ -18,7 +18,7 @@ export interface Page extends Block {
 }
 
 /** Where a record is, until its table changes. */
-export interface Place {
+export interface RecordLocation {
   readonly page: Page;
   readonly position: number;
 }
@@ -76,7 +76,11 @@ export function countBelow(page: Page, key: Probe): number {
 }
 
 /** Adds a record of `byteLength` bytes, which the caller writes. */
-export function insertRecord({ page, position }: Place, { tag }: Probe, byteLength: number): void {
+export function insertRecord(
+  { page, position }: RecordLocation,
+  { tag }: Probe,
+  byteLength: number,
+): void {
   fit(page, pageBytes(page) + entryBytes + byteLength);
   const { words } = page.segment;
   const offset = startOf(page, position) - page.start;
@@ -89,7 +93,7 @@ export function insertRecord({ page, position }: Place, { tag }: Probe, byteLeng
 }
 
 /** Gives a record another length. The caller writes its bytes anew. */
-export function resizeRecord({ page, position }: Place, byteLength: number): void {
+export function resizeRecord({ page, position }: RecordLocation, byteLength: number): void {
   const addedBytes = byteLength - lengthOf(page, position);
   if (addedBytes > 0) fit(page, pageBytes(page) + addedBytes);
   if (addedBytes !== 0) shift(page, position + 1, addedBytes);
@@ -97,7 +101,7 @@ export function resizeRecord({ page, position }: Place, byteLength: number): voi
 }
 
 /** Removes a record that is not the only one. */
-export function removeRecord({ page, position }: Place): void {
+export function removeRecord({ page, position }: RecordLocation): void {
   shift(page, position + 1, -lengthOf(page, position));
   const last = entryOf(page, page.count - 1);
   page.segment.words.copyWithin(last + 1, last, entryOf(page, position));
@@ -106,7 +110,7 @@ export function removeRecord({ page, position }: Place): void {
 }
 
 /** Moves the records from a position on, which is not the first, to a new page. */
-export function splitPage(place: Place): Page {
+export function splitPage(place: RecordLocation): Page {
   const { page, position } = place;
   const upper = emptyPage();
   appendRecords(upper, place);
@@ -117,7 +121,7 @@ export function splitPage(place: Place): Page {
 }
 
 /** Copies the records of another page, from a position on, behind those of `target`. */
-export function appendRecords(target: Page, { page, position }: Place): void {
+export function appendRecords(target: Page, { page, position }: RecordLocation): void {
   const count = page.count - position;
   const byteLength = startOf(page, page.count) - startOf(page, position);
   fit(target, pageBytes(target) + byteLength + count * entryBytes);

@@ -10,7 +10,7 @@ import { oneOf } from '../../plan/options.ts';
 import { ViolationError } from '../../records/violation.ts';
 import { isFixed, type Life, leaderOf, raftOf, type World } from '../../world.ts';
 import { setAllLinks } from '../interventions.ts';
-import { type Scene, waitUntil } from './health.ts';
+import { type TrialContext, waitUntil } from './health.ts';
 
 const entryBytes = 1_000;
 /** Writes per election timeout. */
@@ -20,7 +20,7 @@ const stateBytes = 60_000;
 const speed = 1.5;
 const snapshotsMax = 2;
 
-export async function catchUp(world: World, scene: Scene): Promise<void> {
+export async function catchUp(world: World, scene: TrialContext): Promise<void> {
   const { trial, random, life } = scene;
   const { electionMs, applyMsMax, nodeSettings } = world.settings;
   const { trailingEntries = 0, checkpointEntries = 0 } = nodeSettings;
@@ -60,7 +60,7 @@ function followedIds(world: World, { host }: Life): PartitionId[] {
 
 async function fallBehindAndReturn(
   world: World,
-  { trial, life }: Scene,
+  { trial, life }: TrialContext,
   { leader, partitionId }: { readonly leader: Life; readonly partitionId: PartitionId },
 ): Promise<void> {
   const { nodeId } = life.seat;

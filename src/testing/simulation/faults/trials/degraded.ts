@@ -11,7 +11,7 @@ import { oneOf } from '../../plan/options.ts';
 import { healthyLink, type LaneFault } from '../../platform/network.ts';
 import { ViolationError } from '../../records/violation.ts';
 import { type Life, leaderOf, openLives, partitionIds, raftOf, type World } from '../../world.ts';
-import { type Scene, steadyLives, waitUntil } from './health.ts';
+import { steadyLives, type TrialContext, waitUntil } from './health.ts';
 
 /** What a fault leaves of the cluster. */
 interface Degradation {
@@ -26,7 +26,7 @@ interface Degradation {
 }
 
 /** @param slowMs how slow things become: between 1.5 and 8 election timeouts */
-type Onset = (world: World, scene: Scene, slowMs: number) => Degradation;
+type Onset = (world: World, scene: TrialContext, slowMs: number) => Degradation;
 
 /** Election timeouts that a write may take beyond the delay of the fault. */
 const writeElections = 12;
@@ -35,7 +35,7 @@ const backlogMax = 8;
 /** Rounds of writes before the verdict. */
 const roundsMin = 4;
 
-export async function degrade(world: World, scene: Scene): Promise<void> {
+export async function degrade(world: World, scene: TrialContext): Promise<void> {
   const { trial, random } = scene;
   const { electionMs } = world.settings;
   world.network.heal(healthyLink);
@@ -100,7 +100,7 @@ function termsOf(world: World): string {
 /** The write is a checkpoint, which works with every state machine. A failed one is repeated. */
 async function expectWrite(
   world: World,
-  { trial, random }: Scene,
+  { trial, random }: TrialContext,
   { id, state, delayMs, victim, swallowsWrites }: Degradation & { id: PartitionId; state: string },
 ): Promise<void> {
   const { time, settings } = world;
@@ -208,7 +208,7 @@ function backlogRounds({ settings: { clients, nodeSettings } }: World): number {
 /** @param next gives the length of each pause, and of the run that follows it */
 function keepPausing(
   world: World,
-  { trial }: Scene,
+  { trial }: TrialContext,
   life: Life,
   { firstMs, next }: { firstMs: number; next: () => readonly [number, number] },
 ): void {

@@ -11,7 +11,7 @@ import type { Trial } from '../../records/trial.ts';
 import { type Life, openLives, partitionIds, type World } from '../../world.ts';
 
 /** What the course of a trial works with. */
-export interface Scene {
+export interface TrialContext {
   readonly trial: Trial;
   readonly random: Random;
   /** The process that gets the fault. Every partition has a quorum without it. */

@@ -7,7 +7,7 @@ import { pause } from '../../clients/clients.ts';
 import { oneOf } from '../../plan/options.ts';
 import type { SicknessView } from '../../records/trial.ts';
 import { partitionIds, type World } from '../../world.ts';
-import { hasQuorumsWithout, type Scene, steadyLives, waitUntil } from './health.ts';
+import { hasQuorumsWithout, steadyLives, type TrialContext, waitUntil } from './health.ts';
 
 const sicknesses = ['diskStayedFull', 'diskHung', 'diskStayedSlow', 'machinesStalled'] as const;
 type Sickness = (typeof sicknesses)[number];
@@ -16,7 +16,7 @@ type Sickness = (typeof sicknesses)[number];
 const sickElections = 20;
 const sickElectionsMax = 200;
 
-export async function sickNode(world: World, scene: Scene): Promise<void> {
+export async function sickNode(world: World, scene: TrialContext): Promise<void> {
   const { trial, random, life } = scene;
   const { nodeId } = life.seat;
   const sickness = oneOf(random, sicknesses);
@@ -55,7 +55,7 @@ export async function sickNode(world: World, scene: Scene): Promise<void> {
   await pause(world, sickElections * world.settings.electionMs);
 }
 
-function afflict(world: World, { trial, life }: Scene, sickness: Sickness): void {
+function afflict(world: World, { trial, life }: TrialContext, sickness: Sickness): void {
   const { seat, stalls } = life;
   const { electionMs } = world.settings;
   if (sickness === 'diskStayedFull') seat.disk.state = 'full';

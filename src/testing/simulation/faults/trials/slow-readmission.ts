@@ -10,9 +10,12 @@ import type { World } from '../../world.ts';
 import { fleetChanges } from '../fleet-changes.ts';
 import { somePartition } from '../interventions.ts';
 import { mergeRanges, place, splitRange } from '../range-changes.ts';
-import { type Scene, waitUntil } from './health.ts';
+import { type TrialContext, waitUntil } from './health.ts';
 
-export async function slowReadmission(world: World, { trial, random }: Scene): Promise<void> {
+export async function slowReadmission(
+  world: World,
+  { trial, random }: TrialContext,
+): Promise<void> {
   const { fleet, ranges, settings } = world;
   if (fleet === undefined || ranges === undefined) return;
   fleetChanges.loseDisk(world, random);

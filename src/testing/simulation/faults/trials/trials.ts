@@ -9,12 +9,12 @@ import type { Trial } from '../../records/trial.ts';
 import { failRun, type World } from '../../world.ts';
 import { catchUp } from './catch-up.ts';
 import { degrade } from './degraded.ts';
-import { hasQuorumsWithout, type Scene, steadyLives, waitUntil } from './health.ts';
+import { hasQuorumsWithout, steadyLives, type TrialContext, waitUntil } from './health.ts';
 import { sickNode } from './sick-node.ts';
 import { slowReadmission } from './slow-readmission.ts';
 import { wrongClock } from './wrong-clock.ts';
 
-type Course = (world: World, scene: Scene) => Promise<void>;
+type Course = (world: World, scene: TrialContext) => Promise<void>;
 
 const ofRanges = ['splitRange', 'mergeRanges', 'createOrRemove', 'place'] as const;
 const ofPartitions = [...ofRanges, 'transfer', 'checkpoint'] as const;
@@ -72,7 +72,11 @@ function begin(world: World, companions: readonly FaultKind[]): Trial {
   return trial;
 }
 
-async function runCourse(world: World, scene: Omit<Scene, 'life'>, course: Course): Promise<void> {
+async function runCourse(
+  world: World,
+  scene: Omit<TrialContext, 'life'>,
+  course: Course,
+): Promise<void> {
   const { trial, random } = scene;
   const candidates = () =>
     steadyLives(world).filter(({ seat }) => hasQuorumsWithout(world, seat.nodeId));

@@ -7,11 +7,14 @@ import { oneOf } from '../../plan/options.ts';
 import { beginLife, endLife } from '../../processes/lives.ts';
 import { leaderOf, partitionIds, type Seat, type World } from '../../world.ts';
 import { transfer } from '../interventions.ts';
-import type { Scene } from './health.ts';
+import type { TrialContext } from './health.ts';
 
 const hourMs = 3_600_000;
 
-export async function wrongClock(world: World, { trial, random, life }: Scene): Promise<void> {
+export async function wrongClock(
+  world: World,
+  { trial, random, life }: TrialContext,
+): Promise<void> {
   const { seat } = life;
   const { electionMs } = world.settings;
   const byMs = oneOf(random, [-1, 1, 1]) * oneOf(random, [2, 8, 24 * 30]) * hourMs;
