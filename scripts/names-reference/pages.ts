@@ -26,7 +26,10 @@ const pageNames = [
 
 const mark = '<!-- Written by `npm run docs` from the declarations in src/. -->';
 
-const partsNote = 'The declarations above use these names, which cannot be imported.';
+const partsNote = [
+  'The declarations above use these names, which cannot be imported.',
+  'A type that this page names but does not describe is internal, and may change.',
+].join('\n');
 
 /** What a program imports, such as `kommander/wal/sqlite`, and the page that lists its names. */
 interface Entry {

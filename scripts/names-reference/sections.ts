@@ -45,7 +45,7 @@ export function describe(declared: Declared, name: string): readonly string[] {
   });
 }
 
-/** The declarations of the package that this one names. */
+/** The declarations of the package that this one names, except those marked `@internal`. */
 export function usedBy(declared: Declared): readonly Declared[] {
   const { module, statements } = declared;
   const nodes = statements.flatMap(publicNodes);
@@ -59,7 +59,12 @@ export function usedBy(declared: Declared): readonly Declared[] {
     if (name?.type !== 'Identifier' || parameters.includes(name.name)) return [];
     return lookUp(module, name.name) ?? [];
   });
-  return [...new Set(used)].filter((other) => other !== declared);
+  return [...new Set(used)].filter((other) => other !== declared && !isInternal(other));
+}
+
+/** The compiler needs such a type, but its contents are no promise to users. */
+function isInternal({ module, statements }: Declared): boolean {
+  return statements.some((each) => commentBefore(module, each)?.includes('@internal'));
 }
 
 function nameUsedAt(node: Node): Node | null {

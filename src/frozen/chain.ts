@@ -22,7 +22,7 @@ export interface Bundled {
   readonly definition: Partial<AnyDefinition>;
 }
 
-/** What the versions are made of. */
+/** What the versions are made of. @internal */
 export interface VersionParts {
   readonly record: VersionsRecord;
   /** By number. */

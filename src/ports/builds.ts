@@ -48,7 +48,11 @@ export interface BuildProposal {
   readonly migrations: readonly KnownMigration[];
 }
 
-/** What a node tells a machine, before the machine gets a state or an entry that depends on it. */
+/**
+ * What a node tells a machine, before the machine gets a state or an entry that depends on it.
+ *
+ * @internal
+ */
 export interface BuildNews {
   readonly space: number;
   readonly history: BuildHistory | undefined;

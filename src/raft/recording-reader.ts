@@ -33,7 +33,7 @@ export interface RecordedCycle {
   readonly steps: readonly RecordedStep[];
 }
 
-/** All that a replay needs, and the state in which it must end. */
+/** All that a replay needs, and the state in which it must end. @internal */
 export interface CoreRecord {
   readonly config: CoreConfig;
   readonly begin: CoreState;

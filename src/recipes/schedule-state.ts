@@ -39,6 +39,7 @@ export interface StoredSchedule {
   last: EndedRun | undefined;
 }
 
+/** @internal */
 export interface ScheduleView extends Readonly<Omit<StoredSchedule, 'runs'>> {
   readonly name: string;
   readonly running: readonly ScheduleRun[];

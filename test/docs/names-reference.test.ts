@@ -58,6 +58,17 @@ test('the reference shows the errors of a member, and leaves out private members
   assert.doesNotMatch(page, /_stock/);
 });
 
+test('the reference describes the parts of a public type, but stops at an internal one', () => {
+  const page = pageOf(`
+    interface Shelf { height: number }
+    /** @internal */
+    interface Stock { shelves: Shelf[] }
+    interface Price { cents: number }
+    /** Sells things. */
+    export interface Shop { stock: Stock; price: Price }`);
+  assert.deepEqual(page.match(/^### .*/gm), ['### interface Shop', '### interface Price']);
+});
+
 test('a deprecated alias links to its successor, which must exist', () => {
   const alias = '/** @deprecated Use `Price` of `kommander`. */\nexport type Cost = number;';
   assert.match(

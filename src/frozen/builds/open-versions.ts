@@ -11,7 +11,7 @@ import type { Image } from './library.ts';
 import { load, type Require } from './script.ts';
 import { BuildVersions } from './versions.ts';
 
-/** What `index.js` passes. */
+/** What `index.js` passes. @internal */
 export interface BuildsFolder {
   readonly url?: string | undefined;
   readonly builds: BuildsFile;

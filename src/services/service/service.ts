@@ -24,7 +24,9 @@ export type ServiceQueries<State> = Readonly<
   Record<string, (state: State, input: never, context: GivenToQuery) => unknown>
 >;
 
-/** Lets a test call a plain query function with a context of its own, without `refuse`. */
+/**
+ * Lets a test call a plain query function with a context of its own, without `refuse`. @internal
+ */
 type Testable<Queries> = Queries & {
   readonly [Name in keyof Queries]: Queries[Name] extends QueryWith<QueryContext>
     ? unknown

@@ -28,6 +28,7 @@ export interface StoreLock {
   unlock(): void;
 }
 
+/** @internal */
 export interface WriterLock extends StoreLock {
   /**
    * Takes the lock again if it was dropped. Throws if another process has it, or had it meanwhile.

@@ -133,6 +133,7 @@ const machine = defineMachine({
   previous: secondVersion,
 });
 
+/** @internal */
 type Inferred = typeof machine;
 
 /** The type of `workflowMachine`. The declarations of a module that exports it need this name. */

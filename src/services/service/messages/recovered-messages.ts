@@ -1,7 +1,7 @@
 // Applies what `kommander recover` has appended to a log: the messages that their senders have
-// forgotten, and that this partition may have lost. The marks of `../message-watermarks.ts` tell which ones it
-// has really lost. Those are kept as failed messages, because only an operator knows what was done
-// about them meanwhile.
+// forgotten, and that this partition may have lost. The marks of `../message-watermarks.ts` tell
+// which ones it has really lost. Those are kept as failed messages, because only an operator knows
+// what was done about them meanwhile.
 
 import type { AnyDefinition } from '../../definition.ts';
 import { encodeValue } from '../formats.ts';
