@@ -1,5 +1,5 @@
 // Reads a whole database on a connection of its own: to look for damage, and to make a copy that
-// has neither free pages nor remains of deleted rows.
+// has neither free pages nor remains of deleted rows. Most snapshots need no such copy (`pages`).
 
 import { statSync } from 'node:fs';
 import { sqliteCodeOf } from '../wal/directory/node-sqlite.ts';

@@ -5,6 +5,8 @@
 import { closeSync, fstatSync, ftruncateSync, openSync, statSync } from 'node:fs';
 import type { DatabaseSync } from 'node:sqlite';
 import { pathToFileURL } from 'node:url';
+import { MalformedBytesError } from '../base/bytes.ts';
+import { FreeKommanderError } from '../base/errors.ts';
 import { loadSqlite } from '../wal/directory/node-sqlite.ts';
 import type { Connection } from './connection.ts';
 import { checkPages, copyRowsTo, readerOf, shrinkable } from './copies.ts';
@@ -18,6 +20,7 @@ import {
   syncNames,
 } from './files.ts';
 import { damageError, isDamage, isFull, isLocked, isPassing } from './health.ts';
+import { checkedPages, type FrozenFile } from './pages/checked-pages.ts';
 import { isWriteLocked, lockLimits } from './write-lock.ts';
 
 export const walLimits = {
@@ -96,6 +99,8 @@ export class WriteAheadLog {
   #readingCount = 0;
   #isClosed = false;
   #areNamesSynced = false;
+  /** Whether `checkedPages` has refused the file. From then on, SQLite copies and checks it. */
+  #isSuspect = false;
   readonly #running = new Set<Promise<unknown>>();
   readonly #closing = new AbortController();
 
@@ -251,16 +256,20 @@ export class WriteAheadLog {
   /**
    * The database as a file whose pages were checked. The connection must not write before the first
    * piece is there.
+   *
+   * @throws PARTITION_BUSY the file had a flaw that is no damage; the next snapshot succeeds
    */
   async *snapshot(): AsyncGenerator<Uint8Array> {
     const end = await this.#turn();
     const files = this.#files;
     const { disk, path, scratchPath, copyPath } = files;
     let isWhole = true;
+    let descriptor = this.#file;
     let hasTurn = true;
     const endTurn = async (): Promise<void> => {
       if (!hasTurn) return;
       hasTurn = false;
+      if (descriptor !== this.#file) closeSync(descriptor);
       this.#unpin();
       await (isWhole ? Promise.resolve() : removeScratch(files)).finally(end);
     };
@@ -270,16 +279,23 @@ export class WriteAheadLog {
       yield new Uint8Array();
       // Another program reads an older state, which the file must keep. The reader has ours.
       if (!isWhole) await this.#track(() => loadSqlite().backup(reader, scratchPath));
+      const sourcePath = isWhole ? path : scratchPath;
+      if (!isWhole) descriptor = openSync(scratchPath, 'r');
       // Opened in this way, the file is read without the log.
-      const source = isWhole ? `${pathToFileURL(path).href}?immutable=1` : scratchPath;
-      if (await this.#tryCopy(source)) {
-        await endTurn();
-        yield* piecesAt(files, copyPath);
-        return;
-      }
-      await this.#track(() => checkPages(readerOf(files).copy, isWhole ? path : scratchPath));
+      const uri = `${pathToFileURL(sourcePath).href}?immutable=1`;
       const read: typeof disk.read = (...given) => this.#track(() => disk.read(...given));
-      yield* isWhole ? piecesOf({ read }, this.#file) : piecesAt(files, scratchPath);
+      const byteCount = fstatSync(descriptor).size;
+      const progress = yield* this.#tryPages({ uri, descriptor, byteCount, read });
+      if (progress === 'all') return;
+      const isCopied = await this.#tryCopy(uri);
+      if (!isCopied) await this.#track(() => checkPages(readerOf(files).copy, sourcePath));
+      if (progress === 'some')
+        throw new FreeKommanderError(
+          `the database ${path} gave no snapshot: its pages must be copied in another way; try again`,
+          { code: 'PARTITION_BUSY' },
+        );
+      if (isCopied) await endTurn();
+      yield* isCopied ? piecesAt(files, copyPath) : piecesOf({ read }, descriptor);
     } finally {
       await endTurn();
       await removeFile(files, copyPath);
@@ -355,6 +371,23 @@ export class WriteAheadLog {
   #fail(error: unknown): void {
     this.#connection.fail(error);
     this.listener?.failed();
+  }
+
+  /** @returns how much of the file it has given */
+  async *#tryPages(file: FrozenFile): AsyncGenerator<Uint8Array, 'none' | 'some' | 'all'> {
+    if (this.#isSuspect) return 'none';
+    let hasBegun = false;
+    try {
+      for await (const chunk of checkedPages(file)) {
+        hasBegun = true;
+        yield chunk;
+      }
+      return hasBegun ? 'all' : 'none';
+    } catch (error) {
+      if (!(error instanceof MalformedBytesError)) throw error;
+      this.#isSuspect = true;
+      return hasBegun ? 'some' : 'none';
+    }
   }
 
   /** @returns false if the pages must be sent as they are, mostly for lack of room */
