@@ -1,4 +1,4 @@
-// What does a node per core give? One node against several on this computer, both started by
+// What does a node per core give? One node against several on this host, both started by
 // `startNodes`, with one replica and the taught writes, in alternating rounds. Each node has 512
 // callers, which write either the keys that it holds, or any keys.
 //

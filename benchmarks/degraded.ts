@@ -146,7 +146,7 @@ async function measure(side: Side, directory: string, name: keyof typeof faults)
   const writers = Promise.all(cluster.urls.map(keepWriting));
   await Promise.all([writers, faults[name]({ side, cluster, links, signal })]);
   const gapsMs = timesMs.map((atMs, at) => (timesMs[at + 1] ?? performance.now()) - atMs);
-  // An orderly stop would wait for the faulty peers.
+  // A graceful shutdown would wait for the faulty peers.
   for (const pid of cluster.pids) signalIfRunning(pid, 'SIGKILL');
   return { writeCount: timesMs.length - 1, gapMs: Math.max(...gapsMs) };
 }

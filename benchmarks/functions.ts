@@ -1,5 +1,5 @@
-// How many functions does a lone call run on the leader and on the followers? The clocks stand
-// still, so the counts do not depend on the computer's speed.
+// How many functions does a single call run on the leader and on the followers? The clocks stand
+// still, so the counts do not depend on the host's speed.
 //
 //   npm run bench -- functions [--calls command,keyed,query] [--from leader,follower]
 //                              [--compare REF] [--durable] [--list]

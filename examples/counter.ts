@@ -1,4 +1,4 @@
-// A replicated counter. Three nodes (here in one process, usually on three computers) add the same
+// A replicated counter. Three nodes (here in one process, usually on three hosts) add the same
 // numbers in the same order. Acknowledged additions are on disk: run the program again, and the
 // total continues from there.
 //

@@ -1,4 +1,4 @@
-// `npm run fix`: what a program can mend: format, imports, simple lint, generated files, the lock
+// `npm run fix`: what a program can fix: format, imports, simple lint, generated files, the lock
 // file's gaps.
 
 import process from 'node:process';

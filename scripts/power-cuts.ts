@@ -115,7 +115,7 @@ function summaryOf(engine: string, { tally, writers }: Cluster, lostCount: numbe
 /**
  * This process goes on in a mount namespace of its own. The volumes are unmounted with its last
  * process, even when it is killed; and no other namespace has a copy of the mounts, which would
- * keep a dead volume from being read anew.
+ * keep a dead volume from being read again.
  */
 function enterNamespace(): void {
   if (process.getuid?.() !== 0) giveUp('this user is not root');

@@ -1,6 +1,6 @@
-// Bundles each program of `src/sqlite/programs` into a text, which a node gives to a child process
-// or a thread. A file would be missing once an application is bundled, and a bundler may rewrite a
-// function so that its own text needs the bundler's helpers.
+// Bundles each program of `src/sqlite/programs` into a string, which a node gives to a child
+// process or a thread. A file would be missing once an application is bundled, and a bundler may
+// rewrite a function so that its own text needs the bundler's helpers.
 
 import assert from 'node:assert/strict';
 import { buildSync } from 'esbuild';

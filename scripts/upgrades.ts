@@ -25,7 +25,11 @@ const {
   )
   .option('--writers <N>', 'clients that write new keys', positive, 2)
   .option('--think-ms <MS>', 'their pause after each write', positive, 200)
-  .option('--hold', 'clients ask for sessions, and --hold-generation must keep the way back', false)
+  .option(
+    '--hold',
+    'clients ask for sessions, and --hold-generation must keep a downgrade possible',
+    false,
+  )
   .parse()
   .opts<{
     from: string[];

@@ -1,4 +1,4 @@
-// `npm run verify`: the gate. It reads and judges, it mends nothing (`npm run fix` does); all steps
+// `npm run verify`: the gate. It reads and judges, it fixes nothing (`npm run fix` does); all steps
 // run, so that one look shows everything.
 
 import process from 'node:process';

@@ -1,6 +1,6 @@
 // What benchmarks read from their command lines: a wrong value is told, not replaced.
 
-/** The user can mend it, so its message says all. */
+/** The user can fix it, so its message says all. */
 export class UsageError extends Error {}
 
 /** Prints a `UsageError` without a stack, and rethrows others. */

@@ -134,7 +134,7 @@ async function start(
     cpuMs: () => children.reduce((sum, child) => sum + cpuMsOf(child), 0),
     diskBytes: () => children.reduce((sum, { pid }) => sum + diskBytesOf(Number(pid)), 0),
     async [Symbol.asyncDispose]() {
-      // A profile is written at an orderly end. That of etcd would wait for a new leader.
+      // A profile is written at a graceful shutdown. That of etcd would wait for a new leader.
       for (const child of children)
         child.kill(child.spawnfile === process.execPath ? 'SIGTERM' : 'SIGKILL');
       await Promise.all(ends);

@@ -72,7 +72,7 @@ async function startLoads(
 ): Promise<readonly NodeProcess[]> {
   const { operation, bytes, inFlight, duePerSecond } = asked;
   const mayForward = asked.caller === 'follower';
-  // Asked anew, because leadership may have moved during an earlier load.
+  // Asked again, because leadership may have moved during an earlier load.
   const leaders = await agreedLeaders(nodes);
   const all = Array.from({ length: asked.partitions }, (_, at) => at + 1);
   const byCaller = Map.groupBy(all, (partitionId) => {

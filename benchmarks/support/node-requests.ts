@@ -102,7 +102,7 @@ export interface NodeRequests {
   startLoad: { readonly request: LoadRequest; readonly reply: undefined };
   /**
    * Writes entries of so many bytes to the table of partition 1 at a steady rate; calls are counted
-   * anew.
+   * again.
    */
   startSteadyLoad: {
     readonly request: { readonly perSecond: number; readonly bytes: number };

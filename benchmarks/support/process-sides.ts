@@ -17,7 +17,7 @@ export interface Servers {
   diskBytes(): number;
 }
 
-/** The warm-up of a slow load, such as lone workflows, takes minutes on a slow disk. */
+/** The warm-up of a slow load, such as single workflows, takes minutes on a slow disk. */
 const roundMsMax = 600_000;
 
 /** What starts `support/NAME-process.ts`, until `stack` ends. */

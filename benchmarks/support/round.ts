@@ -51,7 +51,7 @@ type Counter = Exclude<keyof Reading, 'failures' | 'latencies'>;
 
 const pollMs = 20;
 const pollsMax = 1_000;
-/** A reading costs the nodes as much as a few lone calls. */
+/** A reading costs the nodes as much as a few single calls. */
 const countPollMs = 100;
 const countPollsMax = 6_000;
 

@@ -1,6 +1,6 @@
 // One process of the blog: a node of the cluster, and a web server that calls it.
 //
-//   node server.ts a    one of three on this computer
+//   node server.ts a    one of three on this host
 //   node server.ts      deployed, with the settings that settings.ts reads
 
 import type { Server } from 'node:http';

@@ -7,6 +7,7 @@ import type { PartitionMap } from '../cluster/partition-map.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import type { LogIndex } from '../raft/types.ts';
 import type { TakenCut } from './cuts.ts';
+import { type Expectation, guardedStore } from './destination.ts';
 import {
   type BackupRecord,
   type Base,
@@ -22,7 +23,6 @@ import { markOf, withMark } from './marks.ts';
 import type { Cut, KeptCut } from './memory.ts';
 import { getObject, newestSound, type Objects, putObject, unlessDamaged } from './objects.ts';
 import type { Origin } from './origin.ts';
-import { type Expectation, guardedStore } from './place.ts';
 import { type CutPlace, fromCut } from './spans.ts';
 import { newUploads, type Upload, type Uploads } from './uploads.ts';
 

@@ -1,8 +1,8 @@
 // What a node loads of this folder once it has the option `backup`.
 
+export { checkMark, fetchMark, isRefusal } from './destination.ts';
 export { withMark } from './marks.ts';
 export { newestSound } from './objects.ts';
 export { type BackupSettings, backupSettings } from './options.ts';
-export { checkMark, fetchMark, isRefusal } from './place.ts';
 export { type Findings, noFindings, restorableTimes } from './restorable-times.ts';
 export { startShipper } from './shipper.ts';

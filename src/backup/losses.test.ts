@@ -1,4 +1,5 @@
-// An object counts as lost only if the newest cut needs it, and the place is the right one.
+// An object counts as lost only if the newest recovery point needs it, and the place is the right
+// one.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -7,7 +8,7 @@ import { errorCodeOf } from '../base/thrown.ts';
 import { recordName } from './format.ts';
 import { confirmedLoss, findLoss, isTooLongToList, seemsWhole } from './losses.ts';
 
-/** The newest cut is in record 3, and needs the entries of record 2. */
+/** The newest recovery point is in record 3, and needs the entries of record 2. */
 async function threeRecords(): Promise<Drafting> {
   const rig = await begun();
   rig.cut([4, 4]);
@@ -32,7 +33,7 @@ test('an empty place is not whole, and has lost nothing', async () => {
   assert.equal((await findLoss(chain)) ?? (await confirmedLoss(chain, recordName(1))), undefined);
 });
 
-test('a damaged object is a loss if the newest cut needs it, and a sound one never', async () => {
+test('a damaged object is a loss if the newest recovery point needs it, and a sound one never', async () => {
   const { chain, store } = await threeRecords();
   const oldLayout = [...store.objects.keys()].find((name) => name.includes('layout')) ?? '';
   const needed = [recordName(2), chain.head?.layout ?? '', `${chain.bases.get(2)?.name}/0`];

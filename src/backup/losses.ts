@@ -1,24 +1,28 @@
-// Decides whether an object that the newest cut needs is really lost, or only seems so. The repair
-// costs new bases and a gap, so it must not begin because a volume was unmounted for a moment.
+// Decides whether an object that the newest recovery point needs is really lost, or only seems so.
+// The repair costs new bases and a gap, so it must not begin because a volume was unmounted for a
+// moment.
 
 import type { Chain, Head } from './chain.ts';
+import { checkPlace, newestSequence } from './destination.ts';
 import { recordsPrefix, sequenceIn } from './format.ts';
 import { getObject, listedOnce, type Objects, unlessDamaged } from './objects.ts';
-import { checkPlace, newestSequence } from './place.ts';
 import { RecordReader, wholeContent } from './record-reader.ts';
 import { missingObject, neededStates, tailSequence } from './retention.ts';
 
 /** Listing more unmerged records than this takes so many requests that only a sweep does it. */
 const unmergedMax = 4_000;
 
-/** Whether the newest cut needs too many unmerged records to list them at every check. */
+/**
+ * Whether the newest recovery point needs too many unmerged records to list them at every check.
+ */
 export function isTooLongToList({ origin }: Chain, head: Head): boolean {
   return head.sequence - tailSequence(head) > unmergedMax && !origin.mayMerge();
 }
 
 /**
- * Whether one listing of the whole place shows all that the newest cut needs, and no later record.
- * Listings are the main cost of an idle backup, and this listing replaces three others.
+ * Whether one listing of the whole place shows all that the newest recovery point needs, and no
+ * later record. Listings are the main cost of an idle backup, and this listing replaces three
+ * others.
  *
  * @returns undefined if one listing cannot tell
  */
@@ -37,7 +41,7 @@ async function isStateSound(objects: Objects, name: string): Promise<boolean> {
 }
 
 /**
- * Finds, with a few listings, an object that the newest cut needs and the store lacks.
+ * Finds, with a few listings, an object that the newest recovery point needs and the store lacks.
  *
  * @throws as `checkPlace`
  */
@@ -55,7 +59,8 @@ export async function findLoss(
  * Looks again after an object was not found. The place is checked before and after, so that an
  * unmounted volume does not pass for a lost object.
  *
- * @returns the name of an object that the newest cut really lacks, which need not be `name`
+ * @returns the name of an object that the newest recovery point really lacks, which need not be
+ * `name`
  * @throws as `checkPlace`
  */
 export async function confirmedLoss(
@@ -73,7 +78,10 @@ export async function confirmedLoss(
   return missing;
 }
 
-/** Whether the newest cut needs the object and it cannot be read. A listing shows no damage. */
+/**
+ * Whether the newest recovery point needs the object and it cannot be read. A listing shows no
+ * damage.
+ */
 async function isNeededAndUnread(objects: Objects, head: Head, name: string): Promise<boolean> {
   if (!name.startsWith(recordsPrefix))
     return neededStates(head).includes(name) && !(await isStateSound(objects, name));

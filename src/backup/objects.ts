@@ -343,7 +343,7 @@ function adviceFor(cause: unknown): string {
     return 'this process sees it read-only: add it to ReadWritePaths= of a systemd unit, or mount a volume there in a container';
   return isDenial(cause)
     ? 'only the user of the nodes may use their backup, so run as that user, or change the permissions'
-    : 'check that it can be reached, and has room';
+    : 'check that it can be reached, and has free space';
 }
 
 /** The error for an object that is missing, or is not what its name says. */

@@ -15,7 +15,7 @@ import { type OpenedStore, openStore } from './stores/open.ts';
 
 export interface BackupSettings extends OpenedStore {
   readonly keepMs: number;
-  /** The time between two cuts while there are writes. */
+  /** The time between two recovery points while there are writes. */
   readonly intervalMs: number;
   readonly heldBytesMax: number;
   readonly timeoutMs: number;

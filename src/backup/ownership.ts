@@ -9,10 +9,10 @@ import type { PartitionId } from '../ports/wal.ts';
 import { type Entry, type LogIndex, payloadOf } from '../raft/types.ts';
 import { timestampWallMs } from '../time/timestamp.ts';
 import { type Chain, type Head, isBehind } from './chain.ts';
+import { foreignError, placeError } from './destination.ts';
 import { lastCutSequence } from './format.ts';
 import { isMarked } from './marks.ts';
 import type { Cut, Gathered, KeptCut } from './memory.ts';
-import { foreignError, placeError } from './place.ts';
 import { RecordReader } from './record-reader.ts';
 
 /** How far from the end of a stored log a write is looked for, in entries. */

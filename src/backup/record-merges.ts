@@ -35,7 +35,7 @@ export const mergeLimits = {
   /**
    * How long the objects that a bundle replaces are kept. Deleting a record frees its number, under
    * which a deposed shipper could then write. After this time, that shipper checks the store before
-   * it writes, and stops (`fencedMsMax` in place.ts).
+   * it writes, and stops (`fencedMsMax` in destination.ts).
    */
   graceMs: 60_000,
 };

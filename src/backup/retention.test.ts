@@ -1,5 +1,5 @@
 // Retention gives up only cuts that are old by both clocks, deletes exactly what no kept cut needs,
-// and finds every object that the newest cut lacks. The records are written by hand.
+// and finds every object that the newest recovery point lacks. The records are written by hand.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -52,7 +52,7 @@ test('nothing is deleted if the first record or its layout cannot be read', asyn
   }
 });
 
-test('each object that the newest cut needs is missed, and no other', async () => {
+test('each object that the newest recovery point needs is missed, and no other', async () => {
   const records = [5, 6, 7, 8].map(recordName);
   const { objects, stored } = await storeWith(records);
   assert.equal(await missingObject(objects, head), undefined);

@@ -1,5 +1,6 @@
 // Decides which cuts are too old to keep, and deletes the objects that only they need. It also
-// checks that the store still has what the newest cut needs (docs/internals/backups.md#retention).
+// checks that the store still has what the newest recovery point needs
+// (docs/internals/backups.md#retention).
 
 import { assert } from '../base/assert.ts';
 import { listBundles, singleRecordsIn } from './bundles.ts';
@@ -50,13 +51,13 @@ function needlessRule(first: BackupRecord, bases: readonly Base[]): (name: strin
     (sequenceIn(name) ?? Infinity) < first.neededSequence && !named.has(name.replace(/\/\d+$/, ''));
 }
 
-/** The first record whose entries the newest cut needs. */
+/** The first record whose entries the newest recovery point needs. */
 export function tailSequence({ sequence, tails }: BackupRecord): number {
   return tails.reduce((min, { fromSequence }) => Math.min(min, fromSequence), sequence);
 }
 
 /**
- * An object that the newest cut needs, and the store lacks. It reads listings only.
+ * An object that the newest recovery point needs, and the store lacks. It reads listings only.
  * @throws BACKUP_STORE_FAILED, ABORTED
  */
 export async function missingObject(objects: Objects, head: Head): Promise<string | undefined> {
@@ -78,7 +79,7 @@ export async function missingObject(objects: Objects, head: Head): Promise<strin
   return at === -1 ? undefined : recordName(fromSequence + at);
 }
 
-/** The names of the layout and the pieces that the newest cut needs. */
+/** The names of the layout and the pieces that the newest recovery point needs. */
 export function neededStates(head: Head): string[] {
   return [head.layout, ...head.bases.flatMap(pieceNames)];
 }
@@ -104,7 +105,7 @@ export async function floorOf(chain: Chain, head: Head): Promise<CutPlace | unde
   const span = spans.findLast((each) => each.fromSequence <= cutSequence);
   const sequence = Math.min(cutSequence, span?.throughSequence ?? 0);
   if (sequence <= fromSequence) return undefined;
-  assert(sequence <= (spans.at(-1)?.throughSequence ?? 0), 'the newest cut is kept');
+  assert(sequence <= (spans.at(-1)?.throughSequence ?? 0), 'the newest recovery point is kept');
   const [first] = (await unlessDamaged(reader.get(sequence)))?.cuts ?? [];
   return first && { sequence, timeMs: first.timeMs };
 }

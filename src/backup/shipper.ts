@@ -10,13 +10,13 @@ import { messageOf } from '../base/thrown.ts';
 import { pause } from '../ports/pauses.ts';
 import { type Chain, type Head, isBehind, loadChain, rememberHead, tryAppend } from './chain.ts';
 import { type Cuts, forgetKnown, newCuts, recallCuts, takeNext } from './cuts.ts';
+import { checkPlace, isRefusal } from './destination.ts';
 import { confirmedLoss, findLoss, seemsWhole } from './losses.ts';
 import type { Gathered } from './memory.ts';
 import { damagedObject, type Objects } from './objects.ts';
 import type { BackupSettings } from './options.ts';
 import type { Origin } from './origin.ts';
 import { checkMayBegin, checkOwn } from './ownership.ts';
-import { checkPlace, isRefusal } from './place.ts';
 import { beginNeeded, draftRecord, hasEndedUpload, isRenewalDue } from './records.ts';
 import { freeRoom, keepUp } from './upkeep.ts';
 import { keepProbing, keepVerifying, type Reporting } from './verification.ts';
@@ -32,7 +32,7 @@ export interface Shipped {
   readonly failure: string | undefined;
   /** The failure will not pass by itself. */
   readonly isRefused: boolean;
-  /** The newest cut lacks an object. New bases are on their way. */
+  /** The newest recovery point lacks an object. New bases are on their way. */
   readonly isDamaged: boolean;
 }
 
@@ -76,7 +76,10 @@ const spareUploadsMax = 16;
 const failurePauseMs = 1_000;
 /** A loop that waits looks again after this time, even if nothing has woken it. */
 const sleepMsMax = 1_000;
-/** The time between two checks of the newest cut's objects. A loss must be reported within 30 s. */
+/**
+ * The time between two checks of the newest recovery point's objects. A loss must be reported
+ * within 30 s.
+ */
 const lookIntervalMs = 20_000;
 /** After being stuck for so long, old cuts are deleted although the newest record lists them. */
 const stuckMsMax = 10_000;

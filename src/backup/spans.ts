@@ -23,7 +23,7 @@ interface Joining {
   readonly changedMs: number | undefined;
   /** Whether the last span ends with the previous cut. */
   readonly isJoined: boolean;
-  /** The configured time between two cuts: the option `backup.interval`. */
+  /** The configured time between two recovery points: the option `backup.interval`. */
   readonly intervalMs: number;
 }
 

@@ -30,7 +30,7 @@ type Refuse = (what: string) => never;
 let lastFormat: { readonly zone: string; readonly format: Intl.DateTimeFormat } | undefined;
 
 /**
- * @param localZone for times without a zone. Default: that of this computer
+ * @param localZone for times without a zone. Default: that of this host
  * @returns milliseconds since 1970
  * @throws INVALID_OPTION of the option `at`
  */
@@ -121,8 +121,8 @@ function calendarTime(
   const dateMs = dateOf(words, todayMs, refuse);
   if (clock === undefined) refuse('is a whole day; add the time of day, such as 00:00 or 23:59:59');
   const timeMs = instantOf(dateMs + timeOfDay(clock, refuse), zone, refuse);
-  // A time in the future probably means another zone than this computer's. It would restore the
-  // newest cut, and with it the mistake that the restore is meant to undo.
+  // A time in the future probably means another zone than this host's. It would restore the
+  // newest recovery point, and with it the mistake that the restore is meant to undo.
   if (timeMs > nowMs && (words.length === 0 || (offset ?? name) === undefined))
     refuse(
       `is still to come: ${understoodText(timeMs, nowMs, localZone)}; give the date and the zone`,

@@ -27,7 +27,7 @@ test('a full store is freed of the cuts beyond `keep`, and of no others', async 
   assert.deepEqual(script.told, []);
 });
 
-test('while the newest cut lacks an object, no older cut is given up or deleted', async () => {
+test('while the newest recovery point lacks an object, no older cut is given up or deleted', async () => {
   using backup = await overdue();
   const { script, store, shipper } = backup;
   const { chain } = shipper;

@@ -16,7 +16,7 @@ const attemptsMax = 3;
 /**
  * Runs until the signal of the chain's objects is aborted, and never rejects.
  *
- * @param onMissing is called with the name of a lost object that the newest cut needs
+ * @param onMissing is called with the name of a lost object that the newest recovery point needs
  */
 export async function keepUp(chain: Chain, onMissing: (name: string) => void): Promise<void> {
   const { origin, keepMs } = chain;
@@ -34,7 +34,8 @@ export async function keepUp(chain: Chain, onMissing: (name: string) => void): P
     const firstSequence = chain.floor?.sequence ?? head.spans[0]?.fromSequence;
     if (firstSequence !== undefined) await deleteBefore(objects, firstSequence);
     const missing = await missingObject(objects, head);
-    // While the newest cut cannot be restored, no further cut is given up: only older ones work.
+    // While the newest recovery point cannot be restored, no further cut is given up: only older
+    // ones work.
     if (missing !== undefined) onMissing(missing);
     else {
       const floor = await floorOf({ ...chain, objects }, head);

@@ -1,6 +1,6 @@
-// Reads back what the newest cut needs. A listing shows that an object is there, but not that it
-// is sound or that the store gives it, and one such object makes every cut useless until there are
-// new bases (docs/internals/backups.md#the-place).
+// Reads back what the newest recovery point needs. A listing shows that an object is there, but not
+// that it is sound or that the store gives it, and one such object makes every cut useless until
+// there are new bases (docs/internals/backups.md#the-place).
 
 import { isKommanderError, type KommanderError } from '../base/errors.ts';
 import { pause } from '../ports/pauses.ts';
@@ -36,8 +36,8 @@ export interface Reporting {
 }
 
 /**
- * Reads all that the newest cut needs, again and again. Runs until the signal of the chain's
- * objects is aborted, and never rejects.
+ * Reads all that the newest recovery point needs, again and again. Runs until the signal of the
+ * chain's objects is aborted, and never rejects.
  */
 export async function keepVerifying(chain: Chain, reporting: Reporting): Promise<void> {
   const { clock, signal } = chain.objects;

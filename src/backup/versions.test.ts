@@ -1,5 +1,5 @@
-// Which versions of a service the cuts of a backup need, and how the newest cut stops needing old
-// ones.
+// Which versions of a service the cuts of a backup need, and how the newest recovery point stops
+// needing old ones.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

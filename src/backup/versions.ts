@@ -1,6 +1,6 @@
-// Keeps the newest cut restorable with the deployed code. A restore replays from a base, and so
-// needs the version of the service that the base has. After a switch of versions, the shipper
-// renews the bases, and until then it tells the cluster which versions the cuts still need.
+// Keeps the newest recovery point restorable with the deployed code. A restore replays from a base,
+// and so needs the version of the service that the base has. After a switch of versions, the
+// shipper renews the bases, and until then it tells the cluster which versions the cuts still need.
 
 import { isDeepStrictEqual } from 'node:util';
 import type { PartitionId } from '../ports/wal.ts';

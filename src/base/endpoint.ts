@@ -62,7 +62,7 @@ export function formatEndpoint(parts: EndpointParts): string {
   return parts.host.includes(':') ? `[${parts.host}]:${parts.port}` : `${parts.host}:${parts.port}`;
 }
 
-/** Whether the text of the host alone shows that only this computer can reach it. */
+/** Whether the text of the host alone shows that only this host can reach it. */
 export function isLoopbackHost(host: string): boolean {
   return (
     host.toLowerCase() === 'localhost' ||
@@ -72,7 +72,7 @@ export function isLoopbackHost(host: string): boolean {
 }
 
 /**
- * Whether a valid endpoint stands for all addresses of a computer: a node can listen there, but
+ * Whether a valid endpoint stands for all addresses of a host: a node can listen there, but
  * cannot be called.
  */
 export function isWildcardEndpoint(endpoint: string): boolean {
@@ -129,9 +129,9 @@ function isIpv6Address(host: string): boolean {
 
 const listenAdvice: Readonly<Record<string, string>> = {
   EADDRINUSE: 'the port is in use: stop the other program, or choose another port',
-  EADDRNOTAVAIL: 'this computer has no such address: choose one of its own, or 0.0.0.0 for all',
+  EADDRNOTAVAIL: 'this host has no such address: choose one of its own, or 0.0.0.0 for all',
   EACCES: 'this process may not listen there: choose a port above 1023',
-  ENOTFOUND: 'the name has no address: use an address of this computer',
+  ENOTFOUND: 'the name has no address: use an address of this host',
 };
 
 /** Why listening failed, and what to do. */

@@ -58,7 +58,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
    */
   SESSION_EXPIRED: finalInDoubt,
   /**
-   * A write with this key and other data has taken effect. If this one was meant as a repetition,
+   * A write with this key and other data has taken effect. If this one was meant as a retry,
    * drop it. Otherwise use a new key or a higher sequence.
    */
   IDEMPOTENCY_KEY_REUSED: final,

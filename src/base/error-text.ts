@@ -35,7 +35,7 @@ function ownText(error: unknown): string {
   }
 }
 
-/** Whether it is an object without a text of its own. */
+/** Whether it is an object without a string of its own. */
 function isBare(error: unknown): error is object {
   if (typeof error !== 'object' || error === null) return false;
   return error.toString === undefined || textOf(error).startsWith('[object ');

@@ -21,7 +21,7 @@ export function sqlOfFiles(
   return parts.length === 0 ? '' : [...parts, `${marker}\n`].join('\n;\n');
 }
 
-/** Whether a text has a result of `sqlOfFiles` in it. */
+/** Whether a string has a result of `sqlOfFiles` in it. */
 export function hasFiles(text: string): boolean {
   return text.includes(marker);
 }

@@ -98,7 +98,7 @@ export function isName(value: unknown): boolean {
   return typeof value === 'string' && isNodeId(value);
 }
 
-/** A text that is not empty. */
+/** A string that is not empty. */
 export function aPath(expected: string): TestRule {
   return { expected, accepts: (value) => typeof value === 'string' && value !== '' };
 }

@@ -79,7 +79,7 @@ function figure(count: number): string {
 }
 
 /**
- * For damage that `kommander wal repair` cannot mend. An older copy of the directory is no way out,
+ * For damage that `kommander wal repair` cannot fix. An older copy of the directory is no way out,
  * because it has forgotten votes and acknowledged writes.
  */
 export const readmissionAdvice =

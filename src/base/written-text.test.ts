@@ -7,7 +7,7 @@ import { writtenPem, writtenText } from './written-text.ts';
 
 const marked = '\uFEFF{"näme": "🦊"}\r\n';
 
-test('a text is the same in UTF-8 with and without a byte order mark, and in UTF-16 with one', () => {
+test('a string is the same in UTF-8 with and without a byte order mark, and in UTF-16 with one', () => {
   const text = marked.slice(1);
   const encoded = [
     utf8Bytes(text),
@@ -19,7 +19,7 @@ test('a text is the same in UTF-8 with and without a byte order mark, and in UTF
   assert.equal(writtenText(new Uint8Array(0)), '');
 });
 
-test('a text in another encoding is refused with what to do, and none of it is shown', () => {
+test('a string in another encoding is refused with what to do, and none of it is shown', () => {
   const latin1 = Buffer.from('größe', 'latin1');
   const halved = Buffer.from(marked, 'utf16le').subarray(0, -1);
   for (const bytes of [latin1, halved]) {

@@ -98,7 +98,7 @@ export function buildProgram(entryFile: string): Command {
 function newProgram(): Command {
   const program = new Command('kommander');
   const examples = examplesText({
-    'Try a cluster on this computer': 'kommander demo',
+    'Try a cluster on this host': 'kommander demo',
     'Ask the first of these nodes that answers': 'kommander status --url a:7101,b:7101,c:7101',
     'See the options and examples of a command': 'kommander members replace --help',
   });

@@ -82,8 +82,8 @@ test('a value that could mean two things, or promises what is not so, is refused
     [{ http: 'http://h:1/v1' }, /write it as host:port/],
     [{ http: 'https://h:1' }, /^--http: https:\/\/ does not turn encryption on/],
     [{ members: 'a=https://h:1', security: 'shared-secret' }, /does not turn encryption on/],
-    [{ listen: ':1', advertise: ':1' }, /^--advertise: other computers cannot reach/],
-    [{ listen: ':1', members: 'a=:1' }, /^--members: other computers cannot reach/],
+    [{ listen: ':1', advertise: ':1' }, /^--advertise: other hosts cannot reach/],
+    [{ listen: ':1', members: 'a=:1' }, /^--members: other hosts cannot reach/],
   ] as const) {
     assert.throws(() => fromFlags(flags), { code: 'INVALID_OPTION', message });
   }

@@ -64,7 +64,7 @@ export interface GetOptions extends CallOptions {
   readonly maxStalenessMs?: number | undefined;
 }
 
-/** The condition of a write, and the name by which a repetition of it is recognized. */
+/** The condition of a write, and the name by which a retry of it is recognized. */
 export interface WriteOptions extends CallOptions {
   /** Write only if this is the `index` of the key; 0: only if there is no such key. */
   readonly ifIndex?: number | undefined;
@@ -257,8 +257,8 @@ export interface Expiry {
 export interface Found extends Version, Value, Expiry {}
 
 /**
- * The place of a committed write in the log. Pass its `index` as `ifIndex` to write the key again
- * only if nobody else has.
+ * The position of a committed write in the log. Pass its `index` as `ifIndex` to write the key
+ * again only if nobody else has.
  */
 export interface Written extends Version {
   /** Hybrid logical time. */

@@ -1,4 +1,4 @@
-// The agreement on a genesis record, with competing proposers whose messages come in any order.
+// The agreement on a bootstrap record, with competing proposers whose messages come in any order.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,4 +1,4 @@
-// How nodes without a list of members agree on one genesis record. Raft needs known members, so
+// How nodes without a list of members agree on one bootstrap record. Raft needs known members, so
 // this is one decision of Paxos (Lamport, "Paxos Made Simple", 2.2), in which every new node is an
 // acceptor. The functions are pure. An acceptor's state must be durable before another node hears
 // of it.

@@ -70,7 +70,7 @@ function randomLayout(seed: number, hasTrouble: boolean): Layout {
   });
 }
 
-/** Plans anew after every move, until there is none. No layout may come twice. */
+/** Plans again after every move, until there is none. No layout may come twice. */
 function settle(first: Layout): Layout & { readonly moves: readonly Move[] } {
   const seen = new Set<string>();
   const moves: Move[] = [];

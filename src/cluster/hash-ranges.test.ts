@@ -172,7 +172,7 @@ test('with prefix routing everything before the last slash decides', () => {
   assert.deepEqual(prefixOf(utf8Bytes('no-slash')), utf8Bytes('no-slash'));
 });
 
-test('a text has the hash of its UTF-8 bytes, with either routing', () => {
+test('a string has the hash of its UTF-8 bytes, with either routing', () => {
   for (const key of ['', '/', 'a/b/c', 'ä/b', 'a/ö', 'k/'.repeat(128), 'k/'.repeat(129)]) {
     for (const routing of keyRoutings)
       assert.equal(hashOfKey(key, routing), hashOfKey(utf8Bytes(key), routing), key);

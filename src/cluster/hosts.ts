@@ -1,4 +1,4 @@
-// Which nodes share a computer, and so must not share a partition. A node reports its host as a
+// Which nodes share a host, and so must not share a partition. A node reports its host as a
 // label that users cannot write, so no format changes, and earlier releases store it like any other
 // label (docs/internals/cluster.md#hosts).
 
@@ -15,7 +15,7 @@ const prefix = 'host=';
 
 /**
  * Voters that share a host lose their votes without substitutes only while so many remain. A name
- * that was copied to all computers by mistake must not leave one copy of the data.
+ * that was copied to all hosts by mistake must not leave one copy of the data.
  */
 export const keptVotersMin = 3;
 

@@ -71,7 +71,7 @@ export interface RangeChange {
 }
 
 export interface PartitionMap {
-  /** 0 as long as it is the map of the genesis record. */
+  /** 0 as long as it is the map of the bootstrap record. */
   readonly version: number;
   readonly keyRouting: KeyRouting;
   /** Ids are never used twice. Invariant: above all ids that any version had. */

@@ -1,5 +1,5 @@
-// The state of partition 0: the cluster's id, its members and the partition map. The genesis record
-// is its first version; from then on the replicated copy is authoritative.
+// The state of partition 0: the cluster's id, its members and the partition map. The bootstrap
+// record is its first version; from then on the replicated copy is authoritative.
 
 import { ByteReader, ByteWriter, MalformedBytesError } from '../base/bytes.ts';
 import { decode, encode } from '../base/codec.ts';

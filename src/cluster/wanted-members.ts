@@ -6,7 +6,7 @@ import { memberRoles } from '../base/node-limits.ts';
 import type { NodeId } from '../ports/node-id.ts';
 import type { MemberRole } from './member-plan.ts';
 
-/** A role in the partitions, or `removed` for a node that leaves the cluster for good. */
+/** A role in the partitions, or `removed` for a node that leaves the cluster permanently. */
 export type WantedRole = MemberRole | 'removed';
 const wantedRoles: readonly WantedRole[] = [...memberRoles, 'removed'];
 

@@ -171,7 +171,7 @@ export function removeNode(cluster: ClusterOverview, nodeId: string): Action {
       return {
         steps: [
           `Node ${nodeId} gives up its replicas. Point its clients to other nodes first.`,
-          'It leaves for good and exits. It can join again only with an empty directory.',
+          'It leaves permanently and exits. It can join again only with an empty directory.',
         ],
         table: stepsTable(steps),
         cautions: [

@@ -38,7 +38,7 @@ export function withReports(
   return nodes.flatMap(({ nodeId, report }) => {
     const own = recent.filter((each) => each.nodeId === nodeId);
     if (report === undefined) return own;
-    // After a restart, the node counts anew.
+    // After a restart, the node counts again.
     if (own.some(({ uptimeMs }) => uptimeMs > report.uptimeMs)) return [report];
     return [...own.filter(({ uptimeMs }) => report.uptimeMs - uptimeMs <= recentMs), report];
   });

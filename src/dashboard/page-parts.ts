@@ -102,7 +102,7 @@ export function when(timeMs: number): TemplateResult {
   return html`<time title=${dateAndTime(timeMs)}>${text}</time>`;
 }
 
-/** A text as it is, such as an error with its stack. */
+/** A string as it is, such as an error with its stack. */
 export function textBlock(title: string, text: string | undefined, tone?: Tone): unknown {
   if (text === undefined) return nothing;
   return html`<div class="block ${tone ?? ''}" role="group" aria-label=${title}><h3>${title}</h3><pre tabindex="0">${text}</pre></div>`;

@@ -10,7 +10,7 @@ import type { Kind } from './item-actions.ts';
 import { ask } from './requests.ts';
 import { counted } from './words.ts';
 
-const endsWayBack = 'The first such change ends the way back to release 0.3.0.';
+const endsWayBack = 'After the first such change, you cannot downgrade to release 0.3.0.';
 
 /**
  * Sends a call in the body, as `kommander/client` does, because not every name fits into a path.
@@ -42,7 +42,7 @@ export function jobKind(name: string): Kind<FoundItem> {
       {
         name: 'Remove',
         participle: 'removed',
-        effects: ['A job and its error are deleted for good.'],
+        effects: ['A job and its error are permanently deleted.'],
         isFinal: true,
         ...applying('queue.remove', 'failed'),
       },
@@ -55,7 +55,7 @@ export function jobKind(name: string): Kind<FoundItem> {
       {
         name: 'Cancel',
         participle: 'cancelled',
-        effects: ['A job is deleted for good, unless a worker has it by now.', endsWayBack],
+        effects: ['A job is deleted permanently, unless a worker has it by now.', endsWayBack],
         isFinal: true,
         ...applying('queue.cancel', 'ready', 'delayed'),
       },
@@ -80,7 +80,7 @@ export function pauseQueue(name: string, isPaused: boolean): Action {
 
 export function drainQueue(name: string): Action {
   const steps = [
-    'All jobs that are ready or delayed are deleted for good.',
+    'All jobs that are ready or delayed are deleted permanently.',
     'Taken and failed jobs stay.',
     endsWayBack,
   ];

@@ -20,8 +20,8 @@ export function stretchesOf(
 ): TimeRange[] {
   const newest = periods.at(-1);
   if (newest === undefined) return [];
-  // An idle cluster takes no cuts, so its newest cut stands for all the time since. That holds only
-  // if the store has that cut: a cut that the list lacks may follow a gap.
+  // An idle cluster takes no cuts, so its newest recovery point stands for all the time since. That
+  // holds only if the store has that cut: a cut that the list lacks may follow a gap.
   const hasNewest = !isDamaged && newestCutMs !== undefined && newestCutMs <= newest.untilMs;
   const untilMs = Math.max(newest.untilMs, hasNewest ? nowMs - ageMs : 0);
   const sorted = periods.with(-1, { ...newest, untilMs }).sort((a, b) => a.fromMs - b.fromMs);
@@ -38,7 +38,9 @@ export function stretchesOf(
     : stretches;
 }
 
-/** The ends of a gap can be restored. Undefined before the first cut, and in the future. */
+/**
+ * The ends of a gap can be restored. Undefined before the first recovery point, and in the future.
+ */
 export function stretchAt(stretches: readonly TimeRange[], timeMs: number): TimeRange | undefined {
   const around = stretches.filter(({ fromMs, untilMs }) => fromMs <= timeMs && timeMs <= untilMs);
   return around.find(({ kind }) => kind === 'restorable') ?? around[0];

@@ -72,7 +72,7 @@ export const runKind: Kind<RunSummary> = {
     {
       name: 'Remove',
       participle: 'removed',
-      effects: ['A run is deleted for good, and its id can start another.'],
+      effects: ['A run is deleted permanently, and its id can start another.'],
       isFinal: true,
       suits: hasEnded,
       apply: calling('remove'),

@@ -4,7 +4,7 @@ import type { SqlCell, TableDescription } from '../http/operators/services/sql.t
 
 export const rowLimits = {
   shownMax: 50,
-  /** Characters of a text, and bytes of a blob. The node cuts the rest off. */
+  /** Characters of a string, and bytes of a blob. The node cuts the rest off. */
   cellLengthMax: 200,
 } as const;
 
@@ -39,7 +39,7 @@ function quoted(name: string): string {
   return `"${name.replaceAll('"', '""')}"`;
 }
 
-/** The look tells NULL from the text `NULL`, and a number from its digits as a text. */
+/** The look tells NULL from the text `NULL`, and a number from its digits as a string. */
 export function shownCell(cell: SqlCell): { readonly look: string; readonly text: string } {
   const cut = (parts: readonly string[]): string =>
     parts.slice(0, rowLimits.cellLengthMax).join('') +

@@ -47,7 +47,7 @@ const pauseMs = 1_000;
 
 /** Without this permission Consul returns fewer entries or none, instead of an error. */
 const nodeReadAdvice =
-  'the ACL token lacks node:read for the computers of the nodes: node_prefix "" { policy = "read" }';
+  'the ACL token lacks node:read for the hosts of the nodes: node_prefix "" { policy = "read" }';
 
 /** Advice for the errors of Consul. */
 const advice: readonly Advice[] = [

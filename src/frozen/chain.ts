@@ -111,7 +111,7 @@ function linked(
 }
 
 /**
- * The migration that runs the new SQL files and then the version's own `migrate`. It stays a text
+ * The migration that runs the new SQL files and then the version's own `migrate`. It stays a string
  * if it can, because only SQL as text runs without blocking the event loop.
  */
 function afterSql(sql: string, own: AnyDefinition['migrate']): AnyDefinition['migrate'] {
@@ -146,7 +146,7 @@ export function addingFields(
 }
 
 /**
- * The definition with the present source in the place of the newest frozen version. Its migration
+ * The definition with the present source in place of the newest frozen version. Its migration
  * is still that of the frozen version, because a migration in the source may be meant for the next
  * version.
  */

@@ -146,7 +146,7 @@ function problemOfBytes(bytes: Buffer): string | undefined {
   return undefined;
 }
 
-/** Unlike `localeCompare`, it gives the same order on every computer. */
+/** Unlike `localeCompare`, it gives the same order on every host. */
 function sortKey(name: string): string {
   // Flyway's `V1__a.sql` comes before `V1.1__b.sql`.
   const ended = name.replace(/^(V[\d._]*?\d)__/, '$1 ');

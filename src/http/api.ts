@@ -48,7 +48,7 @@ export interface HttpApiOptions<Given = unknown> {
   readonly tokens?: TokenSource | undefined;
   /** Absent: nothing is encrypted. */
   readonly tls?: HttpTlsOptions | undefined;
-  /** Allow unauthenticated access from other computers. */
+  /** Allow unauthenticated access from other hosts. */
   readonly insecure?: boolean | undefined;
   /** Origins of the web pages that may use the API. Absent: none. */
   readonly origins?: readonly string[] | undefined;
@@ -66,7 +66,7 @@ export interface HttpApiOptions<Given = unknown> {
 export interface HttpApi<Given = unknown> {
   /** Where the API listens; empty if it does not. */
   readonly endpoint: Endpoint;
-  /** The URL at which this computer reaches the API. */
+  /** The URL at which this host reaches the API. */
   readonly url: string | undefined;
   /**
    * Begins to serve the node; until then everything but `/healthz` is answered with
@@ -106,7 +106,7 @@ type Routes = RouteServer<MountedRoute, Caller>;
  * Opens the server; it answers SERVER_STARTING until a node is attached.
  *
  * @throws TRANSPORT_FAILED the address cannot be bound
- * @throws INVALID_OPTION `listen` is not an endpoint, or other computers reach it without
+ * @throws INVALID_OPTION `listen` is not an endpoint, or other hosts reach it without
  *   authentication; the tokens or certificates cannot be read
  */
 export async function openHttpApi<Given>(options: HttpApiOptions<Given>): Promise<HttpApi<Given>> {

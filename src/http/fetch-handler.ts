@@ -85,7 +85,7 @@ export class FetchHandler {
     if (this.#options.isGuarded) return undefined;
     // That the port itself listens on loopback says nothing of the application's server.
     return new KommanderError(
-      'other computers may reach http.fetch, and could read and write everything without authentication: give http.tokens, or http.insecure if the network is trusted; nothing was done',
+      'other hosts may reach http.fetch, and could read and write everything without authentication: give http.tokens, or http.insecure if the network is trusted; nothing was done',
       { code: 'PERMISSION_DENIED', details: { reason: 'no-token' } },
     );
   }

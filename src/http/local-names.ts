@@ -1,4 +1,4 @@
-// The host names by which a browser may call a loopback server without tokens: the computer's own,
+// The host names by which a browser may call a loopback server without tokens: the host's own,
 // and those that its hosts file gives to loopback. No stranger's name server decides where these
 // lead, so none can give a page the origin of the API (DNS rebinding).
 
@@ -24,7 +24,7 @@ const systemHostsFile =
     ? `${process.env.SystemRoot ?? 'C:\\Windows'}\\System32\\drivers\\etc\\hosts`
     : '/etc/hosts';
 
-/** Returns the function that tells whether a name, in lower case, is one of this computer. */
+/** Returns the function that tells whether a name, in lower case, is one of this host. */
 export function localNames(
   clock: Clock,
   hostsFile: string = systemHostsFile,

@@ -1,6 +1,6 @@
 // Lets the server of an application close although our handler is mounted in it. That server's
 // `close` waits for all its connections, and a stream, or a client that repeats its waits, would
-// keep one open for good. So once the server no longer listens, streams are cut, and every other
+// keep one open permanently. So once the server no longer listens, streams are cut, and every other
 // connection ends with its answer. Their clients go on elsewhere.
 
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';

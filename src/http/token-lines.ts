@@ -48,7 +48,7 @@ export interface TokenLines {
 }
 
 /**
- * The tokens in a text, one per line, each with its limits after it. Limits follow a blank, so a
+ * The tokens in a string, one per line, each with its limits after it. Limits follow a blank, so a
  * release that does not know them refuses the file. A `#` begins a comment
  * at the start of a line or after a blank.
  *

@@ -27,7 +27,7 @@ test('connections that the system refuses are reported, and the next one is serv
 test('the error says what to do when a server cannot listen, or at least what the system reports', () => {
   const problem = (code: string): string =>
     listenProblem(Object.assign(new Error('as it says'), { code }));
-  assert.match(problem('EADDRNOTAVAIL'), /this computer has no such address/);
+  assert.match(problem('EADDRNOTAVAIL'), /this host has no such address/);
   assert.match(problem('EACCES'), /above 1023/);
   assert.equal(problem('EOTHER'), 'as it says');
 });

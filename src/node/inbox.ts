@@ -69,8 +69,8 @@ function receiveItem(layers: Layers, from: NodeId, item: FrameItem): void {
 export function noteRefused(layers: Layers, peer: NodeId, error: KommanderError): void {
   if (layers.node.state === 'closing') return;
   const endpoint = layers.peers.table.get(peer)?.endpoint;
-  // A refusal names only the cluster id, which another cluster may share. The peer's genesis record
-  // tells which cluster was recovered.
+  // A refusal names only the cluster id, which another cluster may share. The peer's bootstrap
+  // record tells which cluster was recovered.
   if (isClusterRecovered(error) && endpoint !== undefined) lookUp(layers.control, endpoint);
   if (error.code !== 'NODE_COPIED') return;
   const { nodeId } = layers.settings;

@@ -130,7 +130,7 @@ export async function restoreMachines({ replicas, replays }: ReplayContext): Pro
     replicas.observe({ level: 'info', name: 'runtime-changed', fields });
   else {
     const advice =
-      'this runtime may compute other numbers and texts from the same commands. Compare the replicas with verify(), or start the former runtime again and take a checkpoint there';
+      'this runtime may compute other numbers and strings from the same commands. Compare the replicas with verify(), or start the former runtime again and take a checkpoint there';
     const replayed = { partitionIds: partitionIds.slice(0, namedMax), count: partitionIds.length };
     const name = 'replayed-under-other-runtime';
     replicas.observe({ level: 'warn', name, fields: { ...fields, ...replayed, advice } });

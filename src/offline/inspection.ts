@@ -45,7 +45,7 @@ export interface NodeFacts {
   readonly incarnation: number;
   /** Not below any timestamp that the node has assigned to a stored entry. */
   readonly clockFloor: Timestamp;
-  /** Whether all first members had accepted the genesis record, as far as this node knew. */
+  /** Whether all first members had accepted the bootstrap record, as far as this node knew. */
   readonly isFormed: boolean;
   /** The members, as far as this node knew. */
   readonly members: readonly {
@@ -105,7 +105,7 @@ export interface EntryFacts {
  *
  * @throws WAL_CORRUPT a value is malformed, or the restore of a backup into the store was
  *   interrupted
- * @throws WAL_VERSION a newer version wrote the genesis record
+ * @throws WAL_VERSION a newer version wrote the bootstrap record
  */
 export function describeFacts(meta: ReadonlyMap<string, Uint8Array>): NodeFacts {
   checkRestored(meta);
@@ -235,7 +235,7 @@ function ledgerText(entry: LedgerEntry): string {
     return harmless(`${entry.kind} ${entry.id.session} #${entry.id.sequence}${rest}`);
   if (entry.kind === 'decide') return harmless(`decide ${entry.ticket} ${entry.decision}${rest}`);
   if (entry.kind === 'expire')
-    return `expire receipts through entry ${entry.throughIndex}, and overdue tickets`;
+    return `expire cached responses through entry ${entry.throughIndex}, and overdue tickets`;
   return harmless(Object.values(entry).join(' '));
 }
 

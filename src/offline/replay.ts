@@ -32,7 +32,7 @@ export interface CrashReportRound {
   readonly steps: readonly CrashReportStep[];
 }
 
-/** Whether `replayCrashReport` has met the failure that the report records. */
+/** Whether `replayCrashReport` has reproduced the failure that the report records. */
 export interface CrashReportOutcome {
   /**
    * `reproduced`: the recorded failure occurred again. `clean`: none was recorded and none

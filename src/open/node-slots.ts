@@ -1,6 +1,6 @@
 // The one node that a process has for a directory of `sharedNode`, and when it is opened again.
 // Nothing tells an edit from a further evaluation of the same code, so in development the newest
-// evaluation always wins. An orderly close leaves no command to replay, so the edited code begins
+// evaluation always wins. A graceful close leaves no command to replay, so the edited code begins
 // with the state as it was. A member of a cluster never changes its code in this way.
 
 import process from 'node:process';
@@ -76,8 +76,8 @@ export class NodeSlot {
 
   /**
    * Closes the node if `next` gives its machines another directory. Otherwise its live queries
-   * would look current for good. Its handles fail and do not follow, because a call that was meant
-   * for one directory must never reach another.
+   * would look current permanently. Its handles fail and do not follow, because a call that was
+   * meant for one directory must never reach another.
    */
   giveWayTo(next: StartOptions): Promise<void> | undefined {
     const { options } = this.#wanted;
@@ -170,7 +170,7 @@ async function opened({ options, onOpen, openNode }: Evaluation): Promise<Komman
   const advice = adviceInBuild();
   if (advice !== undefined)
     throw usageError(
-      `no node is opened during a build, whose pages would show old data for good. ${advice}`,
+      `no node is opened during a build, whose pages would show old data permanently. ${advice}`,
       { option: 'data' },
     );
   const node = await openNode(options);

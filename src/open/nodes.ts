@@ -1,4 +1,4 @@
-// The public `startNodes`: several nodes on this computer, each in a process that runs a module of
+// The public `startNodes`: several nodes on this host, each in a process that runs a module of
 // the application. `node-main.ts` is the program of those processes.
 
 import { resolve } from 'node:path';
@@ -57,7 +57,7 @@ export type NodeMain = (
   position: Position,
 ) => Promise<{ close(): unknown }>;
 
-/** What `startNodes` returns: the nodes of this computer, each in a process of its own. */
+/** What `startNodes` returns: the nodes of this host, each in a process of its own. */
 export interface NodeProcesses extends AsyncDisposable {
   readonly nodeIds: readonly NodeId[];
   /**

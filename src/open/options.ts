@@ -55,7 +55,7 @@ export interface DirectoryOptions {
   readonly data: string;
   /**
    * The same on every node. It authenticates nodes and signs their messages, but does not encrypt
-   * them. A node that other computers can reach needs `secret` or `security`.
+   * them. A node that other hosts can reach needs `secret` or `security`.
    */
   readonly secret?: string | undefined;
   /** Instead of `secret`: [TLS, or secrets that can be replaced](docs/operate/security.md). */
@@ -70,7 +70,7 @@ export interface DirectoryOptions {
 export const directoryOptionTable: OptionTable<DirectoryOptions> = {
   data: { ...aPath("the path of a directory, such as './data'"), isRequired: true },
   secret: {
-    expected: 'a text of at least 32 characters',
+    expected: 'a string of at least 32 characters',
     accepts: (secret) => typeof secret === 'string' && secret.length >= 32,
     isSecret: true,
   },

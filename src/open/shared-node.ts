@@ -1,4 +1,4 @@
-// The public `sharedNode`: what an application inside a framework holds in the place of a node.
+// The public `sharedNode`: what an application inside a framework holds in place of a node.
 // Each evaluation of its module gets one of these, and all lead to the one node of
 // `node-slots.ts`, so that none is left with a node that a hot reload has closed.
 

@@ -16,8 +16,8 @@ export interface StoreCall {
  */
 export interface BackupStore {
   /**
-   * Names the place in messages, without any secret. A cluster begins another backup only in a
-   * place with a new title. Default: `the given store`.
+   * Names the destination in messages, without any secret. A cluster begins another backup only in
+   * a destination with a new title. Default: `the given store`.
    */
   readonly title?: string | undefined;
   /**
@@ -82,13 +82,13 @@ export interface BackupAccess {
 
 /** The option `backup` of `openNode`, the same on every node. */
 export interface BackupOptions extends BackupAccess {
-  /** A place that all nodes reach, and that no other cluster uses. */
+  /** A destination that all nodes reach, and that no other cluster uses. */
   readonly to: BackupLocation;
   /** How far back a restore can go: `'36h'`, `'30d'`, or milliseconds. Default: `'7d'`. */
   readonly keep?: string | number | undefined;
   /**
-   * The time between two cuts, from `'1s'` to `'10m'`. A longer one needs fewer requests, and a
-   * restore may lack that much more. Default: `'1s'`.
+   * The time between two recovery points, from `'1s'` to `'10m'`. A longer one needs fewer
+   * requests, and a restore may lack that much more. Default: `'1s'`.
    */
   readonly interval?: string | number | undefined;
   /**

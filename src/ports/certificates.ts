@@ -3,10 +3,10 @@
 
 /**
  * - `unread`: the files cannot be used, and the previous ones are still in use.
- * - `untrusted`: no trusted authority has signed the certificate, or its key is not pinned.
+ * - `untrusted`: no trusted CA has signed the certificate, or its key is not pinned.
  * - `usage`: TLS refuses it for another reason, such as its key usage.
  * - `names`: it lacks a name.
- * - `early`: it, an intermediate or its authority is not valid yet.
+ * - `early`: it, an intermediate or its CA is not valid yet.
  * - `caller`: the certificate of an open connection would not be accepted again.
  */
 export const certificateFaults = [
@@ -35,11 +35,11 @@ export interface CertificateEnd {
 
 export interface CertificateState {
   /**
-   * The first expiry in the port's own chain, up to its authority. Undefined if nobody checks the
+   * The first expiry in the port's own chain, up to its CA. Undefined if nobody checks the
    * dates.
    */
   readonly end: CertificateEnd | undefined;
-  /** The first expiry among the authorities that have signed the certificates of others. */
+  /** The first expiry among the CAs that have signed the certificates of others. */
   readonly othersEnd: CertificateEnd | undefined;
   readonly problems: readonly CertificateProblem[];
 }
@@ -47,7 +47,7 @@ export interface CertificateState {
 /** What a port makes of somebody else's certificate. */
 export interface CertificateVerdict {
   readonly problem: CertificateProblem | undefined;
-  /** The first expiry among those of this port's authorities on which the certificate depends. */
+  /** The first expiry among those of this port's CAs on which the certificate depends. */
   readonly end: CertificateEnd | undefined;
 }
 

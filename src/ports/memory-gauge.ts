@@ -10,7 +10,7 @@ export interface MemoryReading {
   /** The resident memory of the process, without the free space and the garbage in its heap. */
   readonly residentBytes: number;
   /**
-   * The memory that the process may use: the limit of its container, or what the computer has left
+   * The memory that the process may use: the limit of its container, or what the host has left
    * for it.
    */
   readonly residentLimitBytes: number;

@@ -38,7 +38,9 @@ export interface Agenda {
   readonly hasImports?: boolean;
   /** Likewise, once imported rows have referred to each other. */
   readonly hasImportCycles?: boolean;
-  /** Only the service of the workflows has it. Its version 2 ends the way back to generation 7. */
+  /**
+   * Only the service of the workflows has it. Its version 2 prevents a downgrade to generation 7.
+   */
   readonly isWorkflows?: boolean;
   /**
    * When the first timer is due, in milliseconds since 1970; 0 if the log's time has reached it.
@@ -110,7 +112,9 @@ export const serviceStepCodec: Codec<AppliedStep> = versioned(
   }),
 );
 
-/** For a machine of bytes with `agenda`: the step in an entry, or undefined for any other entry. */
+/**
+ * For a raw state machine with `agenda`: the step in an entry, or undefined for any other entry.
+ */
 export function serviceStepOf(entry: {
   readonly type: string;
   readonly data: Uint8Array;

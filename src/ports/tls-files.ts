@@ -6,7 +6,7 @@ export interface TlsFiles {
   readonly certificateFile: string;
   /** Its private key, not encrypted. */
   readonly keyFile: string;
-  /** Authorities for the certificates of other nodes and clients. Either this or `pins`. */
+  /** CAs for the certificates of other nodes and clients. Either this or `pins`. */
   readonly caFile?: string;
   /**
    * Public keys of other nodes and clients by name, one or more each: `sha256/BASE64` of the

@@ -110,8 +110,8 @@ export interface ProposeResponseItem {
 }
 
 /**
- * Identifies the data directory of a member. A first member durably accepts the genesis record with
- * this identity, and a readmission replaces the identity. `nonce` is random for every new
+ * Identifies the data directory of a member. A first member durably accepts the bootstrap record
+ * with this identity, and a readmission replaces the identity. `nonce` is random for every new
  * directory.
  */
 export interface GenesisAcceptance {
@@ -149,7 +149,7 @@ export interface MemberStart extends NodeStart {
 /** What a node knows about the formation of the cluster. */
 export interface GenesisItem {
   readonly kind: 'genesis';
-  /** Hash of the genesis record that the sender has durably accepted. */
+  /** Hash of the bootstrap record that the sender has durably accepted. */
   readonly recordHash: string;
   /** The sender knows that all first members accepted. */
   readonly complete: boolean;
@@ -161,9 +161,11 @@ export interface GenesisItem {
   readonly addresses: readonly MemberAddress[] | undefined;
   /** The last starts that the sender knows, including its own. Older versions do not send them. */
   readonly starts: readonly MemberStart[] | undefined;
-  /** The newest committed roster that the sender knows, encoded. Older versions do not send it. */
+  /**
+   * The newest committed membership that the sender knows, encoded. Older versions do not send it.
+   */
   readonly roster?: Uint8Array | undefined;
-  /** The sender does not know whether the receiver has that roster. */
+  /** The sender does not know whether the receiver has that membership. */
   readonly wantsAnswer?: boolean | undefined;
   /**
    * The version of the sender's partition map. Versions that do not send it take no calls either.

@@ -86,8 +86,8 @@ export function partitionWrite(
 export interface WalBatch {
   readonly writes: readonly PartitionWrite[];
   /**
-   * Metadata of the node by key, opaque to the store (genesis, incarnation, clock). `undefined`
-   * removes a value.
+   * Metadata of the node by key, opaque to the store (bootstrap record, incarnation, clock).
+   * `undefined` removes a value.
    */
   readonly meta: ReadonlyMap<string, Uint8Array | undefined>;
   /** Whether the batch must survive a power loss once `write` has resolved. */

@@ -44,7 +44,7 @@ export function projectCopyOf(module: string): ProjectCopy | undefined {
 }
 
 /**
- * The copy that should run a command line in the place of this one.
+ * The copy that should run a command line in place of this one.
  *
  * @param words the arguments after the name of the program
  */

@@ -1,5 +1,5 @@
 // What a typed machine tells its node about single commands, queries and migrations: that one of
-// them was slow, or that a query has met a bug. The node logs each such incident, and makes a
+// them was slow, or that a query threw an error. The node logs each such incident, and makes a
 // finding of it.
 
 import type { PartitionId } from '../ports/wal.ts';

@@ -42,7 +42,7 @@ export class DatabaseFile implements OwnStore {
   /** The error of opening the file, or the error that says it is closed. */
   #failure: unknown;
   #isClosed = false;
-  /** Set while a deleted write-ahead log is being mended. It never rejects. */
+  /** Set while a deleted write-ahead log is being fixed. It never rejects. */
   #mending: Promise<void> | undefined;
 
   constructor(versions: Versions, instance: Instance<object>) {
@@ -125,7 +125,7 @@ export class DatabaseFile implements OwnStore {
 
   /**
    * The database. If another program has deleted its write-ahead log, this waits until that is
-   * mended, because a restart would not find what is written to a deleted log.
+   * fixed, because a restart would not find what is written to a deleted log.
    */
   async attached(): Promise<Opened | undefined> {
     for (let attempt = 0; ; attempt++) {

@@ -213,7 +213,7 @@ function bound(value: unknown, position: number): SQLInputValue {
 export function boundValue(value: unknown): SQLInputValue {
   switch (typeof value) {
     case 'string':
-      // Some versions of Node.js read a text only up to its first NUL.
+      // Some versions of Node.js read a string only up to its first NUL.
       if (value.includes('\0')) throw new Error('a text in SQLite cannot have NUL characters');
       return value;
     case 'number':

@@ -162,7 +162,7 @@ export function freeBytesOf({ path }: Files): number {
   }
 }
 
-/** Whether a write, but no sync, has met a full disk or a quota. */
+/** Whether a write, but no sync, has hit a full disk or a quota. */
 export function isOutOfRoom(error: unknown): boolean {
   const { code, errno, syscall } = Object(error) as NodeJS.ErrnoException;
   return (code === 'ENOSPC' || errno === -constants.errno.EDQUOT) && syscall !== 'fdatasync';

@@ -48,7 +48,7 @@ export async function awaitRoom(
   attempt: number,
   check: () => void,
 ): Promise<void> {
-  // The free space of the computer must not change the course of a simulated run.
+  // The free space of the host must not change the course of a simulated run.
   const wantedBytes = files.isKept ? freeBytesOf(files) + gainBytesMin : Number.POSITIVE_INFINITY;
   for (let restMs = doubled(pollMs, attempt, pauseMsMax); restMs > 0; restMs -= pollMs) {
     await sleep(clock, pollMs);

@@ -59,7 +59,7 @@ function timeCall(name: string, given: SQLOutputValue[], timeMs: number): SQLOut
   return builtIn(name, values);
 }
 
-/** The beginning of a value as SQLite compares it: a blob is a text, which ends at a NUL. */
+/** The beginning of a value as SQLite compares it: a blob is a string, which ends at a NUL. */
 function wordIn(value: SQLOutputValue): string | undefined {
   const text = ArrayBuffer.isView(value) ? String.fromCharCode(...value.subarray(0, 10)) : value;
   return typeof text === 'string' ? text.slice(0, 10).split('\0')[0]?.toLowerCase() : undefined;

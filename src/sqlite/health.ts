@@ -73,10 +73,10 @@ const texts: Readonly<Record<StoreTrouble['kind'], string>> = {
   failed: 'has failed',
   unusable: 'is damaged',
   damaged: 'is damaged',
-  full: 'has no room on its disk',
+  full: 'has no space on its disk',
   locked: 'is locked',
   held: 'cannot shorten its write-ahead log',
-  reopened: 'was mended and opened again',
+  reopened: 'was fixed and opened again',
 };
 
 /** The present troubles of one replica's database. */

@@ -28,7 +28,7 @@ export function counterChecks(
   const note = (rows: readonly CheckedRow[]): undefined => {
     for (const row of rows) earlier.set(String(row.name).toLowerCase(), row);
   };
-  // A copy of no rows leaves a counter too. A table without one was made anew and is empty, or the
+  // A copy of no rows leaves a counter too. A table without one was made again and is empty, or the
   // migration has deleted its counter on purpose.
   const problemOf = ({ name, counter }: CheckedRow): string[] => {
     const old = earlier.get(String(name).toLowerCase());

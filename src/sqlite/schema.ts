@@ -139,7 +139,7 @@ export function checkMigration(versions: Versions): void {
   } catch (error) {
     throw invalidOption(
       'migrate',
-      `of version ${newest.number} fails on trial: ${reasonOf(error)}`,
+      `of version ${newest.number} fails in a dry run: ${reasonOf(error)}`,
     );
   } finally {
     connection.close();

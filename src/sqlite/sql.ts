@@ -10,7 +10,7 @@ export type Role = 'query' | 'command' | 'migration';
 
 export interface Token {
   readonly kind: 'word' | 'quoted' | 'text' | 'sign';
-  /** Without quotes, and in lower case unless it is a text. */
+  /** Without quotes, and in lower case unless it is a string. */
   readonly value: string;
   readonly end: number;
 }
@@ -49,7 +49,7 @@ const localNames = /^(?:pragma_|(?:dbstat|total_changes|load_extension|fts3_toke
  */
 const schemaPragmas = /^pragma_(?:table_(?:x?info|list)|index_(?:x?info|list)|foreign_key_list)$/;
 
-/** The statements of a text, in order. */
+/** The statements of a string, in order. */
 export function statementsOf(sql: string): SqlStatement[] {
   if (typeof sql !== 'string' || sql.includes('\0'))
     throw new TypeError('SQL must be a text without NUL characters');
@@ -151,7 +151,7 @@ function problemOf({ tokens, effect }: SqlStatement, role: Role): string | undef
   if (effect !== 'define' && !dataVerbs.includes(verb) && !readsSchema) return refusedKind;
   if (effect === 'write' && role === 'query') return 'a query cannot write; use a command';
   for (const [at, { kind, value }] of tokens.entries()) {
-    // SQLite takes a text for a name where only a name can stand.
+    // SQLite takes a string for a name where only a name can stand.
     if (value.toLowerCase().startsWith(ownPrefix))
       return `names that begin with ${ownPrefix} belong to the library`;
     if (kind === 'text' || (role === 'query' && schemaPragmas.test(value))) continue;

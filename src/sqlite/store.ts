@@ -388,7 +388,7 @@ export class SqliteStore implements ServiceStore {
       const isRefused = isFull(cause, files);
       if (isRefused || isLocked(cause) || !log.isAttached()) {
         const reason = isRefused
-          ? 'its disk is full; make room'
+          ? 'its disk is full; free some space'
           : 'another program has disturbed it';
         const message = `the database ${files.path} gave no snapshot: ${reason}, and try again`;
         throw new FreeKommanderError(message, {

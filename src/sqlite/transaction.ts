@@ -48,8 +48,8 @@ export interface Host {
   readonly clock: Clock;
   readonly onCommit: () => void;
   /**
-   * The connection has failed for good while no entry was being applied, so that nothing else would
-   * stop the replica.
+   * The connection has failed permanently while no entry was being applied, so that nothing else
+   * would stop the replica.
    */
   readonly onFailure: () => void;
 }
@@ -181,7 +181,7 @@ export class Transaction {
 
   /**
    * If a full-text index does not match its content, a search with ORDER BY rank makes FTS5 report
-   * a damaged file, and SQLite then refuses to commit. So the transaction begins anew, and this
+   * a damaged file, and SQLite then refuses to commit. So the transaction begins again, and this
    * time the entry's ranked searches fail without being run.
    */
   #outlastingSearch(entry: CommittedEntry, run: EntryApplier): unknown {
@@ -280,7 +280,7 @@ export class Transaction {
     });
   }
 
-  /** @returns false if there was no room or a lock, or if the connection has failed for good */
+  /** @returns false if there was no room or a lock, or if the connection has failed permanently */
   #try(work: () => void): boolean {
     const { connection, files } = this.#database;
     if (connection.failure !== undefined) return false;
@@ -343,7 +343,7 @@ export class Transaction {
   #noRoom(): Error {
     const { path } = this.#database.files;
     return new FreeKommanderError(
-      `the database ${path} has no room for its latest writes, which are safe in the log; make room, and try again`,
+      `the database ${path} has no space for its latest writes, which are safe in the log; free some space, and try again`,
       { code: 'DISK_FULL', cause: fullError('database or disk is full') },
     );
   }

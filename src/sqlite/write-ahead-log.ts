@@ -64,7 +64,7 @@ export function walSettings(
   const isNew = (statSync(path, { throwIfNoEntry: false })?.size ?? 0) === 0;
   return [
     `PRAGMA busy_timeout = ${lockLimits.busyMs}`,
-    // In this mode SQLite syncs only in checkpoints, and when the log begins anew.
+    // In this mode SQLite syncs only in checkpoints, and when the log begins again.
     `PRAGMA synchronous = ${isKept ? 'NORMAL' : 'OFF'}`,
     // On macOS, a plain sync leaves the data in the cache of the disk.
     'PRAGMA fullfsync = ON',
@@ -445,7 +445,7 @@ export class WriteAheadLog {
     let copiedPages = 0;
     for (let pass = 0; pass < passesMax; pass++) {
       const commitCount = this.#commitCount;
-      // Without the reader, the next commit could begin the log anew, and sync on the event loop.
+      // Without the reader, the next commit could begin the log again, and sync on the event loop.
       this.#pin();
       const { log, checkpointed } = await this.#copy([]);
       // SQLite syncs the file only in the pass that reaches the end of the log.
@@ -463,7 +463,7 @@ export class WriteAheadLog {
     const { promise: hold, resolve } = Promise.withResolvers<void>();
     const wasReading = this.#readingCount > 0;
     try {
-      // This write changes nothing, but begins the log anew.
+      // This write changes nothing, but begins the log again.
       const write = mayEnd ? ['PRAGMA user_version = 0'] : [];
       const { busy, log, checkpointed } = await this.#copy(write, () => {
         this.commitEntries();

@@ -1,4 +1,4 @@
-// Lets a database outlast a lock of another program. The transaction that has met the lock is
+// Lets a database outlast a lock of another program. The transaction that has hit the lock is
 // undone as on a full disk (`full-disk.ts`), and runs again when the lock is free. SQLite's own
 // wait is kept short, because it blocks the event loop.
 

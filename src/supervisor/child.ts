@@ -22,7 +22,7 @@ export interface NodeChild {
   /** Resolves with true when the node takes requests, or with false if the process ends before. */
   readonly ready: Promise<boolean>;
   readonly exited: Promise<NodeExit>;
-  /** Asks for an orderly end, and kills the process if that takes too long. */
+  /** Asks for a graceful shutdown, and kills the process if that takes too long. */
   stop(): void;
   kill(signal: NodeJS.Signals): void;
 }

@@ -1,4 +1,4 @@
-// Several nodes on one computer, each in a process of its own. `startNodes`, `kommander serve
+// Several nodes on one host, each in a process of its own. `startNodes`, `kommander serve
 // --nodes` and the demo share this folder.
 
 export { announceReady, forkNode, inputEnd, type NodeChild, type NodeExit } from './child.ts';

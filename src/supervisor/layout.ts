@@ -1,4 +1,4 @@
-// The ids, ports and directories of the nodes of one computer. The first node has the id and the
+// The ids, ports and directories of the nodes of one host. The first node has the id and the
 // address that the options name, and comes to its cluster as they say. The others join it, so a
 // cluster never begins with two voters on one host.
 
@@ -15,7 +15,7 @@ const portMax = 65_535;
 /** `'cores'`: as many as this process may use. */
 export type NodeCount = number | 'cores';
 
-/** Which of the nodes of a computer a process runs. */
+/** Which of the nodes of a host a process runs. */
 export interface Position {
   /** From 0. */
   readonly index: number;
@@ -42,7 +42,7 @@ export function ownPosition(
   return index === undefined ? undefined : { index: Number(index), count: Number(count) };
 }
 
-/** The options that differ between the nodes of a computer. */
+/** The options that differ between the nodes of a host. */
 export interface HostOptions {
   readonly nodeId: NodeId;
   readonly listen: Endpoint;
@@ -56,7 +56,7 @@ export interface HostOptions {
 }
 
 /**
- * The options of one node, from those of its computer.
+ * The options of one node, from those of its host.
  *
  * @throws INVALID_OPTION its id or address is not valid, or belongs to another first member
  */
@@ -85,7 +85,7 @@ export function hostOptionsAt<Options extends HostOptions>(
   if (other !== undefined) {
     throw invalidOption(
       'members',
-      `has "${other}", but this computer needs the id ${nodeId} and the address ${advertise} for its ${count} nodes: list one member for each computer, and leave ${count} ports for each`,
+      `has "${other}", but this host needs the id ${nodeId} and the address ${advertise} for its ${count} nodes: list one member for each host, and leave ${count} ports for each`,
     );
   }
   const leads = [

@@ -1,6 +1,6 @@
-// Keeps the node processes of one computer running. A node that crashes is started again, and one
+// Keeps the node processes of one host running. A node that crashes is started again, and one
 // that was removed from its cluster is left out. If a node cannot run, all stop, so that the
-// service manager sees a failure instead of a computer that silently lacks some replicas.
+// service manager sees a failure instead of a host that silently lacks some replicas.
 
 import { doubled } from '../base/backoff.ts';
 import type { Clock } from '../ports/clock.ts';

@@ -1,5 +1,5 @@
-// A wall clock that does not jump. This clock follows the computer's wall clock while that keeps
-// pace with the monotonic clock, and continues from its own time when the computer's clock jumps.
+// A wall clock that does not jump. This clock follows the host's wall clock while that keeps
+// pace with the monotonic clock, and continues from its own time when the host's clock jumps.
 // The owner decides whether a jump was a correction.
 
 import type { Clock } from '../ports/clock.ts';
@@ -22,18 +22,18 @@ export interface SteadyClock {
   /** What `wallMs` returned last. */
   readonly lastMs: number;
   /**
-   * How far this clock is ahead of the computer's wall clock: 0, or more than `clockToleranceMs` in
+   * How far this clock is ahead of the host's wall clock: 0, or more than `clockToleranceMs` in
    * either direction.
    */
   readonly leadMs: number;
-  /** Moves this clock to `wallMs`, or to the computer's wall clock if the two agree. */
+  /** Moves this clock to `wallMs`, or to the host's wall clock if the two agree. */
   set(wallMs: number): void;
 }
 
 interface SteadyClockOptions {
   readonly clock: Pick<Clock, 'wallMs' | 'monotonicMs'>;
   /**
-   * The time at which this clock starts if the computer's wall clock is earlier, or cannot be
+   * The time at which this clock starts if the host's wall clock is earlier, or cannot be
    * right.
    */
   readonly floorMs: number;

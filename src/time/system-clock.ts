@@ -5,7 +5,7 @@ import { assert } from '../base/assert.ts';
 import { timerMsMax } from '../base/option-table.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
 
-/** The real time of this computer. Timers do not keep the process alive and never fire early. */
+/** The real time of this host. Timers do not keep the process alive and never fire early. */
 export const systemClock: Clock = {
   monotonicMs: () => performance.now(),
   wallMs: () => Date.now(),

@@ -60,7 +60,7 @@ test('texts sort as the timestamps do', () => {
   );
 });
 
-test('a text in any other form is refused', () => {
+test('a string in any other form is refused', () => {
   for (const text of [
     '',
     '.0000',

@@ -33,9 +33,9 @@ export const durableEngines: Readonly<Record<DurableEngineName, DurableEngine>> 
 /** Which engine `chooseEngine` has found for a directory, and why. */
 export interface EngineChoice {
   readonly engine: DurableEngineName;
-  /** Why the engine was chosen, as a text for people. */
+  /** Why the engine was chosen, as a message for people. */
   readonly reason: string;
-  /** Whether the engine is not safe on this computer. */
+  /** Whether the engine is not safe on this host. */
   readonly isNotable: boolean;
 }
 
@@ -55,7 +55,7 @@ export interface DurableWalOptions {
  * @throws WAL_VERSION (from `open`) the directory holds other files, or a store of an unknown
  *   engine
  * @throws MISSING_DEPENDENCY (from `open`) the engine that wrote the directory does not work on
- *   this computer
+ *   this host
  */
 export function durableWal(options: DurableWalOptions): Wal {
   const path = storePath(options);

@@ -74,7 +74,7 @@ const optionTable: OptionTable<{ reserveBytes: number }> = {
  *
  * @throws INVALID_OPTION `reserveBytes` is not a number of bytes
  * @throws MISSING_DEPENDENCY (from `open`, before anything is written) `@nxtedition/rocksdb` is not
- *   installed or does not work on this computer
+ *   installed or does not work on this host
  */
 export function rocksdbWal(options: RocksDbWalOptions): Wal {
   const path = storePath(options);

@@ -14,7 +14,7 @@ export type { Duration };
 export interface StepContext {
   /**
    * The same in every attempt and on every worker. Pass it to the system that the step calls, so
-   * that this system can ignore a repetition.
+   * that this system can ignore a duplicate.
    */
   readonly idempotencyKey: string;
   /**
@@ -43,7 +43,7 @@ export interface StepOptions<Result = unknown> {
    */
   readonly undo?: (result: Result, context: StepContext) => unknown;
   /**
-   * Lets the step call commands of services. Set it only if a repetition of those calls does no
+   * Lets the step call commands of services. Set it only if repeating those calls does no
    * harm.
    */
   readonly idempotent?: boolean;

@@ -16,7 +16,7 @@ import { keyOf, nameOf, type RunName } from './service/state.ts';
 import { invalid, stored } from './values.ts';
 import { RunWorker } from './worker/worker.ts';
 
-const startRules: Record<string, Rule> = { id: [v.string(), 'a text'] };
+const startRules: Record<string, Rule> = { id: [v.string(), 'a string'] };
 const waitRules: Record<string, Rule> = {
   timeoutMs: whole(1, Number.MAX_SAFE_INTEGER),
   signal: [v.looseObject({ aborted: v.boolean() }), 'an AbortSignal'],
@@ -92,7 +92,7 @@ export function openWorkflows(source: KommanderNode | Client): Workflows {
       return (await results.wait(keyOf(name), given, () => service.progress(name))) as never;
     },
     async signal(workflow, id, signalName, given, options = {}) {
-      checkOptions('signal', options, { idempotencyKey: [v.string(), 'a text'] });
+      checkOptions('signal', options, { idempotencyKey: [v.string(), 'a string'] });
       const { idempotencyKey } = options;
       const { value: data } = stored('the data of the signal', given);
       const signal = { ...named(workflow, id), name: signalName, data };

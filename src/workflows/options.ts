@@ -19,7 +19,7 @@ export type Rule = readonly [schema: v.GenericSchema, expected: string];
 /** What `msOf` reads. */
 export const aDuration: Rule = [
   v.custom((given) => !Number.isNaN(msOf(given))),
-  "milliseconds, or a text such as '30s', '1h30m' or '14d'",
+  "milliseconds, or a string such as '30s', '1h30m' or '14d'",
 ];
 /** Of any signature. */
 export const aFunction: Rule = [v.function(), 'a function'];

@@ -161,7 +161,7 @@ function messageOf(thrown: unknown): string {
 function fieldsOf(source: unknown): Record<string, Field> | undefined {
   if (typeof source !== 'object' || source === null) return undefined;
   const { code } = source as { code?: unknown };
-  // `code` is read by name, because a DOMException inherits it. A code that is a text is left out
+  // `code` is read by name, because a DOMException inherits it. A code that is a string is left out
   // here, because the problem has its own property for it.
   const properties = Object.entries({
     ...source,

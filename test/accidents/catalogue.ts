@@ -43,7 +43,7 @@ export const killedLeader: Accident = {
 
 const fullDisk: Accident = {
   cause: 'disk-full',
-  advice: /make room/,
+  advice: /free some space/,
   check: 'disk',
   async arrange(t) {
     const disk = smallDisk(t, 512);

@@ -97,7 +97,11 @@ test('the server and the commands take the key and the endpoint, and say how the
   const restore = ['restore', ...place, '--data', join(directory, 'then'), '--at', 'now'];
   assert.match((await runCommand(restore)).stderr, /key is missing.*--backup-key-file/);
   const restored = await runCommand([...restore, '--backup-key-file', keyFile]);
-  assert.match(restored.stdout, /^--at is .* UTC, 0 ms ago\nchose the cut of/, restored.stderr);
+  assert.match(
+    restored.stdout,
+    /^--at is .* UTC, 0 ms ago\nchose the recovery point of/,
+    restored.stderr,
+  );
   assert.match(
     restored.stdout,
     /restored a single node.*\n.*\n {2}kommander serve --node-id local/,
@@ -173,7 +177,7 @@ test('a refused command names the flag, and says how it has read a time', async 
   const env = { TZ: 'Europe/Berlin' };
   assert.match(
     (await startCommand([...restore, '--at', '2020-01-01 04:06'], { env })).stderr,
-    /: --at is \S+, before the first cut.*\n--at is 2020-01-01 04:06:00 in Europe\/Berlin/,
+    /: --at is \S+, before the first recovery point.*\n--at is 2020-01-01 04:06:00 in Europe\/Berlin/,
   );
   const unquoted = [...restore, '--at', '2020-01-01', '04:06'];
   for (const [words, message] of [
@@ -193,5 +197,8 @@ test('a refused command names the flag, and says how it has read a time', async 
 test('a restore says when its cut is long before the time that was asked for', () => {
   const restored = { clusterId: 'c', partitions: 1, versions: [], time: new Date(0) };
   assert.equal(lagText(restored, 5_000) + lagText(restored, undefined), '');
-  assert.match(lagText(restored, 10_800_000), /^the cut is 3 h before --at: .* had stopped\n$/);
+  assert.match(
+    lagText(restored, 10_800_000),
+    /^the recovery point is 3 h before --at: .* had stopped\n$/,
+  );
 });

@@ -321,7 +321,7 @@ test('nothing is merged while an earlier release may ship', async (t) => {
   assert.equal(shapeOf(store), merged);
 });
 
-test('a cluster merges only when no node keeps the way back to an earlier release (slow)', async (t) => {
+test('a cluster merges only when no node is held to an earlier release (slow)', async (t) => {
   lowerLimits(t, { graceMs: 1_000 });
   const to = memoryStore();
   const settings = { tickMs: 100, electionTicks: 5, backup: { to } };

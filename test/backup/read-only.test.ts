@@ -110,7 +110,7 @@ test('members that were restored differently say so when they refuse each other 
   }
   await cluster.run(3_000);
   const told = inspect(cluster.seat('a').observed, { depth: 4 });
-  assert.match(told, /restored read-only from the cut of about 2026-.*the same --at/);
+  assert.match(told, /restored read-only from the recovery point of about 2026-.*the same --at/);
 });
 
 test('nothing acts on a read-only copy, and everything on an ordinary one (slow)', async () => {

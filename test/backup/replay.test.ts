@@ -159,7 +159,7 @@ describe('a deployment on a continuous backup (slow)', () => {
       });
     await refused({}, /machine must name one of the backup's: .*notes/);
     await refused({ load() {} }, /load has no use beside backup/);
-    await refused({ backup: undefined }, /backup must be a place/);
+    await refused({ backup: undefined }, /backup must be a destination/);
     await refused({ backup: { from: store } }, /key is missing/);
     await refused({ to: next({ previous: undefined }) }, /lacks version 1/);
   });
@@ -263,7 +263,10 @@ test('the replay begins before the last snapshots, and goes on through a split (
   // After the split, both begin again with the real state.
   assert.equal(await check({}), '1 2,2 4,3 6,4 8,5 6,6 8');
   assert.equal(await check({ since: times[1], at: times[3] }), '3 4,4 6');
-  await assert.rejects(check({ since: times[3], at: times[1] }), /since is after the cut/);
+  await assert.rejects(
+    check({ since: times[3], at: times[1] }),
+    /since is after the recovery point/,
+  );
   await assert.rejects(check({ since: 'soon' }), /option since is "soon"/);
 });
 

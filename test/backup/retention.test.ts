@@ -78,7 +78,7 @@ test('below damaged newest records, a restore names the last sound cut, also wit
   const at = new Date(script.timesMs[3] ?? 0);
   await assert.rejects(openSource(place), {
     code: 'BACKUP_CORRUPT',
-    message: new RegExp(`is cut short; restore the last sound one, with --at ${at.toISOString()}`),
+    message: new RegExp(`is cut short; restore the last intact one, with --at ${at.toISOString()}`),
   });
   assert.equal((await openSource({ ...place, at })).timeMs, at.getTime());
   const { periods, damage } = await listBackup(place);

@@ -108,7 +108,7 @@ for (const kind of ['a service account of EKS', 'EKS Pod Identity', 'a container
 
 test('no other source stands in for a role that is absent or refused (slow)', async (t) => {
   const amazon = await mockedAmazon(t);
-  // Amazon's default chain would now read this profile, or ask the mock for the computer's role.
+  // Amazon's default chain would now read this profile, or ask the mock for the host's role.
   Object.assign(process.env, { AWS_EC2_METADATA_DISABLED: '', AWS_DEFAULTS_MODE: 'auto' });
   await assert.rejects(readOnce(), { code: 'INVALID_OPTION', message: /role of EKS or ECS/ });
   const profile = '[default]\naws_access_key_id=other\naws_secret_access_key=other\n';

@@ -213,7 +213,7 @@ test('a value that a format cannot express stops the export', async (t) => {
   for (const [values, format, problem] of [
     ["x'00', NULL, NULL", 'csv', /row 1 has bytes in the column t/],
     ["CAST(x'ff' AS TEXT), NULL, NULL", 'csv', /not UTF-8/],
-    ["NULL, 'abcd', NULL", 'jsonl', /a text in the column b/],
+    ["NULL, 'abcd', NULL", 'jsonl', /a string in the column b/],
     ["NULL, NULL, x'00'", 'jsonl', /bytes in the column a/],
   ] as const) {
     await service().run(`DELETE FROM two; INSERT INTO two (t, b, a) VALUES (${values})`);

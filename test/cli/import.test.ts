@@ -284,7 +284,7 @@ test('a cycle that is too large, a refused row of a cycle and an orphan are name
   assert.match((await run(orphan)).stderr, /line 2: FOREIGN KEY.*import that table first/);
 });
 
-test('only a cycle is refused while a node keeps the way back to 0.5.0', async (t) => {
+test('only a cycle is refused while a node is held to 0.5.0', async (t) => {
   await using held = await portCluster({ a: { machines: { company }, holdGeneration: 8 } });
   const chain = await companyFile(t, 'staff', ['id,manager', '2,1', '1,']);
   assert.equal((await run(chain, held.url('a'))).code, 0);
@@ -348,7 +348,7 @@ test('the options of an import say what is missing', async (t) => {
     assert.match((await run(given)).stderr, advice);
 });
 
-test('no rows are imported while a node keeps the way back to an earlier release', async (t) => {
+test('no rows are imported while a node is held to an earlier release', async (t) => {
   await using held = await portCluster({ a: { machines: { visits }, holdGeneration: 7 } });
   const { words } = await fileOf(t, numbersOf(1));
   assert.match((await run(words, held.url('a'))).stderr, /cannot be imported.*UPGRADE_NEEDED/);

@@ -180,7 +180,7 @@ test('the printed commands work in a cluster of services', async (t) => {
       );
       const { code, stdout, stderr } = await runCommand(words, env);
       const message = `kommander ${words.join(' ')}: ${code} ${stdout}${stderr}`;
-      // These tell by their code what they have found, which depends on the computer.
+      // These tell by their code what they have found, which depends on the host.
       const isReport = ['explain', 'doctor'].includes(name) && code === 1 && stdout !== '';
       const isRight = refusal ? refusal.test(stdout + stderr) : code === 0 || isReport;
       if (!isRight) problems.push(message);

@@ -42,8 +42,8 @@ test('upgrade status says when the old code may be deleted', () => {
   assert.match(textFor(undefined), /delete no earlier code/);
   assert.match(
     textFor(2, { backupNeededVersion: 1 }),
-    /older cuts .* need the code from version 1/,
+    /older recovery points .* need the code from version 1/,
   );
-  assert.match(textFor(2, { backupNeededVersion: 2 }), /no cut .* needs earlier code/);
+  assert.match(textFor(2, { backupNeededVersion: 2 }), /no recovery point .* needs earlier code/);
   assert.match(textFor(2, { backupNeededVersion: 0 }), /backup needs is not known yet/);
 });

@@ -87,7 +87,7 @@ const periods = [
   { fromMs: 300, untilMs: 400 },
 ];
 
-test('the newest cut stands for later times only if the store has it, and the backup is current', () => {
+test('the newest recovery point stands for later times only if the store has it, and the backup is current', () => {
   const texts = (isDamaged: boolean, ageMs: number, newestCutMs: number): string =>
     stretchesOf({ periods, isDamaged }, { ageMs, newestCutMs }, 1_000)
       .map(({ kind, untilMs }) => `${kind} ${untilMs}`)
@@ -99,7 +99,7 @@ test('the newest cut stands for later times only if the store has it, and the ba
   assert.equal(texts(true, 0, 400), `${start} 400, lacks 1000`);
 });
 
-test('the ends of a gap can be restored, and nothing before the first cut', () => {
+test('the ends of a gap can be restored, and nothing before the first recovery point', () => {
   const all = stretchesOf({ periods, isDamaged: false }, { ageMs: 0, newestCutMs: 400 }, 400);
   assert.deepEqual(
     [99, 200, 201, 300].map((ms) => stretchAt(all, ms)?.kind),

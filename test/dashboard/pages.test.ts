@@ -86,7 +86,7 @@ suite('the pages of the dashboard', { skip: skipWithoutBrowser, timeout: 600_000
     url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/admin/kommander`;
     browser = await openBrowser();
     page = await browser.newPage({ viewport: desktop });
-    // A page reads less often after a slow answer, as on a busy computer.
+    // A page reads less often after a slow answer, as on a busy host.
     page.setDefaultTimeout(90_000);
   });
   after(async () => {

@@ -1,5 +1,5 @@
 // Registries behind TLS, as `rediss://`, `etcds://` and `consuls://` name them: nodes find each
-// other in one whose authority they know from NODE_EXTRA_CA_CERTS, and say nothing to one that they
+// other in one whose CA they know from NODE_EXTRA_CA_CERTS, and say nothing to one that they
 // do not know. Redis and etcd are real servers, Consul is a stand-in.
 // Slow: it starts real registries.
 

@@ -59,7 +59,7 @@ const compilerOptions = {
 
 test('a reader builds the wallet on three processes, edits it in place, undoes a mistake and divides it by keys', {
   skip: skipWithout('bash', 'curl'),
-  // Some twenty nodes start in turn, which takes long on a busy computer.
+  // Some twenty nodes start in turn, which takes long on a busy host.
   timeout: 600_000,
 }, async () => {
   await inDirectory(async (cwd) => {

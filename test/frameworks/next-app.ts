@@ -17,7 +17,7 @@ import { freePorts } from '../support/ports.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { edit, eventually, install, run, serve, untilReady, waitMsMax } from './projects.ts';
 
-/** Tells `scripts/test-all.ts` that this computer lacks something. */
+/** Tells `scripts/test-all.ts` that this host lacks something. */
 const cannotRunCode = 77;
 
 if (skipWithoutBrowser) {

@@ -12,7 +12,7 @@ import { promisify } from 'node:util';
 import { root } from '../support/pages.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
-/** Only a failure takes this long, however busy the computer is. */
+/** Only a failure takes this long, however busy the host is. */
 export const waitMsMax = 180_000;
 
 type Variables = Readonly<Record<string, string>>;

@@ -84,7 +84,7 @@ test('a reload lets a call end that still waits for its partition', async (t) =>
   assert.deepEqual(await Promise.all([early, evaluate(10).counter.add()]), [1, 11]);
 });
 
-test('a reload does not wait for good for a call that hangs', async (t) => {
+test('a reload does not wait permanently for a call that hangs', async (t) => {
   const { evaluate } = newProject(t);
   const validate = () => new Promise<never>(() => {});
   const input = { '~standard': { version: 1, vendor: 'test', validate } } as const;

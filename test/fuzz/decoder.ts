@@ -79,7 +79,7 @@ export function decoderOf<Value>(spec: DecoderSpec<Value>): Decoder {
   };
 }
 
-/** A text as the bytes of an input. */
+/** A string as the bytes of an input. */
 export function textSample(text: string): Uint8Array {
   return new Uint8Array(Buffer.from(text));
 }

@@ -3,13 +3,13 @@
 import { backupStoreDecoders } from './backup-store-decoders.ts';
 import type { Decoder } from './decoder.ts';
 import { hostDecoders } from './host-decoders.ts';
-import { ledgerDecoders } from './ledger-decoders.ts';
 import { mapDecoders } from './map-decoders.ts';
 import { serverDecoders } from './server-decoders.ts';
 import { serviceDecoders } from './service-decoders.ts';
+import { ledgerDecoders } from './session-decoders.ts';
+import { typedDecoders } from './state-decoders.ts';
 import { storeDecoders } from './store-decoders.ts';
 import { streamDecoders } from './stream-decoders.ts';
-import { typedDecoders } from './typed-decoders.ts';
 import { wireDecoders } from './wire-decoders.ts';
 
 export const decoders: readonly Decoder[] = [

@@ -104,7 +104,7 @@ test('hash ranges that do not divide all hashes are bytes that mean nothing', ()
   assert.throws(() => decodeSystemState(Uint8Array.of(1, 0, 1, 1, 0)), MalformedBytesError);
 });
 
-test('a genesis record ends where it ends, and admits a node once', () => {
+test('a bootstrap record ends where it ends, and admits a node once', () => {
   const genesis = newGenesis(system, 'a', '1f');
   const bytes = encodeGenesis(genesis);
   assert.deepEqual(decodeGenesis(bytes).record, system);

@@ -139,7 +139,7 @@ async function framesIn(bytes: Uint8Array): Promise<BackupFrame[]> {
   return frames;
 }
 
-/** The hash at the end of a manifest, made anew. */
+/** The hash at the end of a manifest, made again. */
 function sealManifest(bytes: Uint8Array): Uint8Array {
   const content = Buffer.from(bytes)
     .toString()
@@ -148,7 +148,7 @@ function sealManifest(bytes: Uint8Array): Uint8Array {
   return textSample(`${content},"sha256":"${hash}"}\n`);
 }
 
-/** The last line of a file of evidence, made anew. */
+/** The last line of a file of evidence, made again. */
 function sealEvidence(bytes: Uint8Array): Uint8Array {
   const lines = Buffer.from(bytes).toString().split('\n').slice(0, -2);
   const text = lines.map((line) => `${line}\n`).join('');

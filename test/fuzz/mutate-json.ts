@@ -34,7 +34,7 @@ const ignoredNames = ['__proto__', 'constructor', 'toString', '', 'length', 'a']
 /** Stands for a value until the whole is text. */
 const mark = '\u{f8ff}here\u{f8ff}';
 
-/** One change somewhere. A text that is no JSON stays as it is. */
+/** One change somewhere. A string that is no JSON stays as it is. */
 export function mutatedJson(random: Random, bytes: Uint8Array): Uint8Array {
   const text = Buffer.from(bytes).toString();
   const whole = changed(random, text);

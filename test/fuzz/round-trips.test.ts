@@ -237,7 +237,7 @@ goesAround(
 );
 goesAround('a system state', system, encodeSystemState, decodeSystemState);
 goesAround(
-  'a genesis record',
+  'a bootstrap record',
   system.map((record) => newGenesis(record, record.members[0]?.nodeId ?? '', '1f')),
   encodeGenesis,
   decodeGenesis,

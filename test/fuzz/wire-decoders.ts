@@ -129,7 +129,7 @@ function stream(messages: readonly Uint8Array[]): Uint8Array {
   );
 }
 
-/** Header lines, as a text. */
+/** Header lines, as a string. */
 function headerLines(headers: object): Uint8Array {
   return textSample(
     Object.entries(headers)

@@ -56,7 +56,7 @@ test('the first extended command does not wait for a node that has crashed', asy
   assert.deepEqual(versionsOn(cluster, 'c'), [2]);
 });
 
-test('while a node keeps the way back, an extended command is refused, and says why', async () => {
+test('while a node keeps a downgrade possible, an extended command is refused, and says why', async () => {
   await using cluster = await watchCluster({ partitions: 1, settings: { holdGeneration: 5 } });
   const refusal = { code: 'UPGRADE_NEEDED', message: /without --hold-generation/ };
   await assert.rejects(putAll(cluster, ['a']), refusal);

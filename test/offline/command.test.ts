@@ -154,7 +154,7 @@ test('verify exits with 0 for a whole store, 1 for a damaged one, 2 when it coul
   assert.match(damaged.stdout, /^damaged: partition 1, index 3: run checksum is/m);
   assert.match(
     damaged.stdout,
-    /^damaged: the store: the metadata of the store is damaged: the genesis record/m,
+    /^damaged: the store: the metadata of the store is damaged: the bootstrap record/m,
   );
   assert.match(damaged.stdout, /^2 places are damaged$/m);
   const json = jsonOf((await wal('verify', path, '--json')).stdout);
@@ -279,7 +279,7 @@ test('a partition that vanished, or whose hard state is older than its log, is d
     const refused = await wal('repair', path, '--from', 'http://127.0.0.1:1');
     assert.match(refused.stderr, /may have forgotten a vote.*\(REPAIR_REFUSED\)/);
   }
-  // Made anew, it would vote again where it has voted.
+  // Made again, it would vote again where it has voted.
   await assert.rejects(nodeStore(path), (error) => {
     assert.ok(isKommanderError(error, 'WAL_CORRUPT'), String(error));
     assert.equal(error.details.partitionId, 1);

@@ -509,7 +509,7 @@ test('entries of a peer are believed only when they are whole, in order, and of 
     );
 });
 
-/** Mends entries 3 and 4 of a log 1 … 6 of term 5 with what a peer says of 2 … 4. */
+/** Fixes entries 3 and 4 of a log 1 … 6 of term 5 with what a peer says of 2 … 4. */
 async function repaired(t: TestContext, given: readonly Entry[]): Promise<string[]> {
   const url = await serving(t, async () => ({ body: runBytes(given) }));
   const partitions = new Map([[1, { compactedIndex: 0, lastApplied: 9 }]]);

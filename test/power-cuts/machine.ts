@@ -106,7 +106,7 @@ export class Machine {
     if (!this.process.hasEnded) await this.process.end('SIGKILL');
   }
 
-  /** The process is dead, and the disk is read anew: what was never written to it is gone. */
+  /** The process is dead, and the disk is read again: what was never written to it is gone. */
   remount(): void {
     unmount(this.volume);
     mount(this.volume);

@@ -129,7 +129,7 @@ export async function playRound(
   await pause(plan.loadMs);
   const metCount = await cutAtMoment(cluster, plan);
   // Where some go on, the load does, too, until the others are back. Where none did, what is found
-  // must be there for good.
+  // must be there permanently.
   if (isAllCut) await load.stop();
   await startAll(cut, machines);
   await load.stop();

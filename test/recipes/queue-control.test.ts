@@ -162,7 +162,7 @@ test('ten thousand queues have few series and findings, are listed in pages, and
   assert.deepEqual(
     findings.map(({ summary, evidence }) => [summary, evidence.length]),
     [
-      ['the queue "q" has jobs that have failed for good', 1],
+      ['the queue "q" has jobs that have failed permanently', 1],
       ['10000 queues are paused', 5],
     ],
   );

@@ -327,7 +327,7 @@ test('at most 10,000 calls wait, and one that ends leaves nothing behind', async
   assert.deepEqual(context, { waiterCount: 9_999, lines: new Map() });
 });
 
-test('only operations that add nothing for good go on while memory is full', () => {
+test('only operations that add nothing permanently go on while memory is full', () => {
   const frees = (kind: string) => {
     const { type, data } = recipeMachine.encode({ kind });
     return recipeMachine().freesMemory?.(type, data);

@@ -247,7 +247,7 @@ test('a step counts once, with a fresh time, and never for a time that has not c
     assert.throws(() => step(startMs + dayMs, more), { code: 'INVALID_ARGUMENT' });
 });
 
-test('a schedule begins anew when a time that was far ahead has been corrected', () => {
+test('a schedule begins again when a time that was far ahead has been corrected', () => {
   for (const [aheadMs, throughMs] of [
     [3 * 3_600_000, startMs + 3 * 3_600_000],
     [365 * dayMs, startMs],

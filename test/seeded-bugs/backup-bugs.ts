@@ -88,7 +88,7 @@ export const backupBugs: readonly SeededBug[] = [
   },
   {
     id: 'lost-base-unnoticed',
-    says: 'A shipper looks for the objects of its newest cut only in a sweep.',
+    says: 'A shipper looks for the objects of its newest recovery point only in a sweep.',
     profile: 'calm',
     model: 'backup-places',
     seed: 10,

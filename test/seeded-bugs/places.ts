@@ -33,7 +33,7 @@ export function seeded(bug: SeededBug, sources: Sources): Map<string, string> {
   return results;
 }
 
-/** Parsing takes longer than a seed, so a text is parsed only if it is needed, and once. */
+/** Parsing takes longer than a seed, so a string is parsed only if it is needed, and once. */
 const indexes = new Map<string, FunctionIndex>();
 
 function indexOf(text: string): FunctionIndex {

@@ -38,7 +38,7 @@ test('the members of all partitions are changed and shown by commands (slow)', {
   assert.deepEqual(lines(await onA('remove b --plan')), [
     columns,
     '0-2 | b leaves | a,c | -',
-    'b leaves the cluster for good',
+    'b leaves the cluster permanently',
   ]);
   assert.deepEqual(lines(await onA('remove b --partitions 0-2')), [
     columns,

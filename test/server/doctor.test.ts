@@ -189,7 +189,7 @@ test('a removed node fails, and is not missed by those that still list it (slow)
   );
 });
 
-test('certificates are judged by their owner, their authority and their dates (slow)', async (t) => {
+test('certificates are judged by their owner, their CA and their dates (slow)', async (t) => {
   const [files, foreign] = [
     await testCertificates(t, ['a', 'b']),
     await testCertificates(t, ['b']),
@@ -207,7 +207,7 @@ test('certificates are judged by their owner, their authority and their dates (s
     /ok certificate .*b.pem expires in 365 days/,
     /ok peers a answers/,
   );
-  await expect({ ...b, ...tls(foreign('b')) }, /WARNING certificate no authority/, /FAILED peers/);
+  await expect({ ...b, ...tls(foreign('b')) }, /WARNING certificate no CA/, /FAILED peers/);
   await expect({ ...b, ...tls(files('missing')) }, /FAILED settings/, /unchecked certificate/);
   const verdictsIn = async (days: number): Promise<string> =>
     (await checkCertificates(tls(), Date.now() + days * 86_400_000))

@@ -69,7 +69,7 @@ test('a server says why it waits, ends on SIGTERM, joins, exits when it is remov
       await allReady([d]);
       assert.match(d.stdout, /^kommander ready node=d .* partitions=2 /);
       const closed = once(d.child, 'close');
-      assert.match(await members(d, 'remove d'), /d leaves the cluster for good\ndone\n$/);
+      assert.match(await members(d, 'remove d'), /d leaves the cluster permanently\ndone\n$/);
       assert.deepEqual(await closed, [0, null]);
       assert.match(d.stdout, /^kommander removed node=d$/m);
       assert.match(await members(a, 'remove d'), /d is not a member; the members are a\n/);
@@ -105,7 +105,7 @@ test(
       const next = await open(servers, `as-${joinAs}`, { join: old.listen, joinAs });
       if (joinAs === 'none') await shows(old, /^as-none .* reachable /m);
       const words = `replace ${old.nodeId} ${next.nodeId}`;
-      assert.match(await members(old, words), /for good\ndone\n$/);
+      assert.match(await members(old, words), /permanently\ndone\n$/);
       assert.match(await members(next, words), /is not a member/);
       old = next;
     }
@@ -138,7 +138,7 @@ test('an interrupted replacement is taken back or continued, and roles that diff
 
   await members(b, 'demote b --partitions 1');
   await members(b, 'replace b d --partitions 2');
-  assert.match(await members(a, 'replace b d'), /b leaves the cluster for good\ndone\n$/);
+  assert.match(await members(a, 'replace b d'), /b leaves the cluster permanently\ndone\n$/);
   await shows(a, /^d .* 0,2 +1 +- +member$/m);
 
   const body = JSON.stringify({ members: ['a', { node: 'd', role: 'learner' }], plan: true });

@@ -167,7 +167,7 @@ test('mistakes in the options of the port and of splits are refused in their own
   const cases: [object, RegExp][] = [
     [{ http: ':7101' }, /http .*an object, such as/],
     [{ http: { listen: 7101 } }, /http\.listen .*an address/],
-    [{ http: { listen: ':7101' } }, /other computers can reach .* give http\.tokens/],
+    [{ http: { listen: ':7101' } }, /other hosts can reach .* give http\.tokens/],
     [{ http: {} }, /may reach the handler/],
     [{ http: { listen, token } }, /http\.token .*tokens/],
     [{ http: { listen, tokens: [undefined] } }, /none of them undefined/],

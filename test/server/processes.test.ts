@@ -118,7 +118,7 @@ test('a cluster of processes', async (t) => {
   });
 });
 
-test('a lone process', async (t) => {
+test('a single process', async (t) => {
   const [node] = await openProcesses(t, ['a']);
   assert.ok(node !== undefined);
   await t.test(

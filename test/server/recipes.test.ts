@@ -93,7 +93,7 @@ test('keys, watches and the commands of operators take no notice of the partitio
   assert.match(await (await fetch(`${url}/metrics`)).text(), /partition="3"/);
 });
 
-test('a cluster that keeps its way back refuses the first use, also to a caller that waits', async (t) => {
+test('a cluster that keeps a downgrade possible refuses the first use, also to a caller that waits', async (t) => {
   const held = await open({ holdGeneration: 5 });
   t.after(() => held.close());
   const acquiring = newClient({ urls: [`http://${held.http}`] })
@@ -228,7 +228,7 @@ test('what only nodes write, what no release knows and bad input are refused bef
   assert.equal(lastIndex(), earlier);
 });
 
-test('by HTTP a job is awaited, fails for good, is listed, tried again and done', async () => {
+test('by HTTP a job is awaited, fails permanently, is listed, tried again and done', async () => {
   const taking = call('POST queues/mail/take?wait-ms=60000');
   const { id } = await call('POST queues/mail/push?attempts=1&delay-ms=30', { body: '{"to":1}' });
   const job = await taking;

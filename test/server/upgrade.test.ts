@@ -28,7 +28,7 @@ function refusal(code: string): object {
   return { code, message: code };
 }
 
-test('a write of the client ends the way back, unless the server holds it open (slow)', async (t) => {
+test('a write of the client prevents a downgrade, unless the server holds it open (slow)', async (t) => {
   const [free, held] = await Promise.all([singleServer(t), singleServer(t, { holdGeneration: 3 })]);
   assert.match((await status(free)).stdout, /to generation 1\n.*--hold-generation 1 prevents/);
   for (const url of [free, held]) await createClient({ urls: [url] }).put('k', 'v');

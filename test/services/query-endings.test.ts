@@ -137,7 +137,7 @@ test('the bug of a query has a name, a stack and a count, and a plain error is n
   );
   assert.match(String(event?.fields?.stack), /nameOfTheAuthor/);
   const [finding, other] = await findings('query-bug');
-  assert.deepEqual([finding?.summary, other], ['the query feed of blog has met a bug', undefined]);
+  assert.deepEqual([finding?.summary, other], ['the query feed of blog threw an error', undefined]);
   assert.match(finding?.evidence.join('\n') ?? '', /^TypeError.*nameOfTheAuthor.*\n2 times on a/);
   const { points = [] } = b.metrics().find(({ name }) => name === 'kommander.service.calls') ?? {};
   assert.deepEqual(

@@ -36,7 +36,7 @@ test('nodes that crash and are cut off while they form a cluster form only one (
   assert.ok(sum.founded > 0);
 });
 
-test('a write that a lone replica stored while it died is part of the history (slow)', async () => {
+test('a write that a single replica stored while it died is part of the history (slow)', async () => {
   await reached('fleet', [1_441], { durationMs: 20_000 });
 });
 

@@ -182,7 +182,7 @@ test('a narrow link takes its time for every byte', async () => {
   assert.equal(at.b.received.length, 2);
 });
 
-test('a connection behind which more waits than a PING is waited for is given up, and made anew', async () => {
+test('a connection behind which more waits than a PING is waited for is given up, and made again', async () => {
   const at = await pair();
   at.network.setQuality('a', 'b', { ...healthyLink, bytesPerMs: 0.01 });
   for (let i = 1; i <= 3; i++) at.a.transport.send('b', Lane.bulk, frame(i));

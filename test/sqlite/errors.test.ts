@@ -229,7 +229,7 @@ test('rows move whatever their constraints, collations and columns are', async (
   }
 });
 
-test('a migration fails on trial if a later insert or split would fail at its rows', async () => {
+test('a migration fails in a dry run if a later insert or split would fail at its rows', async () => {
   const schema = 'CREATE TABLE t (k, a)';
   const copy = (id: string): string =>
     `CREATE TABLE u (id INTEGER PRIMARY KEY ${id}); INSERT INTO u SELECT a FROM t`;

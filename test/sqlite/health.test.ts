@@ -327,7 +327,7 @@ test('the only replica refuses writes while its database has no room, and so doe
   const failing = t.mock.method(loadSqlite().DatabaseSync.prototype, 'exec', () => {
     throw full;
   });
-  await assert.rejects(cluster.start('a'), { code: 'DISK_FULL', message: /make room/ });
+  await assert.rejects(cluster.start('a'), { code: 'DISK_FULL', message: /free some space/ });
   failing.mock.restore();
   await cluster.start('a');
   assert.equal(await cluster.count('a'), 80);

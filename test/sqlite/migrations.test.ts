@@ -172,7 +172,7 @@ test('the last trial needs no copy, and changes nothing', async (t) => {
   assert.deepEqual(await replica.read(cents), [100, 100]);
 });
 
-test('a process that meets a lock fails no trial for good, and its switch waits', async (t) => {
+test('a process that meets a lock fails no trial permanently, and its switch waits', async (t) => {
   await using replica = await filled();
   await replica.machine.appliedIndex();
   const other = new DatabaseSync(join(replica.directory, 'partition-1.sqlite'));

@@ -107,7 +107,7 @@ test('a migration rebuilds a table without cascades, and foreign keys hold after
   assert.deepEqual(await replica.read((db) => db.all('SELECT * FROM "the ""log"""')), []);
 });
 
-test('a migration that fails on the real rows fails on trial, which changes nothing', async () => {
+test('a migration that fails on the real rows fails in a dry run, which changes nothing', async () => {
   await using replica = await filled(1, 'a', 900);
   await assert.rejects(async () => replica.machine.tryVersion(2), /CHECK constraint/);
   const foreign = (db: Database): unknown => db.run("INSERT INTO shows VALUES ('b', 0)");

@@ -1,4 +1,4 @@
-// Authorities, intermediates and certificates as a team's own infrastructure makes them, with the
+// CAs, intermediates and certificates as a team's own infrastructure makes them, with the
 // mistakes that `kommander certs dev` does not make.
 
 import { generateKeyPairSync, type KeyObject, sign, X509Certificate } from 'node:crypto';
@@ -26,7 +26,7 @@ export interface Wishes {
   readonly dnsNames?: readonly string[];
 }
 
-/** An authority that may sign intermediates, or with `by` such an intermediate. */
+/** A CA that may sign intermediates, or with `by` such an intermediate. */
 export function authority(subject: string, wishes: Wishes = {}): Promise<Signed> {
   return signed(subject, { days: 3_650, ...wishes, use: 'authority' });
 }

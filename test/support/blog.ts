@@ -29,7 +29,7 @@ export interface Blog extends AsyncDisposable {
   background(words: readonly string[]): ChildProcess;
   /** Runs the command line in the directory. @returns what it has printed */
   kommander(...words: string[]): Promise<string>;
-  /** Replaces a text that a file has once. */
+  /** Replaces a string that a file has once. */
   edit(file: string, from: string, to: string): Promise<void>;
   /** Adds a file of test/fixtures/blog-migrations as drizzle-kit does. */
   addMigration(tag: string): Promise<void>;

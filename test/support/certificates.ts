@@ -15,7 +15,7 @@ import { temporaryDirectory } from './temporary-directory.ts';
 export type CertificatesOf = (name: string) => TlsFiles & { readonly caFile: string };
 
 /**
- * An authority, and certificates for nodes and `client`. Without `hosts` they say nothing of where
+ * A CA, and certificates for nodes and `client`. Without `hosts` they say nothing of where
  * a node is.
  */
 export async function testCertificates(

@@ -53,7 +53,7 @@ export function dateOf({ time }: { readonly time: Clock }): Date {
   return new Date(time.wallMs());
 }
 
-/** A single node that is restored to a time, or else to the newest cut. */
+/** A single node that is restored to a time, or else to the newest recovery point. */
 export async function restoredAt(
   { objects }: MemoryStore,
   at: Date | undefined,

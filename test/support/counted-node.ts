@@ -1,4 +1,4 @@
-// One node of `function-counts.ts`. It makes lone calls, and says which functions they have run.
+// One node of `function-counts.ts`. It makes single calls, and says which functions they have run.
 
 import { Session } from 'node:inspector/promises';
 import { join } from 'node:path';
@@ -50,7 +50,7 @@ const bank = defineMachine({
 
 /**
  * The time passes only when the parent says so. Ticks and time-outs would add functions, and more
- * of them on a slow computer.
+ * of them on a slow host.
  */
 const stepMs = 50;
 const timers = new Set<{ readonly dueMs: number; readonly callback: () => void }>();

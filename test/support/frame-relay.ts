@@ -19,7 +19,7 @@ const messageBytesMax = 8_388_608;
 
 export interface FrameRelay {
   readonly endpoint: Endpoint;
-  /** Breaks all connections, and takes no new ones until it is mended. */
+  /** Breaks all connections, and takes no new ones until it is fixed. */
   setBroken(isBroken: boolean): void;
   close(): Promise<void>;
 }

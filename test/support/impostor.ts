@@ -1,4 +1,4 @@
-// A transport in the place of a closed node that says what no node says: how tests break a rule of
+// A transport in place of a closed node that says what no node says: how tests break a rule of
 // a core.
 
 import type { NodeId } from '../../src/ports/transport.ts';

@@ -22,7 +22,7 @@ export interface NodeDisk {
   wipe(): Promise<void>;
   /** @returns what mounts the present disk again after another one has taken its place */
   setAside(): () => Promise<void>;
-  /** Takes an image of the log store. @returns what puts the image in the place of the disk */
+  /** Takes an image of the log store. @returns what puts the image in place of the disk */
   image(): () => Promise<void>;
   /** Milliseconds that a write takes from now on. */
   latencyMs: number;

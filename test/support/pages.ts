@@ -185,7 +185,7 @@ export async function writeInto(directory: string, name: string, text: string): 
   await writeFile(file, text);
 }
 
-/** Whether a text is what a page shows, where `…` stands for anything. */
+/** Whether a string is what a page shows, where `…` stands for anything. */
 export function isLike(printed: string, shown: string): boolean {
   const [first = '', ...others] = shown.split('…');
   const last = others.at(-1);

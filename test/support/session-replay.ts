@@ -153,7 +153,7 @@ class Replay {
     });
   }
 
-  /** Time goes on for the transport: it connects anew when a peer has hung up. */
+  /** Time goes on for the transport: it connects again when a peer has hung up. */
   #connecting(): Transport {
     const transport = this.#transport;
     return {

@@ -69,7 +69,7 @@ export function batchOf(write: Partial<PartitionWrite>, sync = false): WalBatch 
 }
 
 /**
- * Takes away what only a node can write: to the tools random bytes are no genesis record, and say
+ * Takes away what only a node can write: to the tools random bytes are no bootstrap record, and say
  * nothing of a state.
  */
 export function withoutNodeWords(model: WalModel): readonly WalBatch[] {

@@ -112,7 +112,7 @@ export async function watchCluster(
   return cluster;
 }
 
-/** The complete events of a text. */
+/** The complete events of a string. */
 export function eventsIn(stream: string): SeenEvent[] {
   return stream
     .split('\n\n')

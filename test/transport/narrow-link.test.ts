@@ -1,5 +1,5 @@
 // Real transports on a link on which one frame takes longer than the keep-alive and the election
-// timeout. The nodes and the link share this process, so a busy computer slows all of them alike.
+// timeout. The nodes and the link share this process, so a busy host slows all of them alike.
 // Slow: the frame takes seconds.
 
 import assert from 'node:assert/strict';

@@ -225,7 +225,7 @@ for (const { wal, reserveMebibytes } of engines) {
   const options = wal === 'segment' ? {} : onlyInSoak;
 
   test(
-    `${wal}: a lone server on a full disk refuses writes with DISK_FULL, serves reads and recovers; started on one it serves reads, and continues by itself once there is space`,
+    `${wal}: a single server on a full disk refuses writes with DISK_FULL, serves reads and recovers; started on one it serves reads, and continues by itself once there is space`,
     options,
     async (t) => {
       const disk = smallDisk(t, diskMebibytes);

@@ -80,6 +80,6 @@ test('a step that blocks the only node for longer than its lease keeps its resul
     }),
   );
   flows.work([video], { leaseMs: 2_000, onError() {} });
-  // On a loaded computer the lease may end all the same, and the result is then handed in.
+  // On a loaded host the lease may end all the same, and the result is then handed in.
   assert.equal(await flows.run(video), 1);
 });

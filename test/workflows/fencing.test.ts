@@ -101,7 +101,7 @@ test('a child that was cancelled with force during an undo does not rely on that
   undo.resolve();
   facts.isDown = false;
 
-  // The retry finishes the undo, and then charges anew.
+  // The retry finishes the undo, and then charges again.
   await flows.retry(parent, id);
   await reached(stage, [parent, id], 'completed');
   assert.deepEqual([facts.chargedCount, refunds.size], [2, 1]);

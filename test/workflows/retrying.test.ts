@@ -137,7 +137,7 @@ test('a parent takes the result of a child that was retried with force', async (
   assert.equal(await stage.balanceOf('eve'), -100);
 });
 
-test('a child that has left effects and is gone starts anew only with force', async () => {
+test('a child that has left effects and is gone starts again only with force', async () => {
   stage.work(checkout, paying);
   await stage.flows.start(checkout, 'fay', { id: 'fay' });
   await stage.flows.remove(...(await failedChildOf('checkout', 'fay')));
@@ -153,7 +153,7 @@ test('a child that has left effects and is gone starts anew only with force', as
   await stage.flows.result(checkout, 'fay');
 });
 
-test('a child whose input has changed starts anew only if it has left nothing', async () => {
+test('a child whose input has changed starts again only if it has left nothing', async () => {
   const inputs: number[] = [];
   const clean = defineWorkflow('clean', async (flow, seat: number) => {
     await flow.step('note', () => inputs.push(seat), { undo: () => inputs.pop() });

@@ -297,7 +297,7 @@ for (const [name, [message, body]] of Object.entries(mistakes))
   test(`a mistake fails one run: ${name}`, () =>
     assert.rejects(flows.run(working(body)), { code: 'WORKFLOW_FAILED', message }));
 
-test('a deployment that renames a step is found by check, and strands no run for good', async () => {
+test('a deployment that renames a step is found by check, and strands no run permanently', async () => {
   const ran: string[] = [];
   const version = (step: string, removed: string[] = []) =>
     defineWorkflow({ name: 'deployed', removed }, async (flow) => {

@@ -91,7 +91,7 @@ function adviceFor(answer: S3Answer, address: S3Address, nowMs: number): string 
     case 'RequestTimeTooSkewed': {
       const aheadMs = nowMs - Date.parse(String(headers.date));
       const by = Number.isNaN(aheadMs) ? '' : ` by ${durationText(Math.abs(aheadMs))}`;
-      return `the clocks of this computer and of the store differ${by}: set the one that is wrong`;
+      return `the clocks of this host and of the store differ${by}: set the one that is wrong`;
     }
     case 'AccessDenied':
       return 'allow the keys any right that it names. They always need s3:ListBucket and s3:GetObject, and on a node s3:PutObject and s3:DeleteObject. If the bucket demands server-side encryption, set sse (--backup-sse)';

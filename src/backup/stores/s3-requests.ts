@@ -134,7 +134,7 @@ function connectionText(error: unknown): string {
   const code = errorCodeOf(error) ?? '';
   const what = messageOf(error).trim() || code;
   if (/CERT|SIGNATURE/.test(code))
-    return `${what}; if a private authority has signed its certificate, name that in NODE_EXTRA_CA_CERTS`;
+    return `${what}; if a private CA has signed its certificate, name that in NODE_EXTRA_CA_CERTS`;
   if (code === 'EPROTO' || code.startsWith('ERR_SSL'))
     return 'it does not speak TLS; check whether the endpoint begins with http://';
   return `${what}; check the endpoint, the region and the network, and for a proxy NODE_USE_ENV_PROXY`;

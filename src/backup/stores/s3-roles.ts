@@ -1,6 +1,6 @@
 // Gets temporary keys for the role of a pod on EKS or of a task on ECS, through Amazon's credential
 // providers. Only the provider that the variables name is used. Amazon's default chain is not,
-// because it would go on to profiles and to the computer's own role, and so write as somebody else.
+// because it would go on to profiles and to the host's own role, and so write as somebody else.
 
 import { invalidOption, KommanderError } from '../../base/errors.ts';
 import type { S3Credentials } from '../../ports/backup-store.ts';

@@ -213,7 +213,7 @@ function credentialsOf(
       if (isCredentials(given)) return given;
       throw failed(
         address,
-        `${source} must return { accessKeyId, secretAccessKey, sessionToken? }, as texts without spaces`,
+        `${source} must return { accessKeyId, secretAccessKey, sessionToken? }, as strings without spaces`,
       );
     };
   // Files of secrets often end with a newline.
@@ -238,7 +238,7 @@ function isCredentials(given: unknown): given is S3Credentials {
   return isWord(accessKeyId) && hasSecret && (!sessionToken || isWord(sessionToken));
 }
 
-/** Encodes a text as the signature does: some servers check the signature against the raw URL. */
+/** Encodes a string as the signature does: some servers check the signature against the raw URL. */
 function encoded(text: string): string {
   return encodeURIComponent(text).replace(
     /[!'()*]/g,

@@ -1,4 +1,4 @@
-// `kommander certs dev`: writes an authority and certificates signed by it, so that a cluster can
+// `kommander certs dev`: writes a CA and certificates signed by it, so that a cluster can
 // be tried with mutual TLS. Existing files are kept and used; nothing is ever overwritten.
 
 import {
@@ -33,10 +33,10 @@ export interface CertificateOrder {
   readonly hosts: readonly string[];
   /**
    * Days until the certificates of nodes and the client expire: 1 … 3650 (default 365). The
-   * authority has 3650.
+   * CA has 3650.
    */
   readonly days?: number;
-  /** When they become valid (default: the clock of this computer). */
+  /** When they become valid (default: the clock of this host). */
   readonly clock?: Pick<Clock, 'wallMs'>;
 }
 
@@ -51,12 +51,12 @@ export interface DirectoryCertificate {
 
 const dayMs = 86_400_000;
 const daysMax = 3_650;
-/** Clocks of other computers may be slower than this one. */
+/** Clocks of other hosts may be slower than this one. */
 const clockSlackMs = 3_600_000;
 
 /**
  * Writes `ca.pem`, `ca.key`, and `NAME.pem`, `NAME.key` for every node and for `client` where they
- * are missing. Only the owner can read the keys. Returns the authority's certificate first, then
+ * are missing. Only the owner can read the keys. Returns the CA's certificate first, then
  * those of the nodes and the client.
  *
  * @throws INVALID_OPTION a value is not valid, the directory cannot be used, or the existing files
@@ -107,14 +107,11 @@ async function openAuthority(directory: string, notBeforeMs: number): Promise<Pa
   const present = await readPair(directory, 'ca');
   if (present !== undefined) {
     if (present.certificate.ca && present.privateKey.asymmetricKeyType === 'ec') return present;
-    throw invalid(
-      'out',
-      `${directory}/ca.pem is not an authority with an EC key; use another directory`,
-    );
+    throw invalid('out', `${directory}/ca.pem is not a CA with an EC key; use another directory`);
   }
   const { publicKey, privateKey } = newKeys();
   const content: CertificateContent = {
-    subject: 'Kommander development authority',
+    subject: 'Kommander development CA',
     dnsNames: [],
     addresses: [],
     uris: [],

@@ -12,7 +12,7 @@ export interface CertificateContent {
   readonly dnsNames: readonly string[];
   readonly addresses: readonly string[];
   readonly uris: readonly string[];
-  /** An authority signs other certificates; a node serves and calls; a client only calls. */
+  /** A CA signs other certificates; a node serves and calls; a client only calls. */
   readonly use: 'authority' | 'node' | 'client';
   /** EC P-256. */
   readonly publicKey: KeyObject;
@@ -25,7 +25,7 @@ export interface CertificateContent {
 export interface CertificateSigner {
   /** An EC key. */
   readonly privateKey: KeyObject;
-  /** The certificate of the authority; absent when a certificate is signed with its own key. */
+  /** The certificate of the CA; absent when a certificate is signed with its own key. */
   readonly certificate?: X509Certificate;
 }
 

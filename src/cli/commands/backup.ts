@@ -47,14 +47,14 @@ interface RestoreFlags extends PlaceFlags {
 }
 
 const fromFlag = [
-  '--from <PLACE>',
+  '--from <DESTINATION>',
   'what `--backup-to` names, or `kommander backup` wrote',
 ] as const;
 
 export function addBackupCommands(program: Command): void {
   const backup = addClusterCommand(program, {
     name: 'backup',
-    summary: 'copy a running cluster, or look at a backup',
+    summary: 'back up a running cluster, or inspect a backup',
     description: 'Copy all partitions of a running cluster to a new directory.',
     examples: {
       'Copy the cluster of a profile': 'kommander backup --profile prod --out ./backups/monday',
@@ -71,8 +71,9 @@ export function addBackupCommands(program: Command): void {
     .action(namingFlags(runList));
   const check = addCommand(backup, {
     name: 'check',
-    summary: 'read all of a backup, and verify it',
-    description: 'Reads and verifies all that any time of a backup needs. Exits with 1 on damage.',
+    summary: 'read and verify a whole backup',
+    description:
+      'Reads and verifies every object that a recovery point needs. Exits with 1 on damage.',
     examples: { 'Check it every night': 'kommander backup check --from /mnt/backups/shop' },
   })
     .requiredOption(...fromFlag)
@@ -80,13 +81,13 @@ export function addBackupCommands(program: Command): void {
 
   const restore = addCommand(program, {
     name: 'restore',
-    summary: 'prepare a node of a new cluster from a backup',
+    summary: 'restore a backup as a node of a new cluster (point-in-time recovery)',
     description:
       'Fills the empty data directory of one first member of a new cluster from a backup. Do it for every first ' +
       'member, with the same backup and the same members, then start them as the command says. The new cluster ' +
       'has an id of its own: nodes of the old one cannot join it. Without --node-id and --members, it is a single node.',
     examples: {
-      'Make a single node for reading the data of some time':
+      'Restore a single read-only node to a point in time':
         'kommander restore --from s3://backups/shop --at 10m-ago --data ./then --read-only',
       'Prepare node a; then do the same for b and c':
         'kommander restore --from ./backups/monday --node-id a --data ./data/a \\\n' +

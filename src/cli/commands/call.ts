@@ -24,14 +24,14 @@ export function addCallCommands(program: Command): void {
       'Runs a command or query of a service, public or not, and prints its result as JSON. A command takes effect once, even if an answer is lost.',
     examples: {
       'Run a command': `kommander call shop book '{"show":"hamlet","seats":2}'`,
-      'Run a query whose input is a text': 'kommander call shop free hamlet',
+      'Run a query whose input is a string': 'kommander call shop free hamlet',
     },
   })
     .argument('<SERVICE>', 'its name in the option machines')
     .argument('[NAME]', 'the command or query; without it, the error lists them')
-    .argument('[INPUT]', `JSON, or else a text; write a text of digits as '"123"'`)
+    .argument('[INPUT]', `JSON, or else a string; write a string of digits as '"123"'`)
     .option('--idempotency-key <KEY>', 'a later call with this key gets the first result')
-    .option('--timeout <SECONDS>', 'stop repeating the call after this time', '30');
+    .option('--timeout <SECONDS>', 'stop retrying the call after this time', '30');
   call.action(async (service: string, name?: string, input?: string) => {
     const { idempotencyKey, timeout } = call.opts<CallFlags>();
     const body = { service, name, input: input === undefined ? undefined : jsonText(input) };

@@ -21,18 +21,18 @@ export function addCertificateCommands(program: Command): void {
     name: 'certs',
     summary: 'make certificates for trying mutual TLS',
     description: 'Makes certificates for trying mutual TLS between nodes.',
-    examples: { 'For three nodes on this computer': 'kommander certs dev --nodes a,b,c' },
+    examples: { 'For three nodes on this host': 'kommander certs dev --nodes a,b,c' },
   });
   addCommand(certs, {
     name: 'dev',
-    summary: 'write an authority and a certificate for each node',
+    summary: 'write a CA and a certificate for each node',
     description:
-      'Writes an authority (ca.pem, ca.key), a certificate and a key for each node, and one for clients. An existing ' +
-      'authority is used to sign missing certificates; nothing is overwritten. For development only: the key of the ' +
-      'authority is stored next to the others.',
+      'Writes a CA (ca.pem, ca.key), a certificate and a key for each node, and one for clients. An existing ' +
+      'CA is used to sign missing certificates; nothing is overwritten. For development only: the key of the ' +
+      'CA is stored next to the others.',
     examples: {
-      'For three nodes on this computer': 'kommander certs dev --nodes a,b,c',
-      'Add one for a node on another computer': 'kommander certs dev --nodes d --hosts 10.0.0.4',
+      'For three nodes on this host': 'kommander certs dev --nodes a,b,c',
+      'Add one for a node on another host': 'kommander certs dev --nodes d --hosts 10.0.0.4',
     },
   })
     .requiredOption('--nodes <IDS>', 'node ids: a,b,c')
@@ -70,12 +70,12 @@ function summary(certificates: readonly DirectoryCertificate[], directory: strin
       `  kommander serve --node-id ${node} --security mtls --tls-certificate ${directory}/${node}.pem ` +
       `--tls-key ${directory}/${node}.key --tls-ca ${directory}/ca.pem …`,
   );
-  // Somebody who deletes the whole directory to renew gets a new authority, which no node trusts.
+  // Somebody who deletes the whole directory to renew gets a new CA, which no node trusts.
   if (certificates.slice(1).some(({ isKept }) => isKept))
     lines.push(
       '',
       'To renew a certificate or change its hosts, delete its .pem and .key files, and run this again.',
-      'Keep ca.pem and ca.key, because the nodes trust that authority.',
+      'Keep ca.pem and ca.key, because the nodes trust that CA.',
     );
   return [...lines, '', 'Start the nodes with', ...flags, ''].join('\n');
 }

@@ -163,7 +163,7 @@ async function keepRegistered(
     held = await register(keeping, signal).catch(noting(keeping));
   }
   const options = { timeoutMs: leaveMsMax };
-  // Watchers then see a delete, and can tell an orderly end from a crash.
+  // Watchers then see a delete, and can tell a graceful shutdown from a crash.
   if (held) await client.delete(key, { ...options, ifIndex: held.index }).catch(noting(keeping));
   await held?.lease.revoke(options).catch(noting(keeping));
 }

@@ -40,7 +40,7 @@ export function addFreezeCommand(program: Command): void {
   const repeated = (value: string, earlier: string[] = []): string[] => [...earlier, value];
   addClusterCommand(program, {
     name: 'freeze',
-    summary: 'keep your services as builds that can be deployed',
+    summary: 'bundle your services as builds that can be deployed',
     description:
       'Bundles each service that has changed, with all that it imports and its migrations. It takes the services that FILE defines or imports, ' +
       'and whose definitions spread the import of a folder NAME.versions. Commit that folder. It needs the package esbuild.',

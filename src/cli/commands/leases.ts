@@ -35,7 +35,7 @@ export const exitText = `The exit code is that of COMMAND, or ${exitCodes.busy} 
 
 export function addLeaseOptions(command: Command): Command {
   return command
-    .option('--lease <TIME>', 'how long the others wait if this process falls silent', '10s')
+    .option('--lease <TIME>', 'how long the others wait if this process stops responding', '10s')
     .option('--timeout <TIME>', 'the longest wait (default: no limit)');
 }
 

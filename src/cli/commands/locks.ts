@@ -24,7 +24,7 @@ export function addLockCommand(program: Command): void {
     summary: 'run a command under a lock',
     description: `Wait for the lock NAME, and run COMMAND under it. ${tokenText}. ${exitText}`,
     examples: {
-      'Migrate from one computer at a time': 'kommander lock migration -- ./migrate.sh',
+      'Migrate from one host at a time': 'kommander lock migration -- ./migrate.sh',
       'Do nothing if it runs elsewhere': 'kommander lock report --no-wait -- ./report.sh',
       'See who holds the lock': 'kommander lock report --holder',
       'See all locks and elections': 'kommander lock --list',
@@ -100,7 +100,7 @@ export function addElectionCommands(program: Command): void {
 export function addSequenceCommands(program: Command): void {
   const sequence = addClusterCommand(program, {
     name: 'sequence',
-    summary: 'draw numbers that are given only once',
+    summary: 'generate unique, increasing numbers',
     examples: { 'Number a build': 'kommander sequence next builds' },
   });
   addCommand(sequence, {

@@ -216,7 +216,7 @@ async function fulfil(
   const text = [
     ...kept.map((node) => `${node} stays in the cluster\n`),
     steps.length === 0 ? '' : stepsTable(steps),
-    ...removed.map((node) => `${node} leaves the cluster for good\n`),
+    ...removed.map((node) => `${node} leaves the cluster permanently\n`),
   ].join('');
   if (text === '') return showUnchanged(change);
   const { command } = change;

@@ -12,7 +12,7 @@ import { cutToFit, tableText } from '../terminal/table.ts';
 export function addMessageCommands(program: Command): void {
   const group = addClusterCommand(program, {
     name: 'messages',
-    summary: 'look after the messages that have failed',
+    summary: 'manage failed messages (dead letters)',
     examples: { 'See what has failed': 'kommander messages list wallet' },
   });
   const add = (name: string, summary: string, more = ''): Command =>

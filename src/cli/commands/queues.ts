@@ -30,7 +30,7 @@ interface PushFlags {
 export function addQueueCommands(program: Command): void {
   const queue = addClusterCommand(program, {
     name: 'queue',
-    summary: 'add jobs, work on them, and look after queues',
+    summary: 'add and run jobs, and manage queues',
     examples: { 'See all queues': 'kommander queue list' },
   });
 
@@ -89,7 +89,7 @@ export function addQueueCommands(program: Command): void {
 
   addCommand(queue, {
     name: 'failed',
-    summary: 'print the jobs that have failed for good, as lines of JSON',
+    summary: 'print the permanently failed jobs (dead letters), as lines of JSON',
     examples: { 'See the errors': 'kommander queue failed mail' },
   })
     .argument('<NAME>')
@@ -177,7 +177,7 @@ function addChanges(queue: Command): void {
 
   addCommand(queue, {
     name: 'drain',
-    summary: 'remove all jobs that are ready or delayed, for good',
+    summary: 'permanently remove all jobs that are ready or delayed',
     examples: { 'Send none of the mails': 'kommander queue drain mail' },
   })
     .argument('<NAME>')
@@ -268,7 +268,7 @@ async function push(
   if (!isUtf8(bytes)) throw usageError('the job must be encoded as UTF-8', { option: 'JSON' });
   const value = jsonOf(bytes);
   if (value === undefined)
-    throw usageError(`the job is not JSON; put a text in quotes: '"text"'`, { option: 'JSON' });
+    throw usageError(`the job is not JSON; put a string in quotes: '"text"'`, { option: 'JSON' });
   const problem = changedNumberIn(Buffer.from(bytes).toString());
   if (problem !== undefined) throw usageError(problem, { option: 'JSON' });
   const id = await (await queueOf(command, name)).push(value, settings);

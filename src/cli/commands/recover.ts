@@ -32,7 +32,7 @@ export function addRecoverCommands(program: Command): void {
     summary: 'say what would be kept and lost',
     description:
       'Reads the data directories of all surviving nodes, says what a new cluster would keep and lose, and writes ' +
-      'that plan to a file. Stop all nodes first, then copy their directories to this computer.',
+      'that plan to a file. Stop all nodes first, then copy their directories to this host.',
     examples: planExample,
   })
     .argument('<DIR...>')

@@ -50,7 +50,7 @@ const forced: Readonly<Record<string, string>> = {
 export function addRunCommands(program: Command): void {
   const runs = addClusterCommand(program, {
     name: 'runs',
-    summary: 'look after the runs of workflows',
+    summary: 'inspect and manage the runs of workflows',
     examples: { 'See what has failed': 'kommander runs list --status failed' },
   });
   const open = async (command: Command): Promise<Workflows> => {
@@ -90,10 +90,10 @@ export function addRunCommands(program: Command): void {
     )
     .option(
       '--unsettled',
-      'only the runs that have left effects, or that a recovery has left in doubt',
+      'only the runs that have left effects, or whose effects are unknown after a recovery',
     )
     .option('--limit <N>', 'how many, up to 1000', '20')
-    .option('--before <CURSOR>', 'go on after the run that has this cursor in the JSON')
+    .option('--before <CURSOR>', 'continue after the run that has this cursor in the JSON')
     .action(async (workflow: string | undefined, flags: ListFlags, command: Command) => {
       const { status, before } = flags;
       // A node of release 0.4.0 refuses the option even if it is undefined.
@@ -123,7 +123,7 @@ export function addRunCommands(program: Command): void {
 
   forRun('signal', 'send a signal to a run', ` shipped '{"parcel":"P4"}'`)
     .argument('<NAME>')
-    .argument('[DATA]', 'JSON, or else a text')
+    .argument('[DATA]', 'JSON, or else a string')
     .option(
       '--idempotency-key <KEY>',
       'ignore the signal if one with this name and key was accepted',

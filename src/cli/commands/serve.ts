@@ -43,7 +43,7 @@ export function addServeCommand(program: Command, entryFile: string): void {
       'Add a node to that cluster':
         'kommander serve --node-id d --http 127.0.0.1:7104 --data ./data/d \\\n' +
         '--listen 127.0.0.1:8004 --join 127.0.0.1:8001',
-      'Use all cores of one of three computers':
+      'Use all cores of one of three hosts':
         'kommander serve --nodes cores --node-id a --data ./data --partitions 64 \\\n' +
         '--members a=10.0.0.1:8001,b=10.0.0.2:8001,c=10.0.0.3:8001 \\\n' +
         '--security shared-secret --secret-file secret',
@@ -112,9 +112,9 @@ function reportFailedStart(command: Command, options: ServeOptions, error: unkno
 export function addDemoCommand(program: Command, entryFile: string): void {
   const command = addCommand(program, {
     name: 'demo',
-    summary: 'run a three-node cluster on this computer and watch it',
+    summary: 'run a three-node cluster on this host and watch it',
     description:
-      'Starts three nodes as processes on this computer, writes to all partitions from many clients, reads back, ' +
+      'Starts three nodes as processes on this host, writes to all partitions from many clients, reads back, ' +
       'and checks at the end that no acknowledged write is missing. Ctrl-C ends it.',
     examples: {
       'Kill a leader every five seconds': 'kommander demo --kill-leader-every 5',

@@ -104,7 +104,7 @@ function noteRemarks(command: Command, { remarks }: RowSource): void {
   if (unguardedCount > 0)
     note(
       command,
-      `the file is written like the CSV of a statement, so the apostrophes and escapes that this format adds are removed from ${unguardedCount.toLocaleString('en')} of its texts`,
+      `the file is written like the CSV of a statement, so the apostrophes and escapes that this format adds are removed from ${unguardedCount.toLocaleString('en')} of its strings`,
     );
 }
 

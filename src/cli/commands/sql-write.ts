@@ -104,7 +104,7 @@ function report(
     ...Object.entries({ changed, 'perhaps changed': unknown, 'not changed': unchanged })
       .filter(([, own]) => own.length > 0)
       .map(([title, own]) => `  ${title}: ${rowsIn(own)}`),
-    'A repetition may change rows twice. Look at them, and use --partition for the rest',
+    'A retry may change rows twice. Look at them, and use --partition for the rest',
   ];
   const options = { code, details, mayHaveCommitted: true } as ConstructorParameters<
     typeof ErrorOfLines

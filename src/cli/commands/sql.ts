@@ -86,7 +86,7 @@ export function addSqlCommand(program: Command): void {
     .option('--table <NAME>', 'the table to import or export')
     .option('--null <TEXT>', 'what stands for NULL in the file to import')
     .option('--skip-existing', 'import only the rows whose primary key the table lacks')
-    .option('--idempotency-key <TEXT>', 'a new text imports a file that was imported before')
+    .option('--idempotency-key <TEXT>', 'a new key imports a file that was imported before')
     .option('--timeout <SECONDS>', 'stop the statement after this time, at most 600', '30')
     .action(async (service: string, sql: string | undefined, flags: SqlFlags, command: Command) => {
       const asked = importIn(service, sql, flags);
@@ -155,7 +155,9 @@ function exportIn(
   if (format !== 'csv' && format !== 'jsonl')
     throw refused('of a table needs --format csv or jsonl, or a file whose name ends so');
   if (path === '-' && process.stdout.isTTY)
-    throw refused('writes texts unchanged, which could control a terminal; give a file or a pipe');
+    throw refused(
+      'writes strings unchanged, which could control a terminal; give a file or a pipe',
+    );
   return { service, partition, path, table, format };
 }
 

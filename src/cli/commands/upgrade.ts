@@ -30,7 +30,7 @@ export function addUpgradeCommand(program: Command): void {
   });
   addCommand(upgrade, {
     name: 'status',
-    summary: 'show releases, features, safe restarts and the way back',
+    summary: 'show releases, features, safe restarts and possible downgrades',
     examples: {
       ...overview,
       'Wait until node b may be stopped': 'kommander upgrade status --restart b --wait 300',
@@ -41,7 +41,7 @@ export function addUpgradeCommand(program: Command): void {
     .action(showStatus);
   const cancelling = addCommand(upgrade, {
     name: 'cancel-timers',
-    summary: 'give up the timers that block the switch to a build',
+    summary: 'cancel the timers that block the switch to a build',
     description:
       'Has the pending switch of a frozen service cancel all timers of one command, also those that are set until then. ' +
       'All members must have the same build. This cannot be undone.',

@@ -34,7 +34,7 @@ import { verify } from './verify.ts';
 
 const usualIds = ['a', 'b', 'c'] as const;
 /**
- * Half of the default: on one computer there is no network to wait for, and a killed leader is
+ * Half of the default: on one host there is no network to wait for, and a killed leader is
  * missed sooner.
  */
 const electionTicks = 10;

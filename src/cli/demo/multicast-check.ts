@@ -15,7 +15,7 @@ const hearMsMax = 5_000;
  * The `--discovery` of nodes that find each other on the loopback interface, under a name that no
  * other run uses.
  *
- * @throws DISCOVERY_FAILED multicast does not work on this computer
+ * @throws DISCOVERY_FAILED multicast does not work on this host
  */
 export async function loopbackMulticast(): Promise<string> {
   const cluster = `demo-${randomBytes(16).toString('hex')}`;

@@ -162,7 +162,7 @@ export function explanation({ clients, wal }: Pick<DemoOptions, 'clients' | 'wal
   return [
     `Measured: ${count(clients)} writers share one kommander/client and put small values over HTTP, exactly once.`,
     `A write counts when a quorum ${stored}. One in ${readBackEvery} is read back; reads do not count.`,
-    `The writers and all nodes share the ${availableParallelism()} cores of this computer, and the first seconds are slow.`,
+    `The writers and all nodes share the ${availableParallelism()} cores of this host, and the first seconds are slow.`,
     'A service that embeds the library needs no HTTP, and is several times faster.',
   ].join('\n');
 }

@@ -1,5 +1,5 @@
 // Checks the certificate files of a node beyond what its start does: when the certificate, its
-// intermediates and its authority expire, and whether that authority has signed it at all.
+// intermediates and its CA expire, and whether that CA has signed it at all.
 
 import type { X509Certificate } from 'node:crypto';
 import { isKommanderError } from '../../base/errors.ts';
@@ -25,8 +25,8 @@ export async function checkCertificates(files: Files, wallMs: number): Promise<C
     if (tlsCa === undefined) return checks;
     const path = signerPath(chain, await certificatesIn('caFile', tlsCa), wallMs);
     const authority = path.isTrusted ? path.certificates.at(-1) : undefined;
-    if (authority !== undefined) return [...checks, expiry(`its authority in ${tlsCa}`, authority)];
-    const found = `no authority in ${tlsCa} has signed it: nodes with that file refuse this one`;
+    if (authority !== undefined) return [...checks, expiry(`its CA in ${tlsCa}`, authority)];
+    const found = `no CA in ${tlsCa} has signed it: nodes with that file refuse this one`;
     const step = 'Append the intermediate certificates to it, or give the right --tls-ca.';
     return [...checks, warning('certificate', found, step)];
   } catch (error) {

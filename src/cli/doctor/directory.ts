@@ -20,8 +20,8 @@ const syncingMsMax = 2_000;
 
 /** By the numbers of Linux. */
 const unfitFileSystems: ReadonlyMap<number, string> = new Map([
-  [0x01021994, 'tmpfs, which is lost when the computer stops'],
-  [0x858458f6, 'ramfs, which is lost when the computer stops'],
+  [0x01021994, 'tmpfs, which is lost when the host stops'],
+  [0x858458f6, 'ramfs, which is lost when the host stops'],
   [0x794c7630, 'overlayfs, which is lost with the container'],
   [0x6969, 'NFS, where syncs and locks depend on the network'],
   [0xfe534d42, 'SMB, where syncs and locks depend on the network'],

@@ -74,7 +74,7 @@ export async function examineLocally(options: ServeOptions): Promise<Examination
       : ok('node', `checked for a start of ${nodeId} with Node.js ${process.versions.node}`),
     unchecked(
       'ports',
-      `whether other computers reach ${options.advertise}`,
+      `whether other hosts reach ${options.advertise}`,
       'Run this again after the start.',
     ),
   );
@@ -164,7 +164,7 @@ function ownTarget(options: ServeOptions): Target {
   return targetAt(`${httpSecurity ? 'https' : 'http'}://${reachable(options.http)}`, credentials);
 }
 
-/** Where this computer reaches what listens at `endpoint`. */
+/** Where this host reaches what listens at `endpoint`. */
 function reachable(endpoint: string): string {
   if (!isWildcardEndpoint(endpoint)) return endpoint;
   const { host, port } = parseEndpoint(endpoint, { option: 'listen' });

@@ -25,15 +25,15 @@ export async function checkPorts(options: ServeOptions): Promise<Check[]> {
 }
 
 /**
- * A node whose peers are on other computers needs more than a loopback address, unless a proxy
+ * A node whose peers are on other hosts needs more than a loopback address, unless a proxy
  * stands in between.
  */
 export function checkLoopback(options: ServeOptions, peers: readonly string[]): Check[] {
   const distant = peers.find((endpoint) => !isLoopback(endpoint));
   const option = (['listen', 'advertise'] as const).find((name) => isLoopback(options[name]));
   if (distant === undefined || option === undefined) return [];
-  const found = `only this computer reaches --${option} ${options[option]}, but a peer is at ${distant}`;
-  return [warning('ports', found, `Give --${option} an address of this computer in that network.`)];
+  const found = `only this host reaches --${option} ${options[option]}, but a peer is at ${distant}`;
+  return [warning('ports', found, `Give --${option} an address of this host in that network.`)];
 }
 
 function isLoopback(endpoint: string): boolean {

@@ -60,7 +60,7 @@ export async function examineRemotely(target: Target): Promise<Examination> {
   const examination = await examineRunning(target);
   const lacking = checkNames
     .filter((name) => !examination.checks.some((check) => check.name === name))
-    .map((name) => unchecked(name, 'needs the options of the node, on its computer'));
+    .map((name) => unchecked(name, 'needs the options of the node, on its host'));
   return { ...examination, checks: [...examination.checks, ...lacking] };
 }
 

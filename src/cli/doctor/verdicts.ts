@@ -9,7 +9,8 @@ import { type Check, failed, ok, unchecked, warning } from './check.ts';
 
 export function judgeSpace(space: DiskSpace, isFull: boolean): Check {
   const found = `${sizeText(space.freeBytes)} of ${sizeText(space.totalBytes)} are free`;
-  const step = 'Enlarge the disk or make room on it, but delete nothing in the data directory.';
+  const step =
+    'Enlarge the disk or free some space on it, but delete nothing in the data directory.';
   if (isFull) return failed('disk', `${found}: too little for the log store`, step);
   return isNearlyFull(space) ? warning('disk', found, step) : ok('disk', found);
 }

@@ -50,7 +50,7 @@ function makerOf(database: DatabaseSync, table: string, sql: string): () => SqlC
     create(`(${sql}\n)`);
   } catch (error) {
     if (sqliteCodeOf(error) === undefined) throw error;
-    // A bare word is a text only without parentheses.
+    // A bare word is a string only without parentheses.
     create(sql);
   }
   const statement = database.prepare(`REPLACE INTO ${table} (id) VALUES (1) RETURNING value`);

@@ -130,7 +130,7 @@ function ownImport(
     !isFinished(each) && each.tallies[0]?.mark.firstDigest === file.firstDigest;
   if (own !== undefined || !all.some(isAlike)) return own;
   throw usageError(
-    'an import of a file that begins like this one was interrupted, but its rows differ from those here. Go on with that file; or delete its rows, and begin anew with another --idempotency-key',
+    'an import of a file that begins like this one was interrupted, but its rows differ from those here. Go on with that file; or delete its rows, and begin again with another --idempotency-key',
     { option: 'import' },
   );
 }

@@ -64,7 +64,7 @@ export async function runApply(command: Command, file: string, flags: ApplyFlags
   const lines = [
     `Made and checked the directories of cluster ${newClusterId}.`,
     ...startLines(nodes, machines),
-    'A continuous backup needs a new place (backup.to, --backup-to): the old one refuses this cluster.',
+    'A continuous backup needs a new destination (backup.to, --backup-to): the old one refuses this cluster.',
     `Then: kommander recover verify ${shellWord(file)} --url URLS`,
     ...settlingLines(plan, machines),
   ];
@@ -81,7 +81,7 @@ function partitionsOption({ partitions }: Plan): number {
 }
 
 function startLines(nodes: readonly NewNode[], machines: readonly string[]): string[] {
-  const head = 'Move each to its computer, and start all of them, with your other options';
+  const head = 'Move each to its host, and start all of them, with your other options';
   const commands = nodes.map((node) => `  ${serveCommand(node)}`);
   const options = nodes.map((node) => `  ${optionsText(node)}`);
   if (isKeyValue(machines))

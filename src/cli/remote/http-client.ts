@@ -191,10 +191,10 @@ export function credentialAdvice(reason: unknown, { cert }: Credentials): string
     return `it does not accept the token in --token-file or ${tokenVariable}`;
   return cert === undefined
     ? 'it requires a certificate: give --certificate FILE and --key FILE'
-    : 'it does not accept the certificate in --certificate: it must be signed by an authority that the node trusts';
+    : 'it does not accept the certificate in --certificate: it must be signed by a CA that the node trusts';
 }
 
-/** Codes of OpenSSL for certificates whose chain does not end at a trusted authority. */
+/** Codes of OpenSSL for certificates whose chain does not end at a trusted CA. */
 const untrustedCodes: ReadonlySet<string> = new Set([
   'DEPTH_ZERO_SELF_SIGNED_CERT',
   'SELF_SIGNED_CERT_IN_CHAIN',
@@ -221,7 +221,7 @@ function unreached(origin: string, error: NodeJS.ErrnoException): string | undef
   if (['getaddrinfo', 'connect'].includes(syscall))
     return `${origin} cannot be reached: ${message}`;
   if (untrustedCodes.has(code))
-    return `the certificate of ${origin} is not trusted (${message}): give the authority that signed it with --ca FILE`;
+    return `the certificate of ${origin} is not trusted (${message}): give the CA that signed it with --ca FILE`;
   if (code === 'ERR_TLS_CERT_ALTNAME_INVALID')
     return `the certificate of ${origin} is for another name: ${message}`;
   if (code.startsWith('CERT_'))

@@ -35,7 +35,7 @@ export interface Report {
   readonly ending?: ProcessExit;
 }
 
-/** The computer's monotonic clock, which both processes share. So a late message adds no time. */
+/** The host's monotonic clock, which both processes share. So a late message adds no time. */
 export function sharedTimeMs(): number {
   return Number(process.hrtime.bigint() / 1_000_000n);
 }

@@ -32,15 +32,15 @@ export function listingText({ clusterId, periods, damage, loss }: ListingJson): 
     `the backup of cluster ${clusterId} can be restored to ${times}`,
     ...lines,
     ...(loss ? [`other times are lost: ${loss}`] : []),
-    ...(damage ? [`later cuts are lost: ${damage}`] : []),
+    ...(damage ? [`later recovery points are lost: ${damage}`] : []),
   ]);
 }
 
 export function checkText(check: CheckJson): string {
   const { cutCount, damagedCount, problems } = check;
-  const cuts = cutCount === 1 ? '1 cut' : `${cutCount} cuts`;
+  const cuts = cutCount === 1 ? '1 recovery point' : `${cutCount} recovery points`;
   const loss = damagedCount > 0 ? `${damagedCount} cannot be restored` : 'an object is damaged';
-  const verdict = problems.length === 0 ? 'all is sound' : loss;
+  const verdict = problems.length === 0 ? 'all are intact' : loss;
   const needs = buildLines('a restore may need', check.builds);
   return (
     linesText([`checked ${cuts}: ${verdict}`, ...problems]) +
@@ -60,7 +60,7 @@ function buildLines(subject: string, needs: RestoreResult['builds'] = []): strin
 export function cutText({ time, versions, builds }: RestoreResult, memberCount: number): string {
   const at = time.toISOString();
   return linesText([
-    `chose the cut of ${at}${memberCount > 1 ? '; all members need this one' : ''}`,
+    `chose the recovery point of ${at}${memberCount > 1 ? '; all members need this one' : ''}`,
     ...versions.map(({ machine, oldest, newest }) => {
       const needed = oldest === newest ? `version ${oldest}` : `versions ${oldest} to ${newest}`;
       return `the first start needs ${needed} of ${machine}`;
@@ -74,14 +74,16 @@ export function cutText({ time, versions, builds }: RestoreResult, memberCount: 
 export function lagText({ time }: RestoreResult, atMs: number | undefined): string {
   const lagMs = (atMs ?? 0) - time.getTime();
   if (lagMs <= usualLagMsMax) return '';
-  return `the cut is ${durationText(lagMs)} before --at: nothing was written in between, or cuts are taken that seldom, or the backup had stopped\n`;
+  return `the recovery point is ${durationText(lagMs)} before --at: nothing was written in between, or recovery points are that far apart, or the backup had stopped\n`;
 }
 
 /** For the status of a node, whose JSON has `null` for what is unknown. */
 export function backupLines(backup: BackupStatus | undefined): string[] {
   if (backup === undefined) return [];
   const { to, ageMs, newestCutMs, failure } = backup;
-  const cut = newestCutMs ? `newest cut ${new Date(newestCutMs).toISOString()}` : 'no cut yet';
+  const cut = newestCutMs
+    ? `newest recovery point ${new Date(newestCutMs).toISOString()}`
+    : 'no recovery point yet';
   const line = `backup: ${to}, ${cut}, at most ${durationText(ageMs)} behind`;
   return failure ? [line, `the backup waits: ${failure}`] : [line];
 }

@@ -9,8 +9,8 @@ import { isKeyValue, optionsText, serveCommand } from './start.ts';
 /** Says whether the new cluster is read-only, and points to `--read-only` if it is not. */
 export function kindText(isReadOnly: boolean): string {
   return isReadOnly
-    ? 'this copy is read-only: it keeps the state of the cut, whichever program opens it\n'
-    : 'it goes on from that cut: overdue timers, messages, schedules and jobs run at its start\n' +
+    ? 'this copy is read-only: it keeps the state of the recovery point, whichever program opens it\n'
+    : 'it goes on from that recovery point: overdue timers, messages, schedules and jobs run at its start\n' +
         'to read the past as it was, restore with --read-only\n';
 }
 
@@ -24,7 +24,7 @@ export function restoredText(
   const found =
     discovery === 'static' ? '' : ` --discovery ${shellWord(withoutPassword(discovery))}`;
   const command = serveCommand(node, ['--wal', wal]) + found;
-  const restored = `restored node ${nodeId} of cluster ${clusterId}, which needs a new place for its own backup;\nwhen every member is restored, start it`;
+  const restored = `restored node ${nodeId} of cluster ${clusterId}, which needs a new destination for its own backup;\nwhen every member is restored, start it`;
   if (isKeyValue(machines)) return `${restored} with its --security and\n  ${command}\n`;
   return (
     `${restored} with your program,\nwhich has ${machines.join(', ')} in the option machines. Give openNode its secret, and\n` +
@@ -41,7 +41,7 @@ export function singleText(
   const { clusterId, partitions, machines = [] } = restored;
   const caution = isReadOnly ? '' : '; start no worker, which would repeat real work';
   const { nodeId, data = '', members = [] } = options;
-  const head = `restored a single node, as cluster ${clusterId}; do not give it the old backup's place\n`;
+  const head = `restored a single node, as cluster ${clusterId}; do not give it the old backup's destination\n`;
   if (isKeyValue(machines))
     return `${head}start it with\n  ${serveCommand({ nodeId, data, partitions, members, machines })}\n`;
   return (

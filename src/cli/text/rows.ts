@@ -1,6 +1,6 @@
 // The rows of `kommander sql` as a table, as CSV and as JSON lines. Only JSON keeps every text as
 // it is: the other formats must not let a text control a terminal or a spreadsheet. An import can
-// undo what the CSV format does to a text.
+// undo what the CSV format does to a string.
 
 import { harmless } from '../../base/shown-json.ts';
 import type { SqlCell } from '../../http/operators/services/sql.ts';
@@ -41,10 +41,13 @@ function tableCell(cell: SqlCell): string {
   return text.length > cellLengthMax ? `${text.slice(0, cellLengthMax).toWellFormed()}…` : text;
 }
 
-/** Quotes tell an empty text from NULL. A leading apostrophe keeps a text from being a formula. */
+/**
+ * Quotes tell an empty text from NULL. A leading apostrophe keeps a string from being a formula.
+ */
 function csvField(cell: SqlCell): string {
   if (typeof cell !== 'string') return cell === null ? '' : literal(cell);
-  // A text that already looks like an escape is escaped too, so that an import can tell them apart.
+  // A string that already looks like an escape is escaped too, so that an import can tell them
+  // apart.
   const unambiguous = cell.replace(escapes, (found) =>
     unescaped(found) ? `\\u005c${found.slice(1)}` : found,
   );
@@ -52,7 +55,7 @@ function csvField(cell: SqlCell): string {
   return `"${formula.test(text) ? "'" : ''}${text.replaceAll('"', '""')}"`;
 }
 
-/** The original of a text that `csvField` has written, given without the quotes of its field. */
+/** The original of a string that `csvField` has written, given without the quotes of its field. */
 export function unguardedText(text: string): string {
   const own = text.startsWith("'") && formula.test(text) ? text.slice(1) : text;
   return own.replace(escapes, (found) => unescaped(found) ?? found);
@@ -71,7 +74,7 @@ export function literal(cell: NonNullable<SqlCell>): string {
   return 'integer' in cell ? cell.integer : cell.real.replace(/^-?\d+$/, '$&.0');
 }
 
-/** As in the routes of services: a large integer is a text, and bytes are base64. */
+/** As in the routes of services: a large integer is a string, and bytes are base64. */
 function jsonValue(cell: SqlCell): unknown {
   if (typeof cell !== 'object' || cell === null) return cell;
   if ('real' in cell) return Number.isFinite(Number(cell.real)) ? Number(cell.real) : cell.real;

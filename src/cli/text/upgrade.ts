@@ -27,7 +27,7 @@ export function upgradeText(status: UpgradeJson): string {
   return linesText([
     ...alignedLines([['node', 'version', 'generation', 'restart'], ...nodes]),
     '',
-    ...alignedLines([['feature', 'since', 'ends the way back', 'state'], ...features]),
+    ...alignedLines([['feature', 'since', 'prevents downgrade', 'state'], ...features]),
     '',
     ...wayBackLines(status),
     ...(status.machines ?? []).flatMap(machineLines),
@@ -71,13 +71,13 @@ function wayBackLines({ wayBack, features }: UpgradeJson): string[] {
     (each) => each.endsWayBack && each.state === 'available' && each.generation > generation,
   );
   return [
-    `way back: to generation ${generation}${ending ? `; earlier ones lack ${ending.title}, which the cluster has used` : ''}`,
+    `downgrade: possible to generation ${generation}${ending ? `; earlier ones lack ${ending.title}, which the cluster has used` : ''}`,
     !isCertain &&
       'this is not certain: some partitions have no upgraded replica that has caught up',
     waitsFor.length > 0 &&
       `do not downgrade ${waitsFor.join(', ')} until the running split or merge has ended`,
     open.length > 0 &&
-      `the first use of an available feature can end it; --hold-generation ${generation} prevents that`,
+      `the first use of an available feature can make that impossible; --hold-generation ${generation} prevents that`,
   ].filter((line) => line !== false);
 }
 
@@ -103,7 +103,7 @@ function machineLines(json: MachineJson): string[] {
     '',
     `machine ${machine}: ${shares.join(', ')}; ${codes.join(', ')}`,
     ...(progress?.trialCount
-      ? [`  trials: ${progress.passedCount} of ${progress.trialCount} have passed`]
+      ? [`  dry runs: ${progress.passedCount} of ${progress.trialCount} have passed`]
       : []),
     ...(progress?.running ?? []).map(runningLine),
     ...problems.map((problem) => `  not ready: ${problem}`),
@@ -137,6 +137,8 @@ function backupLines(backupVersion: number | undefined, neededVersion = Infinity
   if (backupVersion === undefined) return [];
   if (backupVersion === 0) return ['  which versions the continuous backup needs is not known yet'];
   return backupVersion < neededVersion
-    ? [`  older cuts of the continuous backup need the code from version ${backupVersion} on`]
-    : ['  no cut of the continuous backup needs earlier code'];
+    ? [
+        `  older recovery points of the continuous backup need the code from version ${backupVersion} on`,
+      ]
+    : ['  no recovery point of the continuous backup needs earlier code'];
 }

@@ -221,7 +221,7 @@ async function exchange<Result>(
     isTimeOver = limitMs < caller.attemptMs && signal?.aborted !== true;
     hangUp();
   };
-  // The time of the attempt begins anew with each sign of life.
+  // The time of the attempt begins again with each sign of life.
   const onWorking = (): void => {
     attempt.isWorking = true;
     cancel();

@@ -145,7 +145,7 @@ function batchFor(
   return batch;
 }
 
-/** JSON takes up to six bytes for a character of a text, and UTF-8 three for one of JSON. */
+/** JSON takes up to six bytes for a character of a string, and UTF-8 three for one of JSON. */
 function bytesMostOf(operation: Exclude<Part, { op: 'group' }>): number {
   if (operation.op === 'recipe') return 3 * JSON.stringify(operation).length;
   if (operation.op === 'service') return 1_024 + callBytesMostOf([operation.name, operation.input]);

@@ -35,7 +35,7 @@ class ClientCall<Result> implements Attempts<Result> {
   readonly isWrite: boolean;
   token: string | undefined;
   credentials: Readonly<Record<string, string>>;
-  /** Present while it asks for a token in the place of a refused one: whether it has got one. */
+  /** Present while it asks for a token in place of a refused one: whether it has got one. */
   renewal: Promise<boolean> | undefined;
   renewalCount = 0;
   readonly signal: AbortSignal | undefined;
@@ -276,7 +276,7 @@ function endAttempt<Result>(
 }
 
 /**
- * Gives the call a token in the place of its refused one. A write that may have taken effect waits
+ * Gives the call a token in place of its refused one. A write that may have taken effect waits
  * for one as long as it has time. Any other call ends as soon as it gets the same token again.
  */
 async function tryRenewToken<Result>(

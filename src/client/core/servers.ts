@@ -25,7 +25,7 @@ export interface Server {
   isKeyless?: true;
   /** Resolves when the next batch may be sent. */
   batchGate?: Promise<void>;
-  /** Its last batch had more than a lone call. */
+  /** Its last batch had more than a single call. */
   wasBatched?: boolean;
   /** What is to be called before the next batch is sent. */
   readonly joining: Set<() => void>;

@@ -19,7 +19,7 @@ const openingWaitMs = 1_500;
 const openingMsMax = 10_000;
 /**
  * A socket that was silent for longer takes no more requests. A node sends something every ten
- * seconds, so such a socket may be dead, for example after the computer has slept.
+ * seconds, so such a socket may be dead, for example after the host has slept.
  */
 export const socketSilenceMsMax = 15_000;
 

@@ -53,7 +53,7 @@ test('a stream that is cut at any byte is continued without a gap or a repetitio
   }
 });
 
-test('a list begins anew when it is cut off or its revision is gone; without `list` that is an error', async (t) => {
+test('a list begins again when it is cut off or its revision is gone; without `list` that is an error', async (t) => {
   const finish = virtualTime(t);
   const listed = [event('reset'), put('a'), event('ready', '5')];
   const { client, sent } = scripted([

@@ -38,7 +38,9 @@ const urlRevisionCharsMax = 4_000;
 interface Watch {
   readonly options: WatchOptions;
   readonly request: LongRequest;
-  /** Includes every event that the consumer has got. Undefined means that the watch begins anew. */
+  /**
+   * Includes every event that the consumer has got. Undefined means that the watch begins again.
+   */
   revision: string | undefined;
   /** Whether `ready` was passed on, and no `reset` since. */
   isReady: boolean;

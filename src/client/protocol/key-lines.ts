@@ -160,7 +160,7 @@ function objectIn(place: InputPosition, text: string): Fields {
   throw badLine(place, `it is not a JSON object${reason}; ${advice}`);
 }
 
-/** Tools that write tables as JSON put `null` in the place of an absent field. */
+/** Tools that write tables as JSON put `null` in place of an absent field. */
 function valueIn(place: InputPosition, fields: Fields): string | Uint8Array {
   const [value, valueBase64] = [fields.value ?? undefined, fields.valueBase64 ?? undefined];
   if ((value === undefined) === (valueBase64 === undefined))

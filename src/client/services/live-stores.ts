@@ -137,7 +137,7 @@ class StoreReader implements Reader {
   }
 
   onGap(reason: KommanderError | undefined): void {
-    // An outage that lasts must not draw the page anew at each attempt.
+    // An outage that lasts must not draw the page again at each attempt.
     if (reason !== undefined && reason.message !== this.#reason?.message) this.#reason = reason;
     if (this.state.isCurrent)
       this.#cancelGrace ??= alarm(graceMs, undefined, () => this.#setOutdated(this.#reason, false));

@@ -63,16 +63,18 @@ export function backupPage(query: Query): Page<BackupPageData> {
 function conditionOf(backup: BackupStatus, tone: 'critical' | 'warning' | undefined): unknown {
   if (tone) return condition(tone, backup.isRefused ? 'stopped' : 'in trouble');
   if (state.reading.error) return condition('warning', 'not readable');
-  return backup.newestCutMs ? condition('good', 'current') : condition('info', 'no cut yet');
+  return backup.newestCutMs
+    ? condition('good', 'current')
+    : condition('info', 'no recovery point yet');
 }
 
 function statusView({ to, shipper, ageMs, newestCutMs, heldBytes }: BackupStatus): TemplateResult {
   return facts({
     'Behind by at most': age(ageMs),
-    'Newest cut': newestCutMs ? when(newestCutMs) : '–',
+    'Newest recovery point': newestCutMs ? when(newestCutMs) : '–',
     'Written by': shipper ? nodeName(shipper) : '–',
     'Log held for it': size(heldBytes),
-    Place: html`<samp>${to}</samp>`,
+    Destination: html`<samp>${to}</samp>`,
   });
 }
 
@@ -85,7 +87,10 @@ function timesView(
   const stretches = all.filter((it) => it.kind !== 'lacks' || it.untilMs - it.fromMs >= lackMsMin);
   const [first, last] = [stretches[0], stretches.at(-1)];
   if (first === undefined || last === undefined)
-    return blank('No time can be restored', 'The store has no complete cut of this cluster.');
+    return blank(
+      'No time can be restored',
+      'The store has no complete recovery point of this cluster.',
+    );
   const { untilMs } = last;
   const fromMs = Math.max(first.fromMs, untilMs - (ranges.get(query.range ?? '') ?? Infinity));
   const newestMs = stretches.findLast(({ kind }) => kind === 'restorable')?.untilMs ?? untilMs;
@@ -97,7 +102,7 @@ function timesView(
     isCurrent: range === (query.range ?? ''),
   }));
   const shown = stretches.filter((each) => each.untilMs >= fromMs);
-  return html`${times.isDamaged ? notice('critical', 'The newest records are damaged, and their cuts are lost. Run `kommander backup check`.') : nothing}
+  return html`${times.isDamaged ? notice('critical', 'The newest records are damaged, and their recovery points are lost. Run `kommander backup check`.') : nothing}
     <section>
       <header class="wrapping">
         <h2>Times that can be restored <small>${age(untilMs - first.fromMs)}, ${gapCount > 0 ? counted(gapCount, 'gap') : 'no gap'}</small></h2>

@@ -162,7 +162,7 @@ function kindOf<Item extends Failed>(source: FailureSource<Item>): Kind<Item> {
       {
         name: 'Remove',
         participle: 'removed',
-        effects: [`The ${noun} is deleted for good, and nothing will act on it.`],
+        effects: [`The ${noun} is deleted permanently, and nothing will act on it.`],
         isFinal: true,
         ...settling('remove'),
       },

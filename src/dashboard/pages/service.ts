@@ -66,7 +66,7 @@ function migrationView(running: Running, { progress }: ServiceOverview): Templat
   const what = `partition ${partitionId} to version ${version}, for ${age(elapsedMs)} so far${step === undefined ? '' : ` (${step})`}`;
   if (stage === 'switch')
     return notice('warning', `Node ${nodeId} migrates ${what}. Calls to that partition wait.`);
-  const passed = `${progress?.passedCount} of ${progress?.trialCount} trials have passed`;
+  const passed = `${progress?.passedCount} of ${progress?.trialCount} dry runs have passed`;
   return notice('info', `Node ${nodeId} tries the migration of ${what}. ${passed}.`);
 }
 

@@ -19,12 +19,12 @@ import { whole } from '../words.ts';
 const pauseMs = 10_000;
 const timeoutMs = 4_000;
 
-/** A text is the node's reason why there are none. */
+/** A string is the node's reason why there are none. */
 type Tables = readonly TableDescription[] | string;
 
 interface Rows extends PageRequest {
   readonly partition: number | undefined;
-  /** A text says why they could not be read. */
+  /** A string says why they could not be read. */
   readonly rows: readonly (readonly SqlCell[])[] | string;
 }
 

@@ -11,7 +11,7 @@ import { withoutClosingDot } from './search-names.ts';
 export interface DnsDiscoveryOptions {
   /**
    * `_port._tcp.service.example` is looked up as SRV; any other name as A and AAAA, together with
-   * `port`. With the computer's own name servers its search domains apply too, unless the name ends
+   * `port`. With the host's own name servers its search domains apply too, unless the name ends
    * with a dot.
    */
   readonly name: string;
@@ -19,7 +19,7 @@ export interface DnsDiscoveryOptions {
    * The port of the nodes: required for A and AAAA records, refused with SRV. Range: 1 to 65,535.
    */
   readonly port?: number;
-  /** The name servers, as `address[:port]`. Default: those of the computer. */
+  /** The name servers, as `address[:port]`. Default: those of the host. */
   readonly servers?: readonly string[];
   /** Milliseconds between two lookups. Range: 100 to 3,600,000. Default: 5,000. */
   readonly pollMs?: number;

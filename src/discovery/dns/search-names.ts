@@ -18,7 +18,7 @@ const domainsMax = 32;
 /** The limit of the system's resolver. */
 const dotsMinMax = 15;
 
-/** The rules of this computer, or none when it has no such file. */
+/** The rules of this host, or none when it has no such file. */
 export async function machineSearchRules(path = '/etc/resolv.conf'): Promise<SearchRules> {
   try {
     return searchRulesOf(await readFile(path, 'utf8'));

@@ -13,7 +13,7 @@ import {
 export interface MulticastOptions {
   /** Where nodes announce themselves. Default: `'239.0.0.222'`. */
   readonly group?: string;
-  /** UDP port; several processes on a computer can share it. Range: 1 to 65,535. Default: 1,900. */
+  /** UDP port; several processes on a host can share it. Range: 1 to 65,535. Default: 1,900. */
   readonly port?: number;
   /** Nodes with another cluster name are ignored. Default: `'kommander'`. */
   readonly cluster?: string;
@@ -83,7 +83,7 @@ function textList({ count, length }: Readonly<Record<'count' | 'length', Bounds>
   const isText = (text: unknown): boolean =>
     typeof text === 'string' && isWithin(text.length, length);
   return {
-    expected: `a list of ${count.join(' to ')} texts of ${length.join(' to ')} characters each`,
+    expected: `a list of ${count.join(' to ')} strings of ${length.join(' to ')} characters each`,
     accepts: (texts) =>
       Array.isArray(texts) && isWithin(texts.length, count) && texts.every(isText),
   };

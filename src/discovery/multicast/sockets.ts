@@ -51,7 +51,7 @@ const virtualInterface =
   /^(?:veth|cali|cni|cilium|lxc|flannel|weave|docker|podman|br-|virbr|vnet|tap|vmnet|vboxnet)/;
 /**
  * Linux lets a socket join on 20 interfaces only (`igmp_max_memberships`), but a socket bound to
- * the port receives everything that any socket of the computer has joined. On other systems a
+ * the port receives everything that any socket of the host has joined. On other systems a
  * socket receives only what it has joined itself.
  */
 const isHeardByAll = process.platform === 'linux';
@@ -240,7 +240,7 @@ async function join(
   try {
     (isHeardByAll ? socket : listener).addMembership(group, address);
     socket.setMulticastInterface(address);
-    // Other processes of this computer receive the datagrams too, and routers do not forward them.
+    // Other processes of this host receive the datagrams too, and routers do not forward them.
     socket.setMulticastLoopback(true);
     socket.setMulticastTTL(1);
   } catch (error) {
@@ -296,7 +296,7 @@ function drained(speaker: Speaker): Promise<void> {
   });
 }
 
-/** @param isShared other processes of this computer may bind the port too */
+/** @param isShared other processes of this host may bind the port too */
 function boundSocket(
   family: 4 | 6,
   { port, isShared }: { readonly port: number; readonly isShared: boolean },

@@ -201,7 +201,7 @@ function adviceOf(rights: string): readonly Advice[] {
       /DB index|SELECT is not allowed/,
       'the number behind the host of the URL is no database there',
     ],
-    [/^DENIED/, 'it accepts no connections from other computers until it has a password'],
+    [/^DENIED/, 'it accepts no connections from other hosts until it has a password'],
     [/^WRONGTYPE/, 'another program uses the keys: choose another cluster name'],
     [/unknown command/, 'scripts (EVAL) are switched off there, or it is a proxy without them'],
     [/Unknown RESP type/, 'no Redis answers there'],

@@ -153,7 +153,7 @@ export function listOf(value: unknown): readonly unknown[] {
   return Array.isArray(value) ? value : [];
 }
 
-/** A text in a JSON object; empty when it is missing. */
+/** A string in a JSON object; empty when it is missing. */
 export function textOf(value: unknown): string {
   return typeof value === 'string' ? value : '';
 }

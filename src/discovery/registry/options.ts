@@ -46,7 +46,7 @@ export interface EtcdDiscoveryOptions extends RegistryOptions {
 /** The Consul agent at which `consulDiscovery` registers its node and finds the others. */
 export interface ConsulDiscoveryOptions extends RegistryOptions {
   /**
-   * The agent of this computer, or a list of agents. When one agent fails, the next is asked.
+   * The agent of this host, or a list of agents. When one agent fails, the next is asked.
    * `user:password@` is for a proxy in front of the agent.
    */
   readonly url: string | readonly string[];

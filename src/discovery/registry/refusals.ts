@@ -21,7 +21,7 @@ const connectionAdvice: readonly Advice[] = [
   ],
   [
     /self.signed|unable.to.(?:verify|get)/i,
-    'NODE_EXTRA_CA_CERTS names a file with the authority that signed its certificate',
+    'NODE_EXTRA_CA_CERTS names a file with the CA that signed its certificate',
   ],
   [
     /socket hang up|ECONNRESET|Expected HTTP|HPE_INVALID|Socket closed unexpectedly/,

@@ -522,7 +522,7 @@ test('a discovery that is closed while it opens asks nobody', async () => {
   assert.ok(made.registry.isClosed);
 });
 
-test('what waiting cannot mend is thrown by open', async () => {
+test('what waiting cannot fix is thrown by open', async () => {
   const discovery = registryDiscovery({
     ttlMs,
     timeoutMs,

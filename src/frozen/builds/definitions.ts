@@ -158,7 +158,7 @@ function lostOptionOf(from: AnyDefinition, to: AnyDefinition): string | undefine
 
 type Migrate = (state: object) => object | void;
 
-/** It stays a text if it can, because only SQL as text runs without blocking the event loop. */
+/** It stays a string if it can, because only SQL as text runs without blocking the event loop. */
 function inSqlite(due: readonly Due[]): AnyDefinition['migrate'] {
   const steps = due.flatMap((each) =>
     'sql' in each ? sqlOfFiles([each]) : (migrateOf(each.code) ?? []),

@@ -148,7 +148,7 @@ export function withSchemas(
   return text;
 }
 
-/** The same code, in a text that is equal for texts that differ only in comments and layout. */
+/** The same code, in a string that is equal for texts that differ only in comments and layout. */
 export async function withoutLayout(esbuild: Esbuild, text: string): Promise<string> {
   const options = { minifyWhitespace: true, legalComments: 'none', logLevel: 'silent' };
   return (await esbuild.transform(text, options)).code;
@@ -269,7 +269,7 @@ function headOf({ metafile }: Built): string {
 }
 
 /**
- * Removes the location of packages, which differs between computers, from the file names that
+ * Removes the location of packages, which differs between hosts, from the file names that
  * esbuild writes into comments and into the wrappers of CommonJS modules.
  */
 function withoutPlaces(text: string, files: readonly string[]): string {

@@ -11,7 +11,7 @@ type Field<Value> = v.ExactOptionalSchema<v.GenericSchema<Value>, undefined>;
 
 export const someNumber: Field<number> = v.exactOptional(v.number('a number'));
 export const someFlag: Field<boolean> = v.exactOptional(v.boolean('true or false'));
-export const someText: Field<string> = v.exactOptional(v.string('a text'));
+export const someText: Field<string> = v.exactOptional(v.string('a string'));
 
 /**
  * The fields of the body, which may be empty, and the signal of the request.

@@ -24,7 +24,7 @@ import { pageOf } from './status.ts';
 const changeFields = { plan: someFlag, timeoutMs: someNumber };
 const placementFields = {
   replicationFactor: someNumber,
-  labels: v.exactOptional(v.array(v.string('a list of texts'), 'a list of texts')),
+  labels: v.exactOptional(v.array(v.string('a list of strings'), 'a list of strings')),
   ...changeFields,
 };
 

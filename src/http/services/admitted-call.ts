@@ -14,7 +14,7 @@ import { reasonOf } from '../../services/commands/thrown.ts';
 import { scopedOptions, writeTimeoutMs } from '../idempotency.ts';
 import { type Admitted, checkAdmitted } from './access.ts';
 
-/** Decodes a text that `packValue` has made. @throws INVALID_ARGUMENT */
+/** Decodes a string that `packValue` has made. @throws INVALID_ARGUMENT */
 export function givenIn(text: string): unknown {
   return valid(unpackInput, text);
 }

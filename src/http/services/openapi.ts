@@ -41,7 +41,7 @@ const commandParameters = [
   {
     name: 'Idempotency-Key',
     in: 'header',
-    description: 'A repetition with the same key has no effect, and gets the first answer.',
+    description: 'A retry with the same key has no effect, and gets the first answer.',
     schema: { type: 'string', minLength: 1, maxLength: 255 },
   },
   {

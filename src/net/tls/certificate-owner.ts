@@ -1,4 +1,4 @@
-// Which node a certificate belongs to: by its names, which the authority has signed, or by its key
+// Which node a certificate belongs to: by its names, which the CA has signed, or by its key
 // if keys are pinned.
 
 import { createHash, type X509Certificate } from 'node:crypto';

@@ -27,7 +27,7 @@ import type { Audience } from './inspection.ts';
 import { openTlsMaterial } from './material.ts';
 
 const root = await authority('root');
-// `certs dev` in another folder makes an authority of the same name.
+// `certs dev` in another folder makes a CA of the same name.
 const other = await authority('root');
 const intermediate = await authority('intermediate', { by: root });
 const good = await signed('a', { by: root });
@@ -92,7 +92,7 @@ async function opened(t: TestContext, setting: Setting = {}) {
 for (const isForClients of [false, true]) {
   const port = isForClients ? 'the HTTP port' : "the nodes' port";
 
-  test(`each wrong renewal is a problem of ${port} until it is mended`, async (t) => {
+  test(`each wrong renewal is a problem of ${port} until it is fixed`, async (t) => {
     const { renew, problems, files, logged } = await opened(t, { isForClients });
     const early = await authority('early', { by: root, fromDays: 1 });
     const mistakes: [RegExp, Signed, ...Signed[]][] = [
@@ -124,7 +124,7 @@ for (const isForClients of [false, true]) {
     assert.equal(await renew(await signed('a', { by: intermediate }), intermediate), '');
   });
 
-  test(`a change of the authority by the manual is no problem of ${port}`, async (t) => {
+  test(`a change of the CA by the manual is no problem of ${port}`, async (t) => {
     const { renew, trust } = await opened(t, { isForClients });
     assert.equal(await trust([root, other]), '');
     assert.equal(await renew(await signed('a', { by: other })), '');
@@ -132,7 +132,7 @@ for (const isForClients of [false, true]) {
     assert.match(await trust([root]), /^untrusted/);
   });
 
-  test(`${port} ends with the first of its signers, and not with an unused authority`, async (t) => {
+  test(`${port} ends with the first of its signers, and not with an unused CA`, async (t) => {
     const short = await authority('short', { days: 3 });
     const link = await authority('link', { by: root, days: 5 });
     const cases: [Setting, string][] = [
@@ -161,12 +161,12 @@ test('a certificate for servers alone will do unless nodes call with it', async 
   assert.equal(await problemsIn({ isForClients: true }), '');
 });
 
-test("a node's authorities may be only those of its peers", async (t) => {
+test("a node's CAs may be only those of its peers", async (t) => {
   for (const chain of [[good], [await signed('a', { by: intermediate }), intermediate]] as const)
     assert.equal(await (await opened(t, { chain, trusted: [other] })).problems(), '');
 });
 
-test('the HTTP port need not know its own authority', async (t) => {
+test('the HTTP port need not know its own CA', async (t) => {
   const chain = [await signed('a', { by: intermediate }), intermediate] as const;
   const { problems, renew } = await opened(t, { isForClients: true, chain, trusted: [other] });
   assert.equal(await problems(), '');
@@ -177,7 +177,7 @@ test('the HTTP port need not know its own authority', async (t) => {
   assert.match(await renew(await signed('a', { by: root, use: 'client' })), /^usage/);
 });
 
-test('the HTTP port may change to a public authority', async (t) => {
+test('the HTTP port may change to a public CA', async (t) => {
   if (nodeTls.setDefaultCACertificates === undefined) return t.skip('this Node.js cannot add one');
   const usual = nodeTls.getCACertificates();
   t.after(() => nodeTls.setDefaultCACertificates(usual));
@@ -187,7 +187,7 @@ test('the HTTP port may change to a public authority', async (t) => {
   assert.match(await renew(await signed('a', {})), /^untrusted/);
 });
 
-test("an HTTP port without authorities goes by those of the nodes, and by any certificate's dates", async (t) => {
+test("an HTTP port without CAs goes by those of the nodes, and by any certificate's dates", async (t) => {
   const setting = { isForClients: true, mode: 'tls', trusted: [], nodesTrust: [root] } as const;
   const { renew, trust, files } = await opened(t, setting);
   assert.match(await renew(await signed('a', { by: other })), /^untrusted: .*nodes\.pem/);
@@ -195,7 +195,7 @@ test("an HTTP port without authorities goes by those of the nodes, and by any ce
   assert.match(await renew(await signed('a', { by: other, fromDays: 1 })), /^early/);
 });
 
-test('what the HTTP port has lost is told for a day, and what a node has lost for good', async (t) => {
+test('what the HTTP port has lost is told for a day, and what a node has lost permanently', async (t) => {
   for (const isForClients of [true, false]) {
     const { renew, problems, clock } = await opened(t, { isForClients });
     assert.match(await renew(await signed('a', { by: other })), /^untrusted/);
@@ -215,7 +215,7 @@ function socketOf({ certificate }: Signed): nodeTls.TLSSocket {
   return Object.assign(new EventEmitter(), { getPeerCertificate }) as unknown as nodeTls.TLSSocket;
 }
 
-test('the authority of a caller counts while its connection is open', async (t) => {
+test('the CA of a caller counts while its connection is open', async (t) => {
   const short = await authority('short', { days: 3 });
   const { checks, trust, problems } = await opened(t, { trusted: [root, short] });
   const client = await signed('job', { by: short, use: 'client', dnsNames: [] });
@@ -225,7 +225,7 @@ test('the authority of a caller counts while its connection is open', async (t) 
   for (const socket of [first, second]) checks.noteCaller(socket);
   assert.equal(checks.state().othersEnd?.subject, '"CN=short"');
   first.emit('close');
-  assert.match(await trust([root]), /^caller: .* certificate of CN=job leads to no authority/);
+  assert.match(await trust([root]), /^caller: .* certificate of CN=job leads to no CA/);
   second.emit('close');
   assert.equal(await problems(), '');
 });
@@ -244,7 +244,7 @@ test('only so many callers are kept, and fewer are named', async (t) => {
   assert.equal((await trust([other])).match(/^caller/gm)?.length, checkLimits.namedCallersMax);
 });
 
-test("a peer's chain is judged by this node's authorities or pins", async (t) => {
+test("a peer's chain is judged by this node's CAs or pins", async (t) => {
   const { checks } = await opened(t);
   const kindOf = (...chain: Signed[]) => checks.judgePeer('b', pemOf(...chain)).problem?.kind;
   const b = await signed('b', { by: intermediate });

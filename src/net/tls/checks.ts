@@ -32,7 +32,7 @@ export const checkLimits = {
   /** How many certificates of the other side's chain are examined. */
   chainLengthMax: 8,
   /**
-   * The HTTP port's certificate may lose a name or change its authority on purpose, so such a loss
+   * The HTTP port's certificate may lose a name or change its CA on purpose, so such a loss
    * is reported only for this long.
    */
   clientLossMs: 86_400_000,
@@ -53,7 +53,7 @@ export class CertificateChecks implements PeerCertificates {
   readonly #context: ChecksContext;
   #present: Inspection;
   /**
-   * The last files that had lost neither a name nor their authority. New files are compared with
+   * The last files that had lost neither a name nor their CA. New files are compared with
    * these.
    */
   #baseline: Inspection;
@@ -199,7 +199,7 @@ export class CertificateChecks implements PeerCertificates {
     if (!path.isTrusted)
       return refusal(
         'untrusted',
-        `the certificate of ${owner} leads to no authority in ${files.caFile}: ${gapText(path, contents.trusted)}`,
+        `the certificate of ${owner} leads to no CA in ${files.caFile}: ${gapText(path, contents.trusted)}`,
       );
     if (nodeId !== undefined && !belongsTo(own, nodeId, undefined))
       return refusal('names', `the certificate of ${nodeId} lacks the DNS name ${nodeId}`);
@@ -231,7 +231,7 @@ export class CertificateChecks implements PeerCertificates {
   }
 
   /**
-   * The expiry of the authority that expires last, after which nobody is accepted. One that expires
+   * The expiry of the CA that expires last, after which nobody is accepted. One that expires
    * earlier may be an unused leftover.
    */
   #lastAuthority(): CertificateEnd | undefined {

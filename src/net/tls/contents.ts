@@ -13,7 +13,7 @@ import type { Chain } from './signers.ts';
 /** Only TLS 1.3. */
 export const tlsVersions = { minVersion: 'TLSv1.3', maxVersion: 'TLSv1.3' } as const;
 
-/** Size limit of a file. The authorities of all browsers take a fifth of it. */
+/** Size limit of a file. The CAs of all browsers take a fifth of it. */
 const fileBytesMax = 1_048_576;
 
 /**
@@ -24,7 +24,7 @@ export const clockSlackMs = 60_000;
 
 export interface WatchedFiles extends TlsFiles {
   /**
-   * For the HTTP port: the authorities of the nodes. They may have signed its certificate, but
+   * For the HTTP port: the CAs of the nodes. They may have signed its certificate, but
    * admit no caller.
    */
   readonly nodesCaFile?: string | undefined;

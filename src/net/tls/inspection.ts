@@ -1,7 +1,7 @@
 // Examines a certificate and its key: whether the certificate can work, and whether it has lost
 // something that made its predecessor work. Only such a loss is a sure sign of a mistake. An
-// unknown authority is not, because `caFile` lists the authorities of the other side, and need not
-// include the authority of the port's own certificate.
+// unknown CA is not, because `caFile` lists the CAs of the other side, and need not
+// include the CA of the port's own certificate.
 
 import { X509Certificate } from 'node:crypto';
 import * as nodeTls from 'node:tls';
@@ -26,7 +26,7 @@ export interface Inspection {
   readonly contents: TlsContents;
   /** Undefined if the other side goes by the key alone. */
   readonly path: SignerPath | undefined;
-  /** The file with the authorities of `path`. */
+  /** The file with the CAs of `path`. */
   readonly caFile: string | undefined;
   readonly usageProblem: CertificateProblem | undefined;
 }
@@ -72,13 +72,13 @@ export function lossesOf(
 ): CertificateProblem[] {
   const { path, caFile, files } = next;
   if (path === undefined || former.path === undefined) return [];
-  // Returning here spares a starting node the reading of all public authorities.
+  // Returning here spares a starting node the reading of all public CAs.
   if (former.contents.chain === next.contents.chain && !former.path.isTrusted) return [];
   const losses: CertificateProblem[] = [];
   const isTrusted = (each: Inspection): boolean =>
     each.path?.isTrusted === true || (isForClients && isPublic(each, nowMs));
   if (!isTrusted(next) && (isTrusted(former) || hasLostIntermediates(former.path, path))) {
-    const authorities = caFile === undefined ? 'a known authority' : `an authority in ${caFile}`;
+    const authorities = caFile === undefined ? 'a known CA' : `a CA in ${caFile}`;
     const text = `${files.certificateFile} no longer leads to ${authorities}: ${gapText(path, next.contents.trusted)}`;
     losses.push({ kind: 'untrusted', text });
   }
@@ -91,7 +91,7 @@ export function lossesOf(
   return losses;
 }
 
-/** Whether an authority that Node.js trusts has signed the certificate. */
+/** Whether a CA that Node.js trusts has signed the certificate. */
 function isPublic({ contents }: Inspection, nowMs: number): boolean {
   const roots = nodeTls.getCACertificates?.('default') ?? nodeTls.rootCertificates;
   const authorities = roots.map((pem) => new X509Certificate(pem));

@@ -37,7 +37,7 @@ import { openTlsMaterial, type TlsMaterial } from './material.ts';
 
 const dayMs = 86_400_000;
 
-/** A directory with an authority and certificates of these nodes. */
+/** A directory with a CA and certificates of these nodes. */
 async function certificatesOf(t: TestContext, ...nodes: string[]): Promise<string> {
   const directory = temporaryDirectory(t);
   await writeCertificates({ directory, nodes, hosts: [] });
@@ -149,7 +149,7 @@ test('the TLS handshake fails when another node answers', async (t) => {
   assert.equal(await refusalBy(port, a.clientOptions('c')), 'WRONG_CERTIFICATE');
 });
 
-test('a certificate of another authority is refused on both sides', async (t) => {
+test('a certificate of another CA is refused on both sides', async (t) => {
   const ours = (await open(t, filesOf(await certificatesOf(t, 'a'), 'a'))).material;
   const theirs = (await open(t, filesOf(await certificatesOf(t, 'a'), 'a'))).material;
   const { server, port } = await serve(t, ours);
@@ -309,7 +309,7 @@ test('new connections use changed files, on both sides, and old ones stay open',
   assert.deepEqual(b.events.at(-1)?.fields, { file: path.join(directory, 'b.pem'), endsOn });
 });
 
-test('a list of authorities is not used before it is completely written', async (t) => {
+test('a list of CAs is not used before it is completely written', async (t) => {
   const directory = await certificatesOf(t, 'a');
   const others = await certificatesOf(t, 'b');
   const files = filesOf(directory, 'a');

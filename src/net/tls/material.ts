@@ -1,4 +1,4 @@
-// The certificate, key and authorities of a node. The files are checked every second, and used once
+// The certificate, key and CAs of a node. The files are checked every second, and used once
 // they have stopped changing and fit together; until then the present ones stay in use. Open
 // connections are not affected. certificate-owner.ts decides which node a certificate belongs to,
 // and checks.ts whether it will work.
@@ -83,7 +83,7 @@ export class TlsMaterial {
   /**
    * For `createServer` of `node:tls`, `createSecureServer` of `node:http2`, and `setSecureContext`
    * of both after a change. The handshake refuses callers whose certificate is not signed by the
-   * authority. With pinned keys it refuses nobody: call `callerProblem` before reading from a
+   * CA. With pinned keys it refuses nobody: call `callerProblem` before reading from a
    * connection.
    */
   serverOptions(): TlsOptions {
@@ -173,7 +173,7 @@ export class TlsMaterial {
   }
 
   /**
-   * Reads `files`, and returns the function that puts them in the place of the present ones.
+   * Reads `files`, and returns the function that puts them in place of the present ones.
    *
    * @throws INVALID_OPTION
    */
@@ -251,7 +251,7 @@ export class TlsMaterial {
     this.#review();
     const stamp = await stampOf(this.#files);
     if (stamp !== this.#stamp) {
-      // The files may be incomplete, and half a list of authorities looks like a whole one.
+      // The files may be incomplete, and half a list of CAs looks like a whole one.
       this.#stamp = stamp;
       this.#isRead = false;
       return;
@@ -312,7 +312,7 @@ export class TlsMaterial {
 
 /**
  * The other side's certificate. `getPeerX509Certificate` would be simpler, but on the calling side
- * it returns each certificate of the chain once: the second call returns the authority's.
+ * it returns each certificate of the chain once: the second call returns the CA's.
  */
 function shownBy(socket: TLSSocket): X509Certificate | undefined {
   // The result is empty without a certificate, and null when the socket is closed.

@@ -15,13 +15,13 @@ export type Chain = readonly [X509Certificate, ...X509Certificate[]];
 export interface SignerPath {
   /** The certificate, its signer, the signer of that, and so on, as far as they are known. */
   readonly certificates: Chain;
-  /** The last one is a root among the authorities. */
+  /** The last one is a root among the CAs. */
   readonly isTrusted: boolean;
 }
 
 /**
- * Like OpenSSL, prefers an authority to an intermediate of the chain, and of several copies of an
- * authority takes one that is valid.
+ * Like OpenSSL, prefers a CA to an intermediate of the chain, and of several copies of an
+ * CA takes one that is valid.
  */
 export function signerPath(
   chain: Chain,
@@ -60,7 +60,7 @@ export function signerPath(
   )[0] as SignerPath;
 }
 
-/** Why a path ends before it reaches one of the authorities. */
+/** Why a path ends before it reaches one of the CAs. */
 export function gapText(
   { certificates }: SignerPath,
   authorities: readonly X509Certificate[],
@@ -70,7 +70,7 @@ export function gapText(
     each.subject === issuer && !(certificates.at(-1) as X509Certificate).verify(each.publicKey);
   const text = `the certificate of its signer ${nameText(issuer)} is missing`;
   return authorities.some(isNamesake)
-    ? `${text}; the authority of that name in the file has another key`
+    ? `${text}; the CA of that name in the file has another key`
     : text;
 }
 

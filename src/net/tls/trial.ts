@@ -1,5 +1,5 @@
 // Tries a certificate in a handshake with itself, in memory. So OpenSSL judges what only it knows
-// in full: the uses of the key, and the constraints of the authorities.
+// in full: the uses of the key, and the constraints of the CAs.
 
 import type { X509Certificate } from 'node:crypto';
 import { duplexPair } from 'node:stream';

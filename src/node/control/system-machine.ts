@@ -1,5 +1,5 @@
 // The state machine of partition 0: applies the entries that change the roster and the partition
-// map. The first leader of partition 0 proposes the genesis record, which makes both tables
+// map. The first leader of partition 0 proposes the bootstrap record, which makes both tables
 // replicated state.
 
 import { decode } from '../../base/codec.ts';
@@ -85,8 +85,8 @@ function applyMapCommand(
 
 function setSystem(control: Control, system: SystemState): void {
   control.system.state = system;
-  // An entry before the genesis entry changes the genesis record, which every node has. The genesis
-  // entry must not undo that.
+  // An entry before the genesis entry changes the bootstrap record, which every node has. The
+  // genesis entry must not undo that.
   control.system.isApplied = true;
   adoptRoster(control, system);
   adoptMap(control, system.map);

@@ -79,7 +79,7 @@ export async function retry<Result, Policy extends RetryPolicy>(
         if (peers.sleepers.size >= peers.settings.queuedEntriesMax) throw error;
         limits.trace?.attemptFailed(error);
         // A newer map may route the request elsewhere, so the next attempt follows at once, and the
-        // pauses begin anew.
+        // pauses begin again.
         if (peers.cluster.map.version === version)
           await backOff(peers, limits, needsNextMap(peers, error) ? Infinity : count);
         count = peers.cluster.map.version === version ? count + 1 : 0;

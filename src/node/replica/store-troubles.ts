@@ -123,8 +123,11 @@ export async function startUnlessFull(
 }
 
 function noRoom({ id: partitionId }: Partition, { message }: StoreTrouble): KommanderError {
-  return new KommanderError(`${message}; nothing is lost: make room, then start the node again`, {
-    code: 'DISK_FULL',
-    details: { partitionId },
-  });
+  return new KommanderError(
+    `${message}; nothing is lost: free some space, then start the node again`,
+    {
+      code: 'DISK_FULL',
+      details: { partitionId },
+    },
+  );
 }

@@ -5,10 +5,10 @@ import type { NodeId } from '../../ports/transport.ts';
 import { reasonOf } from '../../services/commands/thrown.ts';
 import type { Finding } from './api/diagnosis.ts';
 
-/** A state machine may throw a text of any length. */
+/** A state machine may throw a string of any length. */
 export const messageLengthMax = 500;
 
-/** The beginning of a text, or of the message of what was thrown. */
+/** The beginning of a string, or of the message of what was thrown. */
 export function messageText(thrown: unknown): string {
   return reasonOf(thrown).slice(0, messageLengthMax).toWellFormed();
 }

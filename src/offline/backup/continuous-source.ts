@@ -30,7 +30,7 @@ export interface FoundCut {
 
 /**
  * The last cut up to a time.
- * @throws INVALID_OPTION the time is before the first cut, or within a gap
+ * @throws INVALID_OPTION the time is before the first recovery point, or within a gap
  * @throws BACKUP_CORRUPT the record that may have the cut is damaged
  */
 export async function findCut(
@@ -61,7 +61,7 @@ export async function findCut(
   if (record?.cuts.length === 0) record = await reader.get(record.previousSequence);
   const cut = record?.cuts.findLast(isEarlier);
   if (record === undefined || cut === undefined)
-    throw damagedObject(objects, recordName(span.fromSequence), 'lacks a listed cut');
+    throw damagedObject(objects, recordName(span.fromSequence), 'lacks a listed recovery point');
   return { record, cut };
 }
 
@@ -70,7 +70,7 @@ function notRestorable(spans: readonly Span[], timeMs: number): KommanderError {
   const before = spans.findLast(({ fromMs }) => fromMs <= timeMs);
   const after = spans.find(({ fromMs }) => fromMs > timeMs);
   const nearest = [before?.throughMs ?? [], after?.fromMs ?? []].flat().map(shown).join(' or ');
-  const where = before === undefined ? 'before the first cut' : 'within a gap';
+  const where = before === undefined ? 'before the first recovery point' : 'within a gap';
   return invalidOption('at', `is ${shown(timeMs)}, ${where} of the backup; choose ${nearest}`);
 }
 

@@ -1,8 +1,8 @@
 // Fills the store of one first member of a new cluster. All members get the same logs (bases, terms
-// and entries), with the new members as voters. The genesis record contains the source's `origin`,
-// which identifies its cut. So the new cluster gets its own id, and only nodes restored from the
-// same cut can form it. The record is written last, so a node refuses to start from an interrupted
-// restore.
+// and entries), with the new members as voters. The bootstrap record contains the source's
+// `origin`, which identifies its cut. So the new cluster gets its own id, and only nodes restored
+// from the same cut can form it. The record is written last, so a node refuses to start from an
+// interrupted restore.
 
 import { assert } from '../../base/assert.ts';
 import { utf8Bytes } from '../../base/bytes.ts';
@@ -138,7 +138,7 @@ function lastIndexOf({ index, state }: SourceCopy): LogIndex {
   return Math.max(index, state?.machineIndex ?? 0);
 }
 
-/** @returns the last writes, which must be in one batch with the genesis record */
+/** @returns the last writes, which must be in one batch with the bootstrap record */
 async function fillLogs(
   target: Target,
   source: RestoreSource,

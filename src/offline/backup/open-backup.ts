@@ -52,7 +52,7 @@ export async function openPlace(place: BackupSource): Promise<OpenedBackup> {
   if (isPath && !['records', 'states'].some((name) => hasFile(location, name))) {
     // The draft of an interrupted backup gets a more precise error later, from `openBackup`.
     if (!location.endsWith('.draft') && !hasFile(location, manifestName))
-      throw noBackup(opened.title, `${manifestName} does not exist, nor any cut`);
+      throw noBackup(opened.title, `${manifestName} does not exist, nor any recovery point`);
     if (access.key !== undefined)
       throw invalidOption('key', 'is given, but a single backup is not encrypted; omit it');
     return { kind: 'single', directory: location };
@@ -68,7 +68,7 @@ export async function openPlace(place: BackupSource): Promise<OpenedBackup> {
       details.status === undefined && !isDenial(cause) && count < attemptsMax,
   };
   const newest = await newestSound(objects);
-  if (newest === undefined) throw noBackup(opened.title, 'no cut was stored there');
+  if (newest === undefined) throw noBackup(opened.title, 'no recovery point was stored there');
   const head = newest.record;
   const [damaged] = newest.damaged;
   if (head.spans.length === 0 && damaged !== undefined) throw damaged.error;
@@ -95,7 +95,7 @@ function hasFile(directory: string, name: string): boolean {
 
 function noBackup(title: string, reason: string): KommanderError {
   return new KommanderError(
-    `there is no backup in ${title}: ${reason}; check the path, and whether \`kommander status\` shows a cut`,
+    `there is no backup in ${title}: ${reason}; check the path, and whether \`kommander status\` shows a recovery point`,
     { code: 'BACKUP_CORRUPT', details: { reason } },
   );
 }
@@ -128,7 +128,7 @@ export async function openSource(
   // Only the operator can decide to do without the writes of the damaged records.
   if (damage !== undefined && (atMs ?? Infinity) > untilMs)
     throw new KommanderError(
-      `the newest cuts of the backup in ${objects.title} are lost: ${damage}; restore the last sound one, with --at ${new Date(untilMs).toISOString()}`,
+      `the newest recovery points of the backup in ${objects.title} are lost: ${damage}; restore the last intact one, with --at ${new Date(untilMs).toISOString()}`,
       { code: 'BACKUP_CORRUPT', details: { reason: damage } },
     );
   const last = await findCut(objects, head.spans, atMs);

@@ -26,7 +26,8 @@ import { checkSource } from './source.ts';
 export interface Listing {
   readonly clusterId: string;
   /**
-   * The times that can be restored, with the gaps between them. The last ends with the newest cut.
+   * The times that can be restored, with the gaps between them. The last ends with the newest
+   * recovery point.
    */
   readonly periods: readonly Period[];
   /** Present if the newest records are damaged, so that their cuts are not listed. */

@@ -19,11 +19,12 @@ import { type NeededVersions, notingVersions } from './versions.ts';
 export interface RestoreOptions extends BackupAccess {
   /** What the option `backup` has as `to`, or a directory that `saveBackup` wrote. */
   readonly from?: BackupLocation;
-  /** In place of `from`: a directory that `saveBackup` wrote. */
+  /** Instead of `from`: a directory that `saveBackup` wrote. */
   readonly directory?: string;
   /**
-   * For a continuous backup: the last cut up to this time is restored. Default: the newest cut. All
-   * members need the same cut, so give the others the `time` that the first one has got.
+   * For a continuous backup: the last recovery point up to this time is restored. Default: the
+   * newest recovery point. All members need the same recovery point, so give the others the `time`
+   * that the first one has got.
    */
   readonly at?: Date | string | undefined;
   /**
@@ -44,9 +45,9 @@ export interface RestoreOptions extends BackupAccess {
    */
   readonly attempt?: number;
   /**
-   * Makes a copy for reading the past, which keeps the state of the cut for good. It refuses every
-   * write with READ_ONLY, and no timer, message, migration, schedule, consumer or worker acts on
-   * it. Default: false, and the new cluster goes on from the cut.
+   * Makes a copy for reading the past, which keeps the state of the recovery point permanently. It
+   * refuses every write with READ_ONLY, and no timer, message, migration, schedule, consumer or
+   * worker acts on it. Default: false, and the new cluster goes on from the recovery point.
    */
   readonly readOnly?: boolean;
   /** Called often with the share of the work that is done, 0 … 1. */
@@ -62,7 +63,7 @@ export interface RestoreResult {
    * `stateMachine`, the partitions of named machines do not count.
    */
   readonly partitions: number;
-  /** The time of the cut. */
+  /** The time of the recovery point. */
   readonly time: Date;
   /** For a continuous backup: the code that the first start needs in order to replay the log. */
   readonly versions: readonly NeededVersions[];
@@ -77,7 +78,7 @@ export interface RestoreResult {
  * of them, with the same backup and the same members; then open the nodes with `openNode` as usual.
  *
  * @throws INVALID_OPTION the store is not empty or not durable, or the members are not valid
- * @throws INVALID_OPTION `at` is before the first cut, or within a gap
+ * @throws INVALID_OPTION `at` is before the first recovery point, or within a gap
  * @throws BACKUP_CORRUPT the backup is damaged or incomplete. Of a single one, nothing was written
  * @throws BACKUP_STORE_FAILED
  * @throws errors of the store; the store is then empty, or nodes refuse to open it

@@ -3,7 +3,7 @@
 // `leaseMs` from a later moment (`table.ts`). The remaining third lets the work stop, and
 // covers clocks of different speed.
 //
-// The monotonic clock stands still while a computer is suspended, so the wall clock counts too. But
+// The monotonic clock stands still while a host is suspended, so the wall clock counts too. But
 // the wall clock may only have been set forward. A lease that is over by the wall clock alone is
 // therefore renewed at once, and is lost only if the renewal fails or the holder calls `isHeld`
 // meanwhile.

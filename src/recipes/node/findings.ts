@@ -26,7 +26,10 @@ export function queueFindings(queues: readonly QueueStatus[], nowMs: number): Ma
       {
         cause: 'jobs-failed',
         kind: 'queue',
-        problem: ['has jobs that have failed for good', 'have jobs that have failed for good'],
+        problem: [
+          'has jobs that have failed permanently',
+          'have jobs that have failed permanently',
+        ],
         weight: ({ failed }) => failed,
         line: ({ failed }) => `${jobsText(failed)} failed`,
         nextStep:
@@ -71,7 +74,7 @@ export function fullnessFindings(
     {
       cause: 'queues-nearly-full',
       severity: 'warning',
-      summary: `the jobs take ${Math.floor(100 * fullness)} % of their room, beyond which pushes are refused`,
+      summary: `the jobs take ${Math.floor(100 * fullness)} % of their capacity, beyond which pushes are refused`,
       evidence: evidenceOf(queues, { weight: depthOf, line: (queue) => jobsText(depthOf(queue)) }),
       nextStep: 'Add workers, remove failed jobs, or run `kommander queue drain NAME`.',
     },

@@ -7,7 +7,7 @@ import type { BackoffOptions, ReadOptions, WaitOptions } from '../library.ts';
 
 /** How often a job that fails is tried again, and after which pauses. */
 export interface RetryOptions extends BackoffOptions {
-  /** How often a job is tried before it has failed for good: 1 … 1_000_000 (default 10). */
+  /** How often a job is tried before it has failed permanently: 1 … 1_000_000 (default 10). */
   readonly attempts?: number | undefined;
 }
 
@@ -34,7 +34,7 @@ export interface RunningJob<Value> extends Pick<Lease, 'token' | 'signal' | 'isH
 /** A job from `take`. `release` puts it at the end of the queue, unless it has ended. */
 export interface Job<Value> extends RunningJob<Value>, Lease {
   /**
-   * Removes the job for good. Further calls of `done` and `fail` get the same answer. After an
+   * Removes the job permanently. Further calls of `done` and `fail` get the same answer. After an
    * error the lease is no longer renewed.
    *
    * @throws LEASE_LOST the job has returned to the queue; as `replicate`
@@ -151,7 +151,7 @@ export interface Queue<Value> {
   /** `ready` is 0 while the queue is paused, unlike that of `counts`. */
   size(options?: ReadOptions): Promise<QueueSize>;
   counts(options?: ReadOptions): Promise<QueueCounts>;
-  /** The jobs that have failed for good, in the order in which they did. */
+  /** The jobs that have failed permanently, in the order in which they did. */
   failed(options?: FailedOptions): Promise<FailedJob<Value>[]>;
   /** Gives a failed job all its attempts again. Resolves with whether there was such a job. */
   retryFailed(id: number, options?: RecipeWriteOptions): Promise<boolean>;

@@ -13,7 +13,7 @@ export const troubleMarks = {
    */
   lateMs: 30_000,
   lateBehindRunMs: 3_600_000,
-  /** The share of the room for jobs that may be in use. */
+  /** The share of the capacity for jobs that may be in use. */
   fullness: 0.8,
 } as const;
 

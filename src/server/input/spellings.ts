@@ -34,7 +34,7 @@ export function booleanIn(text: string): boolean | undefined {
 }
 
 /**
- * The name that a text spells with other capitals, hyphens or underscores: `mTLS`, `node-id`,
+ * The name that a string spells with other capitals, hyphens or underscores: `mTLS`, `node-id`,
  * `NODE_ID`.
  */
 export function nameAmong<Name extends string>(

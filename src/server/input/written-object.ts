@@ -1,5 +1,5 @@
 // The object in a file that a person wrote: JSON, JSON with comments and trailing commas, or YAML.
-// The readers of the last two are loaded only for a text that needs them. No message quotes the
+// The readers of the last two are loaded only for a string that needs them. No message quotes the
 // text: the wrong file may hold a secret.
 
 import { createRequire } from 'node:module';
@@ -7,8 +7,8 @@ import type stripJsonComments from 'strip-json-comments';
 import type * as Yaml from 'yaml';
 
 /**
- * The object in a text. A value of YAML is always a text, as that of a flag is, so that the node id
- * `01` stays `01`.
+ * The object in a string. A value of YAML is always a string, as that of a flag is, so that the
+ * node id `01` stays `01`.
  *
  * @param path a name that ends in `.yaml` or `.yml` decides for YAML; otherwise the text decides
  * @throws SyntaxError the message fits after the name of the file

@@ -1,5 +1,5 @@
 // Refuses an address of `serve` whose spelling promises something that the other options do not
-// keep: `https://` without encryption, or `:PORT` where other computers need a host.
+// keep: `https://` without encryption, or `:PORT` where other hosts need a host.
 
 import { isLoopbackHost, parseEndpoint } from '../../base/endpoint.ts';
 import type { Endpoint } from '../../index.ts';
@@ -34,7 +34,7 @@ export function addressProblem(
     }
     const isForPeers = name === 'advertise' || name === 'members';
     if (isForPeers && !isLocal && /["=/ ]:\d/.test(text)) {
-      const problem = `${option.origin}: other computers cannot reach a node at :PORT: write its host before the port`;
+      const problem = `${option.origin}: other hosts cannot reach a node at :PORT: write its host before the port`;
       return { name, problem };
     }
   }

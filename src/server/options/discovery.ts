@@ -41,7 +41,7 @@ export const discoveryForms: readonly string[] = Object.values(discoverySchemes)
   ({ form }) => form,
 );
 
-/** Whether a text is a scheme of the table, followed by a valid URL. */
+/** Whether a string is a scheme of the table, followed by a valid URL. */
 export function isDiscoveryOption(text: string): boolean {
   return parse(text) !== undefined;
 }

@@ -66,7 +66,7 @@ export const serveOptionTable = {
   },
   nodes: {
     value: nodeCount,
-    help: 'nodes to run on this computer, each in a process of its own',
+    help: 'nodes to run on this host, each in a process of its own',
     note: 'they are called ID, ID.2 and so on, take consecutive ports, and keep their data in folders of --data',
     otherwise: 'one, in this process',
   },
@@ -115,7 +115,7 @@ export const serveOptionTable = {
   },
   insecure: {
     value: switched,
-    help: 'allow unauthenticated access to this node and its HTTP API from other computers',
+    help: 'allow unauthenticated access to this node and its HTTP API from other hosts',
     byDefault: false,
   },
   tlsCertificate: {
@@ -123,7 +123,7 @@ export const serveOptionTable = {
     help: 'certificate of this node, in PEM, for --security and --http-security',
   },
   tlsKey: { value: file, help: 'private key of that certificate, in PEM' },
-  tlsCa: { value: file, help: 'authorities that sign the certificates of other nodes, in PEM' },
+  tlsCa: { value: file, help: 'CAs that sign the certificates of other nodes, in PEM' },
   tlsPins: {
     value: file,
     help: 'instead of --tls-ca: a JSON object with the key fingerprints of other nodes, {"b": "sha256/…"}',
@@ -180,12 +180,12 @@ export const serveOptionTable = {
   },
   backupInterval: {
     value: duration('seconds', 1, 600),
-    help: 'time between two cuts of the continuous backup; a longer one needs fewer requests',
+    help: 'time between two recovery points of the continuous backup; a longer one needs fewer requests',
     otherwise: '1s',
   },
   backupHeldBytesMax: {
     value: byteCount(1_024, 2 ** 40),
-    help: 'log that this node holds while the store of the backup is away',
+    help: 'log that this node retains while the backup destination is unavailable',
     otherwise: '1 GiB',
   },
   backupSse: {
@@ -230,7 +230,7 @@ export const serveOptionTable = {
   },
   host: {
     value: { ...nodeId, placeholder: 'NAME' },
-    help: 'name of the computer that this node shares with others',
+    help: 'name of the host that this node shares with others',
     note: 'not an address; a host gets one replica of a partition',
   },
   labels: { value: labels, help: 'labels of this node that a partition may ask for: ssd,eu' },
@@ -259,7 +259,7 @@ export const serveOptionTable = {
   },
   memoryBytesMax: {
     value: byteCount(67_108_864, node.memoryBytesMax.max),
-    help: 'memory that this process may use, if that is less than its container or computer has',
+    help: 'memory that this process may use, if that is less than its container or host has',
     otherwise: 'all of that',
   },
   memoryGuard: {
@@ -325,13 +325,13 @@ export const serveOptionTable = {
   },
   holdGeneration: {
     value: integer('N', node.holdGeneration.min, node.holdGeneration.max),
-    help: 'refuse the features that would end the way back to this generation of releases',
+    help: 'refuse the features that would prevent a downgrade to this generation of releases',
     note: 'the same on every node',
     otherwise: 'none',
   },
   logLevel: {
     value: choice('LEVEL', logLevels, { warning: 'warn' }),
-    help: 'least important events that are logged',
+    help: 'lowest level of the events that are logged',
     byDefault: 'info',
   },
   stopWithParent: {

@@ -73,7 +73,7 @@ export function mebibytes(min: number, max: number): OptionValue<number> {
 interface AmountRules {
   readonly min: number;
   readonly max: number;
-  /** The value of a text that is more than digits. */
+  /** The value of a string that is more than digits. */
   readonly withUnit?: (text: string) => number | undefined;
 }
 
@@ -123,7 +123,7 @@ const thisMachine = '127.0.0.1';
 /** An address that is called. */
 export const calledEndpoint: OptionValue<Endpoint> = endpoint(thisMachine, 1);
 
-/** An address to listen on. As in other servers, `:PORT` means all addresses of the computer. */
+/** An address to listen on. As in other servers, `:PORT` means all addresses of the host. */
 export function listenEndpoint(portMin: 0 | 1): OptionValue<Endpoint> {
   return endpoint('0.0.0.0', portMin);
 }

@@ -63,7 +63,7 @@ test('each --security becomes the options of the transport', () => {
   }
 });
 
-test('keys of others may be pinned in a file in place of their authority', (t) => {
+test('keys of others may be pinned in a file in place of their CA', (t) => {
   const pin = `sha256/${'A'.repeat(43)}=`;
   const flags = { security: 'mtls', ...own };
   const good = optionsOf({ ...flags, tlsPins: pinFile(t, JSON.stringify({ b: [pin] })) });

@@ -34,7 +34,7 @@ import { importMachines, ofKeyStore, warningsOf, workFor } from './services.ts';
 import { onOtherSignals, waitForStop } from './signals.ts';
 import { asEdited, fitDirectory } from './watch-mode.ts';
 
-/** Milliseconds after which an orderly shutdown is abandoned. */
+/** Milliseconds after which a graceful shutdown is abandoned. */
 const closeMsMax = 20_000;
 /** Milliseconds for an unfinished start to end when the server has to stop. */
 const startMsMax = 2_000;

@@ -15,7 +15,7 @@ import { type OptionSources, readServeOptions, type ServeOptions } from '../opti
 import { openLog } from './log.ts';
 import { onOtherSignals, waitForStop } from './signals.ts';
 
-/** A node of this computer, and the environment of its process. */
+/** A node of this host, and the environment of its process. */
 interface PlannedNode {
   readonly options: ServeOptions;
   readonly env: NodeJS.ProcessEnv;

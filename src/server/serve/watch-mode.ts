@@ -1,6 +1,6 @@
 // `kommander serve FILE --watch`. Node.js itself watches the modules, and restarts the server. An
-// orderly stop leaves no command to replay, so edited code begins with the state as it was. Only a
-// state whose shape the edit has changed cannot be used, and is put aside.
+// graceful shutdown leaves no command to replay, so edited code begins with the state as it was.
+// Only a state whose shape the edit has changed cannot be used, and is put aside.
 
 import { spawn } from 'node:child_process';
 import { hash } from 'node:crypto';
@@ -40,7 +40,7 @@ export async function runWatched(entryFile: string, say: (line: string) => void)
 }
 
 /**
- * Defines frozen services anew from their present sources. Otherwise the node would run their
+ * Defines frozen services again from their present sources. Otherwise the node would run their
  * frozen code, and ignore an edit.
  */
 export function asEdited(

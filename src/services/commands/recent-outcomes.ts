@@ -1,6 +1,6 @@
 // Which of the latest commands a replica has refused, for the feeds of typed handles. The list is
 // beside the replicated state, so it serves machines whose snapshots cannot change. A restart or a
-// snapshot begins it anew.
+// snapshot begins it again.
 
 import { countBefore } from '../../base/binary-search.ts';
 import type { LogIndex } from '../../raft/types.ts';

@@ -53,12 +53,12 @@ export class Hash {
     }
   }
 
-  /** Begins a text, whose characters follow. */
+  /** Begins a string, whose characters follow. */
   textLength(length: number): void {
     this.word((length << 3) | tags.text);
   }
 
-  /** Adds a part of a text. Every part but the last must have an even length. */
+  /** Adds a part of a string. Every part but the last must have an even length. */
   characters(text: string, from: number, end: number): void {
     let { low, high } = this;
     for (let at = from; at < end; at += 2) {

@@ -100,7 +100,7 @@ export function copiedResult<Result>(
   }
 }
 
-/** A builder of Drizzle or Kysely was returned in the place of its rows. */
+/** A builder of Drizzle or Kysely was returned in place of its rows. */
 class UnfinishedStatement extends TypeError {
   constructor() {
     super(

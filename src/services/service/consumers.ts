@@ -56,7 +56,7 @@ export type ConsumerStep = { readonly name: string } & (
   /** Without `guarded`, it only shows that the journal is upgraded. */
   | { readonly kind: 'configure'; readonly guarded?: readonly ReadKind[] }
   | ({ readonly kind: 'exchange' } & RunnerWrite)
-  /** Retries or removes a record that has failed for good. */
+  /** Retries or removes a record that has failed permanently. */
   | ({ readonly kind: 'settle'; readonly isRetried: boolean } & RecordPlace)
 );
 

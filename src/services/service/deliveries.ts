@@ -1,6 +1,6 @@
 // What a partition remembers of the deliveries to a consumer that has the option `attempts`: the
 // records that are handed out, those whose attempts have failed or were lost, and those that have
-// failed for good (docs/internals/sessions-and-feeds.md#attempts).
+// failed permanently (docs/internals/sessions-and-feeds.md#attempts).
 
 import { errorTextLengthMax } from '../../base/error-text.ts';
 import {
@@ -196,7 +196,7 @@ export interface FailedRequest {
 
 const listedLengthMax = 1_048_576;
 
-/** The oldest records that have failed for good. The request may come from any client. */
+/** The oldest records that have failed permanently. The request may come from any client. */
 export function failedRecords({ journal }: ServiceStore, request: unknown): JournalRecord[] {
   const { consumer, limit, id } = Object(request) as FailedRequest;
   const records: JournalRecord[] = [];

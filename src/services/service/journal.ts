@@ -154,7 +154,7 @@ export function blockerOf(store: ServiceStore, version: Version): Consumer | und
 
 /**
  * Whether refusals take so much room that a journal of an earlier release should be upgraded. That
- * ends the way back to such a release, and so is not done without need.
+ * prevents a downgrade to such a release, and so is not done without need.
  */
 export function isCrowded({ journal }: ServiceStore, version: Version): boolean {
   const crowdingBytes = boundsOf(version).bytesMax / 16;

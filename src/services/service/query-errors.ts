@@ -53,7 +53,7 @@ export function queryBug(
   bug: 'query' | 'result',
 ): KommanderError {
   const reason = reasonOf(cause);
-  const problem = bug === 'query' ? 'has met a bug' : 'has an answer that cannot be sent';
+  const problem = bug === 'query' ? 'threw an error' : 'has an answer that cannot be sent';
   return new KommanderError(
     `the query ${name} ${problem}: ${reason} (the log event query-bug has the stack)`,
     { code: 'REQUEST_REFUSED', details: { reason, query: name, bug }, cause },

@@ -9,8 +9,8 @@ import type { ServiceStore } from './store.ts';
 export const valueCall = '_value';
 
 /**
- * The most values in an answer, which is encoded on the event loop. A text counts as one value for
- * every 32 characters.
+ * The most values in an answer, which is encoded on the event loop. A string counts as one value
+ * for every 32 characters.
  */
 export const shownValuesMax = 100_000;
 

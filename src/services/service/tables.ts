@@ -83,7 +83,7 @@ export interface ColumnShape {
   /** The SQL of what a row gets that lacks the column. A node of 0.5.0 does not tell it. */
   readonly defaultSql?: string;
   /**
-   * Whether it has the affinity NUMERIC, which turns a text of digits into a number. A node of
+   * Whether it has the affinity NUMERIC, which turns a string of digits into a number. A node of
    * 0.5.0 does not tell it.
    */
   readonly isNumeric?: boolean;
@@ -140,7 +140,7 @@ export interface TableDescription {
 export interface ChangePlan extends RowChanges {
   /**
    * Whether what becomes of each row depends on that row alone. If so, a part of the plan can be
-   * made anew after other parts were applied.
+   * made again after other parts were applied.
    */
   readonly isByRow: boolean;
 }

@@ -78,7 +78,7 @@ export function isMeantFor(
 
 /** Ends the advice for a state that does not fit its code. */
 export const beginAnew =
-  'While you develop, you can begin anew instead: stop the node, and delete its data directory';
+  'While you develop, you can begin again instead: stop the node, and delete its data directory';
 
 export function versionsOf(definition: AnyDefinition): Versions {
   const { previous, _code } = definition;

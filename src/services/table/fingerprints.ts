@@ -8,7 +8,7 @@ import { Hash, tags } from '../data/hash.ts';
 import { ObjectTable } from '../data/long-lists.ts';
 import { type KeyLists, keysOf } from '../data/rows.ts';
 
-/** How many values of an object, and characters at each end of a text, go into a fingerprint. */
+/** How many values of an object, and characters at each end of a string, go into a fingerprint. */
 export const sampleLength = 32;
 
 /** Gives the fingerprints of one walk. */

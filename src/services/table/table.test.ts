@@ -63,9 +63,9 @@ const shapes: readonly (readonly [name: string, golden: string, make: () => unkn
     () => Object.fromEntries(records.map((each) => [each.id, each])),
   ],
   ['a text', 'b97c311773fc', () => 'é😀\n"\\\ud800x\u0001'.repeat(50_001)],
-  ['a text of surrogate pairs', 'afcab1556589', () => [`a${'😀'.repeat(200_000)}`]],
+  ['a string of surrogate pairs', 'afcab1556589', () => [`a${'😀'.repeat(200_000)}`]],
   [
-    'a text that is not joined',
+    'a string that is not joined',
     '0e6b92d69913',
     () => ({ ['k'.repeat(70_000)]: 'x'.repeat(4_500_000) }),
   ],

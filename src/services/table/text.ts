@@ -3,7 +3,7 @@
 /** A piece ends after the cell that brings it to this many bytes. */
 export const pieceBytes = 65_536;
 
-/** Up to this length, a loop writes a text faster than two native calls. */
+/** Up to this length, a loop writes a string faster than two native calls. */
 const loopLengthMax = 160;
 
 const quote = 0x22;

@@ -93,7 +93,7 @@ export function* tableOf(root: unknown, rows?: Rows): Steps<WrittenTable> {
   return { byteLength: text.takenBytes, graph, rememberedCount, largest, keyLists };
 }
 
-/** The most cells, and characters of a text, that `flatTableOf` takes. */
+/** The most cells, and characters of a string, that `flatTableOf` takes. */
 const flatLengthMax = 64;
 const flatText = new TableText();
 

@@ -11,7 +11,7 @@ export function canFailOnRows({ tokens, effect }: SqlStatement): boolean {
   const opened = tokens.filter((token) => isSign(token, '(')).length;
   // Other rows may refer to those of a dropped table.
   if (verb === 'drop') return kind === 'table';
-  // An expression can fail, as `json_extract` does on a text that is no JSON.
+  // An expression can fail, as `json_extract` does on a string that is no JSON.
   if (verb === 'create' && kind === 'index') return !tokens.every(isPlain) || opened > 1;
   if (verb === 'create' && kind === 'table') return words.includes('select');
   if (verb === 'create') return !['view', 'trigger'].includes(kind);

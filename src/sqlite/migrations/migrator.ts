@@ -1,7 +1,7 @@
-// Decides where the migrations of one replica run, and begins them anew if their process is killed.
-// A migration in SQL runs in a child process. One that is a function runs on the event loop, and so
-// does SQL where no process can be started, or under the clock of a test. Both ways give the same
-// database.
+// Decides where the migrations of one replica run, and begins them again if their process is
+// killed. A migration in SQL runs in a child process. One that is a function runs on the event
+// loop, and so does SQL where no process can be started, or under the clock of a test. Both ways
+// give the same database.
 
 import { doubled } from '../../base/backoff.ts';
 import { decode } from '../../base/codec.ts';
@@ -290,7 +290,7 @@ export class Migrator {
 }
 
 function overtaken(): Error {
-  return new FreeKommanderError('the database has changed during the trial; try again', {
+  return new FreeKommanderError('the database has changed during the dry run; try again', {
     code: 'PARTITION_BUSY',
   });
 }

@@ -167,7 +167,7 @@ function failedIn(sql: string): (error: unknown) => never {
   };
 }
 
-/** The processes are shared by all nodes of this thread, as the computer's memory is. */
+/** The processes are shared by all nodes of this thread, as the host's memory is. */
 const pool = {
   usedCount: 0,
   waiting: new Set<() => void>(),

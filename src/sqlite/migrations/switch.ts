@@ -18,7 +18,7 @@ import type { RemoteConnection, Values } from './remote.ts';
 /** The rows of one message to the process. */
 const rowsPerRequest = 1_024;
 
-/** What a store does in `switchTo` in the place of the migration. */
+/** What a store does in `switchTo` in place of the migration. */
 export type StandIn = (sources: Sources) => void;
 
 /** The entry of a switch, and the ways to apply it. */

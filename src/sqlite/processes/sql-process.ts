@@ -41,7 +41,8 @@ export class SqlProcess {
   #asking: PromiseWithResolvers<unknown> | undefined;
 
   /**
-   * @param program one of `../generated/programs.ts`. It is a text, so that it needs no file of its
+   * @param program one of `../generated/programs.ts`. It is a string, so that it needs no file of
+   * its
    *   own in a bundle.
    * @param residentBytesMax with more memory, the process ends
    * @throws ProcessFailure

@@ -93,8 +93,8 @@ function columnsOf(database: DatabaseSync, { name, wr }: Table, scope: ExportSco
 }
 
 /**
- * A text comes as bytes after the letter of its type, or Node.js would cut it at a NUL, and replace
- * what is not UTF-8.
+ * A string comes as bytes after the letter of its type, or Node.js would cut it at a NUL, and
+ * replace what is not UTF-8.
  */
 function exact(name: string): string {
   return `CASE typeof(${name}) WHEN 'text' THEN CAST('t' || ${name} AS BLOB)

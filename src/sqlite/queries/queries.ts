@@ -234,7 +234,7 @@ export class Queries {
   }
 }
 
-/** The database was closed to be restored or mended, or has replaced the initial state. */
+/** The database was closed to be restored or fixed, or has replaced the initial state. */
 class Replaced extends Error {}
 
 /** Writes a database to a file in the directory. @returns its path */

@@ -156,8 +156,8 @@ export class Session {
 }
 
 /**
- * The write-ahead log begins anew only while nobody reads an older state. So once it is long, a new
- * session waits until the others have ended, and for a checkpoint.
+ * The write-ahead log begins again only while nobody reads an older state. So once it is long, a
+ * new session waits until the others have ended, and for a checkpoint.
  */
 export async function awaitGap(
   { files, log }: OpenDatabase,

@@ -53,7 +53,7 @@ test('a missing previous and a migration that throws are found', async () => {
   await assert.rejects(check(defineMachine(second)), { message: /on node a, .*as `previous`/ });
   const broken = defineMachine({ ...second, previous: v1, migrate: () => assert.fail('no way') });
   await assert.rejects(check(broken, { cluster: { nodes: 1 } }), {
-    message: /at the switch: the migration .* has failed on trial on "a": no way/,
+    message: /at the switch: the migration .* has failed in a dry run on "a": no way/,
   });
   await assert.rejects(check({}), { code: 'INVALID_OPTION' });
 });

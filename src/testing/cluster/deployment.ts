@@ -1,5 +1,5 @@
 // Plays the deployment of a new definition of a machine on a test cluster, as an operator would:
-// node by node with the switch held back, back again, and then for good. Builds are also rolled
+// node by node with the switch held back, back again, and then permanently. Builds are also rolled
 // back after the switch. With a backup, `replay.ts` tries it on real data instead.
 
 import { invalidOption, isKommanderError } from '../../base/errors.ts';
@@ -76,7 +76,7 @@ export async function checkDeployment(
   for (const option of Object.keys(check))
     if (!['from', 'to', 'backup', 'machine'].includes(option))
       throw invalidOption(option, 'has no use beside backup; omit it, or make two checks');
-  if (!check.backup) throw invalidOption('backup', 'must be a place, or { from, at, since }');
+  if (!check.backup) throw invalidOption('backup', 'must be a destination, or { from, at, since }');
   const { replayBackup } = await import('./replay.ts');
   return replayBackup(check);
 }
@@ -98,7 +98,7 @@ async function deploy<From extends Defined, To extends Defined>(
   try {
     await step(run, 'before the deployment', async () => {});
     await roll(run, 'the deployment with holdVersions', to, await versionToHold(run));
-    await roll(run, 'the way back', from);
+    await roll(run, 'the rollback', from);
     await roll(run, 'the deployment', to);
     await step(run, 'at the switch', () => requireSwitch(run));
     await roll(run, 'a restart after the switch', to);

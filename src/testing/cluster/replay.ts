@@ -35,7 +35,10 @@ import { callIn, isMeant, translated } from './translation.ts';
 
 /** The result of `replayBackup`: where the new code behaves otherwise than the deployed code. */
 export interface ReplayReport {
-  /** From the first command that was compared to the cut. Some partitions may begin later. */
+  /**
+   * From the first command that was compared to the recovery point. Some partitions may begin
+   * later.
+   */
   readonly since: Date;
   readonly until: Date;
   /** The commands and the timers that were compared. */

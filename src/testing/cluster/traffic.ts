@@ -30,7 +30,7 @@ export interface BackupCheck {
     | string
     | (BackupAccess & {
         readonly from: BackupLocation;
-        /** The replay ends here. Default: the newest cut. */
+        /** The replay ends here. Default: the newest recovery point. */
         readonly at?: Date | string;
         /**
          * Commands are compared from here on, as far as a continuous backup reaches back. Default:
@@ -73,7 +73,7 @@ export async function openTraffic({ backup, machine }: BackupCheck): Promise<Tra
     const end = new Date(timeMs).toISOString();
     throw invalidOption(
       'since',
-      `is after the cut of ${end}, where the replay ends; go back further`,
+      `is after the recovery point of ${end}, where the replay ends; go back further`,
     );
   }
   const space = Math.max(0, source.map.machines.indexOf(name));

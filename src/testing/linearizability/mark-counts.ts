@@ -104,7 +104,7 @@ export function isHopelessAfter(
 export function marksError(what: string): KommanderError {
   return invalidArgument(
     'model.marks',
-    `The model's marks do not agree with its steps: ${what}. Mend them.`,
+    `The model's marks do not agree with its steps: ${what}. Fix them.`,
   );
 }
 

@@ -45,11 +45,11 @@ export interface MachineTrouble {
   readonly fate: Exclude<MachineFate, 'goesOn'>;
   /** The steps of this work, in any machine, that succeed before the failure. */
   stepsBefore: number;
-  /** Ends the process of the computer. */
+  /** Ends the process of the host. */
   readonly die: (life: Life) => void;
 }
 
-/** One computer of the cluster: its disk persists, and processes start and end on it. */
+/** One host of the cluster: its disk persists, and processes start and end on it. */
 export interface Seat {
   /** The entry that the operator skips before the next start. */
   entryToSkip?: string | undefined;

@@ -84,7 +84,7 @@ function caller(t: TestContext, endpoint: string) {
   return { session, post };
 }
 
-/** A server in the place of a node. */
+/** A server in place of a node. */
 function standIn(t: TestContext, respond: (request: Message) => Promise<Message>): Promise<string> {
   const server = createServer().on('stream', (stream, headers) => {
     const chunks: Buffer[] = [];
@@ -141,7 +141,7 @@ test('a node whose pins list only the others can ask itself', async (t) => {
   assert.equal((await a.ask(a.endpoint, sent)).nodeId, 'a');
 });
 
-test('a server with a certificate of the authority cannot answer in the name of another node', async (t) => {
+test('a server with a certificate of the CA cannot answer in the name of another node', async (t) => {
   const files = await testCertificates(t, ['a', 'b']);
   const [cert, key] = [readFileSync(files('b').certificateFile), readFileSync(files('b').keyFile)];
   const server = createSecureServer({ cert, key }, (_, response) =>

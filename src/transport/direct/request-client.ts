@@ -208,7 +208,7 @@ function explained(endpoint: Endpoint, error: Error): KommanderError {
   const reason = ('reason' in error ? String(error.reason) : error.message) || code;
   if (certificateCodes.test(code)) {
     return notAuthenticated(
-      `TLS with ${endpoint} failed: ${reason}; check the certificates, authorities and pins of both nodes`,
+      `TLS with ${endpoint} failed: ${reason}; check the certificates, CAs and pins of both nodes`,
     );
   }
   if (isKommanderError(error) && code !== 'MALFORMED_MESSAGE') return error;

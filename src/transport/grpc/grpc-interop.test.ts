@@ -362,7 +362,7 @@ rule('a caller that disconnects during a call does no harm', async (node) => {
   }
 });
 
-rule('the authority that a client sends does not matter', async (node) => {
+rule('the :authority that a client sends does not matter', async (node) => {
   const session = connectHttp2(`http://${node.endpoint}`);
   for (const authority of ['::1:8101', '[', 'example.org:99999']) {
     const request = session.request({

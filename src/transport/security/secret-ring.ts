@@ -46,7 +46,7 @@ export interface SecretRing {
   /** Calls `listener` after every change of `current()`. @returns removes the listener */
   onChange(listener: () => void): () => void;
   /**
-   * Reads `file`, and returns the function that puts it in the place of the present one. Absent:
+   * Reads `file`, and returns the function that puts it in place of the present one. Absent:
    * the secrets are fixed.
    *
    * @throws INVALID_OPTION

@@ -42,7 +42,7 @@ export type SecurityOptions =
 const tlsTable: OptionTable<TlsFiles> = {
   certificateFile: { ...aPath("the file with this node's certificate"), isRequired: true },
   keyFile: { ...aPath("the file with the certificate's key"), isRequired: true },
-  caFile: aPath('the file with the authorities of the others'),
+  caFile: aPath('the file with the CAs of the others'),
   pins: { expected: 'an object of keys by name', accepts: arePins },
 };
 
@@ -61,7 +61,7 @@ export const securityOptionTables: Readonly<
   'shared-secret': {
     mode: modeRow,
     secretFile: aPath('the file with the secrets'),
-    secrets: { expected: 'a list of texts', accepts: areSecrets, isSecret: true },
+    secrets: { expected: 'a list of strings', accepts: areSecrets, isSecret: true },
     tls: { expected: 'an object', accepts: isRecord },
   },
 };

@@ -89,7 +89,7 @@ export function tlsFilesOf(options: SecurityOptions | undefined): TlsFiles | und
 }
 
 /**
- * Checks that the node may listen at `listen`. Where other computers can connect, callers must
+ * Checks that the node may listen at `listen`. Where other hosts can connect, callers must
  * authenticate, or the options must explicitly allow that they do not.
  *
  * @throws INVALID_OPTION
@@ -100,7 +100,7 @@ export function checkListen(listen: Endpoint, options: SecurityOptions | undefin
   const today =
     options === undefined ? 'nothing is authenticated' : 'callers are not authenticated';
   throw new KommanderError(
-    `option listen: ${listen} can be reached by other computers and ${today}: set security to mode mtls or shared-secret, listen on 127.0.0.1, or say that it is insecure`,
+    `option listen: ${listen} can be reached by other hosts and ${today}: set security to mode mtls or shared-secret, listen on 127.0.0.1, or say that it is insecure`,
     { code: 'INVALID_OPTION', details: { option: 'listen' } },
   );
 }

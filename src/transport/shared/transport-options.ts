@@ -61,7 +61,7 @@ export interface NetworkTransportOptions {
   readonly inboundSessionsMax?: number;
   /**
    * Newest [protocol](docs/internals/wire-format.md#versions) that this node uses; a lower one
-   * keeps a way back during an upgrade. Range: 1 to 2. Default: 2.
+   * keeps a downgrade possible during an upgrade. Range: 1 to 2. Default: 2.
    */
   readonly protocolVersionMax?: number;
   /**

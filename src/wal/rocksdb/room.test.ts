@@ -242,7 +242,7 @@ test('a store that could not be opened again can be closed, and waiting reads fa
   });
 });
 
-test('if a refused batch is found in the store, the store fails for good', async () => {
+test('if a refused batch is found in the store, the store fails permanently', async () => {
   for (const isSeenAtOnce of [true, false]) {
     await inRoom(async (room) => {
       const wal = room.wal(0);
@@ -261,7 +261,7 @@ test('if a refused batch is found in the store, the store fails for good', async
   }
 });
 
-test('if a synced batch is missing after the store is opened again, the store fails for good', async () => {
+test('if a synced batch is missing after the store is opened again, the store fails permanently', async () => {
   await inRoom(async (room) => {
     const wal = room.wal(0);
     await wal.open();

@@ -370,7 +370,7 @@ async function translated<T>(name: string, work: () => Promise<T>): Promise<T> {
     if (isKommanderError(cause) || (cause instanceof Error && cause.name === 'AssertionError'))
       throw cause;
     const isFull = isOutOfSpace(cause);
-    const todo = isFull ? 'make room' : 'check the disk';
+    const todo = isFull ? 'free some space' : 'check the disk';
     throw new KommanderError(`the snapshot ${name} failed: ${String(cause)}; ${todo}`, {
       code: isFull ? 'DISK_FULL' : 'WAL_FAILED',
       details: { snapshot: name },

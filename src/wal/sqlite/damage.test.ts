@@ -430,7 +430,7 @@ test('a damaged header of the journal does not make it an empty one', async () =
   });
 });
 
-test('a database that is gone is not made anew over its journal', async () => {
+test('a database that is gone is not made again over its journal', async () => {
   await inDirectory(async (path) => {
     for (const damage of [truncate, rm]) {
       const directory = join(path, damage.name);

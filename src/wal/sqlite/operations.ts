@@ -48,7 +48,7 @@ export interface PackedOperations {
   readonly bytes: Uint8Array<ArrayBuffer>;
 }
 
-/** The number after the type of a text or a blob is its length in `bytes`. */
+/** The number after the type of a string or a blob is its length in `bytes`. */
 const Type = { number: 0, null: 1, text: 2, blob: 3, end: 4 } as const;
 
 export function packOperations(operations: readonly SqliteOperation[]): PackedOperations {

@@ -57,7 +57,7 @@ function sentBackup(channel: ChannelToThread, backup: BackupOptions): SentOption
   if (!isPlain(plain, 0))
     throw invalidOption(
       'backup',
-      'has a store or a function, which cannot reach a worker thread; give the place as text, or omit the option worker',
+      'has a store or a function, which cannot reach a worker thread; give the destination as a string, or omit the option worker',
     );
   if (!isHook) return { plain, credentials: undefined };
   return {

@@ -107,7 +107,7 @@ test('a child refuses to be resumed if that has become unsafe since its answer',
   assert.equal(flows.run('c').status, 'cancelled');
 });
 
-test('a child begins anew only if its earlier run has left nothing, or with force', () => {
+test('a child begins again only if its earlier run has left nothing, or with force', () => {
   const outcomeOf = (history: Change[], change: 'input' | 'removed', force = false): string => {
     const flows = failedFamily([...history, failure()], { value: 1 });
     if (change === 'removed') flows.command('remove', 'c');
@@ -443,7 +443,7 @@ test('a resumed child without an undo is dropped like any run, and is not forced
   assert.deepEqual([isKept(flows, 'c'), flows.run('c').isRetryForced], [true, false]);
 });
 
-test('a child that has left nothing begins anew, whatever else its parent has left', () => {
+test('a child that has left nothing begins again, whatever else its parent has left', () => {
   const flows = failedFamily([failure()]);
   flows.command('remove', 'c');
   flows.command('retry', 'p');

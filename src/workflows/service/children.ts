@@ -36,7 +36,7 @@ export function startChild(turn: Turn, given: ChildStart): void {
 }
 
 /**
- * Why the child must not start anew. A new run has new idempotency keys, and so would repeat the
+ * Why the child must not start again. A new run has new idempotency keys, and so would repeat the
  * effects that the earlier one has left.
  */
 function obstacleToNewRun(

@@ -82,7 +82,7 @@ export function rememberId(ids: Ids, run: Remembered, timeMs: number): void {
     if (untilMsAt(before, previous) <= untilMs) break;
     at = previous;
   }
-  // Unlike `+`, this makes a text that does not keep the former page alive.
+  // Unlike `+`, this makes a string that does not keep the former page alive.
   setPage(ids, page, [before.slice(from, at), line, before.slice(at)].join(''));
 }
 
@@ -150,8 +150,8 @@ function shortTextOf(result: unknown): string | undefined {
     `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
   const text = valueText(result, resultLengthMax)?.replace(/[^ -~]/g, escaped);
   if (text === undefined || text.length > resultLengthMax) return undefined;
-  // V8 keeps two bytes for each character of a text that was made from one that needed them, so the
-  // text is copied into one byte for each.
+  // V8 keeps two bytes for each character of a string that was made from one that needed them, so
+  // the text is copied into one byte for each.
   return Buffer.from(text, 'latin1').toString('latin1');
 }
 

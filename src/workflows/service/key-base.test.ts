@@ -5,7 +5,9 @@ import { test } from 'node:test';
 import { child, failed, failure, WorkflowService } from '../../../test/support/workflow-service.ts';
 import { keyBaseOf } from './key-base.ts';
 
-/** The bases of a run, of its next history, of its child, and of that child when it starts anew. */
+/**
+ * The bases of a run, of its next history, of its child, and of that child when it starts again.
+ */
 function basesAfter(otherCount: number, options = {}): string[] {
   const flows = new WorkflowService(options);
   const bases: string[] = [];

@@ -31,7 +31,7 @@ type Fields = [
 ];
 
 /**
- * The run as a text; undefined if it must stay an object. In the text, times count from the run's
+ * The run as a string; undefined if it must stay an object. In the text, times count from the run's
  * start, and waits are positions in its history.
  */
 export function packed(run: Run): PackedRun | undefined {

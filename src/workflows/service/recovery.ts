@@ -43,7 +43,7 @@ function nameIn({ name }: Entry): string {
 
 /**
  * Asks the runs that hold or await a place to confirm it, because a lost run would keep its place
- * for good. What one command may send is bounded, so only the first ones are asked.
+ * permanently. What one command may send is bounded, so only the first ones are asked.
  */
 function askHolders(turn: Turn): void {
   const places = [...turn.shard.places];

@@ -124,7 +124,7 @@ export interface Change {
    * the outcome of a wait with `signals`, it is the one that has come, and absent after a timeout.
    */
   readonly target?: string | undefined;
-  /** In the place of `target`: the wait is for the first of these signals. */
+  /** In place of `target`: the wait is for the first of these signals. */
   readonly signals?: readonly string[] | undefined;
   /** In the outcome of a wait: the `number` of its signal, by which that could return. */
   readonly signalNumber?: number | undefined;
@@ -275,7 +275,7 @@ export interface Run {
   losses?: Losses | undefined;
   /** How often the run has been stuck since its last progress, review or retry. */
   stuckCount?: number;
-  /** How often a retry has begun a step anew, which gives it another idempotency key. */
+  /** How often a retry has begun a step again, which gives it another idempotency key. */
   repeats?: Map<string, number> | undefined;
   /** The last retry was forced, and so are those of the children that it resumes. */
   isRetryForced?: boolean;

@@ -29,7 +29,9 @@ export function valueText(value: unknown, valueCountMax: number): string | undef
   }
 }
 
-/** A text that equal inputs share, whatever the order of their keys. The value is from `stored`. */
+/**
+ * A string that equal inputs share, whatever the order of their keys. The value is from `stored`.
+ */
 export function canonicalText(value: unknown): string {
   return JSON.stringify(jsonOf(value, { valueCount: Infinity, isSorted: true }, 0));
 }

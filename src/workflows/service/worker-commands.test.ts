@@ -59,7 +59,7 @@ test('an answer takes no further run once its inputs and entries fill a batch', 
   assert.deepEqual([claims.length, hasMore], [2, true]);
 });
 
-test('a lease lapses after its checks, and each write or renewal begins them anew', () => {
+test('a lease lapses after its checks, and each write or renewal begins them again', () => {
   const flows = new WorkflowService();
   flows.advance(300);
   for (const isWrite of [true, false, true]) {
@@ -202,7 +202,7 @@ test('a write with a value that cannot be stored changes nothing', () => {
   assert.equal(flows.inspect('a').progress, 2);
 });
 
-test('a stuck run tries again ten times, ever later, and anew after progress or a review', () => {
+test('a stuck run tries again ten times, ever later, and again after progress or a review', () => {
   const flows = new WorkflowService();
   const pauseMs = (changes: Change[] = []): number | undefined => {
     flows.save('a', 'stuck', changes, { error: 'other code' });

@@ -78,7 +78,7 @@ export class Records {
     this.late.set(name, { entry, position });
   }
 
-  /** Puts the note in the place of the wait's outcome, as the service does (`takeBack`). */
+  /** Puts the note in place of the wait's outcome, as the service does (`takeBack`). */
   #reopen(name: string, note: Noted, notePosition: number): void {
     const recorded = this.#byName.get(name);
     const hasOutcome = recorded?.entry.state === 'done';

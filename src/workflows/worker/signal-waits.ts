@@ -80,7 +80,7 @@ export class SignalWaits {
     const earlier = this.#listeners.earlierFor(signals);
     const wanted = earlier.find((each) => !hasLost(each));
     if (wanted === undefined || isLost(this.#tracer.caller)) return earlier.length > 0;
-    const problem = `"${task.name}" waits for the signal "${signals.join('" or "')}", which the earlier wait "${wanted.task.name}" could still take. Wait with flow.waitForAny in the place of a race, or give parallel branches signals of their own`;
+    const problem = `"${task.name}" waits for the signal "${signals.join('" or "')}", which the earlier wait "${wanted.task.name}" could still take. Wait with flow.waitForAny in place of a race, or give parallel branches signals of their own`;
     if (this.#tracer.isSurelyAwaited(wanted.answer.trace)) throw invalid(problem);
     this.noteUnclear(problem);
     return true;
@@ -129,7 +129,7 @@ export class SignalWaits {
       if (wait === undefined || !this.#listeners.isLeftBehind(wait)) continue;
       const next = effects.findLast((it) => it.since > position && !hasLost(it))?.task.name;
       if (next === undefined || records.has(next)) continue;
-      return `the signal "${signalsOf(wait.task).join()}" has come for the wait "${name}", which has lost a race but would act on it, and the function goes on to "${next}" without it. Await that wait again, or wait with flow.waitForAny in the place of the race`;
+      return `the signal "${signalsOf(wait.task).join()}" has come for the wait "${name}", which has lost a race but would act on it, and the function goes on to "${next}" without it. Await that wait again, or wait with flow.waitForAny in place of the race`;
     }
     return undefined;
   }

@@ -30,7 +30,7 @@ export class Undos {
     this.#unstored = unstored;
   }
 
-  /** Whether every undo has succeeded, or has failed for good. */
+  /** Whether every undo has succeeded, or has failed permanently. */
   get isFinished(): boolean {
     return this.#pending?.length === 0 && this.#lateCount === this.#replay.records.late.size;
   }

@@ -57,11 +57,13 @@ test('a deletion is undone on a single node, whose own backup can be restored ag
 
   assert.match(
     await kommander('backup', 'check', '--from', to),
-    /all is sound\n.*\n {2}20\S+ to 20/,
+    /all are intact\n.*\n {2}20\S+ to 20/,
   );
   const said = await kommander('restore', '--from', to, '--at', at, '--data', then);
   assert.ok(
-    said.startsWith(`chose the cut of ${at}\nthe first start needs version 1 of notes\n`),
+    said.startsWith(
+      `chose the recovery point of ${at}\nthe first start needs version 1 of notes\n`,
+    ),
     said,
   );
   const again = join(path, 'again');

@@ -45,7 +45,7 @@ test('a backup is restored to a time, ships nothing while idle, and is complete 
   assert.equal((await listBackup({ from: store })).periods.length, 1);
   await assert.rejects(textsAt(store, tooEarly), {
     code: 'INVALID_OPTION',
-    message: /before the first cut of the backup; choose 20/,
+    message: /before the first recovery point of the backup; choose 20/,
   });
 });
 
@@ -261,10 +261,10 @@ test('old objects are deleted, and every time within keep can still be restored 
     assert.equal(textsOf(fresh, 'a').length, count);
     assert.deepEqual(textsOf(fresh, 'a', 2), ['idle from now on']);
   }
-  await assert.rejects(textsAt(store, times[25]), { message: /before the first cut/ });
+  await assert.rejects(textsAt(store, times[25]), { message: /before the first recovery point/ });
   assert.ok(store.objects.size < 36, String(store.objects.size));
   await cluster.run(30_000);
-  assert.equal((await textsAt(store)).length, 40, 'the newest cut stays for ever');
+  assert.equal((await textsAt(store)).length, 40, 'the newest recovery point stays for ever');
 });
 
 test('another cluster, and a copy of this one, write nothing to the place of a backup (slow)', async () => {
@@ -298,7 +298,7 @@ test('every node explains at once a refusal that will not pass, but not an outag
   const failing = (error: Error) => memoryStore(() => assert.fail(error));
   const details = { reason: 'denied', status: 403 };
   for (const [store, expected] of [
-    [used, /has stopped.*a place of its own/],
+    [used, /has stopped.*a destination of its own/],
     [failing(new KommanderError('denied', { code: 'BACKUP_STORE_FAILED', details })), /denied/],
     [failing(Object.assign(new Error('read-only'), { code: 'EROFS' })), /read-only/],
     [failing(new Error('connection refused')), /^\[\]$/],

@@ -68,7 +68,7 @@ for (const [what, wrongOf, reason] of [
   [
     'the longer backup of a twin',
     () => twinBackup('uvwxyz'),
-    /give this cluster a place of its own/,
+    /give this cluster a destination of its own/,
   ],
 ] as const) {
   test(`a place that is ${what} is told within 30 s, is never written to, and leaves no gap`, async () => {
@@ -153,7 +153,7 @@ for (const titles of ['sss', 'abc']) {
   });
 }
 
-test('a node that has been down since before the backup began does not begin it anew', async () => {
+test('a node that has been down since before the backup began does not begin it again', async () => {
   const place = mountPoint(memoryStore());
   await using cluster = await opened({ settings: { ...settingsFor(place), backup: undefined } });
   await cluster.close('c');
@@ -339,7 +339,7 @@ test('a backup goes on behind its damaged last records', async () => {
   assert.deepEqual(await textsAt(store, sound), ['a']);
 });
 
-test('a store that denies access leaves the age, and the newest cut, as they were', async () => {
+test('a store that denies access leaves the age, and the newest recovery point, as they were', async () => {
   let isDenied = false;
   const store = memoryStore(() => {
     if (isDenied) throw Object.assign(new Error('denied'), { code: 'EACCES' });

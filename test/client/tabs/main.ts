@@ -22,9 +22,9 @@ const tabCount = 10;
 const offlineMs = 120_000;
 /** The first tokens expire while the test watches, and the later ones while it is offline. */
 const ttlMs = { first: 20_000, later: 100_000 };
-/** Only a failure takes this long, however busy the computer is. */
+/** Only a failure takes this long, however busy the host is. */
 const waitMsMax = 240_000;
-/** Tells `scripts/test-all.ts` that this computer lacks something. */
+/** Tells `scripts/test-all.ts` that this host lacks something. */
 const cannotRunCode = 77;
 
 /** The service of the manual. */

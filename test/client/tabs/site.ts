@@ -34,7 +34,7 @@ export async function openSite(t: TestContext, ttlMs: number): Promise<Site> {
   mkdirSync(path.join(root, '.kommander'), { recursive: true });
   const directory = mkdtempSync(path.join(root, '.kommander', 'tabs-'));
   t.after(() => rmSync(directory, { recursive: true }));
-  // A busy computer needs more than the usual time for a command.
+  // A busy host needs more than the usual time for a command.
   const options = 'urls: settings.urls, timeoutMs: 200_000';
   const files = filesOf('docs/build/web-pages.md');
   for (const [name, text] of files)

@@ -193,7 +193,7 @@ async function awaitStatus(
 function assertWayBack(cluster: Cluster, expected: number): Promise<void> {
   return awaitStatus(
     cluster,
-    `the way back leads to generation ${expected}`,
+    `a downgrade is possible to generation ${expected}`,
     ({ wayBack }) =>
       wayBack.generation === expected && wayBack.isCertain && wayBack.waitsFor.length === 0,
   );

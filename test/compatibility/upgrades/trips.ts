@@ -16,7 +16,7 @@ export function tripsOf(outside: Outside) {
   const stepIn = (flow: Flow, name: string, options: object = {}, run = flow.id) =>
     flow.step(name, (context) => outside(run, name, context), options);
 
-  /** Begins anew after each signal, and sleeps first if that was a number. */
+  /** Begins again after each signal, and sleeps first if that was a number. */
   const poller = defineWorkflow('poller', async (flow, seen: unknown[]): Promise<unknown[]> => {
     await flow.step('poll', (context) => outside(flow.id, `poll ${seen.length}`, context));
     const note = { account: flow.id, id: `turn ${seen.length}` };

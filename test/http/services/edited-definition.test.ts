@@ -42,7 +42,7 @@ test('a field that was added to initial is named in the log and by explain, unti
   assert.deepEqual(await toldBy(second), [fields, undefined]);
 });
 
-test('an edited schema says how to begin anew', async (t) => {
+test('an edited schema says how to begin again', async (t) => {
   const data = temporaryDirectory(t);
   const start = async (schema: string): Promise<void> => {
     const shop = defineMachine({ initial: sqlite({ schema }), commands: { touch: () => 0 } });
@@ -50,6 +50,6 @@ test('an edited schema says how to begin anew', async (t) => {
     await node.service(shop).touch();
   };
   await start('CREATE TABLE orders (id)');
-  const message = /make the change in a new version.*begin anew.*delete its data directory/;
+  const message = /make the change in a new version.*begin again.*delete its data directory/;
   await assert.rejects(start('CREATE TABLE orders (id, note)'), { message });
 });

@@ -89,7 +89,7 @@ test('one socket carries the calls, batches and live queries of a client, until 
   await until(() => proxy.tunnels.size === 0);
 });
 
-test('a lone call leaves at once, but calls that have had company wait for it (slow)', async (t) => {
+test('a single call leaves at once, but calls that have had company wait for it (slow)', async (t) => {
   const ports = await openPorts({ machines: { shop } });
   t.after(() => ports.close());
   const proxy = await openProxy(t, ports.urls[0] ?? '');
@@ -117,7 +117,7 @@ test('a stream that begins over HTTP moves to the socket, or stays if the upgrad
   t.after(() => ports.close());
   for (const upgrades of ['pass', 'refuse', 'hang'] as const) {
     const proxy = await openProxy(t, ports.urls[0] ?? '', upgrades);
-    // On a busy computer, a socket may open too late for the first stream.
+    // On a busy host, a socket may open too late for the first stream.
     await until(async () => {
       const client = createClient({ urls: [proxy.url], token: fullToken, attemptMs: 30_000 });
       t.after(() => client.close());
@@ -335,7 +335,7 @@ test('a socket that has died in silence is replaced after one attempt (slow)', a
   assert.ok(proxy.upgradeCount > 1);
 });
 
-test('a socket is not trusted after a suspension of the computer', async (t) => {
+test('a socket is not trusted after a suspension of the host', async (t) => {
   const pass = wallClock(t);
   const { proxy, ask } = await openSender(t);
   await untilOnSocket(proxy, ask);

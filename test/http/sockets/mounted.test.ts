@@ -116,7 +116,7 @@ test('middleware sees every call, while a stream has a socket of its own', async
     ),
   );
   const { offer, free } = shopAt(t, proxy.url);
-  // On a busy computer, a socket may open too late for its stream.
+  // On a busy host, a socket may open too late for its stream.
   await until(async () => {
     const live = free.live('hamlet');
     await live.next();

@@ -58,7 +58,7 @@ test('a page of another origin gets no socket, with or without tokens, unless it
   }
 });
 
-test('a page whose name was pointed at this computer gets no socket of a port without tokens', async (t) => {
+test('a page whose name was pointed at this host gets no socket of a port without tokens', async (t) => {
   const page = { origin: 'http://rebound.example.com', headers: { host: 'rebound.example.com' } };
   await assert.rejects(rawSocket(t, (await openStore(t)).url, page), /403/);
   assert.equal((await rawSocket(t, (await openStore(t, { tokens })).url, page)).carried, 'calls');

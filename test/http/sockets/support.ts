@@ -222,7 +222,7 @@ export async function untilOnSocket(
   });
 }
 
-/** Returns a function that moves the wall clock on, as a suspension of the computer does. */
+/** Returns a function that moves the wall clock on, as a suspension of the host does. */
 export function wallClock(t: TestContext): (ms: number) => void {
   const { now } = Date;
   let aheadMs = 0;

@@ -87,13 +87,13 @@ function pointsOf(node: KommanderNode, name: string) {
   return node.metrics().find((metric) => metric.name === name)?.points ?? [];
 }
 
-test('a peer that does not trust the new authority yet, or the old one any more, is found', async (t) => {
+test('a peer that does not trust the new CA yet, or the old one any more, is found', async (t) => {
   const { a, b, trust, renew } = await twoNodes(t);
   await trust('b', old, next);
   await renew('b', next);
   const [early] = await found(b, 'certificate-unusable b');
-  assert.match(String(early?.evidence), /^a would refuse it: .* no authority in .*a-ca\.pem/);
-  assert.match(String(early?.nextStep), /add its authority to every node's caFile/);
+  assert.match(String(early?.evidence), /^a would refuse it: .* no CA in .*a-ca\.pem/);
+  assert.match(String(early?.nextStep), /add its CA to every node's caFile/);
   assert.match(JSON.stringify(pointsOf(a, 'kommander.findings')), /certificate-unusable/);
   await trust('a', old, next);
   await found(b);
@@ -105,7 +105,7 @@ test('a peer that does not trust the new authority yet, or the old one any more,
   assert.doesNotMatch(JSON.stringify(pointsOf(a, 'kommander.findings')), /certificate/);
 });
 
-test('a change of the authority by the manual raises no alarm', async (t) => {
+test('a change of the CA by the manual raises no alarm', async (t) => {
   const { a, logged, trust, renew } = await twoNodes(t);
   for (const step of [
     (nodeId: string) => trust(nodeId, old, next),
@@ -119,7 +119,7 @@ test('a change of the authority by the manual raises no alarm', async (t) => {
 });
 
 for (const worker of [false, true])
-  test(`the certificates of both ports are watched up to their authority (worker: ${worker})`, async (t) => {
+  test(`the certificates of both ports are watched up to their CA (worker: ${worker})`, async (t) => {
     const directory = temporaryDirectory(t);
     const [files, port] = [filesIn(directory, 'a'), filesIn(directory, 'port')];
     const short = await authority('short', { days: 3 });
@@ -137,8 +137,8 @@ for (const worker of [false, true])
       worker,
     });
     const [expiring] = await found(node, 'certificate-expiring a');
-    assert.match(String(expiring?.summary), /^the authority of node a expires in/);
-    assert.match(String(expiring?.nextStep), /^Add a new authority/);
+    assert.match(String(expiring?.summary), /^the CA of node a expires in/);
+    assert.match(String(expiring?.nextStep), /^Add a new CA/);
     const restDays = ['expiry', 'http_expiry'].map((name) => {
       const [point] = pointsOf(node, `kommander.certificate.${name}_timestamp`);
       return Math.round((Number(point?.value) * 1_000 - Date.now()) / dayMs);
@@ -157,7 +157,7 @@ for (const worker of [false, true])
     await found(node);
   });
 
-test('a client whose authority is dropped is found at either port while it is connected', async (t) => {
+test('a client whose CA is dropped is found at either port while it is connected', async (t) => {
   const directory = temporaryDirectory(t);
   const files = filesIn(directory, 'a');
   install(files, await signed('a', { by: next }));
@@ -197,7 +197,7 @@ test('a client whose authority is dropped is found at either port while it is co
     await trust(next);
     const [finding] = await found(node, 'certificate-unusable a');
     assert.match(String(finding?.summary), owner);
-    assert.match(String(finding?.evidence), /open connection .* CN=job leads to no authority/);
+    assert.match(String(finding?.evidence), /open connection .* CN=job leads to no CA/);
     clearInterval(timer);
     socket.destroy();
     await found(node);

@@ -201,7 +201,7 @@ test('full disks are named, and a write waits for them once they are a majority 
   cluster.seat('c').disk.fill();
   await write(cluster, 1, 6 * electionMs);
   await assertFound(cluster, 'ac', ['disk-full c']);
-  assert.equal((await answersOf(cluster)).writes, 'through c they wait for room on its disk');
+  assert.equal((await answersOf(cluster)).writes, 'through c they wait for space on its disk');
   cluster.seat('b').disk.fill();
   const waiting = cluster.node('a').replicate(1, 'put', text('value'));
   await cluster.run(6 * electionMs);

@@ -71,7 +71,7 @@ test('failures are counted by their code, and are not timed', async () => {
   assert.deepEqual([measure(node, 'reads'), timedCount(node, 'read.duration')], [2, 1]);
 });
 
-test('under load all writes are counted and a sample is timed, anew at each tick', async () => {
+test('under load all writes are counted and a sample is timed, again at each tick', async () => {
   await using cluster = await ledCluster({}, { nodes: 1 });
   const node = cluster.node('a');
   cluster.seat('a').disk.latencyMs = 30;

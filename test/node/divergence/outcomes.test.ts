@@ -189,7 +189,7 @@ test('a replica that was rebuilt and found equal is a source for the one that it
   assert.deepEqual(await cluster.states(), [3, 3, 3]);
 });
 
-test('a wrong majority overwrites nothing, stays in doubt after a restart, and is mended by an operator (slow)', async () => {
+test('a wrong majority overwrites nothing, stays in doubt after a restart, and is fixed by an operator (slow)', async () => {
   await using cluster = await opened({ settings });
   await cluster.addWith('c', { a: 'bug', b: 'bug' });
   await cluster.run(1_000);
@@ -284,7 +284,7 @@ test('a replica learns of a restarted witness from a peer that has the same outc
   await cluster.close('d');
   await cluster.addWith('a', { b: 'refusal' });
   await cluster.run(600);
-  // An orderly stop leaves nothing to replay.
+  // A graceful shutdown leaves nothing to replay.
   for (const nodeId of ['a', 'c']) {
     await cluster.close(nodeId);
     await cluster.open(nodeId);
@@ -340,7 +340,7 @@ test('no split, merge or backup starts from a replica in doubt, even right after
   const node = cluster.node('b');
   for (const change of [() => node.splitPartition(id), () => node.mergePartitions(1, 2)]) {
     const { code, message } = await cluster.driveFailure(change());
-    assert.deepEqual([code, /on "c" is in doubt/.test(message)], ['PARTITION_BUSY', true]);
+    assert.deepEqual([code, /on "c" has diverged/.test(message)], ['PARTITION_BUSY', true]);
   }
   const bytesOf = async (nodeId: string): Promise<Buffer> =>
     Buffer.from(await bytesOfSnapshot(cluster.node(nodeId).backup()));

@@ -1,4 +1,5 @@
-// What an orderly stop spares the next start, and the warning about a replay under another runtime.
+// What a graceful shutdown spares the next start, and the warning about a replay under another
+// runtime.
 
 import assert from 'node:assert/strict';
 import process from 'node:process';
@@ -50,7 +51,7 @@ function warningsOf(cluster: NodeCluster) {
   return cluster.seat('a').observed.filter(({ name }) => name === 'replayed-under-other-runtime');
 }
 
-test('an orderly stop leaves nothing to replay, on a leader and on a follower (slow)', async (t) => {
+test('a graceful shutdown leaves nothing to replay, on a leader and on a follower (slow)', async (t) => {
   await using cluster = await opened({ nodes: 3 });
   await cluster.makeLeader('a');
   await add(cluster, 1, 2);
@@ -75,7 +76,7 @@ test('a replay under another runtime is warned of once, and one under the same i
   assert.match(String(warning?.fields.now), /^Node.js 99.0.0 /);
 });
 
-test('a machine of bytes is replayed after an orderly stop, with the warning', async (t) => {
+test('a machine of bytes is replayed after a graceful shutdown, with the warning', async (t) => {
   await using cluster = nodeCluster({ nodes: 1 });
   await cluster.openAll();
   await cluster.drive(cluster.node('a').replicate(1, 't', text('x'), { retry: true }));

@@ -92,7 +92,7 @@ test('a malformed endpoint that a discovery comes up with later is reported, and
   );
 });
 
-test('a partition that vanished from the store is not made anew: it would vote again where it has voted', async () => {
+test('a partition that vanished from the store is not made again: it would vote again where it has voted', async () => {
   await using cluster = nodeCluster({ nodes: 1, partitions: 2 });
   await cluster.openAll();
   await cluster.leader(1);

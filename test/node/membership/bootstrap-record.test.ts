@@ -80,7 +80,7 @@ test('nodes with different numbers of partitions refuse each other (slow)', asyn
   for (const nodeId of cluster.nodeIds) assert.equal(state(cluster, nodeId), 'forming');
 });
 
-test('a mistake in the options of first members is mended by starting them again (slow)', async () => {
+test('a mistake in the options of first members is fixed by starting them again (slow)', async () => {
   const members = { a: '127.0.0.1:1', b: '127.0.0.1:2', c: '127.0.0.1:3' };
   for (const mistake of [
     { partitions: 2 },

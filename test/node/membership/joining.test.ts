@@ -175,7 +175,7 @@ test('a member admits eight nodes at a time, and the others afterwards (slow)', 
   await cluster.drive(Promise.all(nodes.map((node) => node.close())));
 });
 
-test('a lone node with the data of another cluster does not pretend to have joined', async () => {
+test('a single node with the data of another cluster does not pretend to have joined', async () => {
   await using cluster = await running();
   await cluster.open('d', { bootstrapExpect: 1 });
   const node = await cluster.restart('d', through(cluster, 'a'));

@@ -1,4 +1,4 @@
-// Nodes that leave a cluster for good: they stop and keep their data, and those that stay do not
+// Nodes that leave a cluster permanently: they stop and keep their data, and those that stay do not
 // need them any more.
 
 import assert from 'node:assert/strict';

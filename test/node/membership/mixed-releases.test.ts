@@ -1,5 +1,5 @@
 // Clusters of mixed releases: what their status says, which node may be restarted, and what keeps
-// or ends the way back.
+// or prevents a downgrade.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -131,7 +131,7 @@ test('the status names every feature whose first use would end the way back', as
   );
 });
 
-test('only the use of a stored feature ends the way back, and restarts do not forget it (slow)', async () => {
+test('only the use of a stored feature prevents a downgrade, and restarts do not forget it (slow)', async () => {
   await using cluster = await opened({
     nodes: 4,
     firstMembers: 3,
@@ -146,7 +146,7 @@ test('only the use of a stored feature ends the way back, and restarts do not fo
     assert.deepEqual((await statusAt(cluster)).wayBack, {
       generation,
       endedBy,
-      // A lone node cannot tell whether a partition has used a later feature.
+      // A single node cannot tell whether a partition has used a later feature.
       isCertain: generation < 4,
       waitsFor: [],
     });
@@ -212,7 +212,7 @@ test('a remembered hold keeps off nothing that the cluster has used', async () =
   await cluster.drive(cluster.node('a').replicate(2, 'put', text('x'), { retry: true }));
 });
 
-test('a member that has gone for good with its hold can be removed', async () => {
+test('a member that has gone permanently with its hold can be removed', async () => {
   await using cluster = await opened();
   await cluster.restart('c', { holdGeneration: 1 });
   await cluster.run(electionMs);
@@ -227,7 +227,7 @@ test('the hold of one node refuses every feature that would end the way back, un
   await using cluster = await opened({ nodes: 4, firstMembers: 3 });
   await cluster.restart('c', { holdGeneration: 1 });
   await cluster.run(electionMs);
-  const message = /"c" keeps the way back/;
+  const message = /"c" is held to the features of an earlier release/;
   const node = cluster.node('b');
   await assert.rejects(put(cluster), { code: 'UPGRADE_NEEDED', message });
   await assert.rejects(cluster.drive(node.createPartition()), {

@@ -342,7 +342,10 @@ test('a hold of an earlier generation keeps names out of the map', async () => {
     .node('a')
     .route('k', ones)
     .replicate('k', { timeoutMs: 5 * electionMs });
-  await assert.rejects(cluster.drive(call), { code: 'UPGRADE_NEEDED', message: /way back/ });
+  await assert.rejects(cluster.drive(call), {
+    code: 'UPGRADE_NEEDED',
+    message: /held to the features/,
+  });
   assert.equal(cluster.node('a').partitionMap().version, 0);
 });
 

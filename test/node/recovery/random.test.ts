@@ -1,6 +1,6 @@
 // Clusters that split, merge, move replicas and lose links are stopped at a random moment, and
 // recovered from random nodes. What the survivors have is found without the code under test: every
-// write has a text that can be seen on their disks.
+// write has a string that can be seen on their disks.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -294,7 +294,7 @@ test('a leader whose stored snapshot is damaged sends none of it, and takes anot
   assert.ok(reported(cluster, 'a', 'snapshot-not-read'));
   assert.equal(machines.get('c')?.count, 4);
   await cluster.restart('a');
-  assert.equal(machines.get('a')?.count, 4, 'what it took anew is its base');
+  assert.equal(machines.get('a')?.count, 4, 'what it took again is its base');
 });
 
 for (const [what, harm] of [

@@ -22,7 +22,7 @@ import {
   write,
 } from '../../support/snapshot-cluster.ts';
 
-test('a transfer whose first part cannot be read any more begins anew (slow)', async () => {
+test('a transfer whose first part cannot be read any more begins again (slow)', async () => {
   const pieces = 100;
   const all = watched(pieces, slow);
   await using cluster = all.cluster;

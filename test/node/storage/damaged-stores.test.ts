@@ -28,7 +28,7 @@ async function storeOfNode(): Promise<Wal> {
   return wal;
 }
 
-test('a store with partitions but without a genesis record is damaged', async () => {
+test('a store with partitions but without a bootstrap record is damaged', async () => {
   const wal = await storeOfNode();
   await using cluster = nodeCluster({ nodes: 1 });
   const broken = changed(wal, (contents) => ({ ...contents, meta: new Map() }));
@@ -36,7 +36,7 @@ test('a store with partitions but without a genesis record is damaged', async ()
   assert.equal(error.code, 'WAL_CORRUPT');
 });
 
-test('a genesis record of a later version, or a damaged one, keeps the node from opening', async () => {
+test('a bootstrap record of a later version, or a damaged one, keeps the node from opening', async () => {
   const wal = await storeOfNode();
   await using cluster = nodeCluster({ nodes: 1 });
   const withGenesis = (change: (bytes: Uint8Array) => Uint8Array): Wal =>

@@ -37,7 +37,7 @@ async function fillDisk(cluster: NodeCluster, nodeId: string): Promise<void> {
   await cluster.until(() => cluster.node(nodeId).status().diskFull, `${nodeId} knows it is full`);
 }
 
-/** A lone leader whose disk is full; the write that met the end of it waits. */
+/** A single leader whose disk is full; the write that met the end of it waits. */
 async function loneFull(cluster: NodeCluster): Promise<{ readonly first: Promise<string> }> {
   await cluster.openAll();
   await cluster.leader();

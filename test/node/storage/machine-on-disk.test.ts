@@ -228,7 +228,7 @@ test('a replica that is far behind makes its leader take one snapshot, and a res
   assert.deepEqual(disk('c').written, disk('a').written);
 });
 
-test('a snapshot for a peer that is older than a later checkpoint is taken anew', async () => {
+test('a snapshot for a peer that is older than a later checkpoint is taken again', async () => {
   const { cluster, disk } = onDisk();
   await using _ = cluster;
   await cluster.openAll();

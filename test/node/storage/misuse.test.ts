@@ -75,7 +75,7 @@ test('data is written as it was at the call, whatever becomes of it afterwards, 
   assert.deepEqual(written, ['one', 'two', 'one', 'two']);
 });
 
-test('what JavaScript passes in the place of arguments is taken as nothing, or refused by the name of the argument', async () => {
+test('what JavaScript passes in place of arguments is taken as nothing, or refused by the name of the argument', async () => {
   await using cluster = nodeCluster({ nodes: 1 });
   await cluster.openAll();
   await cluster.leader();

@@ -176,7 +176,7 @@ test('a node without peers believes a jump of its clock after a minute, also acr
   assert.ok(Math.abs(await leadOfLog(cluster)) <= 1);
 });
 
-test('a node that joins with a clock that is behind does not take a lone node back', async () => {
+test('a node that joins with a clock that is behind does not take a single node back', async () => {
   await using cluster = nodeCluster({ nodes: 2, firstMembers: 1, settings: slowTicks });
   await cluster.openAll();
   await leadOfLog(cluster);

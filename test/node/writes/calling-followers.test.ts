@@ -43,7 +43,7 @@ async function costOf(
   return { frames, syncs: disks.map(({ disk, before }) => disk.syncCount - before) };
 }
 
-test('a lone write on the leader takes two frames and two syncs (slow)', async () => {
+test('a single write on the leader takes two frames and two syncs (slow)', async () => {
   await using cluster = await calledOn('a');
   assert.deepEqual(await costOf(cluster, () => write(cluster, 60)), {
     frames: {
@@ -81,7 +81,7 @@ test('a checkpoint reaches all followers at once, and the batches go on after it
 });
 
 for (const [caller, other] of ['bc', 'cb']) {
-  test(`a lone write on the follower ${caller} takes four frames and two syncs (slow)`, async () => {
+  test(`a single write on the follower ${caller} takes four frames and two syncs (slow)`, async () => {
     await using cluster = await calledOn(`${caller}`);
     assert.deepEqual(await costOf(cluster, () => write(cluster, 60, caller)), {
       frames: {
@@ -180,7 +180,7 @@ test('a read gets the commit index that was kept from the quorum, while the next
   await cluster.drive(Promise.all([hanging, reading]));
 });
 
-test('a lone read on a follower of three voters takes two frames (slow)', async () => {
+test('a single read on a follower of three voters takes two frames (slow)', async () => {
   await using cluster = await busyCluster();
   await cluster.run(20);
   assert.deepEqual((await costOf(cluster, () => read(cluster, 10, 'c'))).frames, {
@@ -189,7 +189,7 @@ test('a lone read on a follower of three voters takes two frames (slow)', async 
   });
 });
 
-test('a lone read takes one turn, on the node of its caller (slow)', async (t) => {
+test('a single read takes one turn, on the node of its caller (slow)', async (t) => {
   await using cluster = await busyCluster();
   await cluster.run(20);
   for (const reader of 'ac') await read(cluster, 2, reader);

@@ -72,7 +72,7 @@ test('the event loop gets a turn after a bounded number of hurried ones', async 
   assert.equal(await hurriedBy(message), 1);
 });
 
-test('callers that join a lone one share their syncs again (slow)', async () => {
+test('callers that join a single one share their syncs again (slow)', async () => {
   await using cluster = await busyCluster(3);
   await write(cluster, 20);
   const { disk } = cluster.seats.get('a') ?? assert.fail();

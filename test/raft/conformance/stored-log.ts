@@ -39,7 +39,7 @@ export function storeEntries(log: StoredLog, entries: readonly Entry[]): void {
   log.entries = [...log.entries.slice(0, first.index - log.compacted.index - 1), ...entries];
 }
 
-/** The log begins anew behind the snapshot. */
+/** The log begins again behind the snapshot. */
 export function storeSnapshot(log: StoredLog, snapshot: Snapshot): void {
   assert(snapshot.index > log.compacted.index, 'a snapshot is newer than what it replaces');
   log.compacted = { index: snapshot.index, term: snapshot.term };

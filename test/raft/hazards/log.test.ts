@@ -126,7 +126,7 @@ async function eventful(lostAt: number): Promise<number> {
     cluster.node('b').read(1),
   ];
   await cluster.drive(Promise.all(calls.map(settled)));
-  // Before leadership moves, which would begin everything anew.
+  // Before leadership moves, which would begin everything again.
   const convergedSoon = async (): Promise<void> => {
     const endMs = cluster.time.monotonicMs() + 20 * electionMs;
     await cluster.converge();

@@ -48,7 +48,7 @@ test('a node that discovery finds later is no member, and one that it loses stay
   }
   // Two of three are a quorum, one is none: nothing that was found counts.
   cluster.isolate(['a']);
-  await cluster.until(() => !cluster.node('a').isLeader(1), 'the lone node steps down');
+  await cluster.until(() => !cluster.node('a').isLeader(1), 'the single node steps down');
   await cluster.drive(cluster.node(await othersLeader(cluster)).replicate(1, 'put', text('two')));
 });
 

@@ -131,7 +131,7 @@ describe('§5.2', () => {
     }
   });
 
-  it('a lone voter elects itself, with learners beside it too', () => {
+  it('a single voter elects itself, with learners beside it too', () => {
     for (const learners of [[], [2, 3]]) {
       const cluster = newCluster({ voters: [1], learners });
       elect(cluster, 1);
@@ -254,7 +254,7 @@ describe('§5.2', () => {
 
   for (const preVote of [false, true]) {
     const kind = preVote ? 'pre-votes' : 'campaigns';
-    it(`the election timeout is drawn anew for each of ${kind}, from one to two timeouts`, () => {
+    it(`the election timeout is drawn again for each of ${kind}, from one to two timeouts`, () => {
       const cluster = newCluster({ voters: [1, 2, 3], preVote });
       const drawn = Array.from({ length: 60 }, () => ticksToCampaign(cluster, 1));
       assert.ok(

@@ -327,7 +327,7 @@ describe('thesis 4.2.3: disruptive servers', () => {
     assert.equal(stateOf(cluster, 1).currentTerm, 2);
   });
 
-  it('a replica that comes back after its removal begins anew: nothing that it once acknowledged counts', () => {
+  it('a replica that comes back after its removal begins again: nothing that it once acknowledged counts', () => {
     const cluster = ledCluster();
     proposeTexts(cluster, 1, 'a');
     settle(cluster);

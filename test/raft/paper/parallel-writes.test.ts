@@ -246,7 +246,7 @@ describe('limits', () => {
     assert.equal(stateOf(cluster, 1).log.lastIndex, lastIndex);
   });
 
-  it('the tail is counted anew in a new term', () => {
+  it('the tail is counted again in a new term', () => {
     const cluster = ledCluster({ uncommittedBytesMax: 4 });
     partition(cluster, [1]);
     proposeTexts(cluster, 1, 'full');

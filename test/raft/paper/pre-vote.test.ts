@@ -151,7 +151,7 @@ describe('thesis 9.6', () => {
     assert.equal(stateOf(cluster, 3).leader, leadersOf(cluster)[0]);
   });
 
-  it('a lone voter needs no rounds', () => {
+  it('a single voter needs no rounds', () => {
     const cluster = newCluster({ voters: [1], preVote: true });
     act(cluster, 1, campaign);
     settle(cluster);

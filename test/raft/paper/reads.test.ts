@@ -202,7 +202,7 @@ describe('§8, thesis 6.4: the read index', () => {
     assert.deepEqual(answersOf(cluster, 1), []);
   });
 
-  it('a lone voter answers at once, but not before it committed in its term', () => {
+  it('a single voter answers at once, but not before it committed in its term', () => {
     const cluster = newCluster({ voters: [1], asyncStorageWrites: true });
     act(cluster, 1, campaign);
     turn(cluster, 1);

@@ -1,6 +1,6 @@
 // §7 of the paper: compaction, and replicas that need entries which the leader has no more. A peer
-// never stays in the snapshot state for good: every way in which a snapshot can fail leads back to
-// probing.
+// never stays in the snapshot state permanently: every way in which a snapshot can fail leads back
+// to probing.
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';

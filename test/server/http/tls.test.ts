@@ -57,7 +57,7 @@ async function ask(url: string, credentials: Credentials): Promise<[number, stri
   return [reply.status, (await bytesOf(reply, 100_000)).toString()];
 }
 
-test('a client that knows the authority of a node asks it over TLS 1.3, and others are told to name it (slow)', async (t) => {
+test('a client that knows the CA of a node asks it over TLS 1.3, and others are told to name it (slow)', async (t) => {
   const directory = await certificates(t);
   const { url } = await openTls(t, { mode: 'tls', files: filesIn(directory) });
   const credentials = credentialsOf({ ca: path.join(directory, 'ca.pem') }, {});
@@ -71,7 +71,7 @@ test('a client that knows the authority of a node asks it over TLS 1.3, and othe
   await assert.rejects(ask(`${elsewhere}/v1/status`, credentials), { code: 'TRANSPORT_FAILED' });
 });
 
-test('with mutual TLS a certificate of the authority is asked for, but for health checks (slow)', async (t) => {
+test('with mutual TLS a certificate of the CA is asked for, but for health checks (slow)', async (t) => {
   const directory = await certificates(t);
   const caFile = path.join(directory, 'ca.pem');
   const { url } = await openTls(t, { mode: 'mtls', files: { ...filesIn(directory), caFile } });

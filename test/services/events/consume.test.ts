@@ -133,7 +133,7 @@ test('a slow handler keeps its claim, other keys pass it, and a stop waits for i
   assert.deepEqual([first.seen.length, other.seen], [2, ['a2#1']]);
 });
 
-test('an event that kills its process fails for good, and costs others at most two attempts (slow)', async () => {
+test('an event that kills its process fails permanently, and costs others at most two attempts (slow)', async () => {
   await using cluster = await outbox({ journal: { keptBytes: 4_096 } });
   await cluster.send('say', ['a1', 'b1', 'c1']);
   const seen: string[] = [];

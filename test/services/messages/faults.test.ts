@@ -38,7 +38,7 @@ const chain = defineMachine({
   queries: { all: query({ combine: (parts: object[][]) => parts.flat() }, (state) => [...state]) },
 });
 
-test('messages wait while a node keeps the way back to an earlier release, which they do not end', async () => {
+test('messages wait while a node is held to an earlier release, which they do not end', async () => {
   const bank = bankIn('memory');
   await using cluster = await namedCluster({ machines: { bank }, holdGeneration: 6 }, { nodes: 1 });
   const { transfer, account } = cluster.node('a').service(bank);

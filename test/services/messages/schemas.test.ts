@@ -22,7 +22,9 @@ type Run = (state: { notes: unknown[] }, input: unknown) => void;
 
 const note: Run = (state, input) => void state.notes.push(input);
 
-/** `take` has the schema. `pass` sends it a text from any key, which is the text's first letter. */
+/**
+ * `take` has the schema. `pass` sends it a string from any key, which is the text's first letter.
+ */
 function postWith(input: Schema<string, unknown>) {
   const post = defineMachine({
     name: 'post',

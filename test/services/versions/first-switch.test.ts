@@ -52,7 +52,7 @@ test('one node with a hold tries the migration, again after a change, and the wa
   await using cluster = await countedCluster({ partitions: 2 });
   await deploy(cluster, picky, { nodeIds: ['a'], holdVersions });
   await cluster.run(5 * electionMs);
-  assert.doesNotMatch((await statusOf(cluster))[1], /trial/);
+  assert.doesNotMatch((await statusOf(cluster))[1], /dry run/);
   await addIn(cluster, 2);
   await cluster.run(32 * electionMs);
   const [finding] = (await cluster.drive(cluster.node('b').explain())).findings;

@@ -77,7 +77,7 @@ test('a duplicate after all trials keeps the old version, until it is deleted (s
   await cluster.run(5 * electionMs);
   const node = cluster.node('b');
   const { machines } = await cluster.drive(node.upgradeStatus());
-  assert.match(JSON.stringify(machines), /failed on trial on .*UNIQUE constraint failed/);
+  assert.match(JSON.stringify(machines), /failed in a dry run on .*UNIQUE constraint failed/);
   assert.deepEqual(versionsIn(cluster), [1, 1, 1]);
   const { type, data } = first.encode({ name: 'clear', input: undefined });
   await cluster.drive(node.replicate(node.partitionOf(''), type, data));

@@ -172,7 +172,7 @@ test('a node in its trial is called busy, and down only when that has lasted too
   assert.ok(nodes.every(({ isUp }) => isUp));
   assert.match(
     machines?.[0]?.heldBackBy.map(({ message }) => message).join() ?? '',
-    /^"." has been busy for .* with the trial of the migration of partition 1 to version 2; wait for it$/,
+    /^"." has been busy for .* with the dry run of the migration of partition 1 to version 2; wait for it$/,
   );
   const { findings } = await cluster.drive(cluster.node(other).explain());
   assert.deepEqual(

@@ -145,7 +145,7 @@ test('a new partition begins with the version that all can run, whoever calls it
   assert.equal(await reset(fresh, 'b'), false);
 });
 
-test('holdVersions keeps the way back, and allows the versions up to its own (slow)', async () => {
+test('holdVersions keeps a downgrade possible, and allows the versions up to its own (slow)', async () => {
   await using cluster = await countedCluster();
   await deploy(cluster, v2, { holdVersions: { stateMachine: 1 } });
   await assertRefused(cluster, 'b', /"a" holds version 1; restart it without holdVersions/);
@@ -195,10 +195,10 @@ test('a migration that throws stops no replica, even while its correction is dep
   });
   await using cluster = await countedCluster();
   await deploy(cluster, broken);
-  await assertRefused(cluster, 'a', /failed on trial on "[abc]": no hundredths/, broken);
+  await assertRefused(cluster, 'a', /failed in a dry run on "[abc]": no hundredths/, broken);
   assert.deepEqual(await countsAt(cluster, 'a', broken), [1]);
   await deploy(cluster, v2, { nodeIds: ['a', 'b'] });
-  await assertRefused(cluster, 'a', /failed on trial on "c"/);
+  await assertRefused(cluster, 'a', /failed in a dry run on "c"/);
   await deploy(cluster, v2, { nodeIds: ['c'] });
   assert.deepEqual(await countsAt(cluster, 'a'), [100]);
 });
@@ -207,7 +207,7 @@ test('a migration whose state cannot be stored fails its trial', async () => {
   const odd = secondWith((counts) => inHundredths(counts).set('odd', (() => {}) as never));
   await using cluster = await countedCluster({ nodes: 1 });
   await deploy(cluster, odd);
-  await assertRefused(cluster, 'a', /failed on trial on "a": .*function/, odd);
+  await assertRefused(cluster, 'a', /failed in a dry run on "a": .*function/, odd);
 });
 
 test('the old code may be deleted after the switch, although the log still has its entries (slow)', async () => {
@@ -301,7 +301,7 @@ test('a merge whose migration would throw is refused (slow)', async () => {
   isBroken = true;
   await assert.rejects(cluster.drive(cluster.node('a').mergePartitions(1, 2)), {
     code: 'PARTITION_REFUSED',
-    message: /migration to version 2 has failed on trial on "a": odd/,
+    message: /migration to version 2 has failed in a dry run on "a": odd/,
   });
 });
 
@@ -343,7 +343,7 @@ test('a cluster is recovered from a node that has not stored its switch (slow)',
   assert.deepEqual(await countsAt(fresh, 'b'), [100]);
 });
 
-test('holdGeneration holds a switch and a first version, and their use ends the way back', async () => {
+test('holdGeneration holds a switch and a first version, and their use prevents a downgrade', async () => {
   const next = defineMachine({
     version: 2,
     previous: other,

@@ -1,6 +1,6 @@
-// A bank with messages and workflows loses its quorum for good. The last node has been cut off from
-// each partition at another time, often as its leader. The cluster that a recovery makes of its
-// disk must have the exact sum once the plan's list is applied, and no run may wait unseen.
+// A bank with messages and workflows loses its quorum permanently. The last node has been cut off
+// from each partition at another time, often as its leader. The cluster that a recovery makes of
+// its disk must have the exact sum once the plan's list is applied, and no run may wait unseen.
 
 import { isKommanderError } from '../../../src/base/errors.ts';
 import type { OldStore } from '../../../src/offline/recovery/survivors.ts';

@@ -24,7 +24,7 @@ const counters = {
   abandoned: 'another build was wanted before all nodes had the last one',
   failing: 'a build with a migration that fails was wanted',
   repeated: 'a call was repeated with its idempotency key',
-  blocked: 'the last rollout was blocked by a node that is lost for good',
+  blocked: 'the last rollout was blocked by a node that is lost permanently',
   sqlite: 'runs with the state in SQLite',
 } as const;
 type Run = ModelRun<keyof typeof counters>;

@@ -238,7 +238,7 @@ function reportsDifference({ node }: Process): boolean {
   return metric?.points.some(({ value }) => value > 0) === true;
 }
 
-/** A member that was lost for good may have differed, and then the report stays. */
+/** A member that was lost permanently may have differed, and then the report stays. */
 async function expectQuiet({ run }: Story, { partitionId, members }: Group): Promise<void> {
   const { outcome } = await members[0].node.verify(undefined, patience);
   run.check(

@@ -109,7 +109,10 @@ async function checkNewest(
   }
 }
 
-/** @param completeMs the newest cut must have what was applied before; 0 for no such check */
+/**
+ * @param completeMs the newest recovery point must have what was applied before; 0 for no such
+ * check
+ */
 async function checkStore(
   run: Run,
   writes: readonly Write[],

@@ -1,5 +1,5 @@
 // Rolling deployments of a service under faults: version 2 with a hold, the way back, versions 2
-// and 3 for good, and at last the deletion of the old code as soon as `upgradeStatus` allows it.
+// and 3 permanently, and at last the deletion of the old code as soon as `upgradeStatus` allows it.
 // Each version counts in a unit a tenth as large as the one before, so a migration that is missed
 // or repeated shows in the counts. The simulator's own rules compare the replicas.
 
@@ -17,7 +17,7 @@ const counters = {
   switched: 'a command ran in a later version than the first',
   early: 'a new command was refused before the switch',
   deleted: 'a node ran without the code of earlier versions',
-  blocked: 'a key stayed in its version, because the node of a replica was lost for good',
+  blocked: 'a key stayed in its version, because the node of a replica was lost permanently',
   sqlite: 'runs with the state in SQLite',
 } as const;
 type Run = ModelRun<keyof typeof counters>;

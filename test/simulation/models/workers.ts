@@ -16,7 +16,7 @@ import { leaseMs, patience, recipeModel, type Worker } from './support/recipe-mo
 const counters = {
   done: 'jobs that were done',
   again: 'jobs that ran again',
-  failed: 'jobs that failed for good',
+  failed: 'jobs that failed permanently',
   waited: 'jobs that were handed out after a delay or back-off',
   duplicate: 'pushes that met their unique id',
 };

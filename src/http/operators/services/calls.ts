@@ -72,7 +72,7 @@ export async function callOperation(served: Served, context: HttpContext): Promi
 
 export async function showState(served: Served, context: HttpContext): Promise<HttpAnswer> {
   const aKey = v.exactOptional(
-    v.custom<string>(isKey, `a text of at most ${keyLengthMax} characters`),
+    v.custom<string>(isKey, `a string of at most ${keyLengthMax} characters`),
   );
   const { service, key, signal } = await optionsOf(
     context,

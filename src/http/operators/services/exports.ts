@@ -9,7 +9,7 @@ import type { HttpContext, Served } from '../../group.ts';
 import { optionsOf, someNumber, someText } from '../options.ts';
 import { type Statement, withStatement } from './sql.ts';
 
-/** `text` has, in base64, the bytes of a text that is not UTF-8. */
+/** `text` has, in base64, the bytes of a string that is not UTF-8. */
 export type ExportCell = SqlCell | { readonly text: string };
 
 /** The first line. */

@@ -63,7 +63,7 @@ const fields = {
   service: someText,
   sql: v.exactOptional(
     v.pipe(
-      v.string('a text'),
+      v.string('a string'),
       v.maxLength(statementLengthMax, `at most ${statementLengthMax} characters long`),
     ),
   ),

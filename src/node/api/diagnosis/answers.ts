@@ -77,7 +77,7 @@ function obstacleOn(
   leader: ReplicaReport,
 ): string | undefined {
   if (replica.stopped !== undefined) return 'fail, because its replica has stopped';
-  if (disk.fullMs !== undefined) return 'wait for room on its disk';
+  if (disk.fullMs !== undefined) return 'wait for space on its disk';
   if (replica.leader === undefined) return 'wait until it hears of the leader';
   const diskMs = Math.max(disk.syncMs ?? 0, disk.busyMs);
   if (diskMs >= thresholds.slowSyncMs) return `wait ${durationText(diskMs)} for its disk`;

@@ -21,8 +21,8 @@ export function backupFindings({ backup, own }: Facts): Finding[] {
       evidence: [
         failure ?? 'nothing has failed: snapshots or entries are still being uploaded',
         newestCutMs === undefined
-          ? 'no cut is known that can be restored'
-          : `its newest cut is of ${timeText(newestCutMs)}`,
+          ? 'no recovery point is known that can be restored'
+          : `its newest recovery point is of ${timeText(newestCutMs)}`,
         `node ${own.nodeId} holds ${sizeText(heldBytes)} of its log for it`,
       ],
       nextStep:
@@ -40,7 +40,7 @@ function differenceFindings({ to, differences }: BackupFacts): Finding[] {
       summary: `not all nodes see the backup in ${to}; it will stop when one of those leads partition 0`,
       evidence: [...differences].map(([nodeId, reason]) => `on node ${nodeId}: ${reason}`),
       nextStep:
-        'Give all nodes one place that they share, such as a bucket or a network volume, and the same key.',
+        'Give all nodes one destination that they share, such as a bucket or a network volume, and the same key.',
     },
   ];
 }

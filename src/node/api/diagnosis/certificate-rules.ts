@@ -14,34 +14,34 @@ type Port = 'nodes' | 'http';
 const renewals: Readonly<Record<CertificateEnd['role'], string | undefined>> = {
   own: undefined,
   intermediate:
-    'Append a renewed intermediate to the certificate in the place of this one, or replace both; the node reads them without a restart.',
+    'Append a renewed intermediate to the certificate in place of this one, or replace both; the node reads them without a restart.',
   authority:
-    'Add a new authority to the caFile (--tls-ca) of every node and client, then replace all certificates with ones that it has signed, then remove the old authority. Nothing needs a restart.',
+    'Add a new CA to the caFile (--tls-ca) of every node and client, then replace all certificates with ones that it has signed, then remove the old CA. Nothing needs a restart.',
 };
 
 const unreadStep =
-  'Mend the files, or put the previous ones back. The node goes on with those that it has read before, but would not start with these.';
+  'Fix the files, or put the previous ones back. The node goes on with those that it has read before, but would not start with these.';
 const earlyStep = 'Compare the clocks, or use a certificate that is valid already.';
 const callerStep =
-  'Put the authority or pin back until that node or client has a new certificate, and has connected with it.';
+  'Put the CA or pin back until that node or client has a new certificate, and has connected with it.';
 const onPurpose = 'If all clients are ready for the change, this ends by itself after a day.';
 
 const steps: Readonly<Record<Port, Record<CertificateProblem['kind'], string>>> = {
   nodes: {
     unread: unreadStep,
     untrusted:
-      "Append its intermediate certificates, or add its authority to every node's caFile (--tls-ca) or its key to their pins, or put the previous files back: `openssl verify -CAfile CA -untrusted FILE FILE`.",
+      "Append its intermediate certificates, or add its CA to every node's caFile (--tls-ca) or its key to their pins, or put the previous files back: `openssl verify -CAfile CA -untrusted FILE FILE`.",
     usage:
-      'Use a certificate whose extended key usage allows serverAuth and clientAuth, from an authority that may sign it: `openssl x509 -noout -text -in FILE`.',
+      'Use a certificate whose extended key usage allows serverAuth and clientAuth, from a CA that may sign it: `openssl x509 -noout -text -in FILE`.',
     names: "Use a certificate with the node's id as a DNS name.",
     early: earlyStep,
     caller: callerStep,
   },
   http: {
     unread: unreadStep,
-    untrusted: `Append its intermediate certificates, or use one of the previous authority, or add the new authority to caFile (--tls-ca). ${onPurpose}`,
+    untrusted: `Append its intermediate certificates, or use one of the previous CA, or add the new CA to caFile (--tls-ca). ${onPurpose}`,
     usage:
-      'Use a certificate whose extended key usage allows serverAuth, from an authority that may sign it: `openssl x509 -noout -text -in FILE`.',
+      'Use a certificate whose extended key usage allows serverAuth, from a CA that may sign it: `openssl x509 -noout -text -in FILE`.',
     names: `Use a certificate with all the names by which clients reach the node. ${onPurpose}`,
     early: earlyStep,
     caller: callerStep,
@@ -73,7 +73,7 @@ function expiryFindings(report: NodeReport, known: CertificateReport | undefined
     { port: 'http', isOwn: false, end: http?.othersEnd },
   ] as const;
   return ends.flatMap(({ end, ...use }, at) => {
-    // Both ports may have the same files, and one authority may sign for this node and for others.
+    // Both ports may have the same files, and one CA may sign for this node and for others.
     // Each certificate is reported once.
     const isRepeated = ends.slice(0, at).some((earlier) => isSameEnd(earlier.end, end));
     if (end === undefined || isRepeated) return [];
@@ -141,7 +141,7 @@ function endFinding(
   const what = {
     own: `the certificate of ${owner}`,
     intermediate: `an intermediate certificate of ${owner}`,
-    authority: isOwn ? `the authority of ${owner}` : `an authority that ${owner} needs for others`,
+    authority: isOwn ? `the CA of ${owner}` : `a CA that ${owner} needs for others`,
   }[role];
   const expired = expiredFinding(nodeId, [
     `${role === 'own' ? '' : `${subject} in `}${file} is valid until ${timeText(endsAtMs)}, and the node's clock shows ${timeText(wallMs)}`,

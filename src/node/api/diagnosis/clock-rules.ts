@@ -60,7 +60,7 @@ function jumpFinding({ nodeId, clockJump, wallMs }: NodeReport): Finding[] {
       summary: `the clock of node ${nodeId} jumped ${isForward ? 'forward' : 'back'} by ${durationText(byMs)}, ${durationText(agoMs)} ago`,
       evidence: [`it shows ${timeText(wallMs)} now`],
       nextStep:
-        'Find out what set it (`journalctl -u systemd-timesyncd -u chrony`), or whether the computer was suspended. Timestamps follow the majority of the clocks.',
+        'Find out what set it (`journalctl -u systemd-timesyncd -u chrony`), or whether the host was suspended. Timestamps follow the majority of the clocks.',
     },
   ];
 }

@@ -167,7 +167,7 @@ const mutual = {
   'certificate-refused': {
     text: 'cannot agree on certificates with',
     nextStep:
-      "Each certificate needs its node's id as a DNS name, and an authority or pin that the others trust: `openssl verify -CAfile CA FILE`. Check the clock too.",
+      "Each certificate needs its node's id as a DNS name, and a CA or pin that the others trust: `openssl verify -CAfile CA FILE`. Check the clock too.",
   },
   'node-mismatched': {
     text: 'does not have the same cluster, addresses or protocol as',
@@ -182,7 +182,7 @@ const mutual = {
   'node-unreachable': {
     text: 'is cut off from',
     nextStep:
-      'Check its computer, network and firewall. `kommander explain --url URL` at another node shows the other side.',
+      'Check its host, network and firewall. `kommander explain --url URL` at another node shows the other side.',
   },
 } as const;
 
@@ -198,7 +198,7 @@ function oddOneFinding(own: NodeReport, complaints: readonly Complaint[]): Findi
   if (cause === undefined || !isMutual(cause) || alike.length < Math.max(2, connections.length))
     return undefined;
   const { text, nextStep } = mutual[cause];
-  const doubt = cause === 'node-unreachable' ? ', unless their computers are all down' : '';
+  const doubt = cause === 'node-unreachable' ? ', unless their hosts are all down' : '';
   const summary = `node ${nodeId} ${text} ${listed(alike.map(({ peer }) => peer))}${doubt}`;
   return { cause, severity: 'critical', nodeId, summary, evidence: evidenceOf(alike), nextStep };
 }
@@ -206,7 +206,7 @@ function oddOneFinding(own: NodeReport, complaints: readonly Complaint[]): Findi
 function peerFinding(nodeId: NodeId, cause: ContactCause, about: readonly Complaint[]): Finding {
   const evidence = evidenceOf(about);
   const finding = { cause, severity: 'critical', nodeId, evidence } as const;
-  const ifGone = `If its computer is gone for good and a quorum is left: \`kommander members remove ${nodeId}\`.`;
+  const ifGone = `If its host is gone permanently and a quorum is left: \`kommander members remove ${nodeId}\`.`;
   switch (cause) {
     case 'directory-emptied':
       return emptiedFinding(nodeId, evidence);
@@ -224,7 +224,7 @@ function peerFinding(nodeId: NodeId, cause: ContactCause, about: readonly Compla
       return {
         ...finding,
         summary: `node ${nodeId} does not answer: the network is cut, or the node is frozen or gone`,
-        nextStep: `Check its computer, network and firewall, and ask it: \`kommander explain --url URL\`. ${ifGone}`,
+        nextStep: `Check its host, network and firewall, and ask it: \`kommander explain --url URL\`. ${ifGone}`,
       };
   }
 }

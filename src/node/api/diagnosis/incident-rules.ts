@@ -105,7 +105,7 @@ function verdictOn(report: IncidentReport): Verdict {
       return {
         cause: 'query-bug',
         severity: 'warning',
-        summary: `the query ${name} of ${machine} has met a bug`,
+        summary: `the query ${name} of ${machine} threw an error`,
         nextStep:
           'Find the stack in the log event query-bug, and correct the code. No data was changed. To refuse a call, use `context.refuse`.',
       };

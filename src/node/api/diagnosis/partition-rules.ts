@@ -152,7 +152,7 @@ function blocksQuorum(replica: ReplicaReport, missing: readonly NodeId[]): boole
 
 /** From one node, a firewall can look like lost machines, and the reverse. */
 const lastResort =
-  'Only if you have made sure that they do not run, and their data is gone for good: `kommander recover plan`.';
+  'Only if you have made sure that they do not run, and their data is gone permanently: `kommander recover plan`.';
 
 const quorumLost = {
   cause: 'quorum-lost',
@@ -203,7 +203,7 @@ function stoppedStep(code: string, partitionId: PartitionId): string {
   if (code === 'APPLY_FAILED')
     return `Remove the cause that the error names, in the state machine or its database, and restart the node, which applies the entry again. If the error names an entry to skip, you can skip it instead. \`kommander explain ${partitionId}\` shows the other replicas.`;
   if (code === 'MEMORY_FULL') return 'Restart the node with the memory that the error names.';
-  return 'Stop the node and run `kommander wal verify DIR`. If the store is sound, start the node again and report the bug with its crash report.';
+  return 'Stop the node and run `kommander wal verify DIR`. If the store is intact, start the node again and report the bug with its crash report.';
 }
 
 function slowApplySymptom(known: FactsAndFaults, replica: ReplicaReport): Symptom | [] {

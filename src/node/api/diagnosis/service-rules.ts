@@ -1,4 +1,4 @@
-// The rules for services: consumers that do not keep up, events that have failed for good, and
+// The rules for services: consumers that do not keep up, events that have failed permanently, and
 // timers that have thrown.
 
 import { thresholds } from '../../../base/thresholds.ts';
@@ -112,7 +112,7 @@ function failedFindings({ machine, name, parts }: ConsumerFacts): Finding[] {
       cause: 'events-failed',
       severity: 'warning',
       ...about(own.map(({ partitionId }) => partitionId)),
-      summary: `the consumer "${name}" of ${machine} has events that have failed for good`,
+      summary: `the consumer "${name}" of ${machine} has events that have failed permanently`,
       evidence: few(own.map((part) => `${part.failedCount} in partition ${part.partitionId}`)),
       nextStep:
         'Read their errors with `node.failedEvents`, and then call `node.retryFailedEvent` or `node.removeFailedEvent` for each.',

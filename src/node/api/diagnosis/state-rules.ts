@@ -28,7 +28,7 @@ const limitNames: Readonly<Record<MemoryLimit, string>> = {
 const stepsToRaise: Readonly<Record<MemoryLimit, string>> = {
   heap: 'Restart it with a larger heap (`NODE_OPTIONS=--max-old-space-size=MIB`)',
   resident:
-    'Give its container or computer more memory, and raise the option memoryBytesMax (--memory-bytes-max) if it has that',
+    'Give its container or host more memory, and raise the option memoryBytesMax (--memory-bytes-max) if it has that',
   quota: 'Restart it with a larger option quotaBytes (--quota-bytes)',
 };
 
@@ -148,7 +148,7 @@ function bugFindings({ reports }: Facts): Finding[] {
       cause: 'apply-bug',
       severity: 'warning',
       ...about(ids),
-      summary: `a command has met a bug in ${partitionsText(ids)}; what it changed in memory until then stays`,
+      summary: `a command threw an error in ${partitionsText(ids)}; what it changed in memory until then stays`,
       evidence: few(lines),
       nextStep:
         'Find the stack in the log event apply-bug, correct the code, and repair the data with a command. To refuse a command, call `context.refuse`, or throw an error class of your own. `kommander verify` shows whether the replicas are still equal.',

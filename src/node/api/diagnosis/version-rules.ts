@@ -55,7 +55,7 @@ const byThemselves = 'The partitions switch by themselves once none of this is l
 
 function stepByHand(obstacles: readonly VersionObstacle[]): string {
   return obstacles.some(({ reason }) => reason === 'migration')
-    ? 'Correct the data with the commands of the present version, or correct `migrate`. The log event migration-failed has the stack. The trial is repeated by itself.'
+    ? 'Correct the data with the commands of the present version, or correct `migrate`. The log event migration-failed has the stack. The dry run is repeated automatically.'
     : byThemselves;
 }
 

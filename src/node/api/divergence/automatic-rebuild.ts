@@ -30,10 +30,10 @@ import { busy, rebuildFrom, rebuildMsMax } from './rebuild.ts';
 export const healingLimits = {
   /** Attempts for one replica. The pause after each doubles, from one election timeout. */
   attemptsMax: 10,
-  /** A replica that is in doubt again after so many rebuilds has a fault that no rebuild mends. */
+  /** A replica that is in doubt again after so many rebuilds has a fault that no rebuild fixes. */
   replacedMax: 3,
   /**
-   * After so long without damage, the attempts are counted anew. The time is long, so that a
+   * After so long without damage, the attempts are counted again. The time is long, so that a
    * failing disk does not load the peers with rebuild after rebuild.
    */
   forgetMs: 3_600_000,

@@ -1,5 +1,5 @@
 // The rules for attempts: which delivery of a record this is, which records are taken together, and
-// when a record has failed for good.
+// when a record has failed permanently.
 
 import { pauseAfterAttempt } from '../../../base/backoff.ts';
 import { spanAt } from '../../../base/hash-spans.ts';
@@ -91,7 +91,7 @@ export function failureOf(
   const report = { hash, position: record.position, count: failedCount + Number(isRun) };
   if (attempt < attempts) return { ...report, backoffMs: waitMs };
   const final = { key: record.key, id, attempt: isRun ? attempt : attempt - 1, error };
-  // The record has failed for good. `backoffMs` matters only if the partition has no room to keep
-  // another failed record.
+  // The record has failed permanently. `backoffMs` matters only if the partition has no room to
+  // keep another failed record.
   return { ...report, backoffMs: Math.max(waitMs, 1_000), final };
 }

@@ -48,7 +48,7 @@ export const healthRows: readonly HealthRow[] = [
   }),
   rowOf('queue.fullness', Math.max, {
     unit: '{share}',
-    description: 'The share of the room for jobs that is in use.',
+    description: 'The share of the capacity for jobs that is in use.',
     labels: [],
   }),
   rowOf('schedules', sum, {

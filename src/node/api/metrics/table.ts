@@ -418,7 +418,7 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     name: 'kommander.consumer.failed_events',
     kind: 'gauge',
     unit: '{event}',
-    description: 'Events at which a consumer has failed for good, in the replicas on this node.',
+    description: 'Events at which a consumer has failed permanently, in the replicas on this node.',
     labels: ['machine', 'consumer'],
     measure: ({ api }) => consumerSeries(api, (sum, it) => sum + it.failedCount),
   },
@@ -445,7 +445,7 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     kind: 'gauge',
     unit: 's',
     description:
-      'Unix time at which the certificate for peers, an intermediate or their authority expires. Absent without TLS.',
+      'Unix time at which the certificate for peers, an intermediate or their CA expires. Absent without TLS.',
     measure: ({ report: { certificate } }) => certificate && certificate.endsAtMs / 1_000,
   },
   {
@@ -453,7 +453,7 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     kind: 'gauge',
     unit: 's',
     description:
-      'Unix time at which the certificate of the HTTP port, an intermediate or their authority expires. Absent without TLS.',
+      'Unix time at which the certificate of the HTTP port, an intermediate or their CA expires. Absent without TLS.',
     measure({ api }) {
       const { end } = api.certificates.http ?? {};
       return end && end.endsAtMs / 1_000;

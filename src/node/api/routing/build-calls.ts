@@ -34,7 +34,7 @@ export async function buildCallAt(
   }
 }
 
-/** Whether the outcome of a command says that it has met another version than its own. */
+/** Whether the outcome of a command says that it ran into a different version than its own. */
 export function isOvertaken({ name }: Method, outcome: unknown): boolean {
   if (typeof outcome !== 'object' || !(outcome instanceof Failure)) return false;
   const { code, details, cause } = outcome.error;

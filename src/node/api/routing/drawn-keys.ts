@@ -61,7 +61,7 @@ export async function drawnForRepetition(
     if (count >= Math.min(drawsMax, (patienceFactor * hashEnd) / (home.endHash - home.fromHash)))
       throw invalidArgument(
         'idempotencyKey',
-        'the schema gives this input a new key at every call, so a repetition could reach another partition and take effect twice; nothing was written. Put the key into the input',
+        'the schema gives this input a new key at every call, so a retry could reach another partition and take effect twice; nothing was written. Put the key into the input',
       );
     draw = await drawAgain(hash === lastHash ? pauseMs : 0);
     lastHash = hash;

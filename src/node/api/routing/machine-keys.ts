@@ -28,7 +28,7 @@ export interface MachineRange extends HashRange {
 
 /** All hashes are as `hashOfKey` gives them. */
 export interface MachineKeys {
-  /** Present if the node runs frozen code in the place of the machine's own definition. */
+  /** Present if the node runs frozen code in place of the machine's own definition. */
   readonly frozen?: AnyDefinition | undefined;
   /** Undefined if the machine's partitions exist. */
   whenPlaced(options?: WaitOptions): Promise<void> | undefined;

@@ -1,4 +1,4 @@
-// Writes and reads by key. Every attempt looks up the owner anew, and goes to this node's replica
+// Writes and reads by key. Every attempt looks up the owner again, and goes to this node's replica
 // or, without one, to the leader.
 
 import { isKommanderError } from '../../../base/errors.ts';

@@ -216,7 +216,7 @@ export function typedRoute<State, Command, Result, Queries>(
           );
         }, options);
         // If a restore began after the node had admitted the read, the read has waited for the
-        // restore, and must be admitted anew.
+        // restore, and must be admitted again.
         if (restoring === undefined) return answer as never;
       }
     },

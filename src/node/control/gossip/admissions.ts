@@ -48,8 +48,8 @@ export function noteAdmission(control: Control, acceptance: GenesisAcceptance): 
 
 /**
  * Whether a member has another directory than that of its last admission. What such a member says
- * about others does not count: a lone first member that is started on an empty disk forms a cluster
- * with the same id and another history.
+ * about others does not count: a single first member that is started on an empty disk forms a
+ * cluster with the same id and another history.
  */
 export function isOtherDirectory(
   { cluster: { genesis } }: Control,

@@ -37,7 +37,7 @@ export type DirectRequest =
    */
   | { readonly kind: 'lookup'; readonly endpoint: Endpoint | undefined }
   | JoinRequest
-  /** The steps by which new nodes agree on a genesis record (`cluster/acceptor.ts`). */
+  /** The steps by which new nodes agree on a bootstrap record (`cluster/acceptor.ts`). */
   | { readonly kind: 'prepare'; readonly ballot: number }
   | { readonly kind: 'accept' | 'chosen'; readonly ballot: number; readonly record: SystemState };
 
@@ -57,7 +57,7 @@ export function aboutSelf(clock: Clock): About {
   return { release: releaseVersion, generation: ownGeneration, wallMs };
 }
 
-/** The answer of a node that has a genesis record. */
+/** The answer of a node that has a bootstrap record. */
 export interface MemberAnswer {
   readonly kind: 'member';
   /** The endpoints of the answering node and of the nodes that it reaches. */
@@ -144,7 +144,7 @@ export function decodeRequest(bytes: Uint8Array): DirectRequest {
   const text = (charsMin = 1): string => {
     const value = reader.text();
     if (value.length >= charsMin && value.length <= textCharsMax) return value;
-    throw new MalformedBytesError(`a text of ${value.length} characters`);
+    throw new MalformedBytesError(`a string of ${value.length} characters`);
   };
   switch (kind) {
     case 'lookup':

@@ -1,4 +1,4 @@
-// The genesis record on disk, and small parts without a test file of their own: the state of
+// The bootstrap record on disk, and small parts without a test file of their own: the state of
 // partition 0, payloads, events and numbers in the store's metadata.
 
 import assert from 'node:assert/strict';
@@ -34,7 +34,7 @@ const members = new Map([
   ['a', '127.0.0.1:1'],
 ]);
 
-test('a decoded genesis record equals the encoded one', () => {
+test('a decoded bootstrap record equals the encoded one', () => {
   const genesis = newGenesis(genesisState(members, 3), 'a', 'nonce of a');
   genesis.admissions.set('b', { nonce: 'nonce of b', replicaId: 1_026 });
   genesis.isComplete = true;
@@ -51,7 +51,7 @@ test('a restored cluster has its own id, which depends on the backup and is stor
   assert.deepEqual(decodeGenesis(encodeGenesis(from('one'))), from('one'));
 });
 
-test('golden bytes: the genesis record of a restored cluster, version 2', () => {
+test('golden bytes: the bootstrap record of a restored cluster, version 2', () => {
   const record = genesisState(new Map([['a', 'h:1']]), 1);
   const genesis = restoredGenesis({ record, nodeId: 'a', nonce: 'n', origin: 'hash' });
   assert.equal(
@@ -71,7 +71,7 @@ test('golden bytes: the genesis record of a restored cluster, version 2', () => 
   );
 });
 
-test('golden bytes: the genesis record of a cluster with gaps, version 3', () => {
+test('golden bytes: the bootstrap record of a cluster with gaps, version 3', () => {
   const record = genesisState(new Map([['a', 'h:1']]), 1);
   const acceptance = { record, nodeId: 'a', nonce: 'n', origin: 'hash' };
   const gaps = new Map([[0, [{ afterIndex: 2, throughIndex: 9 }]]]);
@@ -108,7 +108,7 @@ test('partition 0 restores members and partition map from its snapshot, not from
   assert.equal(control.system.isApplied, true);
 });
 
-test('the stored form of a genesis record does not change', () => {
+test('the stored form of a bootstrap record does not change', () => {
   const genesis = newGenesis(genesisState(new Map([['a', 'h:1']]), 1), 'a', 'n');
   assert.equal(
     Buffer.from(encodeGenesis(genesis)).toString('hex'),
@@ -116,7 +116,7 @@ test('the stored form of a genesis record does not change', () => {
   );
 });
 
-test('a genesis record of another version is refused, and a truncated one is reported as corrupt', () => {
+test('a bootstrap record of another version is refused, and a truncated one is reported as corrupt', () => {
   const bytes = encodeGenesis(newGenesis(genesisState(members, 1), 'a', 'n'));
   const later = bytes.slice();
   later[0] = 5;

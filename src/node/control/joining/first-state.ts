@@ -1,5 +1,5 @@
-// What a node begins with: the genesis record and the partitions of its store, or new ones from its
-// options. Options that contradict the store are refused.
+// What a node begins with: the bootstrap record and the partitions of its store, or new ones from
+// its options. Options that contradict the store are refused.
 
 import { must } from '../../../base/assert.ts';
 import { utf8Text } from '../../../base/bytes.ts';
@@ -70,7 +70,7 @@ function storedGenesis(
   const stored = meta.get(metaKeys.genesis);
   if (stored === undefined && partitions.length > 0) {
     throw new KommanderError(
-      'the store has partitions but no genesis record: it is damaged, or it was not written by a Kommander node',
+      'the store has partitions but no bootstrap record: it is damaged, or it was not written by a Kommander node',
       { code: 'WAL_CORRUPT' },
     );
   }
@@ -174,7 +174,7 @@ function isReplaceable({ isComplete, origin }: Genesis, { partitions }: WalConte
 
 /**
  * All partitions of the cluster. They are loaded from the store, or created with all first members
- * as voters if the store is empty or has another genesis record.
+ * as voters if the store is empty or has another bootstrap record.
  *
  * @throws WAL_CORRUPT a partition is missing
  */
@@ -217,6 +217,6 @@ function isInUse(
   if (isRetired(map, partitionId))
     return baseDescriptor(partitionId, base)?.range?.isEmptied !== true;
   // A split may be ahead of the map. A partition without a vote or a log is left over from a
-  // genesis record that was replaced.
+  // bootstrap record that was replaced.
   return partitionId < map.nextPartitionId || lastIndex > 0 || hardState.term > 0;
 }

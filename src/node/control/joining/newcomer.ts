@@ -30,7 +30,7 @@ export interface Newcomer {
   readonly transport: Transport;
   readonly random: Random;
   readonly endpoint: Endpoint;
-  /** This node's promises in the agreement on a genesis record, as they are on the disk. */
+  /** This node's promises in the agreement on a bootstrap record, as they are on the disk. */
   acceptor: AcceptorState;
   /** The write of the next acceptor state; it never rejects. */
   storing: Promise<void> | undefined;

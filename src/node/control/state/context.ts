@@ -15,7 +15,7 @@ import { type ClockComparison, newClockComparison } from './time.ts';
 
 /** The state machine of partition 0. @owner control/system-machine */
 interface ReplicatedSystem {
-  /** This node's own genesis record, until partition 0 has applied the replicated copy. */
+  /** This node's own bootstrap record, until partition 0 has applied the replicated copy. */
   state: SystemState;
   /** Whether partition 0 has applied an entry or a snapshot to `state`. */
   isApplied: boolean;

@@ -158,7 +158,7 @@ export async function queryHere(
     term,
     answer: await answerOf(machine, query, queryLimitsOf(replicas, read)).catch(
       (error: unknown) => {
-        // The query has met a failure of this replica, which is no fault of its caller.
+        // The query has hit a failure of this replica, which is no fault of its caller.
         if (partition.stopped !== undefined && partition.trouble !== undefined)
           throw withoutEffect(partition.stopped);
         // A slow query ends when its node closes.

@@ -171,7 +171,7 @@ export function doubtText({ difference, index, dissenters }: Doubt): string {
 
 /** The error for an operation that must not build on a replica in doubt. */
 export function inDoubt(partitionId: number, nodeId: NodeId): KommanderError {
-  const reason = `its replica on "${nodeId}" is in doubt, because a command had another outcome there`;
+  const reason = `its replica on "${nodeId}" has diverged, because a command had another outcome there`;
   return new KommanderError(
     `partition ${partitionId} is not ready: ${reason}; try again when it is rebuilt, and see explain()`,
     { code: 'PARTITION_BUSY', details: { partitionId, reason } },

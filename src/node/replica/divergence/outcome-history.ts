@@ -156,7 +156,7 @@ export function stretchesOf(
   return stretches;
 }
 
-/** A text that is equal for equal outcomes; undefined if the trail lacks the index. */
+/** A string that is equal for equal outcomes; undefined if the trail lacks the index. */
 export function outcomeAt(trail: readonly Chunk[], index: LogIndex): string | undefined {
   return outcomeIn(stretchesOf(trail, { afterIndex: index - 1, throughIndex: index }), index);
 }

@@ -39,7 +39,7 @@ export function dropped(partition: Pick<Partition, 'id'>): KommanderError {
 export function diskFull(replicas: Replicas, partition: Partition): KommanderError {
   const { nodeId } = replicas.settings;
   return new KommanderError(
-    `the disk of "${nodeId}", which leads partition ${partition.id}, is full; nothing was written, make room there, then try again`,
+    `the disk of "${nodeId}", which leads partition ${partition.id}, is full; nothing was written, free some space there, then try again`,
     { code: 'DISK_FULL', details: { partitionId: partition.id, nodeId } },
   );
 }

@@ -123,7 +123,7 @@ function giveAnswer(
 }
 
 function giveError(partition: Partition, caller: QueryCaller, error: unknown): void {
-  // The query has met a failure of this replica, which is no fault of its caller. `fail` without an
+  // The query has hit a failure of this replica, which is no fault of its caller. `fail` without an
   // error has the query sent the ordinary way.
   const isClosed = isKommanderError(error, 'NODE_CLOSED');
   if (isClosed || partition.stopped !== undefined || isUnusable(partition)) caller.fail();

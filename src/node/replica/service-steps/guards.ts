@@ -80,12 +80,13 @@ export async function checkMergeVersions(
       const facts = found.members.find((each) => each.nodeId === nodeId)?.facts?.get(partitionId);
       const { triedVersion, failure } = facts?.replica ?? {};
       if (triedVersion !== to || failure === undefined) return false;
-      const reason = `its migration to version ${to} has failed on trial on "${nodeId}": ${failure}`;
+      const reason = `its migration to version ${to} has failed in a dry run on "${nodeId}": ${failure}`;
       throw partitionRefused(partitionId, reason);
     }
     return true;
   });
-  if (!isTried) throw partitionBusy(targetId, 'the migration for the merge is still on trial');
+  if (!isTried)
+    throw partitionBusy(targetId, 'the migration for the merge is still in its dry run');
 }
 
 function unanswered(error: unknown): false {

@@ -178,12 +178,12 @@ export function busyText(replicas: Replicas, peer: NodeId): string | undefined {
   if (blocking === undefined) return undefined;
   const { partitionId, version, stage, beganMs } = blocking;
   const forText = durationText(nowMs(replicas) - beganMs);
-  return `has been busy for ${forText} with the ${stage === 'trial' ? 'trial of the ' : ''}migration of partition ${partitionId} to version ${version}`;
+  return `has been busy for ${forText} with the ${stage === 'trial' ? 'dry run of the ' : ''}migration of partition ${partitionId} to version ${version}`;
 }
 
 /**
  * Whether a trial on any node has stayed at one step of its migration for half an election timeout.
- * The trial's total time would mislead: on a busy computer, starting its process can take that
+ * The trial's total time would mislead: on a busy host, starting its process can take that
  * long.
  */
 export function isTrialLong({ serviceSteps }: Replicas): boolean {

@@ -1,6 +1,6 @@
 // Decides when a ticket's time is over. Usually that is at its deadline. If the node's time was
 // corrected while the ticket was open, the deadline no longer fits the time. The ticket's age on
-// the monotonic clock holds in either case, but begins anew at a restart.
+// the monotonic clock holds in either case, but begins again at a restart.
 
 import type { Timestamp } from '../../../ports/clock.ts';
 import { timestampsPerMs } from '../../../time/timestamp.ts';

@@ -13,7 +13,7 @@ export function sessionExpired(partitionId: PartitionId, reason: string): Komman
 
 export function keyReused(partitionId: PartitionId): KommanderError {
   return new KommanderError(
-    'a write with this idempotency key and other data has taken effect, and this one has not; if it was meant as a repetition, do not write it again, and only if it is another write, give it a key or sequence of its own',
+    'a write with this idempotency key and other data has taken effect, and this one has not; if it was meant as a retry, do not write it again, and only if it is another write, give it a key or sequence of its own',
     { code: 'IDEMPOTENCY_KEY_REUSED', details: { partitionId } },
   );
 }

@@ -31,7 +31,7 @@ export function needsSnapshotAtStop(replicas: Replicas, partition: Partition): b
   const { id, machine, applying, ranging, snapshots, storage } = partition;
   if (machine?.snapshot === undefined || machine.appliedIndex !== undefined) return false;
   if (partition.stopped !== undefined || !hasReplica(partition)) return false;
-  // The replay of a state that differs from those of the others may mend it, so it gets no
+  // The replay of a state that differs from those of the others may fix it, so it gets no
   // snapshot.
   if (replicas.comparisons.replicas.get(id)?.difference !== undefined) return false;
   // Splits and merges take their own snapshots, in an order that they rely on.

@@ -42,7 +42,7 @@ export function markCheckpoint({ retention, raft }: Partition, index: LogIndex):
   marks.push({ index, bytes: retention.appliedBytes });
 }
 
-/** Decides anew for which followers the log is kept below `allowedIndex`. */
+/** Decides again for which followers the log is kept below `allowedIndex`. */
 export function reviewCatchUps(replicas: Replicas, partition: Partition): void {
   const { raft, retention } = partition;
   const former = retention.catchUps;

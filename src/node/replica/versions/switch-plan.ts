@@ -141,7 +141,7 @@ export function failedTrial(
   failure: string,
 ): VersionObstacle {
   const { partitionId, nodeId, version } = trial;
-  const message = `the migration of partition ${partitionId} to version ${version} has failed on trial on "${nodeId}": ${failure}; correct the data, or correct the definition and deploy it again`;
+  const message = `the migration of partition ${partitionId} to version ${version} has failed in a dry run on "${nodeId}": ${failure}; correct the data, or correct the definition and deploy it again`;
   return { nodeId, reason: 'migration', message };
 }
 
@@ -242,7 +242,7 @@ function limitOf(
     return [
       heldVersion,
       'holdVersions',
-      `holds version ${heldVersion}; restart it without holdVersions and holdGeneration to end the way back`,
+      `holds version ${heldVersion}; restart it without holdVersions and holdGeneration to allow the switch`,
     ];
   return [newestVersion, 'olderCode', `runs version ${newestVersion}; deploy the newer code there`];
 }

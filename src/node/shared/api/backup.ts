@@ -7,11 +7,12 @@ export interface BackupStatus {
   readonly to: string;
   /** The node that writes the backup: the leader of partition 0. */
   readonly shipper: NodeId | undefined;
-  /** The time of the newest cut that can be restored, in milliseconds since 1970. */
+  /** The time of the newest recovery point that can be restored, in milliseconds since 1970. */
   readonly newestCutMs: number | undefined;
   /**
    * For how long the backup may have lacked a write. It stays low while nothing is written. While
-   * this node knows of no cut that can be restored, it is at least the time since its start.
+   * this node knows of no recovery point that can be restored, it is at least the time since its
+   * start.
    */
   readonly ageMs: number;
   /** About how much of its log this node holds for the backup. */

@@ -47,7 +47,7 @@ export interface ExplainOptions {
   readonly machine?: string | undefined;
 }
 
-/** One problem, however many partitions it affects. The texts are for people, and may change. */
+/** One problem, however many partitions it affects. The messages are for people, and may change. */
 export interface Finding {
   readonly cause: FindingCause;
   /**
@@ -170,7 +170,7 @@ export interface PartitionOverview
   readonly machine?: string;
   /** During a change of members, the former voters. A majority of them is needed too. */
   readonly votersOutgoing?: readonly NodeId[];
-  /** The places in `findings` of those that affect it, also beyond their first 100 partitions. */
+  /** The indexes in `findings` of those that affect it, also beyond their first 100 partitions. */
   readonly findingIndexes?: readonly number[] | undefined;
   /** The version of its service; absent if it runs none. */
   readonly machineVersion?: number | undefined;

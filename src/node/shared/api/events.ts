@@ -134,7 +134,7 @@ export interface ConsumeOptions<Refusals = boolean, Given = never>
   readonly from?: 'first' | 'oldest' | 'now';
   /** How many handlers run at one time, each for another key: 1 … 10,000. Default: 1. */
   readonly concurrency?: number;
-  /** How often an event is tried before it has failed for good: 1 … 1,000,000. Default: 10. */
+  /** How often an event is tried before it has failed permanently: 1 … 1,000,000. Default: 10. */
   readonly attempts?: number;
   /**
    * Gets what a handler throws, with its delivery, and without one why a partition cannot be
@@ -216,7 +216,7 @@ export interface EventMethods {
     options: ConsumeOptions<Refusals, Delivery<Service, NoInfer<Refusals>>>,
   ): Promise<void>;
   /**
-   * The events at which a consumer has failed for good, oldest failure first: up to `limit` (1 …
+   * The events at which a consumer has failed permanently, oldest failure first: up to `limit` (1 …
    * 1,000, default 100), and about 1 MiB of each partition.
    */
   failedEvents<Service extends AnyService>(

@@ -12,7 +12,7 @@ export interface HttpOptions {
   /**
    * The [tokens](docs/operate/security.md) that callers need: a list, in which limits may follow a
    * token after a space, or a file with one in each line, which is read again when it changes. A
-   * port that other computers can reach needs `tokens`, `mtls` or `insecure`.
+   * port that other hosts can reach needs `tokens`, `mtls` or `insecure`.
    */
   readonly tokens?: readonly string[] | { readonly file: string } | undefined;
   /** Encrypts the port. With the mode `mtls`, callers need a certificate. */
@@ -28,7 +28,7 @@ export interface HttpOptions {
    * server, and behind a proxy if the port has no `tokens`.
    */
   readonly webSocket?: 'calls' | 'streams' | undefined;
-  /** Lets other computers use the port without authentication. */
+  /** Lets other hosts use the port without authentication. */
   readonly insecure?: boolean | undefined;
 }
 

@@ -50,7 +50,7 @@ export interface Meters {
   electionsWon: number;
   /** How often a replica of this node has learned of a new leader. */
   leaderChanges: number;
-  /** Commands at which a typed machine's `apply` has met a bug. */
+  /** Commands at which a typed machine's `apply` threw an error. */
   applyBugs: number;
   /** The calls of services, through handles and the HTTP port. Earlier releases have none. */
   services?: OperationMeter[];

@@ -180,7 +180,7 @@ export interface NodeStatus {
   readonly clusterId: string;
   readonly incarnation: number;
   /**
-   * `forming`: not all first members have accepted the genesis record yet. `refused`: the data
+   * `forming`: not all first members have accepted the bootstrap record yet. `refused`: the data
    * directory is empty, but the cluster knows this node with another one; the node waits to be
    * readmitted. `removed`: it has left the cluster and stopped.
    */
@@ -188,7 +188,7 @@ export interface NodeStatus {
   /** Why the node is refused or has failed, and what to do. */
   readonly failure: string | undefined;
   readonly endpoint: Endpoint;
-  /** Grows with every committed change of the roster. */
+  /** Grows with every committed change of the membership. */
   readonly rosterVersion: number;
   readonly roster: readonly (ClusterMember & {
     readonly reachable: boolean;
@@ -415,8 +415,9 @@ export interface KommanderNode
   ): Promise<MembershipResult>;
   /**
    * Changes the members of the cluster. A node that is not named keeps its roles, and `removed`
-   * takes one out for good. A list instead names all nodes that stay: **the others are removed**.
-   * Start new nodes with `join` first. After an interruption, repeat the call on any node.
+   * takes one out permanently. A list instead names all nodes that stay: **the others are
+   * removed**. Start new nodes with `join` first. After an interruption, repeat the call on any
+   * node.
    *
    * @example
    * await node.setMembers({ c: 'removed', d: 'voter' });
@@ -429,8 +430,8 @@ export interface KommanderNode
    */
   setMembers(wanted: WantedMembers, options?: SetMembersOptions): Promise<SetMembersResult>;
   /**
-   * Takes this node out of the cluster for good, then closes it. The data directory stays, but no
-   * node can start with it again. For a restart, use `close`. `timeoutMs` defaults to 600_000.
+   * Takes this node out of the cluster permanently, then closes it. The data directory stays, but
+   * no node can start with it again. For a restart, use `close`. `timeoutMs` defaults to 600_000.
    *
    * @throws as `setMembers`; the node then stays open
    */

@@ -59,7 +59,7 @@ export interface NodeOptions {
   readonly partitions?: number;
   /**
    * Whether the whole key decides its partition, or the text before its last `/`. The same on every
-   * first member, and fixed for good. Default: that of the cluster, or `'key'`.
+   * first member, and fixed permanently. Default: that of the cluster, or `'key'`.
    */
   readonly keyRouting?: KeyRouting;
   /**
@@ -75,7 +75,7 @@ export interface NodeOptions {
   /** The replicas of a partition are placed in different zones. */
   readonly zone?: string;
   /**
-   * Names this node's computer, and switches the balancer on. Nodes on one host never share a
+   * Names this node's host, and switches the balancer on. Nodes on one host never share a
    * partition.
    */
   readonly host?: string;
@@ -195,13 +195,14 @@ export interface NodeOptions {
    */
   readonly sessionsMax?: number;
   /**
-   * Refuses the features that would end the [way back](docs/operate/upgrade.md#keep-the-way-back)
-   * to this generation of releases. Range: 1 to 9. Default: 9.
+   * Refuses the features that would prevent a
+   * [downgrade](docs/operate/upgrade.md#keep-a-downgrade-possible) to this generation of releases.
+   * Range: 1 to 9. Default: 9.
    */
   readonly holdGeneration?: number;
   /**
-   * Keeps machines from [switching](docs/build/versions.md#keep-the-way-back) beyond a version,
-   * such as `{ shows: 1 }`. A key is a name in `machines`, or `stateMachine`.
+   * Keeps machines from [switching](docs/build/versions.md#keep-a-rollback-possible) beyond a
+   * version, such as `{ shows: 1 }`. A key is a name in `machines`, or `stateMachine`.
    */
   readonly holdVersions?: Readonly<Record<string, number>>;
   /**
@@ -248,7 +249,7 @@ export interface NodeOptions {
    */
   readonly memoryGuard?: boolean;
   /**
-   * Resident memory that this process may use, if less than its container or computer has; 0: no
+   * Resident memory that this process may use, if less than its container or host has; 0: no
    * limit. Range: 0 to 1 TiB. Default: 0.
    */
   readonly memoryBytesMax?: number;
@@ -273,7 +274,7 @@ export interface NodeOptions {
    */
   readonly compareReplicas?: boolean;
   /**
-   * Whether a [replica in doubt](docs/operate/troubleshooting.md#a-replica-is-in-doubt) on this
+   * Whether a [diverged replica](docs/operate/troubleshooting.md#a-replica-is-in-doubt) on this
    * node is rebuilt automatically, from a majority of replicas whose results agree with what
    * callers were told. Default: `true`.
    */

@@ -20,7 +20,7 @@ export interface OpenTicket {
 /** Any node accepts these calls. A decision is repeated until its timeout, as with `retry`. */
 export interface TicketMethods {
   /**
-   * Applies the entries of a ticket, at the place in the log where this decision is stored. A
+   * Applies the entries of a ticket, at the position in the log where this decision is stored. A
    * second call gets the same answer.
    *
    * @returns what `replicate` returns without `autoCommit: false`

@@ -14,7 +14,8 @@ export interface VersionObstacle {
    * - `earlierRelease`: its release of Kommander has no versions.
    * - `down`: it is not connected.
    * - `unanswered`: it has not told its versions yet, or is busy with a migration.
-   * - `migration`: the migration has failed there on trial, or its build does not fit the state.
+   * - `migration`: the migration has failed there in a dry run, or its build does not fit the
+   * state.
    */
   readonly reason:
     | 'olderCode'
@@ -67,7 +68,7 @@ export interface MachineVersions {
   }[];
   /** What keeps partitions from the newest version that any node has. */
   readonly heldBackBy: readonly VersionObstacle[];
-  /** Present from the first trial of a migration until the last replica has switched. */
+  /** Present from the first dry run of a migration until the last replica has switched. */
   readonly progress?: {
     /** The replicas of the partitions that have yet to switch, and those that have passed. */
     readonly trialCount: number;
@@ -75,13 +76,13 @@ export interface MachineVersions {
     readonly running: readonly RunningMigration[];
   };
   /**
-   * The oldest version that a replica may need at its next start, or a restore of the newest cut of
-   * the continuous backup. Undefined if a member has not answered.
+   * The oldest version that a replica may need at its next start, or a restore of the newest
+   * recovery point of the continuous backup. Undefined if a member has not answered.
    */
   readonly neededVersion: number | undefined;
   /**
-   * The oldest version that any cut of the continuous backup may need; 0 while that is not known.
-   * Absent without such a backup.
+   * The oldest version that any recovery point of the continuous backup may need; 0 while that is
+   * not known. Absent without such a backup.
    */
   readonly backupNeededVersion?: number;
   /** Present if the code of all versions comes with Kommander, so that nobody has to keep it. */

@@ -38,8 +38,8 @@ export const gapsCodec: Codec<Gaps> = list(
  * The index after which all partitions of a new cluster continue.
  *
  * @param lastIndexes the last indexes of the old logs
- * @param seed a time in milliseconds (a later time gives a higher index), or a text that all first
- * members know
+ * @param seed a time in milliseconds (a later time gives a higher index), or a string that all
+ * first members know
  * @throws INVALID_OPTION too few indexes are left
  */
 export function gapEndAfter(lastIndexes: readonly LogIndex[], seed: number | string): LogIndex {

@@ -1,4 +1,4 @@
-// The genesis record, which every first member of a cluster accepts, and the members that have
+// The bootstrap record, which every first member of a cluster accepts, and the members that have
 // accepted it, each with the nonce of its data directory. `control/gossip` exchanges this state
 // between nodes.
 
@@ -188,7 +188,9 @@ function restoredText(genesis: Genesis): string {
   if (origin === undefined || recoveredFrom(genesis) !== undefined) return '';
   const [id = '', , timestamp] = origin.split(' ');
   const time = new Date(timestampWallMs(Number(timestamp))).toJSON();
-  const source = time ? `the cut of about ${time}` : `the single backup ${id.slice(0, 8)}`;
+  const source = time
+    ? `the recovery point of about ${time}`
+    : `the single backup ${id.slice(0, 8)}`;
   const restored = isReadOnly ? 'restored read-only' : 'restored';
   return `, ${restored} from ${source} (restore all first members from one backup, with the same --at, --attempt and --read-only)`;
 }
@@ -253,7 +255,7 @@ export function encodeGenesis(genesis: Genesis): Uint8Array {
 
 /** @throws WAL_CORRUPT, WAL_VERSION */
 export function decodeGenesis(bytes: Uint8Array): Genesis {
-  return decodeMetadata('the genesis record', () => readGenesis(bytes));
+  return decodeMetadata('the bootstrap record', () => readGenesis(bytes));
 }
 
 /** @throws MalformedBytesError, WAL_VERSION */
@@ -262,7 +264,7 @@ export function readGenesis(bytes: Uint8Array): Genesis {
   const version = reader.uint8();
   if (version < formatVersion || version > readOnlyVersion) {
     throw new KommanderError(
-      `the genesis record has version ${version}; this release reads versions 1 to ${readOnlyVersion}`,
+      `the bootstrap record has version ${version}; this release reads versions 1 to ${readOnlyVersion}`,
       {
         code: 'WAL_VERSION',
         details: { version },
@@ -286,7 +288,7 @@ export function readGenesis(bytes: Uint8Array): Genesis {
     admissions.set(nodeId, { nonce: reader.text(), replicaId: reader.varint() });
   }
   if (reader.remaining !== 0)
-    throw new MalformedBytesError('unexpected bytes after a genesis record');
+    throw new MalformedBytesError('unexpected bytes after a bootstrap record');
   if (admissions.size !== count) throw new MalformedBytesError('the same node is admitted twice');
   const recordHash = hashOf(content);
   const isComplete = completeness === 1;

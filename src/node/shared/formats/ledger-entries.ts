@@ -245,7 +245,7 @@ function hasPlaceholderData({ bytes, start, end }: Entry): boolean {
   );
 }
 
-/** Tells it from the bytes of the type, without making a text of them. */
+/** Tells it from the bytes of the type, without making a string of them. */
 export function isLedgerEntry({ kind, bytes, start, end }: Entry): boolean {
   if (kind !== EntryKind.normal || end - start < ledgerHeadBytes) return false;
   if (bytes[start] !== ledgerType.length) return false;

@@ -5,10 +5,11 @@ import { KommanderError } from '../../../base/errors.ts';
 import { readmissionAdvice } from '../../../base/wording.ts';
 
 export const metaKeys = {
-  /** The genesis record and this node's acceptance of it (`genesis-record.ts`). */
+  /** The bootstrap record and this node's acceptance of it (`genesis-record.ts`). */
   genesis: 'genesis',
   /**
-   * The newest committed roster that this node knows; absent at version 0 (`cluster/roster.ts`).
+   * The newest committed membership that this node knows; absent at version 0
+   * (`cluster/roster.ts`).
    */
   roster: 'roster',
   /**
@@ -19,7 +20,7 @@ export const metaKeys = {
   /** The hash spaces of stored partitions that the map does not list (`spaces.ts`). */
   spaces: 'hash-spaces',
   /**
-   * Present until a node that joins or forms a cluster has its genesis record
+   * Present until a node that joins or forms a cluster has its bootstrap record
    * (`cluster/acceptor.ts`).
    */
   acceptor: 'pledge',
@@ -35,7 +36,7 @@ export const metaKeys = {
   ownStarts: 'own-starts',
   /** The runtime of the last start, as UTF-8 (`replays.ts`). */
   runtime: 'runtime',
-  /** What belongs to the snapshots of the last orderly stop (`replays.ts`). */
+  /** What belongs to the snapshots of the last graceful shutdown (`replays.ts`). */
   stopNotes: 'stop-notes',
   /** The entries that an operator has decided to skip (`skips.ts`). */
   skips: 'skips',

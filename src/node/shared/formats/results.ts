@@ -37,7 +37,7 @@ class DeferredResult {
   }
 }
 
-/** Bytes as a text, because a `Uint8Array` costs about 200 bytes besides its content. */
+/** Bytes as a string, because a `Uint8Array` costs about 200 bytes besides its content. */
 class ShortBytes {
   readonly text: string;
 
@@ -69,7 +69,7 @@ const smallLengthMax = 12;
 const smallFieldsMax = 4;
 
 const optionalBytes = optional(block);
-/** From this length on, Node.js encodes a text faster than the loop of a `ByteWriter`. */
+/** From this length on, Node.js encodes a string faster than the loop of a `ByteWriter`. */
 const nativeLengthMin = 1_024;
 
 export const packedResult: Codec<KeptResult> = {

@@ -29,7 +29,7 @@ const collectionMsMax = 20_000;
 /** A low guess at V8's speed, to tell when one of its own collections began. */
 const markedBytesPerMs = 262_144;
 const gapShares = { heapMin: 0.86, pagesMin: 0.96 } as const;
-/** The shares of the heap at which a node may stay for good, although V8 would abort there. */
+/** The shares of the heap at which a node may stay permanently, although V8 would abort there. */
 const toleratedShares = { min: 0.75, max: 0.9 } as const;
 /** The time between two readings of the system's files about memory. */
 const systemPauseMs = 1_000;

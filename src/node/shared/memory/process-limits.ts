@@ -74,7 +74,7 @@ export function oldGenerationLimit(facts: HeapFacts): number {
   );
 }
 
-/** The most memory that this process may have. Other processes on the computer lower the limit. */
+/** The most memory that this process may have. Other processes on the host lower the limit. */
 export function residentLimit(residentBytes: number): number {
   // Other systems count their caches as used.
   const leftBytes = process.platform === 'linux' ? residentBytes + freemem() : Infinity;

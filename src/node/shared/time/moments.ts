@@ -19,7 +19,7 @@ export function momentOf(clock: Clock): ClockReading {
 
 /**
  * The most milliseconds that any node's clock has counted since `moment`. The monotonic clock
- * stands still while a computer is suspended, and the wall clock may be set back, so the one that
+ * stands still while a host is suspended, and the wall clock may be set back, so the one that
  * has counted more is believed.
  */
 export function ageMs(clock: Clock, moment: ClockReading): number {

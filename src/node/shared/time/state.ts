@@ -28,7 +28,7 @@ export interface Timekeeping {
   hasSecondTime: boolean;
   /** Present until another node has agreed with the time with which this one started. */
   start: UnconfirmedStart | undefined;
-  /** The last jump of this computer's wall clock. `atMs` and `heldUntilMs` are monotonic times. */
+  /** The last jump of this host's wall clock. `atMs` and `heldUntilMs` are monotonic times. */
   jump: { readonly byMs: number; readonly atMs: number } | undefined;
   /** How often the time was moved since the start. */
   stepCount: number;

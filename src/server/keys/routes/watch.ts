@@ -41,8 +41,8 @@ export async function watchKeys(store: ServedKeys, context: HttpContext): Promis
 }
 
 /**
- * An `EventSource` gives up for good at any status but 200, so a transient error is sent to it as
- * an event.
+ * An `EventSource` gives up permanently at any status but 200, so a transient error is sent to it
+ * as an event.
  */
 export function answerEventSource(
   error: KommanderError,

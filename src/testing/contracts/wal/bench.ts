@@ -25,14 +25,14 @@ import {
   writeToModel,
 } from './model.ts';
 
-/** A place where a log store can lie: a directory, a bucket, an object in memory. */
+/** A location for a log store: a directory, a bucket, an object in memory. */
 export interface WalPlace {
   /**
-   * Makes a store on this place, not yet open. It must find what earlier stores wrote before they
-   * were closed. A store in memory returns the same object again.
+   * Makes a store at this location, not yet open. It must find what earlier stores wrote before
+   * they were closed. A store in memory returns the same object again.
    */
   wal(): Wal;
-  /** Removes the place. Called once, after every store on it was closed. */
+  /** Removes the location. Called once, after every store on it was closed. */
   remove(): Promise<void>;
 }
 

@@ -24,7 +24,7 @@ export interface WalContractOptions {
   readonly batchesPerSeed?: number;
 }
 
-/** Makes an empty place. */
+/** Makes an empty location. */
 export type WalPlaceFactory = () => Promise<WalPlace>;
 
 /** Names and runs every test of the contract. */

@@ -122,8 +122,8 @@ function knownBetter(world: World, clients: Clients): readonly SeenOperation[] {
     count += 1;
     // The write gets a client of its own, because the real client went on without the answer.
     const client = `unknown ${count}`;
-    // A lone replica may store the write and die before `apply` returns; the others then get it in
-    // a snapshot.
+    // A single replica may store the write and die before `apply` returns; the others then get it
+    // in a snapshot.
     if (!entry.isAnswered) return [neverTold({ ...write, client })];
     const seen = callUsers('the output of a write', () => output(entry.result));
     const { index, moment: returnedAt } = entry;

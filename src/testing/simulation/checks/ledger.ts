@@ -4,8 +4,8 @@
 import { crc32 } from 'node:zlib';
 import { partOf } from '../../../base/parts.ts';
 import { receiptsOf } from '../../../node/replica/sessions/table-updates.ts';
-import { isInUse, keyPrefix, type Ledger } from '../../../node/replica/state/sessions.ts';
 import type { Partition } from '../../../node/replica/state/partition.ts';
+import { isInUse, keyPrefix, type Ledger } from '../../../node/replica/state/sessions.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { partitionRecord } from '../records/safety.ts';
 import { ViolationError } from '../records/violation.ts';

@@ -84,7 +84,7 @@ export const fleetChanges: Readonly<
     if (seat.life !== undefined) endLife(world, seat.life, 'power');
     emptySeat(world, seat, random);
     seat.expected = 'readmission';
-    // Restarted with its first options, a lone first member or a founder could form a second
+    // Restarted with its first options, a single first member or a founder could form a second
     // cluster.
     const mayStayListed = entrances.get(seat.nodeId) === 'listed' && firstNodes.length > 1;
     if (!mayStayListed || random.below(3) === 0) entrances.set(seat.nodeId, 'voter');

@@ -1,5 +1,5 @@
-// Changes the members of partitions, and decides which disks may be lost for good: every partition
-// must keep a quorum of intact disks in every configuration that it has or may get.
+// Changes the members of partitions, and decides which disks may be lost permanently: every
+// partition must keep a quorum of intact disks in every configuration that it has or may get.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { Random } from '../../../base/random.ts';

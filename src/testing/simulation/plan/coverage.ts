@@ -70,7 +70,7 @@ export const fleetStates = {
   nodeLeft: 'a node left by its own call',
   nodeReplaced: 'one call replaced a voter by another node',
   listSet: 'a list of all wanted members was carried out',
-  removedWhileDown: 'the roster dropped a node that was down',
+  removedWhileDown: 'the membership dropped a node that was down',
   removedStopped: 'a running node learned of its removal and stopped',
   removedNotOpened: 'the directory of a removed node did not open',
   readmittedByJoin: 'a node with an emptied disk and the option join was readmitted',

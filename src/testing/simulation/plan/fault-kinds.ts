@@ -4,7 +4,7 @@
 /** Changes of the cluster's nodes. A run with any of them begins with only some of its nodes. */
 export const fleetFaultKinds = {
   join: 'a node with an empty disk joins, perhaps under the name of a removed one',
-  remove: 'a node leaves or is removed, sometimes after its computer is gone',
+  remove: 'a node leaves or is removed, sometimes after its host is gone',
   replace: 'one call removes a voter and gives another node a vote',
   setRole: 'a node becomes a voter, a learner, or a member without replicas',
   setList: 'one call names all nodes that stay, with their roles',
@@ -38,7 +38,7 @@ export type TrialKind = keyof typeof trialKinds;
 
 /** All other faults. Each begins at a planned moment, and a lasting one ends by itself. */
 export const faultKinds = {
-  crash: 'a process is killed, or its computer loses power',
+  crash: 'a process is killed, or its host loses power',
   crashInWrite: 'a process dies before a write, between write and sync, or after the sync',
   restart: 'a node is closed in good order and opened again',
   isolate: 'a node is cut off, in one direction or both',
@@ -53,7 +53,7 @@ export const faultKinds = {
   failedSync: 'a disk fails to sync',
   damage: 'a record on a disk rots while its node is down',
   wipe: 'a disk is emptied while its node is down',
-  rollBack: 'the computer of a node is restored from an older image',
+  rollBack: 'the host of a node is restored from an older image',
   transfer: 'leadership is handed over on request',
   forgetLeader: 'a follower is told to forget its leader',
   membership:
@@ -64,7 +64,7 @@ export const faultKinds = {
   machineFault: "a state machine's own store fails once",
   rot: 'a bit of a stored snapshot flips',
   blackout:
-    'all computers lose power at once when one has been away, and some of the others come back late',
+    'all hosts lose power at once when one has been away, and some of the others come back late',
   duel: 'two leaders are cut off in turn, each with entries that nobody else has (Figure 8)',
   comeback:
     'a leader is replaced while it takes writes, finds a snapshot when it is back, and leads again',
@@ -94,7 +94,7 @@ export const fixedNodeFaults: readonly FaultKind[] = [
 ];
 
 /**
- * Faults that lose a node for good, or assume that nothing else changes the members. A run whose
+ * Faults that lose a node permanently, or assume that nothing else changes the members. A run whose
  * partitions change cannot have them.
  */
 export const fixedPartitionFaults: readonly FaultKind[] = ['damage', 'rot', 'membership', 'divide'];

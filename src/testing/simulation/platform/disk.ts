@@ -35,13 +35,13 @@ import type { UnsyncedFate } from './simulated-files.ts';
 /** Where in a write a process dies: before the write, before the sync, or before the answer. */
 export type WritePhase = 'beforeWrite' | 'beforeSync' | 'beforeAnswer';
 
-/** `kill`: only the process ends. `power`: the computer loses power, and its unsynced data. */
+/** `kill`: only the process ends. `power`: the host loses power, and its unsynced data. */
 export type CrashKind = 'kill' | 'power';
 
 export interface SimulatedDisk {
   /** The log store as one process sees it. After the process has died, its calls have no effect. */
   wal(clock: ProcessClock): Wal;
-  /** Called when the process has died or the computer has lost power. */
+  /** Called when the process has died or the host has lost power. */
   crash(kind: CrashKind): UnsyncedFate;
   /** Replaces the disk by an empty one. */
   wipe(): void;

@@ -53,7 +53,7 @@ export function syncStates(store: MachineStore): void {
   store.unsynced = [];
 }
 
-/** Called when the process has died or the computer has lost power. */
+/** Called when the process has died or the host has lost power. */
 export function crashStates(store: MachineStore, random: Random, kind: CrashKind): void {
   const states = [store.synced, ...store.unsynced];
   if (kind === 'power') {

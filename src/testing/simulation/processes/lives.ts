@@ -200,7 +200,7 @@ export function beginLater(world: World, seat: Seat, delayMs: number): void {
   world.time.setTimer(delayMs, () => beginLife(world, seat));
 }
 
-/** Gives a seat up for good: no process starts on it any more. */
+/** Gives a seat up permanently: no process starts on it any more. */
 export function loseSeat(world: World, seat: Seat): void {
   if (seat.life !== undefined) endLife(world, seat.life, 'kill');
   seat.isLost = true;

@@ -8,8 +8,8 @@ import type { ModelProcess, ModelRun } from './model.ts';
 
 export const hookCounters = {
   attempts: 'further attempts of the consumer with a handler',
-  failed: 'events at which it failed for good',
-  unbegun: 'events that failed for good by lost claims alone, before any handler had begun them',
+  failed: 'events at which it failed permanently',
+  unbegun: 'events that failed permanently by lost claims alone, before any handler had begun them',
   guarded: 'runs in which it had commands refused instead of events dropped',
 } as const;
 
@@ -109,14 +109,14 @@ async function noteGuarded(hooks: Hooks, node: KommanderNode): Promise<void> {
   hooks.run.count('guarded');
 }
 
-/** Notes the events that have failed for good, and makes room for others. */
+/** Notes the events that have failed permanently, and makes room for others. */
 export async function clearFailed(
   { run, service, keys }: Hooks,
   node: KommanderNode,
 ): Promise<void> {
   for (const { event, id, attempt } of await node.failedEvents(service, consumer)) {
     const { key, data } = event as object as { key: string; data: number };
-    const rule = 'An event fails for good only after all its attempts';
+    const rule = 'An event fails permanently only after all its attempts';
     run.check(attempt >= attempts, rule, () => `${key}: ${data} after ${attempt}`);
     keys.get(key)?.settled.add(data);
     if (await node.removeFailedEvent(service, consumer, id)) run.count('failed');

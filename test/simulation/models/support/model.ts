@@ -113,7 +113,7 @@ export interface ModelRun<Counter extends string = string> {
   readonly timeCorrectionCount: number;
   /** Changes when the node's disk is emptied. */
   diskOf(nodeId: NodeId): object | undefined;
-  /** Whether the node is down for good, for example because its disk is damaged. */
+  /** Whether the node is down permanently, for example because its disk is damaged. */
   isLost(nodeId: NodeId): boolean;
   /** The key with this number, for the model's writes. */
   key(number: number): string;

@@ -13,7 +13,7 @@ export interface Worker extends ModelProcess {
 interface RecipeParts extends Pick<ModelParts<StateMachine>, 'applied'> {
   /** Every process repeats each step, with pauses, until the faults end and the recipes close. */
   readonly steps: readonly ((worker: Worker) => Promise<unknown>)[];
-  /** The last check, with recipes that are opened anew. */
+  /** The last check, with recipes that are opened again. */
   finish(workers: readonly [Worker, ...Worker[]]): Promise<void>;
 }
 

@@ -1,4 +1,4 @@
-// Keeps one worker beside each node, and pauses it, cuts it off, kills it or deploys it anew.
+// Keeps one worker beside each node, and pauses it, cuts it off, kills it or deploys it again.
 
 import { oneOf } from '../../../../src/testing/simulation/plan/options.ts';
 import type { ModelProcess } from '../support/model.ts';

@@ -40,7 +40,7 @@ export function addFirstPage(index: PageIndex, page: Page): void {
   insertItem(index, 0, { item: levelOf([page], ['']), low: '' });
 }
 
-/** Puts two pages in the place of one. The keys from `low` on belong to the upper. */
+/** Puts two pages in place of one. The keys from `low` on belong to the upper. */
 export function dividePage(
   index: PageIndex,
   path: Path,

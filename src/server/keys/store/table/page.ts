@@ -92,7 +92,7 @@ export function insertRecord(
   shift(page, position + 1, byteLength);
 }
 
-/** Gives a record another length. The caller writes its bytes anew. */
+/** Gives a record another length. The caller writes its bytes again. */
 export function resizeRecord({ page, position }: RecordLocation, byteLength: number): void {
   const addedBytes = byteLength - lengthOf(page, position);
   if (addedBytes > 0) fit(page, pageBytes(page) + addedBytes);

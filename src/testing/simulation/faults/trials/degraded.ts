@@ -152,7 +152,7 @@ const onsets: Readonly<Record<keyof typeof degradedStates, Onset>> = {
 
   pausedTogether(world, scene, slowMs) {
     const runMs = world.settings.electionMs / 2;
-    // As with one slow command on computers of different speeds.
+    // As with one slow command on hosts of different speeds.
     for (const life of openLives(world)) {
       const savedMs = (scene.random.unit() * slowMs) / 3;
       keepPausing(world, scene, life, {

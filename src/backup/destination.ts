@@ -62,7 +62,7 @@ async function newestSequences(objects: Objects): Promise<number[]> {
 }
 
 const newPlace =
-  'To begin another backup, restart all nodes with a new place in backup.to (--backup-to)';
+  'To begin another backup, restart all nodes with a new destination in backup.to (--backup-to)';
 
 /**
  * The error for a difference. Only `unknown` is reported as a failure that may end by itself,
@@ -92,7 +92,7 @@ export function placeError(
 /** The error for a backup that cannot be proved to be this cluster's. */
 export function foreignError(title: string, reason: string): KommanderError {
   return new KommanderError(
-    `the backup in ${title} ${reason}, and nothing is written there; give this cluster a place of its own in backup.to (--backup-to). If it has lost its data, restore from that backup instead`,
+    `the backup in ${title} ${reason}, and nothing is written there; give this cluster a destination of its own in backup.to (--backup-to). If it has lost its data, restore from that backup instead`,
     { code: 'WRONG_CLUSTER' },
   );
 }
@@ -194,7 +194,7 @@ function overtaken(title: string): KommanderError {
 }
 
 function asOutage(cause: KommanderError): KommanderError {
-  const details = { reason: 'the place does not have the backup' };
+  const details = { reason: 'the destination does not have the backup' };
   return new KommanderError(cause.message, { code: 'BACKUP_STORE_FAILED', details, cause });
 }
 
