@@ -315,10 +315,10 @@ test('bad options are refused with their name and their bounds, and no secret is
     [{ group: 5 }, /option group/],
     [{ port: 0 }, /option port is 0; expected an integer from 1 to 65535/],
     [{ cluster: 'a b' }, /option cluster is "a b"/],
-    [{ interfaces: [] }, /option interfaces is not valid; expected a list of 1 to 64 texts/],
+    [{ interfaces: [] }, /option interfaces is not valid; expected a list of 1 to 64 strings/],
     [{ interfaces: [''] }, /option interfaces/],
     [{ secrets: ['too short'] }, /option secrets is not valid; .* 16 to 1024 characters/],
-    [{ secrets: Array.from({ length: 3 }, () => 'sixteen letters!') }, /0 to 2 texts/],
+    [{ secrets: Array.from({ length: 3 }, () => 'sixteen letters!') }, /0 to 2 strings/],
     [{ secrets: 'sixteen letters!' }, /option secrets/],
     [{ intervalMs: 19 }, /option intervalMs is 19; expected an integer from 20 to 60000/],
     [

@@ -41,7 +41,8 @@ test('each deprecated export names a successor, which is the same value', () => 
 });
 
 test('each deprecated field, method or overload names a successor that is declared', () => {
-  const sources = globSync('src/{typed,node/shared/api}/**/*.ts', { cwd: root }).map(read).join('');
+  const files = globSync('src/{services,node/shared/api}/**/*.ts', { cwd: root });
+  const sources = files.map(read).join('');
   const successors = [...sources.matchAll(/@deprecated(?: Use `(\w+)`)?/g)].map(([, name]) => name);
   assert.equal(successors.length, 6);
   for (const name of successors)

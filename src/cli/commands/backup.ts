@@ -81,7 +81,7 @@ export function addBackupCommands(program: Command): void {
 
   const restore = addCommand(program, {
     name: 'restore',
-    summary: 'restore a backup as a node of a new cluster (point-in-time recovery)',
+    summary: 'restore a node from a backup, to a point in time',
     description:
       'Fills the empty data directory of one first member of a new cluster from a backup. Do it for every first ' +
       'member, with the same backup and the same members, then start them as the command says. The new cluster ' +

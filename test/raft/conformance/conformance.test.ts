@@ -34,7 +34,7 @@ const withData = {
 };
 
 function runMain(...args: readonly string[]): { status: number | null; lines: readonly string[] } {
-  const main = join(project, 'test', 'conformance', 'main.ts');
+  const main = join(import.meta.dirname, 'main.ts');
   const { status, stdout } = spawnSync(process.execPath, [main, ...args], { encoding: 'utf8' });
   return { status, lines: stdout.trimEnd().split('\n') };
 }

@@ -310,7 +310,7 @@ test('upgrade status prints the progress', () => {
     machines: [{ ...machine, progress }],
   });
   assert.deepEqual(text.split('\n').slice(-5, -2), [
-    '  trials: 4 of 6 have passed',
+    '  dry runs: 4 of 6 have passed',
     '  b tries the migration of partition 1 to version 2, for 4 s so far; copying',
     '  c migrates partition 3 to version 2, for 9 s so far',
   ]);
