@@ -22,7 +22,7 @@ import { shrink } from '../src/testing/simulation/run/shrink.ts';
 import { type SimulationResult, simulate } from '../src/testing/simulation/run/simulate.ts';
 import { keyValueProof } from '../test/simulation/key-value-proof.ts';
 import type { Model } from '../test/simulation/models/support/model.ts';
-import { type ModelSimulation, modelProof } from '../test/simulation/models/support/play.ts';
+import { type ModelSimulation, modelProof } from '../test/simulation/models/support/model-run.ts';
 import { loadModel, modelNames } from '../test/support/models.ts';
 import { fail, note } from './bootstrap.mjs';
 

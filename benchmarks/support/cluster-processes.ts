@@ -25,7 +25,7 @@ const sourceEntry = fileURLToPath(new URL('./cluster-node.ts', import.meta.url))
  */
 export function compiledEntry(directory: string, source: string = sourceEntry): string {
   // Nothing imports the programs of threads.
-  const threads = globSync(join(root, 'src/{wal,worker}/**/!(*.test).ts'));
+  const threads = globSync(join(root, 'src/{wal,worker-thread}/**/!(*.test).ts'));
   compile([source, ...threads], { from: root, to: directory });
   return join(directory, relative(root, source).replace(/\.ts$/, '.js'));
 }

@@ -224,8 +224,8 @@ test('every write takes effect once and is watched once, while answers are lost,
 
 /** What the client imports, by the path under which the page gets it. */
 const packageFiles: Readonly<Record<string, string>> = {
-  '/valibot.js': '../../node_modules/valibot/dist/index.min.mjs',
-  '/croner.js': '../../node_modules/croner/dist/croner.js',
+  '/valibot.js': '../node_modules/valibot/dist/index.min.mjs',
+  '/croner.js': '../node_modules/croner/dist/croner.js',
 };
 
 /** The import map comes late, because the client of keys must load without one. */

@@ -12,7 +12,7 @@ import type { ProfileName } from '../../src/testing/simulation/plan/profiles.ts'
 import { simulate } from '../../src/testing/simulation/run/simulate.ts';
 import { seedsOf, sized } from '../support/test-size.ts';
 import { keyValueProof } from './key-value-proof.ts';
-import { modelProof } from './models/support/play.ts';
+import { modelProof } from './models/support/model-run.ts';
 import { model as workflows } from './models/workflows.ts';
 
 const root = path.dirname(path.dirname(import.meta.dirname));

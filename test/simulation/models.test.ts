@@ -10,7 +10,7 @@ import { simulate } from '../../src/testing/simulation/run/simulate.ts';
 import { loadModel, modelNames } from '../support/models.ts';
 import { sized } from '../support/test-size.ts';
 import type { Model } from './models/support/model.ts';
-import { modelProof } from './models/support/play.ts';
+import { modelProof } from './models/support/model-run.ts';
 
 const slowNames = [
   'backup-places',

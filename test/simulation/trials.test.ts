@@ -8,7 +8,7 @@ import type { TrialKind } from '../../src/testing/simulation/plan/fault-kinds.ts
 import { profiles } from '../../src/testing/simulation/plan/profiles.ts';
 import { simulate } from '../../src/testing/simulation/run/simulate.ts';
 import { loadModel } from '../support/models.ts';
-import { modelProof } from './models/support/play.ts';
+import { modelProof } from './models/support/model-run.ts';
 
 /** Runs seeds until one has reached the state, or the model's counter. */
 async function expectReached(kind: TrialKind, wanted: string, durationMs: number): Promise<void> {

@@ -1,6 +1,6 @@
-// The state of one simulated cluster: its seats, the time, the network, and the records that an
-// observer outside the nodes keeps. A seat is a disk with the process that runs on it.
-// `processes/lives.ts` starts and ends the processes.
+// The state of one simulated cluster: its hosts, the time, the network, and the records that an
+// observer outside the nodes keeps. A host is a disk with the process that runs on it.
+// `processes/node-processes.ts` starts and ends the processes.
 
 import { inspect } from 'node:util';
 import { must } from '../../base/assert.ts';
@@ -46,11 +46,11 @@ export interface MachineTrouble {
   /** The steps of this work, in any machine, that succeed before the failure. */
   stepsBefore: number;
   /** Ends the process of the host. */
-  readonly die: (life: Life) => void;
+  readonly die: (nodeProcess: NodeProcess) => void;
 }
 
 /** One host of the cluster: its disk persists, and processes start and end on it. */
-export interface Seat {
+export interface Host {
   /** The entry that the operator skips before the next start. */
   entryToSkip?: string | undefined;
   readonly nodeId: NodeId;
@@ -68,8 +68,8 @@ export interface Seat {
    * Commits that relied on it were correct.
    */
   durableBefore: { readonly replicaId: ReplicaId; readonly view: DurableView } | undefined;
-  life: Life | undefined;
-  livesCount: number;
+  nodeProcess: NodeProcess | undefined;
+  processCount: number;
   /** When its last process ended. */
   endedAtMs: number;
   /**
@@ -88,9 +88,9 @@ export interface Seat {
   readonly machineStores: Map<PartitionId, MachineStore>;
 }
 
-/** One process on a seat. */
-export interface Life {
-  readonly seat: Seat;
+/** One process on a host. */
+export interface NodeProcess {
+  readonly host: Host;
   readonly number: number;
   readonly clock: ProcessClock;
   readonly machines: Map<PartitionId, WatchedMachine>;
@@ -119,7 +119,7 @@ export interface Life {
   /** Its node was removed from the cluster and has stopped. */
   isRemoved: boolean;
   /** Both are undefined until the node is open. */
-  host: Layers | undefined;
+  layers: Layers | undefined;
   node: KommanderNode | undefined;
 }
 
@@ -166,8 +166,8 @@ export interface Rush {
   readonly countMax: number;
 }
 
-/** The part of a model in a run (`models/support/play.ts`). */
-export interface Play {
+/** The part of a model in a run (`models/support/model-run.ts`). */
+export interface ActiveModel {
   /** The model has a state machine of its own, so the workload is left out. */
   readonly hasMachine: boolean;
   machine(partitionId: PartitionId, nodeId: NodeId): StateMachine;
@@ -185,7 +185,7 @@ export interface Play {
   /** A listener of a partition without a state machine was told of this entry. */
   told(entry: CommittedEntry): void;
   start(): void;
-  opened(life: Life): void;
+  opened(nodeProcess: NodeProcess): void;
   rush(rush: Rush): void;
   finish(): Promise<void>;
 }
@@ -197,7 +197,7 @@ export interface World {
   readonly coverage: Coverage;
   readonly network: SimulatedNetwork;
   readonly safety: Safety;
-  readonly seats: ReadonlyMap<NodeId, Seat>;
+  readonly hosts: ReadonlyMap<NodeId, Host>;
   /** The first endpoints. */
   readonly members: Readonly<Record<NodeId, Endpoint>>;
   /** Undefined unless nodes join, leave or move in this run. */
@@ -207,7 +207,7 @@ export interface World {
   /** What single checks remember between two steps. */
   readonly parts: Parts;
   /** Undefined without a model. */
-  play: Play | undefined;
+  activeModel: ActiveModel | undefined;
   readonly random: Random;
   readonly makeMachine: (partitionId: PartitionId) => StateMachine;
   /** The run has no state machine of a user, so nothing needs the check of determinism. */
@@ -234,7 +234,7 @@ export interface World {
   /** Called when a node comes to a moment at which much can go wrong. */
   readonly momentListeners: Set<MomentListener>;
   /** Processes in which something happened since the last check. */
-  readonly touched: Set<Life>;
+  readonly touched: Set<NodeProcess>;
   /** The logical time of the history: each call, answer and applied entry takes a number. */
   nextMoment: number;
   /** Clients begin no operation before this time. */
@@ -251,13 +251,13 @@ export interface World {
 }
 
 /** Something that has not settled yet after the faults. */
-export interface Unrest {
+export interface Unsettled {
   readonly partitionId: PartitionId | undefined;
   readonly what: string;
 }
 
-export function seatOf(world: World, nodeId: NodeId): Seat {
-  return must(world.seats.get(nodeId), `there is a seat ${nodeId}`);
+export function hostOf(world: World, nodeId: NodeId): Host {
+  return must(world.hosts.get(nodeId), `there is a seat ${nodeId}`);
 }
 
 export function fleetOf({ fleet }: World): Fleet {
@@ -280,8 +280,8 @@ export function isSpared({ isOver, trial }: World): boolean {
 }
 
 /** Whether the partition has a machine in memory that is never split or merged. */
-export function isFixed({ play }: World, partitionId: PartitionId): boolean {
-  return play?.fixedIds.includes(partitionId) === true;
+export function isFixed({ activeModel }: World, partitionId: PartitionId): boolean {
+  return activeModel?.fixedIds.includes(partitionId) === true;
 }
 
 /** The endpoint of the node at this position, counted from 0. */
@@ -290,25 +290,29 @@ export function endpointAt(place: number): Endpoint {
 }
 
 /** The processes whose nodes are open. */
-export function openLives(world: World): Life[] {
-  const lives: Life[] = [];
-  for (const { life } of world.seats.values()) if (life?.host !== undefined) lives.push(life);
-  return lives;
+export function openProcesses(world: World): NodeProcess[] {
+  const processes: NodeProcess[] = [];
+  for (const { nodeProcess } of world.hosts.values())
+    if (nodeProcess?.layers !== undefined) processes.push(nodeProcess);
+  return processes;
 }
 
 /** The core of a process's replica; undefined if the process is not open or lacks the partition. */
-export function raftOf(life: Life | undefined, partitionId: PartitionId): Raft | undefined {
-  return life?.host?.replicas.partitions.get(partitionId)?.raft;
+export function raftOf(
+  nodeProcess: NodeProcess | undefined,
+  partitionId: PartitionId,
+): Raft | undefined {
+  return nodeProcess?.layers?.replicas.partitions.get(partitionId)?.raft;
 }
 
 /** The leader of the highest term. */
-export function leaderOf(world: World, partitionId: PartitionId): Life | undefined {
-  let found: Life | undefined;
+export function leaderOf(world: World, partitionId: PartitionId): NodeProcess | undefined {
+  let found: NodeProcess | undefined;
   let foundTerm = -1;
-  for (const life of openLives(world)) {
-    const raft = raftOf(life, partitionId);
+  for (const nodeProcess of openProcesses(world)) {
+    const raft = raftOf(nodeProcess, partitionId);
     if (raft?.role !== Role.leader || raft.currentTerm <= foundTerm) continue;
-    found = life;
+    found = nodeProcess;
     foundTerm = raft.currentTerm;
   }
   return found;
@@ -318,9 +322,9 @@ export function tellMoment(
   world: World,
   moment: FaultPoint,
   partitionId: PartitionId,
-  { seat }: Life,
+  { host }: NodeProcess,
 ): void {
-  for (const listener of [...world.momentListeners]) listener(moment, partitionId, seat.nodeId);
+  for (const listener of [...world.momentListeners]) listener(moment, partitionId, host.nodeId);
 }
 
 /** Every error that a caller gets must be a KommanderError. */
@@ -331,12 +335,12 @@ export function checkTyped(world: World, error: unknown): void {
 /** Makes a call inside a process, and checks only that a failure is a KommanderError. */
 export function callNode(
   world: World,
-  life: Life | undefined,
+  nodeProcess: NodeProcess | undefined,
   call: (node: KommanderNode) => Promise<unknown>,
 ): void {
-  life?.clock.input(() => {
-    if (life.node !== undefined)
-      call(life.node).catch((error: unknown) => checkTyped(world, error));
+  nodeProcess?.clock.input(() => {
+    if (nodeProcess.node !== undefined)
+      call(nodeProcess.node).catch((error: unknown) => checkTyped(world, error));
   });
 }
 
@@ -353,18 +357,18 @@ export function notTyped(error: unknown): ViolationError {
   return new ViolationError(rule, what, undefined, error);
 }
 
-export function newSeat(
+export function newHost(
   parts: Pick<
-    Seat,
+    Host,
     'nodeId' | 'endpoint' | 'isLost' | 'replicaId' | 'disk' | 'wallOffsetMs' | 'rate'
   >,
-): Seat {
+): Host {
   return {
     ...parts,
     durable: newDurableView(),
     durableBefore: undefined,
-    life: undefined,
-    livesCount: 0,
+    nodeProcess: undefined,
+    processCount: 0,
     endedAtMs: Number.NEGATIVE_INFINITY,
     expected: undefined,
     machineStores: new Map(),

@@ -7,7 +7,7 @@ import type { StateMachine } from '../../../src/ports/state-machine.ts';
 import { type Database, sqlite } from '../../../src/sqlite/index.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
 import { type Model, type ModelProcess, type ModelRun, within } from './support/model.ts';
-import { answerOf } from './support/play.ts';
+import { answerOf } from './support/model-run.ts';
 import { serviceParts } from './support/service-model.ts';
 
 const counters = {

@@ -11,7 +11,7 @@ import type { DatabaseFile, Opened } from '../../../src/sqlite/database-file.ts'
 import { sqlite } from '../../../src/sqlite/index.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
 import type { Model, ModelClient, ModelProcess, ModelRun } from './support/model.ts';
-import { answerOf } from './support/play.ts';
+import { answerOf } from './support/model-run.ts';
 import { serviceParts } from './support/service-model.ts';
 
 const counters = {

@@ -9,7 +9,7 @@ import type { StateMachine } from '../../../src/ports/state-machine.ts';
 import type { NodeId } from '../../../src/ports/transport.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
 import { type Model, type ModelProcess, type ModelRun, within } from './support/model.ts';
-import { answerOf } from './support/play.ts';
+import { answerOf } from './support/model-run.ts';
 
 const counters = {
   tried: 'replicas of the healed cluster made a mistake',

@@ -8,7 +8,7 @@ import type { KommanderNode } from '../../../src/node/shared/api/node.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
 import type { Model, ModelClient, ModelRun } from './support/model.ts';
-import { answerOf } from './support/play.ts';
+import { answerOf } from './support/model-run.ts';
 import {
   callFor,
   checkWhole,

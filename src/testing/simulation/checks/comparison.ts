@@ -8,10 +8,10 @@ import type { ObservedEvent } from '../../../ports/observer.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { oneOf, streamOf } from '../plan/options.ts';
 import { ViolationError } from '../records/violation.ts';
-import { callNode, type Life, openLives, type World } from '../world.ts';
+import { callNode, type NodeProcess, openProcesses, type World } from '../world.ts';
 
 /** Whether the machines of this process give digests, and comparisons are switched on. */
-export function isCompared({ settings }: World, { machines }: Life): boolean {
+export function isCompared({ settings }: World, { machines }: NodeProcess): boolean {
   if (settings.nodeSettings.compareReplicas === false) return false;
   return [...machines.values()].some(({ machine }) => machine.stateDigest !== undefined);
 }
@@ -25,11 +25,11 @@ export function keepVerifying(world: World): void {
   function verify(): void {
     if (world.isOver) return;
     time.setTimer(1 + random.below(gapMs), verify);
-    const lives = openLives(world).filter((life) => isCompared(world, life));
-    if (lives.length === 0) return;
-    const life = oneOf(random, lives);
+    const processes = openProcesses(world).filter((nodeProcess) => isCompared(world, nodeProcess));
+    if (processes.length === 0) return;
+    const nodeProcess = oneOf(random, processes);
     const timeoutMs = oneOf(random, [100, 3_000]);
-    callNode(world, life, async (node) => {
+    callNode(world, nodeProcess, async (node) => {
       const { outcome } = await node.verify(undefined, { timeoutMs });
       if (outcome === 'equal') world.coverage.verifiedEqual += 1;
     });
@@ -38,9 +38,13 @@ export function keepVerifying(world: World): void {
 }
 
 /** Judges what a node logs about comparisons. */
-export function checkComparisonEvent(world: World, life: Life, event: ObservedEvent): void {
+export function checkComparisonEvent(
+  world: World,
+  nodeProcess: NodeProcess,
+  event: ObservedEvent,
+): void {
   const { name, level, fields } = event;
-  const { nodeId } = life.seat;
+  const { nodeId } = nodeProcess.host;
   const partitionId = Number(fields.partitionId);
   const isOfComparing = name === 'comparison-failed' || name === 'outcomes-not-compared';
   if (name === 'digest-failed' || (isOfComparing && level === 'error')) {
@@ -62,11 +66,11 @@ export function checkComparisonEvent(world: World, life: Life, event: ObservedEv
 export async function expectEqual(
   node: KommanderNode,
   partitionId: PartitionId,
-  members: readonly Life[],
+  members: readonly NodeProcess[],
 ): Promise<void> {
   const [comparison] = (await node.verify(partitionId, { timeoutMs: 10_000 })).partitions;
   const [group = []] = comparison?.groups ?? [];
   if (comparison?.outcome === 'notOffered') return;
-  if (!members.every(({ seat }) => group.includes(seat.nodeId)))
+  if (!members.every(({ host }) => group.includes(host.nodeId)))
     throw new Error(JSON.stringify(comparison));
 }

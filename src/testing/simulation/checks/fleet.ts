@@ -15,28 +15,28 @@ import { quorumSize } from '../../../raft/quorum.ts';
 import { storedCommitIndex } from '../records/durable-view.ts';
 import { type Fleet, setWish } from '../records/fleet.ts';
 import { ViolationError } from '../records/violation.ts';
-import { fleetOf, type Seat, type World } from '../world.ts';
+import { fleetOf, type Host, type World } from '../world.ts';
 import { checkVoterCount, noteSilence, noteWishes } from './voter-count.ts';
 
 /** @throws ViolationError */
-export function checkFleetNode(world: World, seat: Seat, host: Layers): void {
-  if (!host.cluster.genesis.isComplete) return;
+export function checkFleetNode(world: World, host: Host, layers: Layers): void {
+  if (!layers.cluster.genesis.isComplete) return;
   const fleet = fleetOf(world);
   if (fleet.recordHash === undefined) {
-    fleet.recordHash = host.cluster.genesis.recordHash;
-    if (host.cluster.genesis.record.version > 0) world.coverage.founded += 1;
+    fleet.recordHash = layers.cluster.genesis.recordHash;
+    if (layers.cluster.genesis.record.version > 0) world.coverage.founded += 1;
   }
-  if (fleet.recordHash !== host.cluster.genesis.recordHash)
-    throw new ViolationError('The nodes form one cluster', `${seat.nodeId} has another one`);
-  checkDisk(fleet, seat, host);
+  if (fleet.recordHash !== layers.cluster.genesis.recordHash)
+    throw new ViolationError('The nodes form one cluster', `${host.nodeId} has another one`);
+  checkDisk(fleet, host, layers);
   for (const partitionId of fleet.configurations.keys()) {
     if (isGone(world, partitionId)) fleet.configurations.delete(partitionId);
   }
-  for (const roster of [host.control.system.state, host.cluster.roster]) {
-    if (!partOf(world, newCheckedRosters).has(roster)) checkRoster(world, seat, roster);
+  for (const roster of [layers.control.system.state, layers.cluster.roster]) {
+    if (!partOf(world, newCheckedRosters).has(roster)) checkRoster(world, host, roster);
   }
-  noteSilence(world, host);
-  for (const partition of host.replicas.partitions.values()) checkConfiguration(world, partition);
+  noteSilence(world, layers);
+  for (const partition of layers.replicas.partitions.values()) checkConfiguration(world, partition);
 }
 
 function isGone({ ranges }: World, partitionId: PartitionId): boolean {
@@ -48,15 +48,15 @@ const newCheckedRosters = (): WeakSet<Roster> => new WeakSet();
 
 const idRule = 'A replica id is never used again';
 
-function checkDisk({ disks }: Fleet, seat: Seat, host: Layers): void {
-  seat.replicaId = ownReplicaId(host.peers);
-  const known = disks.get(seat.replicaId);
-  if (known === undefined) disks.set(seat.replicaId, seat.durable);
-  else if (known !== seat.durable)
-    throw new ViolationError(idRule, `${seat.nodeId} is ${seat.replicaId}, as another disk was`);
+function checkDisk({ disks }: Fleet, host: Host, layers: Layers): void {
+  host.replicaId = ownReplicaId(layers.peers);
+  const known = disks.get(host.replicaId);
+  if (known === undefined) disks.set(host.replicaId, host.durable);
+  else if (known !== host.durable)
+    throw new ViolationError(idRule, `${host.nodeId} is ${host.replicaId}, as another disk was`);
 }
 
-function checkRoster(world: World, seat: Seat, roster: Roster): void {
+function checkRoster(world: World, host: Host, roster: Roster): void {
   const fleet = fleetOf(world);
   const { version, members, removedIdMax } = roster;
   partOf(world, newCheckedRosters).add(roster);
@@ -69,7 +69,7 @@ function checkRoster(world: World, seat: Seat, roster: Roster): void {
   )
     throw new ViolationError(
       'Rosters of one version are equal',
-      `${seat.nodeId} has another version ${version}`,
+      `${host.nodeId} has another version ${version}`,
     );
   for (const { nodeId, replicaId } of members) {
     const owner = fleet.owners.get(replicaId) ?? nodeId;
@@ -92,7 +92,7 @@ function followRoster(world: World, roster: Roster): void {
       throw new ViolationError('A node is removed only on request', `${nodeId} was removed`);
     checkSettled(fleet, member);
     fleet.wishes.delete(nodeId);
-    if (world.seats.get(nodeId)?.life === undefined) world.coverage.removedWhileDown += 1;
+    if (world.hosts.get(nodeId)?.nodeProcess === undefined) world.coverage.removedWhileDown += 1;
   }
   for (const member of roster.members) {
     if (!fleet.wishes.has(member.nodeId)) noteAdmitted(world, member);
@@ -187,7 +187,7 @@ function checkVoters({ roster, configurations, owners }: Fleet): void {
 }
 
 /** Checks a node's claim that it was removed. */
-export function checkRemoved(world: World, { nodeId, replicaId, durable }: Seat): void {
+export function checkRemoved(world: World, { nodeId, replicaId, durable }: Host): void {
   const { roster, disks } = fleetOf(world);
   // A data directory that never took part has no replica id, so it is judged by its node's name.
   const isTrue =
@@ -203,7 +203,7 @@ export function checkRemoved(world: World, { nodeId, replicaId, durable }: Seat)
 }
 
 /** Called for every frame that a node sends. @throws ViolationError */
-export function checkMaySend({ nodeId, life }: Seat): void {
-  if (life?.isRemoved !== true) return;
+export function checkMaySend({ nodeId, nodeProcess }: Host): void {
+  if (nodeProcess?.isRemoved !== true) return;
   throw new ViolationError('A removed node that has stopped sends nothing', `${nodeId} does`);
 }

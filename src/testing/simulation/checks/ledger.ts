@@ -9,7 +9,7 @@ import { isInUse, keyPrefix, type Ledger } from '../../../node/replica/state/ses
 import type { LogIndex } from '../../../raft/types.ts';
 import { partitionRecord } from '../records/safety.ts';
 import { ViolationError } from '../records/violation.ts';
-import type { Life, World } from '../world.ts';
+import type { NodeProcess, World } from '../world.ts';
 
 /** The index at which each ledger of one run was last checked. */
 const newCheckedIndexes = (): WeakMap<Ledger, LogIndex> => new WeakMap();
@@ -18,7 +18,7 @@ const newCheckedIndexes = (): WeakMap<Ledger, LogIndex> => new WeakMap();
 const awaitedSessionMsMax = 3_000;
 
 /** @throws ViolationError */
-export function checkLedger(world: World, { seat }: Life, partition: Partition): void {
+export function checkLedger(world: World, { host }: NodeProcess, partition: Partition): void {
   const { id, ledger, applying, raft } = partition;
   // A restore empties the ledger before it reads the next one.
   if (applying.lastApplied < raft.log.compactedIndex) return;
@@ -30,7 +30,7 @@ export function checkLedger(world: World, { seat }: Life, partition: Partition):
   if ((ledgers.get(ledger.index) ?? checksum) !== checksum)
     throw new ViolationError(
       'All replicas have the same sessions and tickets after the same entry',
-      `${seat.nodeId} differs after entry ${ledger.index}`,
+      `${host.nodeId} differs after entry ${ledger.index}`,
       id,
     );
   ledgers.set(ledger.index, checksum);
@@ -41,7 +41,7 @@ export function checkLedger(world: World, { seat }: Life, partition: Partition):
   if (keyCount > sessionsMax)
     throw new ViolationError(
       'A partition remembers at most sessionsMax keys',
-      `${seat.nodeId} has ${keyCount}`,
+      `${host.nodeId} has ${keyCount}`,
       id,
     );
 }

@@ -28,17 +28,17 @@ import {
 import { partitionRecord } from '../records/safety.ts';
 import { ViolationError } from '../records/violation.ts';
 import {
-  type Life,
-  openLives,
+  type Host,
+  type NodeProcess,
+  openProcesses,
   partitionIds,
   raftOf,
-  type Seat,
-  type Unrest,
+  type Unsettled,
   type World,
 } from '../world.ts';
-import { fleetUnrest } from './fleet-at-rest.ts';
+import { unsettledFleet } from './fleet-at-rest.ts';
 import { awaitsExpiry } from './ledger.ts';
-import { rangesUnrest } from './ranges-at-rest.ts';
+import { unsettledRanges } from './ranges-at-rest.ts';
 import { isSleepless } from './sleep.ts';
 
 /** The election timeouts that a healed cluster may take to elect leaders and catch up. */
@@ -56,14 +56,14 @@ export async function recover(world: World): Promise<void> {
   let endMs = quickEndMs;
   for (;;) {
     if (world.violation !== undefined) return;
-    const unrest = firstUnrest(world);
-    if (unrest === undefined) break;
+    const unsettled = firstUnsettled(world);
+    if (unsettled === undefined) break;
     endMs = Math.max(endMs, quickEndMs + backlogMs(world));
     if (time.monotonicMs() >= endMs) {
       throw new ViolationError(
         'Liveness: a healed cluster has one leader per partition and equal replicas within a bound',
-        `after ${Math.round(endMs)} ms ${unrest.what}`,
-        unrest.partitionId,
+        `after ${Math.round(endMs)} ms ${unsettled.what}`,
+        unsettled.partitionId,
       );
     }
     await time.run(settings.electionMs / 4);
@@ -73,52 +73,52 @@ export async function recover(world: World): Promise<void> {
 /** The time that the plan's slow state machines need, on average, for the longest backlog. */
 function backlogMs(world: World): number {
   let entryCount = 0;
-  for (const life of openLives(world))
-    for (const { raft, applying } of life.host?.replicas.partitions.values() ?? [])
+  for (const nodeProcess of openProcesses(world))
+    for (const { raft, applying } of nodeProcess.layers?.replicas.partitions.values() ?? [])
       entryCount = Math.max(entryCount, raft.log.commitIndex - applying.lastApplied);
   return (entryCount * world.settings.applyMsMax) / 2;
 }
 
 /** Describes the first thing that has not settled yet; undefined if all is at rest. */
-function firstUnrest(world: World): Unrest | undefined {
-  for (const seat of world.seats.values()) {
-    const what = seatUnrest(seat);
-    if (what !== undefined) return { partitionId: undefined, what: `node ${seat.nodeId} ${what}` };
+function firstUnsettled(world: World): Unsettled | undefined {
+  for (const host of world.hosts.values()) {
+    const what = unsettledHost(host);
+    if (what !== undefined) return { partitionId: undefined, what: `node ${host.nodeId} ${what}` };
   }
   for (const partitionId of [0, ...partitionIds(world)]) {
-    const what = partitionUnrest(world, partitionId);
+    const what = unsettledPartition(world, partitionId);
     if (what !== undefined) return { partitionId, what };
   }
-  const what = world.fleet === undefined ? undefined : fleetUnrest(world);
+  const what = world.fleet === undefined ? undefined : unsettledFleet(world);
   if (what !== undefined) return { partitionId: undefined, what };
-  return world.ranges === undefined ? undefined : rangesUnrest(world);
+  return world.ranges === undefined ? undefined : unsettledRanges(world);
 }
 
-function seatUnrest({ isLost, life, expected }: Seat): string | undefined {
-  if (!isLost && life?.host?.node.state !== 'running') return 'does not run';
+function unsettledHost({ isLost, nodeProcess, expected }: Host): string | undefined {
+  if (!isLost && nodeProcess?.layers?.node.state !== 'running') return 'does not run';
   if (expected === 'outdated') return 'runs on an older image';
   return expected === 'readmission' ? 'is not readmitted' : undefined;
 }
 
-function partitionUnrest(world: World, partitionId: PartitionId): string | undefined {
+function unsettledPartition(world: World, partitionId: PartitionId): string | undefined {
   const replicas = replicasOf(world, partitionId);
   const leaders = replicas.filter(({ raft }) => raft.role === Role.leader);
   const [leader] = leaders;
   if (leader === undefined || leaders.length > 1) return `${leaders.length} replicas lead`;
   const { confState, log } = leader.raft;
   if (isJoint(confState)) return 'the configuration is joint';
-  for (const { life, raft } of replicas) {
+  for (const { nodeProcess, raft } of replicas) {
     if (!isMember(confState, raft.id)) continue;
-    const { nodeId } = life.seat;
+    const { nodeId } = nodeProcess.host;
     const position = `${nodeId} is at ${raft.log.appliedIndex} of ${log.lastIndex}`;
     if (raft.leader !== leader.raft.id) return `${nodeId} does not know the leader`;
     if (raft.log.lastIndex !== log.lastIndex) return position;
     if (raft.log.appliedIndex !== log.lastIndex) return position;
-    const applying = life.host?.replicas.partitions.get(partitionId)?.applying;
+    const applying = nodeProcess.layers?.replicas.partitions.get(partitionId)?.applying;
     if (applying?.lastApplied !== log.lastIndex || isApplierBusy(applying)) return position;
-    if (awaitsExpiry(world, life.host?.replicas.partitions.get(partitionId)))
+    if (awaitsExpiry(world, nodeProcess.layers?.replicas.partitions.get(partitionId)))
       return `${nodeId} keeps old sessions`;
-    if (isSleepless(world, life, partitionId)) return `${nodeId} does not fall asleep`;
+    if (isSleepless(world, nodeProcess, partitionId)) return `${nodeId} does not fall asleep`;
   }
   return undefined;
 }
@@ -126,19 +126,21 @@ function partitionUnrest(world: World, partitionId: PartitionId): string | undef
 function replicasOf(
   world: World,
   partitionId: PartitionId,
-): { readonly life: Life; readonly raft: RaftState }[] {
-  return openLives(world).flatMap((life) => {
-    const raft = raftOf(life, partitionId);
-    return raft === undefined ? [] : [{ life, raft }];
+): { readonly nodeProcess: NodeProcess; readonly raft: RaftState }[] {
+  return openProcesses(world).flatMap((nodeProcess) => {
+    const raft = raftOf(nodeProcess, partitionId);
+    return raft === undefined ? [] : [{ nodeProcess, raft }];
   });
 }
 
 /** The running members of a partition, according to its leader's configuration. */
-export function membersOfPartition(world: World, partitionId: PartitionId): Life[] {
+export function membersOfPartition(world: World, partitionId: PartitionId): NodeProcess[] {
   const replicas = replicasOf(world, partitionId);
   const leader = replicas.find(({ raft }) => raft.role === Role.leader)?.raft;
   if (leader === undefined) return [];
-  return replicas.filter(({ raft }) => isMember(leader.confState, raft.id)).map(({ life }) => life);
+  return replicas
+    .filter(({ raft }) => isMember(leader.confState, raft.id))
+    .map(({ nodeProcess }) => nodeProcess);
 }
 
 /** Checks that all members of each partition have the same state. */
@@ -146,11 +148,14 @@ export async function checkEqualStates(world: World): Promise<void> {
   for (const partitionId of partitionIds(world)) {
     let first: { readonly nodeId: string; readonly state: string } | undefined;
     const end = lastPlace(partitionRecord(world.safety, partitionId).order);
-    for (const life of membersOfPartition(world, partitionId)) {
-      const watched = life.machines.get(partitionId);
-      checkPlace(life, (watched ?? life.logs.get(partitionId))?.place, { partitionId, end });
+    for (const nodeProcess of membersOfPartition(world, partitionId)) {
+      const watched = nodeProcess.machines.get(partitionId);
+      checkPlace(nodeProcess, (watched ?? nodeProcess.logs.get(partitionId))?.place, {
+        partitionId,
+        end,
+      });
       const state = await stateText(watched?.inner);
-      const { nodeId } = life.seat;
+      const { nodeId } = nodeProcess.host;
       if (state === undefined) break;
       first ??= { nodeId, state };
       if (first.state === state) continue;
@@ -165,7 +170,7 @@ export async function checkEqualStates(world: World): Promise<void> {
 
 /** Checks that a state machine was really given every entry, whatever its replica reports. */
 function checkPlace(
-  life: Life,
+  nodeProcess: NodeProcess,
   place: AppliedPlace | undefined,
   expected: { readonly partitionId: PartitionId; readonly end: AppliedPlace },
 ): void {
@@ -173,7 +178,7 @@ function checkPlace(
   if (place?.index === end.index && place.chain === end.chain) return;
   throw new ViolationError(
     'A replica that says it has applied everything has given its state machine everything',
-    `${life.seat.nodeId} ends with entry ${place?.index}, others with ${end.index}`,
+    `${nodeProcess.host.nodeId} ends with entry ${place?.index}, others with ${end.index}`,
     partitionId,
   );
 }
@@ -184,25 +189,30 @@ const logPieceBytes = 1_048_576;
 /** Checks that a member's stored log has the entries that were applied. */
 export async function checkStoredLog(
   world: World,
-  life: Life,
+  nodeProcess: NodeProcess,
   partitionId: PartitionId,
 ): Promise<void> {
-  const log = raftOf(life, partitionId)?.log;
+  const log = raftOf(nodeProcess, partitionId)?.log;
   // Reading would hit damage that the node has not noticed yet.
-  if (life.host === undefined || log === undefined || life.seat.expected === 'damaged') return;
+  if (
+    nodeProcess.layers === undefined ||
+    log === undefined ||
+    nodeProcess.host.expected === 'damaged'
+  )
+    return;
   const { order } = partitionRecord(world.safety, partitionId);
   const endIndex = log.lastIndex + 1;
   for (let fromIndex = log.compactedIndex + 1; fromIndex < endIndex; ) {
     const range = { partitionId, fromIndex, endIndex, bytesMax: logPieceBytes };
-    const stored = await life.host.replicas.wal.read(range);
-    for (const entry of stored) checkStoredEntry(world, life, order, entry);
+    const stored = await nodeProcess.layers.replicas.wal.read(range);
+    for (const entry of stored) checkStoredEntry(world, nodeProcess, order, entry);
     fromIndex += stored.length;
   }
 }
 
 function checkStoredEntry(
-  { play }: World,
-  { seat }: Life,
+  { activeModel }: World,
+  { host }: NodeProcess,
   order: AppliedOrder,
   entry: Entry,
 ): void {
@@ -213,13 +223,16 @@ function checkStoredEntry(
   for (const { index, type, data } of isStep
     ? [{ ...entry, ...decodePayload(entry) }]
     : applicationEntries(entry))
-    contents.set(index, play?.stopsAll?.({ type, data }) ? undefined : contentOf(type, data));
+    contents.set(
+      index,
+      activeModel?.stopsAll?.({ type, data }) ? undefined : contentOf(type, data),
+    );
   for (const [index, content] of contents) {
     const given = order.entries.get(index);
     if (given?.content === content && (given?.term ?? entry.term) === entry.term) continue;
     throw new ViolationError(
       'The stored logs of all members are equal',
-      `entry ${index} of ${seat.nodeId} is of term ${entry.term}, ${JSON.stringify(content)}; given was one of term ${given?.term}, ${JSON.stringify(given?.content)}`,
+      `entry ${index} of ${host.nodeId} is of term ${entry.term}, ${JSON.stringify(content)}; given was one of term ${given?.term}, ${JSON.stringify(given?.content)}`,
       order.partitionId,
     );
   }
@@ -235,19 +248,19 @@ async function stateText(machine: StateMachine | undefined): Promise<string | un
 
 /** Checks that the recorded inputs of one replica lead a fresh core to the same state. */
 export function checkRecording(world: World): void {
-  const lives = openLives(world);
-  const life = lives[world.settings.seed % Math.max(1, lives.length)];
-  const partitions = [...(life?.host?.replicas.partitions.values() ?? [])];
+  const processes = openProcesses(world);
+  const nodeProcess = processes[world.settings.seed % Math.max(1, processes.length)];
+  const partitions = [...(nodeProcess?.layers?.replicas.partitions.values() ?? [])];
   const partition = partitions[world.settings.seed % Math.max(1, partitions.length)];
-  if (life?.host === undefined || partition === undefined) return;
+  if (nodeProcess?.layers === undefined || partition === undefined) return;
   const { kind, differences } = replayCrashReport(
-    crashReportOf(life.host.replicas, partition),
+    crashReportOf(nodeProcess.layers.replicas, partition),
     () => {},
   );
   if (kind === 'clean' && differences.length === 0) return;
   throw new ViolationError(
     'The recorded inputs of a replica lead a fresh core to the same state',
-    `those of ${life.seat.nodeId} do not: ${kind}, ${differences.join(', ')}`,
+    `those of ${nodeProcess.host.nodeId} do not: ${kind}, ${differences.join(', ')}`,
     partition.id,
   );
 }
@@ -287,11 +300,11 @@ export function checkOutcomes(world: World, clients: Clients, isUnique: boolean)
 export function partitionSummary(world: World, partitionId: PartitionId): string {
   const record = partitionRecord(world.safety, partitionId);
   const nameOf = (id: ReplicaId): string => world.safety.nodeIdOf(id) ?? String(id);
-  const replicas = replicasOf(world, partitionId).map(({ life, raft }) => {
+  const replicas = replicasOf(world, partitionId).map(({ nodeProcess, raft }) => {
     const { lastIndex, commitIndex, appliedIndex, compactedIndex } = raft.log;
     const { voters, votersOutgoing, learners } = raft.confState;
     const parts = [
-      `${life.seat.nodeId} (life ${life.number})`,
+      `${nodeProcess.host.nodeId} (life ${nodeProcess.number})`,
       raft.role,
       `term ${raft.currentTerm}`,
       `leader ${raft.leader === undefined ? '-' : nameOf(raft.leader)}`,

@@ -8,7 +8,7 @@ import type { NodeOptions } from '../../../node/shared/api/options.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { oneOf, streamOf } from '../plan/options.ts';
-import { leaderOf, raftOf, rangesOf, type Unrest, type World } from '../world.ts';
+import { leaderOf, raftOf, rangesOf, type Unsettled, type World } from '../world.ts';
 
 /** All nodes have this label, except the fourth. */
 const label = 'fast';
@@ -46,7 +46,7 @@ export function drawPlacement(world: World, random: Random): PlacementOptions {
 }
 
 /** What the balancer has not done yet, or undefined. */
-export function placementUnrest(world: World): Unrest | undefined {
+export function unsettledPlacement(world: World): Unsettled | undefined {
   const { map, balancedAtMs } = rangesOf(world);
   if (map.policy.isBalancing !== true) return undefined;
   for (const entry of map.entries.values()) {

@@ -5,7 +5,7 @@ import { partOf } from '../../../base/parts.ts';
 import { storedVersion } from '../../../node/replica/ranges/fence.ts';
 import type { Partition } from '../../../node/replica/state/partition.ts';
 import type { RangeState } from '../../../node/shared/formats/snapshot-descriptor.ts';
-import { type FaultPoint, type Life, rangesOf, tellMoment, type World } from '../world.ts';
+import { type FaultPoint, type NodeProcess, rangesOf, tellMoment, type World } from '../world.ts';
 
 interface Stage {
   readonly applied: RangeState;
@@ -16,7 +16,7 @@ interface Stage {
 /** The last stage of each replica in one run. */
 const newStages = (): WeakMap<Partition, Stage> => new WeakMap();
 
-export function noteStage(world: World, life: Life, partition: Partition): void {
+export function noteStage(world: World, nodeProcess: NodeProcess, partition: Partition): void {
   const { id: partitionId, ranging } = partition;
   const { applied, isChanging, sinceIndex } = ranging;
   const stored = storedVersion(partition);
@@ -25,17 +25,17 @@ export function noteStage(world: World, life: Life, partition: Partition): void 
   if (former?.applied === applied && former.isChanging === isChanging && former.stored === stored)
     return;
   stages.set(partition, { applied, isChanging, stored });
-  const where = { nodeId: life.seat.nodeId, partitionId };
+  const where = { nodeId: nodeProcess.host.nodeId, partitionId };
   world.log.note('range', where, { ...applied, sinceIndex, isChanging, stored });
   if (former === undefined) return;
-  const tell = (moment: FaultPoint): void => tellMoment(world, moment, partitionId, life);
+  const tell = (moment: FaultPoint): void => tellMoment(world, moment, partitionId, nodeProcess);
   if (isChanging && !former.isChanging) tell('stepBegun');
   if (stored > former.stored) tell('stepStored');
   if (applied.isEmptied !== former.applied.isEmptied) {
     world.coverage[applied.isEmptied ? 'replicaReleased' : 'releasedCameBack'] += 1;
     tell('released');
   } else if (applied.version > former.applied.version) {
-    const isSkipped = life.restoredIndexes.get(partitionId) === sinceIndex;
+    const isSkipped = nodeProcess.restoredIndexes.get(partitionId) === sinceIndex;
     if (isSkipped) noteSkipped(world, partition);
     tell(applied.sealedFor === undefined ? 'stepApplied' : 'sealed');
   }

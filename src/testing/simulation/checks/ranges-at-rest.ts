@@ -7,42 +7,46 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import { isMember } from '../../../raft/membership.ts';
 import { ownerOfHash } from '../records/names.ts';
 import {
-  type Life,
   leaderOf,
-  openLives,
+  type NodeProcess,
+  openProcesses,
   raftOf,
   rangesOf,
-  type Unrest,
+  type Unsettled,
   type World,
 } from '../world.ts';
-import { placementUnrest } from './placement.ts';
+import { unsettledPlacement } from './placement.ts';
 import { countsIn } from './tally.ts';
 
 /** Describes the first thing that has not settled yet. Called once every partition has a leader. */
-export function rangesUnrest(world: World): Unrest | undefined {
+export function unsettledRanges(world: World): Unsettled | undefined {
   const { map, names, callCount } = rangesOf(world);
   if (names !== undefined && !(map.machines.includes('even') && map.machines.includes('odd')))
     return { partitionId: 0, what: 'a machine has no partitions' };
   for (const { kind, sourceId, targetId, phase } of map.changes)
     return { partitionId: targetId, what: `the ${kind} of ${sourceId} is ${phase}` };
   if (callCount > 0) return { partitionId: 0, what: 'a change of the partitions has no answer' };
-  for (const life of openLives(world)) {
-    const { nodeId } = life.seat;
-    if (life.host?.cluster.map.version !== map.version)
+  for (const nodeProcess of openProcesses(world)) {
+    const { nodeId } = nodeProcess.host;
+    if (nodeProcess.layers?.cluster.map.version !== map.version)
       return { partitionId: 0, what: `${nodeId} lacks version ${map.version} of the map` };
     for (let partitionId = 1; partitionId < map.nextPartitionId; partitionId++) {
-      const what = replicaUnrest(world, life, partitionId);
+      const what = unsettledReplica(world, nodeProcess, partitionId);
       if (what !== undefined) return { partitionId, what: `${nodeId} ${what}` };
     }
   }
-  return placementUnrest(world);
+  return unsettledPlacement(world);
 }
 
-function replicaUnrest(world: World, life: Life, partitionId: PartitionId): string | undefined {
+function unsettledReplica(
+  world: World,
+  nodeProcess: NodeProcess,
+  partitionId: PartitionId,
+): string | undefined {
   const { map, counts, keylessCounts } = rangesOf(world);
-  const partition = life.host?.replicas.partitions.get(partitionId);
+  const partition = nodeProcess.layers?.replicas.partitions.get(partitionId);
   const members = raftOf(leaderOf(world, partitionId), partitionId)?.confState;
-  const found = countsIn(life.machines.get(partitionId)?.tally?.counts ?? new Map());
+  const found = countsIn(nodeProcess.machines.get(partitionId)?.tally?.counts ?? new Map());
   if (partition !== undefined && isRetired(map, partitionId))
     return 'keeps a partition that has left the map';
   if (partition !== undefined && members !== undefined && isMember(members, partition.raft.id)) {

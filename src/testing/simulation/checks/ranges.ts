@@ -18,19 +18,19 @@ import type { CommittedEntry } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { nameOfHash, ownerOfHash } from '../records/names.ts';
 import { ViolationError } from '../records/violation.ts';
-import { type Life, rangesOf, tellMoment, type World } from '../world.ts';
+import { type NodeProcess, rangesOf, tellMoment, type World } from '../world.ts';
 import type { Count } from './tally.ts';
 
 /** Maps are immutable, so each map is compared only once. */
 const newCheckedMaps = (): WeakSet<PartitionMap> => new WeakSet();
 
 /** Checks the map that a node routes by, and the map in its replica of partition 0. */
-export function checkMaps(world: World, life: Life): void {
-  const { host, seat } = life;
-  if (host === undefined) return;
+export function checkMaps(world: World, nodeProcess: NodeProcess): void {
+  const { layers, host } = nodeProcess;
+  if (layers === undefined) return;
   const ranges = rangesOf(world);
   const checkedMaps = partOf(world, newCheckedMaps);
-  for (const map of [host.control.system.state.map, host.cluster.map]) {
+  for (const map of [layers.control.system.state.map, layers.cluster.map]) {
     if (checkedMaps.has(map)) continue;
     checkedMaps.add(map);
     const known = ranges.maps.get(map.version) ?? map;
@@ -39,14 +39,14 @@ export function checkMaps(world: World, life: Life): void {
     if (broken !== undefined)
       world.violation ??= new ViolationError(
         'Every key has exactly one owner at every version of the map, the same on all nodes',
-        `version ${map.version} on ${seat.nodeId} breaks this: ${broken}`,
+        `version ${map.version} on ${host.nodeId} breaks this: ${broken}`,
         0,
       );
-    if (map.version > ranges.map.version) followMap(world, life, map);
+    if (map.version > ranges.map.version) followMap(world, nodeProcess, map);
   }
 }
 
-function followMap(world: World, life: Life, map: PartitionMap): void {
+function followMap(world: World, nodeProcess: NodeProcess, map: PartitionMap): void {
   const { coverage } = world;
   const ranges = rangesOf(world);
   const former = ranges.map;
@@ -55,7 +55,11 @@ function followMap(world: World, life: Life, map: PartitionMap): void {
   const changes = map.changes.map(
     ({ kind, sourceId, targetId, phase }) => `${kind} ${sourceId} to ${targetId} ${phase}`,
   );
-  world.log.note('map', { nodeId: life.seat.nodeId }, { version: map.version, owners, changes });
+  world.log.note(
+    'map',
+    { nodeId: nodeProcess.host.nodeId },
+    { version: map.version, owners, changes },
+  );
   for (const { partitionId, origin, range } of map.entries.values()) {
     if (origin.kind !== 'created' || range !== undefined || former.entries.has(partitionId))
       continue;
@@ -76,30 +80,30 @@ function followMap(world: World, life: Life, map: PartitionMap): void {
   for (const change of map.changes) {
     if (ranges.changes.get(change.version)?.phase === change.phase) continue;
     ranges.changes.set(change.version, change);
-    tellMoment(world, 'phaseBegun', change.targetId, life);
+    tellMoment(world, 'phaseBegun', change.targetId, nodeProcess);
   }
 }
 
 /** Checks an applied entry, which the replica's state counts as write `count` of `hash`. */
 export function checkCounted(
   world: World,
-  life: Life,
+  nodeProcess: NodeProcess,
   entry: CommittedEntry,
   { hash, count }: Count,
 ): void {
   const { partitionId, index } = entry;
   const ranges = rangesOf(world);
-  const name = life.machineNames.get(partitionId);
+  const name = nodeProcess.machineNames.get(partitionId);
   if (ranges.names && !ranges.keylessCounts.has(partitionId) && name !== nameOfHash(hash))
     world.violation ??= new ViolationError(
       'An entry is applied by the machine of its key',
-      `${life.seat.nodeId} gave entry ${index}, of hash ${hash}, to the machine ${name}`,
+      `${nodeProcess.host.nodeId} gave entry ${index}, of hash ${hash}, to the machine ${name}`,
       partitionId,
     );
   let ordinal = ranges.ordinals.get(`${partitionId} ${index}`);
   if (ordinal === undefined) {
     const counts = ranges.keylessCounts.get(partitionId) ?? ranges.counts;
-    if (counts === ranges.counts) checkOwner(world, life, entry, hash);
+    if (counts === ranges.counts) checkOwner(world, nodeProcess, entry, hash);
     ordinal = (counts.get(hash) ?? 0) + 1;
     counts.set(hash, ordinal);
     ranges.ordinals.set(`${partitionId} ${index}`, ordinal);
@@ -107,7 +111,7 @@ export function checkCounted(
   if (count === ordinal) return;
   world.violation ??= new ViolationError(
     'A write is applied to a state that has every earlier write of its key, once',
-    `entry ${index} is write ${ordinal} of hash ${hash}, and ${life.seat.nodeId} had ${count - 1}`,
+    `entry ${index} is write ${ordinal} of hash ${hash}, and ${nodeProcess.host.nodeId} had ${count - 1}`,
     partitionId,
   );
 }
@@ -115,18 +119,18 @@ export function checkCounted(
 /** Called when the first replica applies the entry, so the newest map is the one in force. */
 function checkOwner(
   world: World,
-  { host }: Life,
+  { layers }: NodeProcess,
   { partitionId, index }: CommittedEntry,
   hash: number,
 ): void {
   const ranges = rangesOf(world);
   const change = changeOf(ranges.map, partitionId);
   // A partition that has given its change up owns its former keys, before the map says so.
-  const isGivenUp = host && change && skipOfChange(host.replicas, partitionId, change.version);
+  const isGivenUp = layers && change && skipOfChange(layers.replicas, partitionId, change.version);
   const map = (isGivenUp && ranges.maps.get(change.version)) || ranges.map;
   const ownerId = ownerOfHash({ ...ranges, map }, hash);
   const version = map.entries.get(partitionId)?.rangeVersion;
-  const applied = host?.replicas.partitions.get(partitionId)?.ranging.applied.version ?? version;
+  const applied = layers?.replicas.partitions.get(partitionId)?.ranging.applied.version ?? version;
   if (ownerId === partitionId && applied === version) return;
   world.violation ??= new ViolationError(
     'An entry is applied only by the partition that owns its key at that place',
@@ -136,18 +140,22 @@ function checkOwner(
 }
 
 /** Called when the source of a split deletes the range that it has handed over. */
-export function checkForgetting(world: World, { host, seat }: Life, sourceId: PartitionId): void {
+export function checkForgetting(
+  world: World,
+  { layers, host }: NodeProcess,
+  sourceId: PartitionId,
+): void {
   const { map, changes } = rangesOf(world);
-  world.coverage[host === undefined ? 'splitAtRestart' : 'splitSeeded'] += 1;
-  const applied = host?.replicas.partitions.get(sourceId)?.ranging.applied.version ?? Infinity;
+  world.coverage[layers === undefined ? 'splitAtRestart' : 'splitSeeded'] += 1;
+  const applied = layers?.replicas.partitions.get(sourceId)?.ranging.applied.version ?? Infinity;
   const split = [...changes.values()].find(
     (each) => each.kind === 'split' && each.sourceId === sourceId && each.version > applied,
   );
   if (split === undefined || isRetired(map, split.targetId)) return;
-  if ((seat.durable.partitions.get(split.targetId)?.base.index ?? 0) > 0) return;
+  if ((host.durable.partitions.get(split.targetId)?.base.index ?? 0) > 0) return;
   world.violation ??= new ViolationError(
     'The target of a split is on disk before its source forgets the range',
-    `${seat.nodeId} has stored no state of partition ${split.targetId}`,
+    `${host.nodeId} has stored no state of partition ${split.targetId}`,
     sourceId,
   );
 }
@@ -156,16 +164,16 @@ export function checkForgetting(world: World, { host, seat }: Life, sourceId: Pa
  * Until the merged state is stored, a restart applies the merge again and needs the source.
  * @throws ViolationError
  */
-export function checkSourceKept(world: World, { seat }: Life, target: Partition): void {
+export function checkSourceKept(world: World, { host }: NodeProcess, target: Partition): void {
   const { version } = target.ranging.applied;
   if (storedVersion(target) >= version) return;
   const change = rangesOf(world).changes.get(version);
   if (change?.kind !== 'merge' || change.targetId !== target.id) return;
   // What remains of a deleted partition is a base without members.
-  if (seat.durable.partitions.get(change.sourceId)?.base.confState.voters.length !== 0) return;
+  if (host.durable.partitions.get(change.sourceId)?.base.confState.voters.length !== 0) return;
   throw new ViolationError(
     'The source of a merge is kept until the target beside it has stored the merged state',
-    `${seat.nodeId} has deleted partition ${change.sourceId}`,
+    `${host.nodeId} has deleted partition ${change.sourceId}`,
     target.id,
   );
 }
@@ -175,9 +183,9 @@ export function checkSourceKept(world: World, { seat }: Life, target: Partition)
  * log.
  * @throws ViolationError
  */
-export function checkSplitKept(world: World, { seat }: Life, target: Partition): void {
+export function checkSplitKept(world: World, { host }: NodeProcess, target: Partition): void {
   if (!isBorrowed(target.storage.durableBase)) return;
-  const { partitions } = seat.durable;
+  const { partitions } = host.durable;
   const base = partitions.get(target.id)?.base;
   const descriptor = descriptorOf(base?.data);
   const split = rangesOf(world).changes.get(descriptor?.range?.version ?? 0);
@@ -186,7 +194,7 @@ export function checkSplitKept(world: World, { seat }: Life, target: Partition):
   if (source.base.index < base.index && base.index <= source.hardState.commitIndex) return;
   throw new ViolationError(
     'A borrowed base has its split on the same disk, committed and above the base of the source',
-    `the split is entry ${base.index}; ${seat.nodeId} would apply ${source.base.index + 1} to ${source.hardState.commitIndex}`,
+    `the split is entry ${base.index}; ${host.nodeId} would apply ${source.base.index + 1} to ${source.hardState.commitIndex}`,
     target.id,
   );
 }

@@ -4,27 +4,35 @@
 
 import type { Partition } from '../../../node/replica/state/partition.ts';
 import { ViolationError } from '../records/violation.ts';
-import type { Life, World } from '../world.ts';
+import type { NodeProcess, World } from '../world.ts';
 
 /** Called after every step. @throws ViolationError */
-export function checkSleep({ coverage }: World, life: Life, { id, quiet }: Partition): void {
+export function checkSleep(
+  { coverage }: World,
+  nodeProcess: NodeProcess,
+  { id, quiet }: Partition,
+): void {
   const { sleep } = quiet;
   if (sleep === undefined) {
-    if (life.sleepers.delete(id)) coverage.replicaWoken += 1;
+    if (nodeProcess.sleepers.delete(id)) coverage.replicaWoken += 1;
     return;
   }
-  life.sleepers.add(id);
+  nodeProcess.sleepers.add(id);
   const lost = sleep.partners.find(({ state }) => state !== 'up');
   if (lost === undefined) return;
   throw new ViolationError(
     'A replica sleeps only while its node hears those that it relies on',
-    `${life.seat.nodeId} sleeps without ${lost.peer}`,
+    `${nodeProcess.host.nodeId} sleeps without ${lost.peer}`,
     id,
   );
 }
 
 /** Whether a healed replica has yet to fall asleep. Only runs with lulls wait for sleep. */
-export function isSleepless({ settings }: World, { host }: Life, partitionId: number): boolean {
+export function isSleepless(
+  { settings }: World,
+  { layers }: NodeProcess,
+  partitionId: number,
+): boolean {
   if (partitionId === 0 || (settings.profile.weights.lull ?? 0) === 0) return false;
-  return host?.replicas.partitions.get(partitionId)?.quiet.sleep === undefined;
+  return layers?.replicas.partitions.get(partitionId)?.quiet.sleep === undefined;
 }

@@ -39,7 +39,7 @@ const stateCodec = record<{ readonly rows: readonly Count[]; readonly state: Uin
 
 export function newTally(world: World, inner: StateMachine, listeners: TallyListeners): Tally {
   const ranges = rangesOf(world);
-  const play = world.play?.hasMachine ? world.play : undefined;
+  const activeModel = world.activeModel?.hasMachine ? world.activeModel : undefined;
   const counts: Counts = new Map();
   let hasGivenRange = false;
 
@@ -64,8 +64,8 @@ export function newTally(world: World, inner: StateMachine, listeners: TallyList
         // A step of a service concerns all keys of its partition.
         if (entry.type === serviceStepType || isConsumerStep(entry)) continue;
         if (entry.type === messagesType) continue;
-        const key = play?.keyOf(entry);
-        if (play && key === undefined) continue;
+        const key = activeModel?.keyOf(entry);
+        if (activeModel && key === undefined) continue;
         const hash =
           key !== undefined
             ? hashOfKey(key, ranges.map.keyRouting)
@@ -109,7 +109,8 @@ export function newTally(world: World, inner: StateMachine, listeners: TallyList
       return inner.restoreRange?.(range, state, sourceIndex);
     },
     query(request) {
-      if (play) return must(inner.query?.(request), 'the machine of the model answers queries');
+      if (activeModel)
+        return must(inner.query?.(request), 'the machine of the model answers queries');
       const query = must(ranges.queries[decode(whole, request)], 'a client asked it');
       return encode(whole, ranges.answers.push(query(inner)) - 1);
     },

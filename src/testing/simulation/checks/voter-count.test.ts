@@ -26,7 +26,7 @@ function stage(phase = 'joiningAsVoter') {
   const peer = { isConnected: true, told: { generation: 6 } };
   const raft = { role: Role.leader as Role };
   const calls = new Map<number, object>();
-  const host = {
+  const layers = {
     settings: { nodeId: 'a', electionMs, clock: time },
     peers: { table: new Map([['c', peer]]), calls },
     replicas: { partitions: new Map([[0, { raft }]]) },
@@ -38,7 +38,7 @@ function stage(phase = 'joiningAsVoter') {
     settings: { electionMs },
     coverage: { votersLowered: 0 },
     safety: { nodeIdOf: (replicaId: number) => nodeIds[replicaId - 1] },
-    seats: new Map([['a', { life: { host } }]]),
+    hosts: new Map([['a', { nodeProcess: { layers } }]]),
     fleet: {
       roster: { members: [{ nodeId: 'c', replicaId: 3, phase }] },
       wishes: new Map(nodeIds.map((nodeId) => [nodeId, { role: 'voter' }])),
@@ -48,7 +48,7 @@ function stage(phase = 'joiningAsVoter') {
   } as object as World;
   return {
     ...{ time, peer, raft, configuration },
-    step: () => noteSilence(world, host),
+    step: () => noteSilence(world, layers),
     ask: () => calls.set(1, { peer: 'c', wait: { deadlineMs: time.nowMs + electionMs } }),
     takeVote: () => {
       noteWishes(world);

@@ -10,7 +10,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import { votersOf } from '../../../raft/membership.ts';
 import { type ConfState, Role } from '../../../raft/types.ts';
 import { ViolationError } from '../records/violation.ts';
-import { fleetOf, openLives, type World } from '../world.ts';
+import { fleetOf, openProcesses, type World } from '../world.ts';
 
 /** Election timeouts for which a call that has ended may still have an effect. */
 const aftermathElections = 20;
@@ -19,7 +19,8 @@ const aftermathElections = 20;
 export function noteWishes(world: World): void {
   const { wishes, unwantedAtMs, targetCounts, configurations } = fleetOf(world);
   // A paused process makes no steps, while its calls run out of time.
-  for (const { host } of openLives(world)) if (host !== undefined) noteSilence(world, host);
+  for (const { layers } of openProcesses(world))
+    if (layers !== undefined) noteSilence(world, layers);
   for (const [nodeId, { role, order, isContested, mayBeRemoved }] of wishes) {
     if (role !== 'voter' || order !== undefined || isContested || mayBeRemoved)
       unwantedAtMs.set(nodeId, world.time.monotonicMs());
@@ -35,7 +36,7 @@ export function noteWishes(world: World): void {
 /**
  * The balancer takes back the votes of a node that falls silent before its join is complete. Notes
  * such a node: the leader of partition 0 has no connection to it, or a call to it is about to run
- * out of time. Called after every step of `host`.
+ * out of time. Called after every step of `layers`.
  */
 export function noteSilence(world: World, { peers, replicas, settings }: Layers): void {
   const { roster, configurations, unwantedAtMs } = fleetOf(world);

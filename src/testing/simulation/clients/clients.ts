@@ -26,9 +26,9 @@ import { partitionRecord } from '../records/safety.ts';
 import { callUsers, ViolationError } from '../records/violation.ts';
 import {
   failRun,
-  type Life,
+  type NodeProcess,
   notTyped,
-  openLives,
+  openProcesses,
   type Rush,
   raftOf,
   type World,
@@ -197,8 +197,12 @@ async function write(
   const writes = operation.kind === 'batch' ? operation.writes : [operation];
   const inputs: ProposalInput[] = writes.map(({ type, data }) => ({ type, data }));
   const calledAt = world.nextMoment++;
-  const outcome = await attempt(world, { ...turn, way }, (node, options, life) =>
-    writeBy(world, { way, node, life, options }, operation.kind === 'batch' ? inputs : operation),
+  const outcome = await attempt(world, { ...turn, way }, (node, options, nodeProcess) =>
+    writeBy(
+      world,
+      { way, node, nodeProcess, options },
+      operation.kind === 'batch' ? inputs : operation,
+    ),
   );
   const { partitionId } = outcome.kind === 'done' ? outcome.value : way;
   const contents = inputs.map(({ type, data }) => contentOf(type, data));
@@ -262,7 +266,7 @@ function noteRead(
   const { machine, operation } = seen;
   const name = `the read ${shown(operation.input)}`;
   const run = (each: StateMachine): unknown => operation.output(each);
-  for (const { machines } of openLives(world))
+  for (const { machines } of openProcesses(world))
     for (const [partitionId, { inner, place }] of machines)
       if (inner === machine) clients.reads.push({ name, run, partitionId, index: place.index });
 }
@@ -272,13 +276,13 @@ async function read(world: World, clients: Clients, turn: Turn<AnyRead>): Promis
   const { consistency = 'linearizable' } = operation;
   const way = drawWay(world, turn.random, operation);
   const calledAt = world.nextMoment++;
-  const outcome = await attempt(world, { ...turn, way }, async (node, options, life) => {
-    const visit = { way, node, life, options: { ...options, consistency } };
+  const outcome = await attempt(world, { ...turn, way }, async (node, options, nodeProcess) => {
+    const visit = { way, node, nodeProcess, options: { ...options, consistency } };
     const reading = await readBy(world, visit, (machine) => {
       noteRead(world, clients, { machine, operation });
       return callUsers('the output of a read', () => operation.output(machine));
     });
-    const role = raftOf(life, reading.partitionId)?.role;
+    const role = raftOf(nodeProcess, reading.partitionId)?.role;
     return { ...reading, isFollower: role !== Role.leader };
   });
   if (outcome.kind !== 'done') return;
@@ -308,16 +312,17 @@ interface CallOptions {
 async function attempt<Value>(
   world: World,
   { random, home, isHomeOnly, way }: Turn<unknown> & { readonly way: Way },
-  call: (node: KommanderNode, options: CallOptions, life: Life) => Promise<Value>,
+  call: (node: KommanderNode, options: CallOptions, nodeProcess: NodeProcess) => Promise<Value>,
 ): Promise<ClientOutcome<Value>> {
   let outcome: ClientOutcome<Value> = { kind: 'noEffect', code: 'no node', retryable: true };
   for (let count = 0; count < attemptsMax; count++) {
-    const lives = openLives(world);
-    if (lives.length > 0) {
+    const processes = openProcesses(world);
+    if (processes.length > 0) {
       const isAtHome = isHomeOnly === true || random.below(10) < 6;
-      const homeLife = isAtHome ? world.seats.get(home)?.life : undefined;
-      const life = homeLife?.host === undefined ? oneOf(random, lives) : homeLife;
-      outcome = await callOnce(world, random, life, call);
+      const homeProcess = isAtHome ? world.hosts.get(home)?.nodeProcess : undefined;
+      const nodeProcess =
+        homeProcess?.layers === undefined ? oneOf(random, processes) : homeProcess;
+      outcome = await callOnce(world, random, nodeProcess, call);
       if (outcome.kind !== 'noEffect') return outcome;
       noteRefusal(world, way, outcome.code);
       if (!outcome.retryable) return outcome;
@@ -339,8 +344,8 @@ function noteRefusal(world: World, way: Way, code: string): void {
 function callOnce<Value>(
   world: World,
   random: Random,
-  life: Life,
-  call: (node: KommanderNode, options: CallOptions, life: Life) => Promise<Value>,
+  nodeProcess: NodeProcess,
+  call: (node: KommanderNode, options: CallOptions, nodeProcess: NodeProcess) => Promise<Value>,
 ): Promise<ClientOutcome<Value>> {
   const timeoutMs = 1 + random.below(oneOf(random, [100, 1_000, 4_000]));
   const abort = random.below(50) === 0 ? new AbortController() : undefined;
@@ -349,18 +354,18 @@ function callOnce<Value>(
   return new Promise((resolve, reject) => {
     // The request may wait in the socket of a paused process, or be lost with a process that dies.
     const gone: ClientOutcome<Value> = { kind: 'unknown' };
-    life.end.then(() => resolve(gone), reject);
+    nodeProcess.end.then(() => resolve(gone), reject);
     const deadline = world.time.setTimer(timeoutMs + graceMs, () => resolve(gone));
     const answered = (outcome: ClientOutcome<Value>): void => {
       deadline.cancel();
       resolve(outcome);
     };
-    life.clock.input(() => {
-      const { node } = life;
+    nodeProcess.clock.input(() => {
+      const { node } = nodeProcess;
       if (node === undefined) return;
-      if (abort !== undefined) life.clock.setTimer(abortMs, () => abort.abort());
-      const watch = watchAnswer(world, life, timeoutMs, reject);
-      call(node, options, life).then(
+      if (abort !== undefined) nodeProcess.clock.setTimer(abortMs, () => abort.abort());
+      const watch = watchAnswer(world, nodeProcess, timeoutMs, reject);
+      call(node, options, nodeProcess).then(
         (value) => {
           watch.isAnswered = true;
           answered({ kind: 'done', value });
@@ -368,7 +373,7 @@ function callOnce<Value>(
         (error: unknown) => {
           watch.isAnswered = true;
           if (error instanceof ViolationError) reject(error);
-          else if (life.clock.isDead) resolve(gone);
+          else if (nodeProcess.clock.isDead) resolve(gone);
           else if (!isKommanderError(error)) reject(notTyped(error));
           else if (workloadErrors.has(error.code)) reject(notTaken(error.message));
           else if (error.mayHaveCommitted) answered(gone);
@@ -396,7 +401,7 @@ const answerLooksMax = 4;
 /** A process that runs must answer in time, whatever happens around it. */
 function watchAnswer(
   world: World,
-  life: Life,
+  nodeProcess: NodeProcess,
   timeoutMs: number,
   broken: (error: ViolationError) => void,
 ): { isAnswered: boolean } {
@@ -405,13 +410,13 @@ function watchAnswer(
   const look = (looksLeft: number): void => {
     if (watch.isAnswered) return;
     if (looksLeft > 0) {
-      life.clock.setTimer(laterMs, () => look(looksLeft - 1));
+      nodeProcess.clock.setTimer(laterMs, () => look(looksLeft - 1));
       return;
     }
-    const what = `${life.seat.nodeId} has not, long after ${timeoutMs} ms`;
+    const what = `${nodeProcess.host.nodeId} has not, long after ${timeoutMs} ms`;
     broken(new ViolationError('Every caller gets an answer within its time', what));
   };
-  life.clock.setTimer(timeoutMs, () => look(answerLooksMax));
+  nodeProcess.clock.setTimer(timeoutMs, () => look(answerLooksMax));
   return watch;
 }
 

@@ -16,7 +16,7 @@ import { oneOf, type SimulatedAddress } from '../plan/options.ts';
 import { contentOf } from '../records/applied-order.ts';
 import { type MachineName, nameOfHash, ownerOfHash } from '../records/names.ts';
 import { keylessIds } from '../records/ranges.ts';
-import { type Life, rangesOf, type World } from '../world.ts';
+import { type NodeProcess, rangesOf, type World } from '../world.ts';
 
 export interface Way {
   /**
@@ -38,7 +38,7 @@ export interface Way {
 interface Visit<Options> {
   readonly way: Way;
   readonly node: KommanderNode;
-  readonly life: Life;
+  readonly nodeProcess: NodeProcess;
   readonly options: Options;
 }
 
@@ -69,23 +69,23 @@ export function drawWay(world: World, random: Random, address: SimulatedAddress)
 
 export async function writeBy(
   world: World,
-  { way, node, life, options }: Visit<WaitOptions>,
+  { way, node, nodeProcess, options }: Visit<WaitOptions>,
   given: ProposalInput | readonly ProposalInput[],
 ): Promise<RoutedCommit> {
   const { ranges, coverage } = world;
   for (const { type, data } of [given].flat())
     ranges?.hashes.set(contentOf(type, data), hashOfKey(way.key, ranges.map.keyRouting));
   if (way.kind === 'route' || way.kind === 'query') {
-    const route = routeOf(way, node, life);
-    const firstId = life.named === undefined ? route.partitionId : way.partitionId;
+    const route = routeOf(way, node, nodeProcess);
+    const firstId = nodeProcess.named === undefined ? route.partitionId : way.partitionId;
     const commit = await ('type' in given
       ? route.replicate(given.type, given.data, options)
       : route.replicate(given, options));
     if (commit.partitionId !== firstId) coverage.writeRerouted += 1;
-    if (lacksReplica(life, commit.partitionId)) coverage.writeWithoutReplica += 1;
+    if (lacksReplica(nodeProcess, commit.partitionId)) coverage.writeWithoutReplica += 1;
     return commit;
   }
-  const { partitionId, ...named } = addressOf(way, node, life);
+  const { partitionId, ...named } = addressOf(way, node, nodeProcess);
   const commit = await ('type' in given
     ? node.replicate(partitionId, given.type, given.data, { ...options, ...named })
     : node.replicate(partitionId, given, { ...options, ...named }));
@@ -100,42 +100,42 @@ export interface ReadOutput {
 
 export async function readBy(
   world: World,
-  { way, node, life, options }: Visit<ReadOptions>,
+  { way, node, nodeProcess, options }: Visit<ReadOptions>,
   look: (machine: StateMachine) => unknown,
 ): Promise<ReadOutput> {
   const readHere = (partitionId: PartitionId): ReadOutput => {
-    const watched = life.machines.get(partitionId);
+    const watched = nodeProcess.machines.get(partitionId);
     return { partitionId, output: watched && look(watched.inner) };
   };
   if (way.kind === 'query') {
     const { queries, answers } = rangesOf(world);
     const request = encode(whole, queries.push(look) - 1);
-    const { partitionId, answer } = await routeOf(way, node, life).query(request, options);
-    if (lacksReplica(life, partitionId)) world.coverage.queryWithoutReplica += 1;
+    const { partitionId, answer } = await routeOf(way, node, nodeProcess).query(request, options);
+    if (lacksReplica(nodeProcess, partitionId)) world.coverage.queryWithoutReplica += 1;
     return { partitionId, output: answers[decode(whole, answer)] };
   }
   if (way.kind === 'route') {
-    return routeOf(way, node, life).read(async (partitionId) => {
-      await sleep(life.clock, way.readerMs ?? 0);
+    return routeOf(way, node, nodeProcess).read(async (partitionId) => {
+      await sleep(nodeProcess.clock, way.readerMs ?? 0);
       return readHere(partitionId);
     }, options);
   }
-  const { partitionId, ...named } = addressOf(way, node, life);
+  const { partitionId, ...named } = addressOf(way, node, nodeProcess);
   await node.read(partitionId, { ...options, ...named });
   return readHere(partitionId);
 }
 
-function routeOf({ key, name }: Way, node: KommanderNode, { named }: Life): Route {
+function routeOf({ key, name }: Way, node: KommanderNode, { named }: NodeProcess): Route {
   return named && name ? node.route(key, named[name]) : node.route(key);
 }
 
-function addressOf(way: Way, node: KommanderNode, life: Life): SimulatedAddress {
+function addressOf(way: Way, node: KommanderNode, nodeProcess: NodeProcess): SimulatedAddress {
   const { kind, partitionId, key } = way;
   if (kind === 'guess') return { partitionId, key };
-  return { partitionId: kind === 'id' ? partitionId : routeOf(way, node, life).partitionId };
+  return { partitionId: kind === 'id' ? partitionId : routeOf(way, node, nodeProcess).partitionId };
 }
 
-function lacksReplica({ host }: Life, partitionId: PartitionId): boolean {
-  const partition = must(host, 'the node is open').replicas.partitions.get(partitionId);
+function lacksReplica({ layers }: NodeProcess, partitionId: PartitionId): boolean {
+  const partition = must(layers, 'the node is open').replicas.partitions.get(partitionId);
   return partition !== undefined && !hasReplica(partition);
 }

@@ -4,16 +4,16 @@
 import type { Random } from '../../../base/random.ts';
 import { skipElectionTimeout } from '../../../raft/raft.ts';
 import { oneOf } from '../plan/options.ts';
-import { restartLife } from '../processes/lives.ts';
-import { leaderOf, openLives, partitionIds, raftOf, type World } from '../world.ts';
+import { restartProcess } from '../processes/node-processes.ts';
+import { leaderOf, openProcesses, partitionIds, raftOf, type World } from '../world.ts';
 import { disturbLinks, pairsBetween, someMs, transfer } from './interventions.ts';
 
 export function desert(world: World, random: Random): void {
   const partitionId = oneOf(random, partitionIds(world));
   const leader = leaderOf(world, partitionId);
-  const others = openLives(world).filter((life) => life !== leader);
+  const others = openProcesses(world).filter((nodeProcess) => nodeProcess !== leader);
   if (leader === undefined || others.length === 0) return;
-  const { nodeId } = leader.seat;
+  const { nodeId } = leader.host;
   const pairs = pairsBetween(world, [nodeId]);
   const forMs = world.settings.electionMs + someMs(world, random);
   const way = oneOf(random, ['cut', 'pause', 'suspend', 'restart', 'transfer'] as const);
@@ -21,20 +21,20 @@ export function desert(world: World, random: Random): void {
   if (way === 'transfer') {
     const inbound = pairs.filter(([, to]) => to === nodeId);
     disturbLinks(world, inbound, 'silent', forMs);
-    transfer(world, leader, { partitionId, to: oneOf(random, others).seat.nodeId });
+    transfer(world, leader, { partitionId, to: oneOf(random, others).host.nodeId });
     return;
   }
   disturbLinks(world, pairs, 'cut', forMs);
   if (way === 'restart') {
-    for (const life of others) {
-      restartLife(world, life, 'power', 0);
+    for (const nodeProcess of others) {
+      restartProcess(world, nodeProcess, 'power', 0);
     }
     // One of the restarted nodes campaigns early, as a node with many partitions does after its
     // start.
-    const { seat } = oneOf(random, others);
+    const { host } = oneOf(random, others);
     world.time.setTimer(random.unit() * 0.2 * world.settings.electionMs, () => {
-      const raft = raftOf(seat.life, partitionId);
-      if (raft !== undefined) seat.life?.clock.input(() => skipElectionTimeout(raft));
+      const raft = raftOf(host.nodeProcess, partitionId);
+      if (raft !== undefined) host.nodeProcess?.clock.input(() => skipElectionTimeout(raft));
     });
   } else if (way !== 'cut') {
     leader.clock.pause({ isSuspended: way === 'suspend' });

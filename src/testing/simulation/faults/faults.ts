@@ -10,16 +10,16 @@ import { oneOf } from '../plan/options.ts';
 import type { PlannedFault } from '../plan/schedule.ts';
 import { type CrashKind, syncMsHealthy } from '../platform/disk.ts';
 import { healthyLink, type LinkQuality } from '../platform/network.ts';
-import { beginLater, emptySeat, endLife, restartLife } from '../processes/lives.ts';
+import { endProcess, restartProcess, startLater, wipeHost } from '../processes/node-processes.ts';
 import {
   checkTyped,
+  type Host,
+  hostOf,
   isSpared,
-  type Life,
   leaderOf,
+  type NodeProcess,
   partitionIds,
   raftOf,
-  type Seat,
-  seatOf,
   type World,
 } from '../world.ts';
 import { desert } from './desertion.ts';
@@ -54,9 +54,9 @@ export function powerLossBehindSplit(
 ): void {
   separate(world, random, nodeIds);
   for (const nodeId of nodeIds) {
-    const { life } = seatOf(world, nodeId);
-    if (life === undefined) continue;
-    restartLife(world, life, 'power', random.below(50));
+    const { nodeProcess } = hostOf(world, nodeId);
+    if (nodeProcess === undefined) continue;
+    restartProcess(world, nodeProcess, 'power', random.below(50));
   }
 }
 
@@ -78,7 +78,7 @@ const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void
   ambush,
   desert,
   stall: (world, random) =>
-    stall(world, random, someSeat(world, random), somePartition(world, random)),
+    stall(world, random, someHost(world, random), somePartition(world, random)),
 
   lull(world, random) {
     const nowMs = world.time.monotonicMs();
@@ -86,37 +86,42 @@ const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void
   },
 
   crash(world, random) {
-    const life = someLife(world, random);
-    if (life === undefined) return;
-    restartLife(world, life, random.below(2) === 0 ? 'kill' : 'power', downMs(world, random));
+    const nodeProcess = someProcess(world, random);
+    if (nodeProcess === undefined) return;
+    restartProcess(
+      world,
+      nodeProcess,
+      random.below(2) === 0 ? 'kill' : 'power',
+      downMs(world, random),
+    );
   },
 
   crashInWrite(world, random) {
-    const life = someLife(world, random);
-    if (life === undefined) return;
+    const nodeProcess = someProcess(world, random);
+    if (nodeProcess === undefined) return;
     const phase = oneOf(random, ['beforeWrite', 'beforeSync', 'beforeAnswer'] as const);
     const kind = random.below(3) === 0 ? 'kill' : 'power';
     const pauseMs = downMs(world, random);
-    life.seat.disk.crashInWrite(phase, () =>
-      dieSoon(world, life, { kind, pauseMs }, () => {
-        world.log.note('dies-in-write', { nodeId: life.seat.nodeId }, { phase });
+    nodeProcess.host.disk.crashInWrite(phase, () =>
+      dieSoon(world, nodeProcess, { kind, pauseMs }, () => {
+        world.log.note('dies-in-write', { nodeId: nodeProcess.host.nodeId }, { phase });
         world.coverage[crashStates[phase]] += 1;
       }),
     );
   },
 
   restart(world, random) {
-    const life = someLife(world, random);
-    if (life?.node === undefined) return;
-    const { node, seat } = life;
+    const nodeProcess = someProcess(world, random);
+    if (nodeProcess?.node === undefined) return;
+    const { node, host } = nodeProcess;
     const pauseMs = downMs(world, random);
     const end = (): void => {
-      if (seat.life === life) restartLife(world, life, 'kill', pauseMs);
+      if (host.nodeProcess === nodeProcess) restartProcess(world, nodeProcess, 'kill', pauseMs);
     };
-    life.clock.input(() => {
+    nodeProcess.clock.input(() => {
       node.close().then(end, (error: unknown) => {
         // The store did not close in time: its operator ends the process.
-        world.log.note('close-failed', { nodeId: seat.nodeId }, { error: String(error) });
+        world.log.note('close-failed', { nodeId: host.nodeId }, { error: String(error) });
         end();
       });
     });
@@ -172,60 +177,60 @@ const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void
   },
 
   pause(world, random) {
-    const life = someLife(world, random);
-    if (life === undefined) return;
-    life.clock.pause();
+    const nodeProcess = someProcess(world, random);
+    if (nodeProcess === undefined) return;
+    nodeProcess.clock.pause();
     world.time.setTimer(someMs(world, random), () => {
-      world.touched.add(life);
-      life.clock.resume();
+      world.touched.add(nodeProcess);
+      nodeProcess.clock.resume();
     });
   },
 
   wallJump(world, random) {
-    const life = someLife(world, random);
-    if (life === undefined) return;
+    const nodeProcess = someProcess(world, random);
+    if (nodeProcess === undefined) return;
     const byMs =
       (random.below(2) === 0 ? -1 : 1) * random.below(oneOf(random, [1_000, 40_000, 100_000]));
-    life.clock.jumpWall(byMs);
+    nodeProcess.clock.jumpWall(byMs);
     world.coverage.clockJumped += 1;
   },
 
   slowDisk(world, random) {
-    const { disk } = someSeat(world, random);
+    const { disk } = someHost(world, random);
     disk.syncMsMax = 1 + random.below(4 * world.settings.electionMs);
     world.time.setTimer(someMs(world, random), () => {
       disk.syncMsMax = syncMsHealthy;
     });
   },
 
-  fullDisk: (world, random) => fillDisk(world, random, someSeat(world, random)),
+  fullDisk: (world, random) => fillDisk(world, random, someHost(world, random)),
 
   failedSync(world, random) {
-    someSeat(world, random).disk.state = 'failing';
+    someHost(world, random).disk.state = 'failing';
   },
 
   damage(world, random) {
-    const seat = seatToLose(world, random);
-    if (seat === undefined) return;
-    if (seat.life !== undefined) endLife(world, seat.life, 'kill');
-    if (seat.disk.tryDamage()) seat.expected = 'damaged';
-    beginLater(world, seat, downMs(world, random));
+    const host = hostToLose(world, random);
+    if (host === undefined) return;
+    if (host.nodeProcess !== undefined) endProcess(world, host.nodeProcess, 'kill');
+    if (host.disk.tryDamage()) host.expected = 'damaged';
+    startLater(world, host, downMs(world, random));
   },
 
   wipe(world, random) {
-    const seat = seatToLose(world, random);
-    if (seat === undefined) return;
-    if (seat.life !== undefined) endLife(world, seat.life, 'power');
-    emptySeat(world, seat, random);
-    beginLater(world, seat, downMs(world, random));
+    const host = hostToLose(world, random);
+    if (host === undefined) return;
+    if (host.nodeProcess !== undefined) endProcess(world, host.nodeProcess, 'power');
+    wipeHost(world, host, random);
+    startLater(world, host, downMs(world, random));
   },
 
   rollBack(world, random) {
-    const seat = seatToLose(world, random);
-    if (seat?.life === undefined) return;
-    endLife(world, seat.life, random.below(2) === 0 ? 'kill' : 'power');
-    const image = takeImage(seat);
-    beginLater(world, seat, downMs(world, random));
+    const host = hostToLose(world, random);
+    if (host?.nodeProcess === undefined) return;
+    endProcess(world, host.nodeProcess, random.below(2) === 0 ? 'kill' : 'power');
+    const image = takeImage(host);
+    startLater(world, host, downMs(world, random));
     const pauseMs = downMs(world, random);
     world.time.setTimer(someMs(world, random), () => restoreWhenKnown(world, image, pauseMs));
   },
@@ -236,21 +241,28 @@ const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void
       poll(world, () => tryTransferToCatchingUp(world, partitionId));
       return;
     }
-    const life = leaderOrAny(world, random, partitionId);
-    if (life === undefined) return;
-    const behind = random.below(2) === 0 ? furthestBehind(world, life, partitionId) : undefined;
-    transfer(world, life, { partitionId, to: behind ?? oneOf(random, world.settings.nodeIds) });
+    const nodeProcess = leaderOrAny(world, random, partitionId);
+    if (nodeProcess === undefined) return;
+    const behind =
+      random.below(2) === 0 ? furthestBehind(world, nodeProcess, partitionId) : undefined;
+    transfer(world, nodeProcess, {
+      partitionId,
+      to: behind ?? oneOf(random, world.settings.nodeIds),
+    });
   },
 
   forgetLeader(world, random) {
-    const life = someLife(world, random);
-    if (life === undefined) return;
+    const nodeProcess = someProcess(world, random);
+    if (nodeProcess === undefined) return;
     const partitionId = somePartition(world, random);
-    life.clock.input(() => {
-      if (life.host?.node.state !== 'running' || !life.host.replicas.partitions.has(partitionId))
+    nodeProcess.clock.input(() => {
+      if (
+        nodeProcess.layers?.node.state !== 'running' ||
+        !nodeProcess.layers.replicas.partitions.has(partitionId)
+      )
         return;
-      if (life.node?.leaderOf(partitionId) === undefined) return;
-      life.node.forgetLeader(partitionId);
+      if (nodeProcess.node?.leaderOf(partitionId) === undefined) return;
+      nodeProcess.node.forgetLeader(partitionId);
       world.coverage.leaderForgotten += 1;
     });
   },
@@ -263,10 +275,10 @@ const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void
 
   checkpoint(world, random) {
     const partitionId = somePartition(world, random);
-    const life = leaderOrAny(world, random, partitionId);
-    const holder = random.below(2) === 0 ? someLife(world, random) : undefined;
+    const nodeProcess = leaderOrAny(world, random, partitionId);
+    const holder = random.below(2) === 0 ? someProcess(world, random) : undefined;
     if (holder !== undefined) holdForAWhile(world, random, holder, partitionId);
-    if (life !== undefined) askForCheckpoint(world, life, partitionId);
+    if (nodeProcess !== undefined) askForCheckpoint(world, nodeProcess, partitionId);
   },
 
   crashInMachine(world, random) {
@@ -274,8 +286,8 @@ const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void
     const stepsBefore = work === 'apply' ? random.below(20) : random.below(3);
     const kind = random.below(3) === 0 ? 'kill' : 'power';
     const pauseMs = downMs(world, random);
-    const die = (life: Life): void =>
-      dieSoon(world, life, { kind, pauseMs }, () => world.coverage[crashStates[work]]++);
+    const die = (nodeProcess: NodeProcess): void =>
+      dieSoon(world, nodeProcess, { kind, pauseMs }, () => world.coverage[crashStates[work]]++);
     world.machineTroubles.push({ work, fate: 'dies', stepsBefore, die });
   },
 
@@ -304,10 +316,15 @@ const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void
     world.time.setTimer(awayMs, () => {
       setAllLinks(world, away, 'up');
       if (isSpared(world)) return;
-      for (const seat of world.seats.values()) {
-        const { life, nodeId } = seat;
-        if (life)
-          restartLife(world, life, 'power', late.includes(nodeId) ? lateMs : random.below(50));
+      for (const host of world.hosts.values()) {
+        const { nodeProcess, nodeId } = host;
+        if (nodeProcess)
+          restartProcess(
+            world,
+            nodeProcess,
+            'power',
+            late.includes(nodeId) ? lateMs : random.below(50),
+          );
       }
     });
   },
@@ -318,11 +335,11 @@ const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void
       poll(world, () => tryRotInTransfer(world));
       return;
     }
-    const seat = seatToLose(world, random);
-    if (seat === undefined) return;
-    if (when === 'down' && seat.life !== undefined)
-      restartLife(world, seat.life, 'kill', downMs(world, random));
-    tryRot(world, seat);
+    const host = hostToLose(world, random);
+    if (host === undefined) return;
+    if (when === 'down' && host.nodeProcess !== undefined)
+      restartProcess(world, host.nodeProcess, 'kill', downMs(world, random));
+    tryRot(world, host);
   },
 
   duel: (world, random) => duel(world, random, oneOf(random, partitionIds(world))),
@@ -344,25 +361,30 @@ const crashStates = {
 /** Ends a process in the next step, since the present step is a call of that process. */
 function dieSoon(
   world: World,
-  life: Life,
+  nodeProcess: NodeProcess,
   { kind, pauseMs }: { readonly kind: CrashKind; readonly pauseMs: number },
   onDeath: () => void,
 ): void {
   world.time.defer(() => {
-    if (life.seat.life !== life) return;
+    if (nodeProcess.host.nodeProcess !== nodeProcess) return;
     onDeath();
-    restartLife(world, life, kind, world.isOver ? 0 : pauseMs);
+    restartProcess(world, nodeProcess, kind, world.isOver ? 0 : pauseMs);
   });
 }
 
 /** Acts as a reader of the log, which holds a part of it, then a smaller part, and then nothing. */
-function holdForAWhile(world: World, random: Random, life: Life, partitionId: PartitionId): void {
+function holdForAWhile(
+  world: World,
+  random: Random,
+  nodeProcess: NodeProcess,
+  partitionId: PartitionId,
+): void {
   const forMs = someMs(world, random);
   const fraction = random.unit();
   const readCount = random.below(50);
   const attempt = (call: () => void): void => {
-    if (life.clock.isDead) return;
-    life.clock.input(() => {
+    if (nodeProcess.clock.isDead) return;
+    nodeProcess.clock.input(() => {
       try {
         call();
       } catch (error) {
@@ -371,13 +393,17 @@ function holdForAWhile(world: World, random: Random, life: Life, partitionId: Pa
     });
   };
   attempt(() => {
-    const log = raftOf(life, partitionId)?.log;
-    if (life.node === undefined || log === undefined) return;
+    const log = raftOf(nodeProcess, partitionId)?.log;
+    if (nodeProcess.node === undefined || log === undefined) return;
     const length = log.lastIndex - log.compactedIndex;
     const fromIndex = log.compactedIndex + 1 + Math.floor(fraction * length);
-    const hold = life.node.retain(partitionId, fromIndex, 'a simulated reader');
+    const hold = nodeProcess.node.retain(partitionId, fromIndex, 'a simulated reader');
     // A second reader is further ahead.
-    const other = life.node.retain(partitionId, fromIndex + readCount, 'another simulated reader');
+    const other = nodeProcess.node.retain(
+      partitionId,
+      fromIndex + readCount,
+      'another simulated reader',
+    );
     world.time.setTimer(forMs / 2, () => attempt(() => hold.moveTo(fromIndex + readCount)));
     world.time.setTimer(forMs, () => {
       attempt(() => other.release());
@@ -387,20 +413,24 @@ function holdForAWhile(world: World, random: Random, life: Life, partitionId: Pa
 }
 
 /** Draws a process, which may still be opening. */
-function someLife(world: World, random: Random): Life | undefined {
-  const lives = [...world.seats.values()].flatMap(({ life }) => life ?? []);
-  if (lives.length === 0) return undefined;
+function someProcess(world: World, random: Random): NodeProcess | undefined {
+  const processes = [...world.hosts.values()].flatMap(({ nodeProcess }) => nodeProcess ?? []);
+  if (processes.length === 0) return undefined;
   // Leaders are hit more often, because most rules concern them.
-  if (random.below(2) === 0) return oneOf(random, lives);
-  return leaderOf(world, somePartition(world, random)) ?? oneOf(random, lives);
+  if (random.below(2) === 0) return oneOf(random, processes);
+  return leaderOf(world, somePartition(world, random)) ?? oneOf(random, processes);
 }
 
-function someSeat(world: World, random: Random): Seat {
-  return seatOf(world, oneOf(random, world.settings.nodeIds));
+function someHost(world: World, random: Random): Host {
+  return hostOf(world, oneOf(random, world.settings.nodeIds));
 }
 
 /** The voter with the shortest matching log, which must catch up before it can take over. */
-function furthestBehind(world: World, leader: Life, partitionId: PartitionId): NodeId | undefined {
+function furthestBehind(
+  world: World,
+  leader: NodeProcess,
+  partitionId: PartitionId,
+): NodeId | undefined {
   const raft = raftOf(leader, partitionId);
   if (raft === undefined) return undefined;
   const matchOf = (id: ReplicaId): number => raft.progress.get(id)?.matchIndex ?? 0;
@@ -409,9 +439,13 @@ function furthestBehind(world: World, leader: Life, partitionId: PartitionId): N
   return first === undefined ? undefined : world.safety.nodeIdOf(first);
 }
 
-function leaderOrAny(world: World, random: Random, partitionId: PartitionId): Life | undefined {
+function leaderOrAny(
+  world: World,
+  random: Random,
+  partitionId: PartitionId,
+): NodeProcess | undefined {
   const leader = random.below(3) > 0 ? leaderOf(world, partitionId) : undefined;
-  return leader ?? someLife(world, random);
+  return leader ?? someProcess(world, random);
 }
 
 function downMs(world: World, random: Random): number {
@@ -419,9 +453,9 @@ function downMs(world: World, random: Random): number {
 }
 
 /** Draws a node; undefined if some partition would lose its quorum with that node's data. */
-function seatToLose(world: World, random: Random): Seat | undefined {
-  const seat = someSeat(world, random);
-  return isExpendable(world, seat) ? seat : undefined;
+function hostToLose(world: World, random: Random): Host | undefined {
+  const host = someHost(world, random);
+  return isExpendable(world, host) ? host : undefined;
 }
 
 function disturbQuality(world: World, random: Random, quality: LinkQuality): void {

@@ -8,10 +8,16 @@ import type { WantedRole } from '../../../cluster/wanted-members.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { FleetFaultKind } from '../plan/fault-kinds.ts';
 import { anyOf, oneOf, streamOf } from '../plan/options.ts';
-import { beginLater, beginLife, emptySeat, endLife, loseSeat } from '../processes/lives.ts';
+import {
+  endProcess,
+  loseHost,
+  startLater,
+  startProcess,
+  wipeHost,
+} from '../processes/node-processes.ts';
 import { storedCommitIndex } from '../records/durable-view.ts';
 import { isAnchor, type Order, setWish } from '../records/fleet.ts';
-import { endpointAt, fleetOf, type Seat, seatOf, type World } from '../world.ts';
+import { endpointAt, fleetOf, type Host, hostOf, type World } from '../world.ts';
 import { disturbLinks, pairsBetween, someMs } from './interventions.ts';
 
 const roles: readonly MemberRole[] = ['voter', 'voter', 'voter', 'learner', 'none'];
@@ -22,23 +28,23 @@ export const fleetChanges: Readonly<
   Record<FleetFaultKind, (world: World, random: Random) => void>
 > = {
   join(world, random) {
-    const seat = anyOf(random, spareSeats(world));
-    if (seat === undefined) return;
-    emptySeat(world, seat, random);
-    seat.expected = undefined;
-    seat.isLost = false;
-    if (random.below(2) === 0) moveSeat(world, random, seat);
-    fleetOf(world).entrances.set(seat.nodeId, oneOf(random, roles));
-    beginLife(world, seat);
+    const host = anyOf(random, spareHosts(world));
+    if (host === undefined) return;
+    wipeHost(world, host, random);
+    host.expected = undefined;
+    host.isLost = false;
+    if (random.below(2) === 0) moveHost(world, random, host);
+    fleetOf(world).entrances.set(host.nodeId, oneOf(random, roles));
+    startProcess(world, host);
   },
 
   remove(world, random) {
     const nodeId = anyOf(random, candidates(world, random));
     if (nodeId === undefined) return;
-    const seat = seatOf(world, nodeId);
-    const isGone = random.below(2) === 0 && mayLoseDisk(world, seat);
+    const host = hostOf(world, nodeId);
+    const isGone = random.below(2) === 0 && mayLoseDisk(world, host);
     const kind = isGone ? 'remove' : oneOf(random, ['remove', 'leave'] as const);
-    if (tryOrder(world, kind, { [nodeId]: 'removed' }) && isGone) loseSeat(world, seat);
+    if (tryOrder(world, kind, { [nodeId]: 'removed' }) && isGone) loseHost(world, host);
   },
 
   replace(world, random) {
@@ -68,45 +74,45 @@ export const fleetChanges: Readonly<
 
   startRemoved(world, random) {
     const { disks } = fleetOf(world);
-    const removed = spareSeats(world).filter((each) => disks.get(each.replicaId) === each.durable);
-    const seat = anyOf(random, removed);
-    if (seat === undefined) return;
-    seat.isLost = false;
-    beginLife(world, seat);
+    const removed = spareHosts(world).filter((each) => disks.get(each.replicaId) === each.durable);
+    const host = anyOf(random, removed);
+    if (host === undefined) return;
+    host.isLost = false;
+    startProcess(world, host);
   },
 
   loseDisk(world, random) {
     const { wishes, entrances, firstNodes } = fleetOf(world);
-    const seats = [...wishes.keys()].map((nodeId) => seatOf(world, nodeId));
-    const expendable = seats.filter((each) => mayLoseDisk(world, each));
-    const seat = anyOf(random, expendable);
-    if (seat === undefined) return;
-    if (seat.life !== undefined) endLife(world, seat.life, 'power');
-    emptySeat(world, seat, random);
-    seat.expected = 'readmission';
+    const hosts = [...wishes.keys()].map((nodeId) => hostOf(world, nodeId));
+    const expendable = hosts.filter((each) => mayLoseDisk(world, each));
+    const host = anyOf(random, expendable);
+    if (host === undefined) return;
+    if (host.nodeProcess !== undefined) endProcess(world, host.nodeProcess, 'power');
+    wipeHost(world, host, random);
+    host.expected = 'readmission';
     // Restarted with its first options, a single first member or a founder could form a second
     // cluster.
-    const mayStayListed = entrances.get(seat.nodeId) === 'listed' && firstNodes.length > 1;
-    if (!mayStayListed || random.below(3) === 0) entrances.set(seat.nodeId, 'voter');
-    world.log.note('emptied', { nodeId: seat.nodeId }, { entrance: entrances.get(seat.nodeId) });
-    if (random.below(3) === 0) moveSeat(world, random, seat);
-    beginLater(world, seat, someMs(world, random));
+    const mayStayListed = entrances.get(host.nodeId) === 'listed' && firstNodes.length > 1;
+    if (!mayStayListed || random.below(3) === 0) entrances.set(host.nodeId, 'voter');
+    world.log.note('emptied', { nodeId: host.nodeId }, { entrance: entrances.get(host.nodeId) });
+    if (random.below(3) === 0) moveHost(world, random, host);
+    startLater(world, host, someMs(world, random));
   },
 
   move(world, random) {
     const fleet = fleetOf(world);
     const percent = oneOf(random, [20, 20, 50, 100]);
-    const seats = [...world.seats.values()].filter(({ nodeId, isLost, replicaId }) => {
+    const hosts = [...world.hosts.values()].filter(({ nodeId, isLost, replicaId }) => {
       // A listed member must stay at its listed address until it has met the others.
       const isAwaited = fleet.entrances.get(nodeId) === 'listed' && !fleet.disks.has(replicaId);
       return !isLost && !isAwaited && !isAnchor(fleet, nodeId) && random.below(100) < percent;
     });
-    if (seats.length > 1) world.coverage.movedTogether += 1;
-    for (const seat of seats) {
-      if (seat.life !== undefined)
-        endLife(world, seat.life, oneOf(random, ['kill', 'power'] as const));
-      moveSeat(world, random, seat);
-      beginLater(world, seat, someMs(world, random));
+    if (hosts.length > 1) world.coverage.movedTogether += 1;
+    for (const host of hosts) {
+      if (host.nodeProcess !== undefined)
+        endProcess(world, host.nodeProcess, oneOf(random, ['kill', 'power'] as const));
+      moveHost(world, random, host);
+      startLater(world, host, someMs(world, random));
     }
   },
 };
@@ -125,17 +131,17 @@ export function splitFounders(world: World): void {
   disturbLinks(world, pairsBetween(world, some), 'cut', random.below(8 * electionMs));
 }
 
-function spareSeats(world: World): Seat[] {
+function spareHosts(world: World): Host[] {
   const { wishes } = fleetOf(world);
-  return [...world.seats.values()].filter(({ nodeId, isLost }) => isLost && !wishes.has(nodeId));
+  return [...world.hosts.values()].filter(({ nodeId, isLost }) => isLost && !wishes.has(nodeId));
 }
 
-function moveSeat(world: World, random: Random, seat: Seat): void {
-  const taken = [...world.seats.values()].map(({ endpoint }) => endpoint);
+function moveHost(world: World, random: Random, host: Host): void {
+  const taken = [...world.hosts.values()].map(({ endpoint }) => endpoint);
   const all = Array.from({ length: endpointCount }, (_, place) => endpointAt(place));
   const free = all.filter((endpoint) => !taken.includes(endpoint));
-  seat.endpoint = oneOf(random, free);
-  world.log.note('moved', { nodeId: seat.nodeId }, { endpoint: seat.endpoint });
+  host.endpoint = oneOf(random, free);
+  world.log.note('moved', { nodeId: host.nodeId }, { endpoint: host.endpoint });
 }
 
 /** The members that may get a new order, sometimes even if their last one is unfinished. */
@@ -143,7 +149,7 @@ function candidates(world: World, random: Random): NodeId[] {
   const mayContest = random.below(3) === 0;
   return [...fleetOf(world).wishes]
     .filter(
-      ([nodeId, { order }]) => !seatOf(world, nodeId).isLost && (mayContest || order === undefined),
+      ([nodeId, { order }]) => !hostOf(world, nodeId).isLost && (mayContest || order === undefined),
     )
     .map(([nodeId]) => nodeId);
 }
@@ -172,12 +178,12 @@ function tryOrder(
 /** Members whose data is gone, until they are readmitted or removed. */
 function withoutDisk(world: World): NodeId[] {
   return [...fleetOf(world).wishes.keys()].filter((nodeId) => {
-    const { isLost, expected } = seatOf(world, nodeId);
+    const { isLost, expected } = hostOf(world, nodeId);
     return isLost || expected !== undefined;
   });
 }
 
-function mayLoseDisk(world: World, { nodeId }: Seat): boolean {
+function mayLoseDisk(world: World, { nodeId }: Host): boolean {
   if (isAnchor(fleetOf(world), nodeId) || withoutDisk(world).length > 0) return false;
   if (world.ranges?.isPlaced && world.ranges.votersMin < 3) return false;
   return hasTwoSureVoters(world, [nodeId]);
@@ -191,10 +197,10 @@ function hasTwoSureVoters(world: World, except: readonly NodeId[]): boolean {
   const { wishes, configurations } = fleetOf(world);
   const sure = [...wishes].filter(([nodeId, { role, isContested }]) => {
     if (role !== 'voter' || isContested || except.includes(nodeId)) return false;
-    const { life, replicaId, durable } = seatOf(world, nodeId);
+    const { nodeProcess, replicaId, durable } = hostOf(world, nodeId);
     return [...configurations].every(([partitionId, { index, confState }]) => {
       const storedIndex = storedCommitIndex(durable, partitionId);
-      const isKnown = life?.host?.node.state === 'running' && storedIndex >= index;
+      const isKnown = nodeProcess?.layers?.node.state === 'running' && storedIndex >= index;
       return (
         isKnown && confState.votersOutgoing.length === 0 && confState.voters.includes(replicaId)
       );

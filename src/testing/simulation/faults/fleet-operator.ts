@@ -13,10 +13,10 @@ import {
   callNode,
   checkTyped,
   fleetOf,
-  type Life,
-  openLives,
-  type Seat,
-  seatOf,
+  type Host,
+  hostOf,
+  type NodeProcess,
+  openProcesses,
   type World,
 } from '../world.ts';
 
@@ -39,8 +39,8 @@ export function operate(world: World): void {
   for (const { order } of wishes.values()) {
     if (order !== undefined && order.dueMs <= world.time.monotonicMs()) call(world, order);
   }
-  for (const seat of world.seats.values()) {
-    if (seat.expected === 'readmission') advanceReadmission(world, seat);
+  for (const host of world.hosts.values()) {
+    if (host.expected === 'readmission') advanceReadmission(world, host);
   }
   world.time.setTimer(world.settings.electionMs / 3, () => operate(world));
 }
@@ -68,10 +68,12 @@ function call(world: World, order: Order): void {
   const roles = new Map([...own, ...contested].map(([nodeId, { role }]) => [nodeId, role]));
   const [first = ''] = roles.keys();
   const isLeave =
-    order.kind === 'leave' && roles.size === 1 && seatOf(world, first).life?.node !== undefined;
-  const life = isLeave ? seatOf(world, first).life : someLife(world);
-  const node = life?.node;
-  if (life === undefined || node === undefined) return;
+    order.kind === 'leave' &&
+    roles.size === 1 &&
+    hostOf(world, first).nodeProcess?.node !== undefined;
+  const nodeProcess = isLeave ? hostOf(world, first).nodeProcess : someProcess(world);
+  const node = nodeProcess?.node;
+  if (nodeProcess === undefined || node === undefined) return;
   // A complete list would undo the orders that were given since.
   const isList = order.kind === 'setList' && own.length === fleet.wishes.size;
   const wanted = isList ? listOf(roles) : Object.fromEntries(roles);
@@ -92,8 +94,8 @@ function call(world: World, order: Order): void {
     world.coverage[successes[order.kind]] += 1;
     for (const [, wish] of own) if (wish.order === order) wish.order = undefined;
   };
-  void life.end.then(() => end('the process has ended'));
-  life.clock.input(() => {
+  void nodeProcess.end.then(() => end('the process has ended'));
+  nodeProcess.clock.input(() => {
     (isLeave ? node.leave(limits) : node.setMembers(wanted, limits)).then(
       () => end(undefined),
       (error: unknown) => {
@@ -108,20 +110,20 @@ function listOf(roles: ReadonlyMap<NodeId, WantedRole>): WantedMembers {
   return [...roles].flatMap(([nodeId, role]) => (role === 'removed' ? [] : { nodeId, role }));
 }
 
-function someLife(world: World): Life | undefined {
-  return anyOf(fleetOf(world).random, openLives(world));
+function someProcess(world: World): NodeProcess | undefined {
+  return anyOf(fleetOf(world).random, openProcesses(world));
 }
 
-function advanceReadmission(world: World, seat: Seat): void {
+function advanceReadmission(world: World, host: Host): void {
   const { disks, configurations, entrances } = fleetOf(world);
-  if (seat.isLost) return;
-  if (disks.get(seat.replicaId) !== seat.durable) {
-    callNode(world, someLife(world), (node) => node.readmit(seat.nodeId));
+  if (host.isLost) return;
+  if (disks.get(host.replicaId) !== host.durable) {
+    callNode(world, someProcess(world), (node) => node.readmit(host.nodeId));
     return;
   }
   const replicas = [...configurations.values()].flatMap(({ confState }) => membersOf(confState));
-  if (replicas.some((id) => isFormerOf(seat.replicaId, id))) return;
-  seat.expected = undefined;
-  world.coverage[entrances.get(seat.nodeId) === 'listed' ? 'readmitted' : 'readmittedByJoin'] += 1;
-  world.log.note('readmitted', { nodeId: seat.nodeId });
+  if (replicas.some((id) => isFormerOf(host.replicaId, id))) return;
+  host.expected = undefined;
+  world.coverage[entrances.get(host.nodeId) === 'listed' ? 'readmitted' : 'readmittedByJoin'] += 1;
+  world.log.note('readmitted', { nodeId: host.nodeId });
 }

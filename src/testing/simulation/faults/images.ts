@@ -4,35 +4,35 @@
 
 import { isMetaStored } from '../../../node/replica/storage/queue.ts';
 import { copyMachineStore } from '../platform/machine-store.ts';
-import { beginLater, endLife } from '../processes/lives.ts';
-import type { Seat, World } from '../world.ts';
+import { endProcess, startLater } from '../processes/node-processes.ts';
+import type { Host, World } from '../world.ts';
 import { isExpendable } from './rot.ts';
 
 /** Milliseconds between two checks whether all other nodes know a later start. */
 const lookMs = 50;
 const looksMax = 400;
 
-/** A copy of everything that is stored on a seat. */
+/** A copy of everything that is stored on a host. */
 interface MachineImage {
-  readonly seat: Seat;
+  readonly host: Host;
   readonly mount: () => void;
   /** After a readmission the node is another replica, to which the image does not belong. */
   readonly replicaId: number;
 }
 
-/** @param seat must have no running process */
-export function takeImage(seat: Seat): MachineImage {
-  const { replicaId, machineStores } = seat;
-  const mountDisk = seat.disk.image();
-  const partitions = new Map(seat.durable.partitions);
+/** @param host must have no running process */
+export function takeImage(host: Host): MachineImage {
+  const { replicaId, machineStores } = host;
+  const mountDisk = host.disk.image();
+  const partitions = new Map(host.durable.partitions);
   const stores = [...machineStores].map(([id, store]) => [id, copyMachineStore(store)] as const);
   const mount = (): void => {
     mountDisk();
-    seat.durable = { partitions, unsynced: [] };
+    host.durable = { partitions, unsynced: [] };
     machineStores.clear();
     for (const [id, store] of stores) machineStores.set(id, store);
   };
-  return { seat, replicaId, mount };
+  return { host, replicaId, mount };
 }
 
 /** Replaces the disk by the image as soon as all other nodes know a later start of this node. */
@@ -42,29 +42,29 @@ export function restoreWhenKnown(
   pauseMs: number,
   looksLeft: number = looksMax,
 ): void {
-  const { seat, replicaId, mount } = image;
-  if (world.isOver || looksLeft === 0 || seat.replicaId !== replicaId) return;
-  const { life } = seat;
-  if (life === undefined || !isExpendable(world, seat) || !isStartKnown(world, seat)) {
+  const { host, replicaId, mount } = image;
+  if (world.isOver || looksLeft === 0 || host.replicaId !== replicaId) return;
+  const { nodeProcess } = host;
+  if (nodeProcess === undefined || !isExpendable(world, host) || !isStartKnown(world, host)) {
     world.time.setTimer(lookMs, () => restoreWhenKnown(world, image, pauseMs, looksLeft - 1));
     return;
   }
-  endLife(world, life, 'power');
-  seat.durableBefore = { replicaId, view: seat.durable };
+  endProcess(world, nodeProcess, 'power');
+  host.durableBefore = { replicaId, view: host.durable };
   mount();
-  seat.expected = 'outdated';
-  world.log.note('rolled-back', { nodeId: seat.nodeId }, {});
-  beginLater(world, seat, pauseMs);
+  host.expected = 'outdated';
+  world.log.note('rolled-back', { nodeId: host.nodeId }, {});
+  startLater(world, host, pauseMs);
 }
 
 /** Whether all other nodes would remember this node's present start after a power failure. */
-function isStartKnown(world: World, { nodeId, life }: Seat): boolean {
-  const startId = life?.host?.node.startId;
+function isStartKnown(world: World, { nodeId, nodeProcess }: Host): boolean {
+  const startId = nodeProcess?.layers?.node.startId;
   if (startId === undefined) return false;
-  return [...world.seats.values()].every((other) => {
+  return [...world.hosts.values()].every((other) => {
     if (other.isLost || other.nodeId === nodeId) return true;
-    const host = other.life?.host;
-    if (host?.peers.table.get(nodeId)?.start?.startId !== startId) return false;
-    return isMetaStored(host.replicas);
+    const layers = other.nodeProcess?.layers;
+    if (layers?.peers.table.get(nodeId)?.start?.startId !== startId) return false;
+    return isMetaStored(layers.replicas);
   });
 }

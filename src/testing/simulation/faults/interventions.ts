@@ -6,7 +6,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { oneOf } from '../plan/options.ts';
 import type { LinkState } from '../platform/network.ts';
-import { callNode, type Life, partitionIds, type Seat, type World } from '../world.ts';
+import { callNode, type Host, type NodeProcess, partitionIds, type World } from '../world.ts';
 
 /** Cuts these nodes off from the others for a while. */
 export function separate(world: World, random: Random, left: readonly NodeId[]): void {
@@ -24,8 +24,12 @@ export function pairsBetween(world: World, left: readonly NodeId[]): [NodeId, No
   );
 }
 
-export function askForCheckpoint(world: World, life: Life, partitionId: PartitionId): void {
-  callNode(world, life, (node) => node.checkpoint(partitionId));
+export function askForCheckpoint(
+  world: World,
+  nodeProcess: NodeProcess,
+  partitionId: PartitionId,
+): void {
+  callNode(world, nodeProcess, (node) => node.checkpoint(partitionId));
 }
 
 export function somePartition(world: World, random: Random): PartitionId {
@@ -34,15 +38,15 @@ export function somePartition(world: World, random: Random): PartitionId {
 
 export function transfer(
   world: World,
-  life: Life,
+  nodeProcess: NodeProcess,
   { partitionId, to }: { readonly partitionId: PartitionId; readonly to: NodeId },
 ): void {
-  callNode(world, life, (node) =>
+  callNode(world, nodeProcess, (node) =>
     node.transferLeadership(partitionId, to).then(() => world.coverage.transferDone++),
   );
 }
 
-export function fillDisk(world: World, random: Random, { disk }: Seat): void {
+export function fillDisk(world: World, random: Random, { disk }: Host): void {
   if (disk.state === 'failing') return;
   disk.state = 'full';
   world.time.setTimer(someMs(world, random), () => {
@@ -54,10 +58,10 @@ export function fillDisk(world: World, random: Random, { disk }: Seat): void {
 export function stall(
   world: World,
   random: Random,
-  { life }: Seat,
+  { nodeProcess }: Host,
   partitionId: PartitionId,
 ): void {
-  life?.stalls.set(partitionId, world.time.monotonicMs() + someMs(world, random));
+  nodeProcess?.stalls.set(partitionId, world.time.monotonicMs() + someMs(world, random));
 }
 
 export function someMs(world: World, random: Random): number {

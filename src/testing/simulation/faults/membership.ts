@@ -12,11 +12,11 @@ import { ViolationError } from '../records/violation.ts';
 import {
   callNode,
   checkTyped,
-  type Life,
+  type Host,
   leaderOf,
-  openLives,
+  type NodeProcess,
+  openProcesses,
   raftOf,
-  type Seat,
   type World,
 } from '../world.ts';
 
@@ -32,7 +32,7 @@ export function changeMembers(
   world: World,
   random: Random,
   partitionId: PartitionId,
-  leader: Life,
+  leader: NodeProcess,
 ): void {
   const raft = raftOf(leader, partitionId);
   if (raft === undefined) return;
@@ -40,21 +40,21 @@ export function changeMembers(
   const voters = namesOf(world, raft.confState.voters);
   const learners = namesOf(world, raft.confState.learners);
   const wanted = drawMembers(random, nodeIds, { voters, learners });
-  const lost = lostSeats(world);
+  const lost = lostHosts(world);
   const lostCount = wanted.voters.filter((nodeId) => lost.has(nodeId)).length;
   if (wanted.voters.length < votersMin) return;
   if (2 * (wanted.voters.length - lostCount) <= wanted.voters.length) return;
   const different = differences(nodeIds, { voters, learners }, wanted);
   if (different.length === 0) return;
-  const asked = random.below(2) === 0 ? leader : oneOf(random, openLives(world));
+  const asked = random.below(2) === 0 ? leader : oneOf(random, openProcesses(world));
   const isLeader = asked === leader;
   const changes = isLeader ? different : placesOf(nodeIds, wanted);
   world.wantedVoters.push({ partitionId, voters: wanted.voters });
   const promotes = changes.some(
     ({ kind, nodeId }) => kind === 'addVoter' && learners.includes(nodeId),
   );
-  const removesLeader = !wanted.voters.includes(leader.seat.nodeId);
-  world.log.note('change-members', { nodeId: asked.seat.nodeId, partitionId }, { ...wanted });
+  const removesLeader = !wanted.voters.includes(leader.host.nodeId);
+  world.log.note('change-members', { nodeId: asked.host.nodeId, partitionId }, { ...wanted });
   const { confIndex } = raft;
   asked.clock.input(() => {
     asked.node?.changeMembership(partitionId, changes, { forward: !isLeader }).then(
@@ -119,7 +119,7 @@ function checkNotChanged(
   change: {
     readonly partitionId: PartitionId;
     readonly wanted: Members;
-    readonly asked: Life;
+    readonly asked: NodeProcess;
     /** The leader's index at the call. A lagging node may have had the wanted members earlier. */
     readonly confIndex: LogIndex;
   },
@@ -146,7 +146,7 @@ function checkNotChanged(
 
 /** During a readmission leaders change members by themselves, which may alter the result. */
 function isReadmitting(world: World): boolean {
-  return [...world.seats.values()].some(({ expected }) => expected === 'readmission');
+  return [...world.hosts.values()].some(({ expected }) => expected === 'readmission');
 }
 
 function textOf({ voters, learners }: Members): string {
@@ -193,10 +193,10 @@ function differences(
   return placesOf(nodeIds, wanted).filter(({ kind }, at) => kind !== present[at]?.kind);
 }
 
-/** Whether every possible configuration of every partition keeps a quorum without this seat. */
-export function mayLose(world: World, seat: Seat): boolean {
-  const lost = lostSeats(world);
-  lost.add(seat.nodeId);
+/** Whether every possible configuration of every partition keeps a quorum without this host. */
+export function mayLose(world: World, host: Host): boolean {
+  const lost = lostHosts(world);
+  lost.add(host.nodeId);
   // Any nodes may become the voters of a partition.
   if (world.ranges !== undefined && 2 * lost.size >= world.ranges.votersMin) return false;
   return possibleVoters(world).every((voters) => {
@@ -206,13 +206,13 @@ export function mayLose(world: World, seat: Seat): boolean {
 }
 
 export function isAnythingLost(world: World): boolean {
-  return lostSeats(world).size > 0;
+  return lostHosts(world).size > 0;
 }
 
 /** Nodes that have lost their data. */
-function lostSeats(world: World): Set<NodeId> {
+function lostHosts(world: World): Set<NodeId> {
   const lost = new Set<NodeId>();
-  for (const { nodeId, isLost, expected, disk } of world.seats.values()) {
+  for (const { nodeId, isLost, expected, disk } of world.hosts.values()) {
     if (isLost || expected !== undefined || disk.rotten().length > 0) lost.add(nodeId);
   }
   return lost;
@@ -221,8 +221,8 @@ function lostSeats(world: World): Set<NodeId> {
 /** The voters of every configuration that a replica has now, or that was asked for in this run. */
 function possibleVoters(world: World): (readonly NodeId[])[] {
   const found: (readonly NodeId[])[] = [world.settings.nodeIds];
-  for (const { host } of openLives(world)) {
-    for (const { raft } of host?.replicas.partitions.values() ?? []) {
+  for (const { layers } of openProcesses(world)) {
+    for (const { raft } of layers?.replicas.partitions.values() ?? []) {
       found.push(...halvesOf(raft.confState).map((half) => namesOf(world, half)));
     }
   }

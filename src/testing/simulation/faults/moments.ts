@@ -10,12 +10,12 @@ import { quorumSize } from '../../../raft/quorum.ts';
 import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
 import { oneOf } from '../plan/options.ts';
 import type { LinkState } from '../platform/network.ts';
-import { restartLife } from '../processes/lives.ts';
+import { restartProcess } from '../processes/node-processes.ts';
 import {
   type FaultPoint,
-  type Life,
   leaderOf,
   type MomentListener,
+  type NodeProcess,
   raftOf,
   type World,
 } from '../world.ts';
@@ -63,7 +63,7 @@ export function alternate(world: World, alternation: Alternation): void {
   const { electionMs } = world.settings;
   /** How long the next leader may work before it is cut off. */
   const graceMs = random.below(oneOf(random, [1, 1, 20, electionMs, electionMs]));
-  const leader = leaderOf(world, partitionId)?.seat.nodeId;
+  const leader = leaderOf(world, partitionId)?.host.nodeId;
   if (world.isOver || rounds === 0 || leader === undefined) {
     if (cutOff !== undefined) setAllLinks(world, cutOff, 'up');
     return;
@@ -128,7 +128,7 @@ function atNext(
  * do so with a new entry, the second one takes its place.
  */
 export function duel(world: World, random: Random, partitionId: PartitionId): void {
-  const first = leaderOf(world, partitionId)?.seat.nodeId;
+  const first = leaderOf(world, partitionId)?.host.nodeId;
   if (first === undefined) return;
   setAllLinks(world, first, 'cut');
   world.rush({ random, partitionId, nodeId: first, isReading: false, countMax: rushMax });
@@ -169,7 +169,7 @@ export function comeback(world: World, random: Random, partitionId: PartitionId)
   const { nodeIds, electionMs } = world.settings;
   const leader = leaderOf(world, partitionId);
   if (leader === undefined) return;
-  const { nodeId } = leader.seat;
+  const { nodeId } = leader.host;
   const others = nodeIds.filter((other) => other !== nodeId);
   const start = random.below(others.length);
   const companionCount = Math.floor((nodeIds.length - 1) / 2) - 1;
@@ -223,7 +223,7 @@ function whenCompacted(
 export function lostWord(world: World, random: Random, partitionId: PartitionId): void {
   const { nodeIds, electionMs } = world.settings;
   const leader = leaderOf(world, partitionId);
-  const others = nodeIds.filter((nodeId) => nodeId !== leader?.seat.nodeId);
+  const others = nodeIds.filter((nodeId) => nodeId !== leader?.host.nodeId);
   if (leader === undefined) return;
   const other = oneOf(random, others);
   const moment = oneOf(random, ['handingOver', 'restored'] as const);
@@ -248,10 +248,10 @@ function leaveBehind(
     partitionId,
     leader,
     nodeId,
-  }: { readonly partitionId: PartitionId; readonly leader: Life; readonly nodeId: NodeId },
+  }: { readonly partitionId: PartitionId; readonly leader: NodeProcess; readonly nodeId: NodeId },
 ): void {
   const lastIndex = raftOf(leader, partitionId)?.log.lastIndex ?? 0;
-  const at = { random, partitionId, nodeId: leader.seat.nodeId };
+  const at = { random, partitionId, nodeId: leader.host.nodeId };
   setAllLinks(world, nodeId, 'cut');
   world.rush({ ...at, isReading: false, countMax: rushMax });
   askForCheckpoint(world, leader, partitionId);
@@ -271,8 +271,8 @@ export function divide(world: World, random: Random, partitionId: PartitionId): 
   const leader = leaderOf(world, partitionId);
   const confState = raftOf(leader, partitionId)?.confState;
   if (leader === undefined || confState === undefined || isAnythingLost(world)) return;
-  const others = nodeIds.filter((nodeId) => nodeId !== leader.seat.nodeId);
-  const left = [leader.seat.nodeId, ...others].slice(0, Math.floor((nodeIds.length - 1) / 2));
+  const others = nodeIds.filter((nodeId) => nodeId !== leader.host.nodeId);
+  const left = [leader.host.nodeId, ...others].slice(0, Math.floor((nodeIds.length - 1) / 2));
   if (left.length < votersMin || confState.voters.length < nodeIds.length) return;
   const pairs = pairsBetween(world, left);
   const dieMs = random.below(20);
@@ -282,7 +282,7 @@ export function divide(world: World, random: Random, partitionId: PartitionId): 
     disturbLinks(world, pairs, 'cut', apartMs);
     atNext(world, { moment: 'joint', partitionId }, () => {
       world.time.setTimer(dieMs, () => {
-        if (!world.isOver) restartLife(world, leader, 'kill', dieMs);
+        if (!world.isOver) restartProcess(world, leader, 'kill', dieMs);
       });
     });
   });

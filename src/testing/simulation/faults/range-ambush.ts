@@ -5,14 +5,14 @@ import type { Random } from '../../../base/random.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { oneOf } from '../plan/options.ts';
 import type { CrashKind } from '../platform/disk.ts';
-import { beginLater, emptySeat, endLife } from '../processes/lives.ts';
+import { endProcess, startLater, wipeHost } from '../processes/node-processes.ts';
 import {
+  type Host,
+  hostOf,
   isSpared,
   leaderOf,
   type MomentListener,
   rangeMoments,
-  type Seat,
-  seatOf,
   type World,
 } from '../world.ts';
 import {
@@ -29,7 +29,7 @@ import { isExpendable } from './rot.ts';
 
 interface AmbushTarget {
   readonly random: Random;
-  readonly seat: Seat;
+  readonly host: Host;
   readonly partitionId: PartitionId;
 }
 
@@ -47,7 +47,7 @@ export function ambush(world: World, random: Random): void {
       const [name, strike] = oneOf(random, Object.entries(strikes));
       world.log.note('ambush', { nodeId }, { moment, of: partitionId, name });
       world.coverage.ambushed += 1;
-      strike(world, { random, seat: seatOf(world, nodeId), partitionId });
+      strike(world, { random, host: hostOf(world, nodeId), partitionId });
     });
   };
   world.momentListeners.add(listener);
@@ -63,16 +63,16 @@ const strikes: Readonly<Record<string, (world: World, scene: AmbushTarget) => vo
   kill: (world, scene) => crash(world, scene, 'kill'),
   power: (world, scene) => crash(world, scene, 'power'),
   blackout(world, scene) {
-    for (const seat of world.seats.values()) crash(world, { ...scene, seat }, 'power');
+    for (const host of world.hosts.values()) crash(world, { ...scene, host }, 'power');
   },
   wipe(world, scene) {
-    if (world.fleet !== undefined || !isExpendable(world, scene.seat)) return;
+    if (world.fleet !== undefined || !isExpendable(world, scene.host)) return;
     crash(world, scene, 'power');
-    emptySeat(world, scene.seat, scene.random);
+    wipeHost(world, scene.host, scene.random);
   },
-  stall: (world, { random, seat, partitionId }) => stall(world, random, seat, partitionId),
-  isolate: (world, { random, seat }) => separate(world, random, [seat.nodeId]),
-  fullDisk: (world, { random, seat }) => fillDisk(world, random, seat),
+  stall: (world, { random, host, partitionId }) => stall(world, random, host, partitionId),
+  isolate: (world, { random, host }) => separate(world, random, [host.nodeId]),
+  fullDisk: (world, { random, host }) => fillDisk(world, random, host),
   move: (world, { random, partitionId }) => moveReplicas(world, random, partitionId),
   checkpoint(world, { partitionId }) {
     const leader = leaderOf(world, partitionId);
@@ -84,14 +84,14 @@ const strikes: Readonly<Record<string, (world: World, scene: AmbushTarget) => vo
     if (leader !== undefined) transfer(world, leader, { partitionId, to });
     world.rush({ random, partitionId, nodeId: to, isReading: false, countMax: 5 });
   },
-  rush(world, { random, partitionId, seat: { nodeId } }) {
+  rush(world, { random, partitionId, host: { nodeId } }) {
     for (const isReading of [false, true])
       world.rush({ random, partitionId, nodeId, isReading, countMax: 5 });
   },
 };
 
-function crash(world: World, { random, seat }: AmbushTarget, kind: CrashKind): void {
-  if (seat.life === undefined) return;
-  endLife(world, seat.life, kind);
-  beginLater(world, seat, random.below(2) === 0 ? random.below(20) : someMs(world, random));
+function crash(world: World, { random, host }: AmbushTarget, kind: CrashKind): void {
+  if (host.nodeProcess === undefined) return;
+  endProcess(world, host.nodeProcess, kind);
+  startLater(world, host, random.below(2) === 0 ? random.below(20) : someMs(world, random));
 }

@@ -10,7 +10,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import { drawFactor, drawPlacement } from '../checks/placement.ts';
 import { anyOf, oneOf } from '../plan/options.ts';
 import { keylessIds } from '../records/ranges.ts';
-import { checkTyped, isFixed, openLives, rangesOf, type World } from '../world.ts';
+import { checkTyped, isFixed, openProcesses, rangesOf, type World } from '../world.ts';
 
 /** More partitions would cost steps, and each would see fewer changes. */
 const rangesMax = 6;
@@ -98,15 +98,15 @@ function order(
   call: (node: KommanderNode, limits: WaitOptions) => Promise<unknown>,
 ): void {
   const ranges = rangesOf(world);
-  const life = anyOf(random, openLives(world));
-  const node = life?.node;
-  if (life === undefined || node === undefined) return;
+  const nodeProcess = anyOf(random, openProcesses(world));
+  const node = nodeProcess?.node;
+  if (nodeProcess === undefined || node === undefined) return;
   const timeoutMs = oneOf(random, [1, 5, 20]) * world.settings.electionMs;
   const where = { nodeId: node.nodeId };
   const { promise: answer, resolve } = Promise.withResolvers<string>();
   world.log.note('call', where, { what });
   ranges.callCount += 1;
-  life.clock.input(() => {
+  nodeProcess.clock.input(() => {
     call(node, { timeoutMs }).then(
       () => resolve('done'),
       (error: unknown) => {
@@ -115,7 +115,7 @@ function order(
       },
     );
   });
-  void Promise.race([answer, life.end]).then((outcome) => {
+  void Promise.race([answer, nodeProcess.end]).then((outcome) => {
     ranges.callCount -= 1;
     world.log.note('call-ended', where, { what, outcome });
   });

@@ -2,16 +2,16 @@
 // snapshot. If the node cannot start without the snapshot, its data is lost, so only nodes that
 // every partition can spare are hit.
 
-import { openLives, type Seat, seatOf, type World } from '../world.ts';
+import { type Host, hostOf, openProcesses, type World } from '../world.ts';
 import { mayLose } from './membership.ts';
 
 /**
  * Flips a bit of a stored snapshot whose name begins with `beginning`.
  * @returns whether the node has such a snapshot
  */
-export function tryRot(world: World, seat: Seat, beginning?: string): boolean {
-  const snapshot = seat.disk.tryRot(beginning);
-  if (snapshot !== undefined) world.log.note('rot', { nodeId: seat.nodeId }, { snapshot });
+export function tryRot(world: World, host: Host, beginning?: string): boolean {
+  const snapshot = host.disk.tryRot(beginning);
+  if (snapshot !== undefined) world.log.note('rot', { nodeId: host.nodeId }, { snapshot });
   return snapshot !== undefined;
 }
 
@@ -20,9 +20,9 @@ export function tryRot(world: World, seat: Seat, beginning?: string): boolean {
  * @returns whether there is one
  */
 export function tryRotInTransfer(world: World): boolean {
-  for (const { seat, host } of openLives(world)) {
-    for (const { source, stored } of host?.replicas.snapshots.sends.values() ?? []) {
-      const sender = source === undefined ? seat : seatOf(world, source);
+  for (const { host, layers } of openProcesses(world)) {
+    for (const { source, stored } of layers?.replicas.snapshots.sends.values() ?? []) {
+      const sender = source === undefined ? host : hostOf(world, source);
       if (stored === undefined || !isExpendable(world, sender)) continue;
       // Another node's snapshot of the same state shares only partition and index in its name.
       const [beginning] = /^p\d+-i\d+-/.exec(stored.name) ?? [];
@@ -33,12 +33,12 @@ export function tryRotInTransfer(world: World): boolean {
 }
 
 /** Whether the cluster can survive the loss of this node's data. */
-export function isExpendable(world: World, seat: Seat): boolean {
-  if (seat.isLost || seat.expected !== undefined || !isFormed(world)) return false;
-  return mayLose(world, seat);
+export function isExpendable(world: World, host: Host): boolean {
+  if (host.isLost || host.expected !== undefined || !isFormed(world)) return false;
+  return mayLose(world, host);
 }
 
 /** Until all first members have met, an emptied disk cannot be told from a new one. */
 function isFormed(world: World): boolean {
-  return openLives(world).every(({ host }) => host?.cluster.genesis.isComplete === true);
+  return openProcesses(world).every(({ layers }) => layers?.cluster.genesis.isComplete === true);
 }

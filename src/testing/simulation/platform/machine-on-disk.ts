@@ -31,7 +31,7 @@ export interface MachineOnDisk {
   ) => Promise<void>;
 }
 
-/** How a machine works, in one life. */
+/** How a machine works, in one process. */
 interface Habits {
   readonly writesEntries: boolean;
   /** Of so many writes one is synced. */

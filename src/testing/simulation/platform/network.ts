@@ -74,7 +74,7 @@ export const healthyLink: LinkQuality = {
 };
 
 export interface SimulatedNetwork {
-  /** The transport of one life of a node. */
+  /** The transport of one process of a node. */
   transport(nodeId: NodeId, clock: ProcessClock): Transport;
   setLink(from: NodeId, to: NodeId, state: LinkState): void;
   setQuality(from: NodeId, to: NodeId, quality: LinkQuality): void;
@@ -110,7 +110,7 @@ interface NetworkLink {
   freeAtMs: number;
 }
 
-/** The open transport of one life. */
+/** The open transport of one process. */
 interface Port {
   readonly nodeId: NodeId;
   readonly clock: ProcessClock;

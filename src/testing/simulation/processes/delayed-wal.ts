@@ -3,16 +3,16 @@
 
 import { sleep } from '../../../base/sleep.ts';
 import type { Wal } from '../../../ports/wal.ts';
-import type { Life, World } from '../world.ts';
+import type { NodeProcess, World } from '../world.ts';
 
 /** Wraps the store, if the run has trials. */
-export function delayedWal(world: World, { seat, clock }: Life, wal: Wal): Wal {
+export function delayedWal(world: World, { host, clock }: NodeProcess, wal: Wal): Wal {
   if (!world.settings.hasTrials) return wal;
   return {
     ...wal,
     async write(batch) {
       const { trial } = world;
-      const delayMs = trial?.delays.get(seat.nodeId)?.(batch) ?? 0;
+      const delayMs = trial?.delays.get(host.nodeId)?.(batch) ?? 0;
       if (delayMs === Infinity)
         await new Promise<void>((resolve) => void trial?.cured.then(() => clock.defer(resolve)));
       else if (delayMs > 0) await sleep(clock, delayMs);

@@ -6,18 +6,18 @@ import type { NodeOptions } from '../../../node/shared/api/options.ts';
 import type { Timer } from '../../../ports/clock.ts';
 import type { Discovery } from '../../../ports/discovery.ts';
 import { isAnchor } from '../records/fleet.ts';
-import { fleetOf, type Life, type World } from '../world.ts';
+import { fleetOf, type NodeProcess, type World } from '../world.ts';
 
 /** Election timeouts between two reports of discovery. */
 const reportElections = 4;
 /** Election timeouts after which a node gives up joining, and is started again. */
 const joinElections = 30;
 
-export function entranceOptions(world: World, life: Life): Partial<NodeOptions> {
+export function entranceOptions(world: World, nodeProcess: NodeProcess): Partial<NodeOptions> {
   const { entrances, firstNodes, expectedCount } = fleetOf(world);
-  const { nodeId, endpoint } = life.seat;
+  const { nodeId, endpoint } = nodeProcess.host;
   const entrance = must(entrances.get(nodeId), 'a node that starts has an entrance');
-  const discovery = discoveryOf(world, life);
+  const discovery = discoveryOf(world, nodeProcess);
   if (entrance === 'listed') {
     const listed = Object.entries(world.members).filter(([each]) => firstNodes.includes(each));
     const moved = endpoint === world.members[nodeId] ? {} : { advertise: endpoint };
@@ -28,18 +28,18 @@ export function entranceOptions(world: World, life: Life): Partial<NodeOptions> 
   return { discovery, joinTimeoutMs, join: true, joinAs: entrance };
 }
 
-function discoveryOf(world: World, { clock }: Life): Discovery {
+function discoveryOf(world: World, { clock }: NodeProcess): Discovery {
   const fleet = fleetOf(world);
   let timer: Timer | undefined;
   return {
     async open(changed) {
       const report = (): void => {
-        const seats = [...world.seats.values()].filter(({ nodeId, isLost }) =>
+        const hosts = [...world.hosts.values()].filter(({ nodeId, isLost }) =>
           fleet.discovery === 'anchor' ? isAnchor(fleet, nodeId) : !isLost,
         );
         const hasNames = fleet.discovery === 'names';
         changed(
-          seats.map(({ nodeId, endpoint }) => ({
+          hosts.map(({ nodeId, endpoint }) => ({
             nodeId: hasNames ? nodeId : undefined,
             endpoint,
           })),

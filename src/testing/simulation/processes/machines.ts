@@ -1,4 +1,4 @@
-// Gives each partition of a simulated node a state machine in memory, one with a store on the seat,
+// Gives each partition of a simulated node a state machine in memory, one with a store on the host,
 // or none at all. In the middle of a machine's work, its process may die or its store may fail.
 
 import { must } from '../../../base/assert.ts';
@@ -21,50 +21,50 @@ import { partitionRecord } from '../records/safety.ts';
 import { ViolationError } from '../records/violation.ts';
 import { watchedLog } from '../records/watched-log.ts';
 import { type MachineFate, watchedMachine } from '../records/watched-machine.ts';
-import { isFixed, type Life, type World } from '../world.ts';
+import { isFixed, type NodeProcess, type World } from '../world.ts';
 
 /** The options that give a new process its machines. */
 export function machineOptions(
   world: World,
-  life: Life,
+  nodeProcess: NodeProcess,
 ): Pick<NodeOptions, 'stateMachine' | 'machines'> {
   const factoryOf =
     (name: MachineName): MachineFactory =>
     (partitionId) => {
-      life.machineNames.set(partitionId, name);
-      return machineOf(world, life, partitionId);
+      nodeProcess.machineNames.set(partitionId, name);
+      return machineOf(world, nodeProcess, partitionId);
     };
   const [even, odd] = [factoryOf('even'), factoryOf('odd')];
   const names = world.ranges?.names;
   if (names === undefined) return { stateMachine: even };
-  life.named = { even, odd };
-  return { machines: life.named, ...(names.hasStateMachine && { stateMachine: even }) };
+  nodeProcess.named = { even, odd };
+  return { machines: nodeProcess.named, ...(names.hasStateMachine && { stateMachine: even }) };
 }
 
-function machineOf(world: World, life: Life, partitionId: PartitionId): StateMachine {
+function machineOf(world: World, nodeProcess: NodeProcess, partitionId: PartitionId): StateMachine {
   const { settings, coverage, invariant } = world;
-  const { nodeId } = life.seat;
-  const of = `${nodeId} ${life.number} ${partitionId}`;
+  const { nodeId } = nodeProcess.host;
+  const of = `${nodeId} ${nodeProcess.number} ${partitionId}`;
   const random = streamOf(settings.seed, `machine ${of}`);
   const { order } = partitionRecord(world.safety, partitionId);
-  const inner = world.play?.machine(partitionId, nodeId) ?? world.makeMachine(partitionId);
+  const inner = world.activeModel?.machine(partitionId, nodeId) ?? world.makeMachine(partitionId);
   // A node asks a temporary database for no `appliedIndex`, and so would not ask its wrapper.
   const hasStore = !isFixed(world, partitionId) && instanceOf(inner)?.store === undefined;
-  const store = hasStore ? storeOf(world, life, partitionId) : undefined;
-  const isAltered = (): boolean => world.play?.isAltered(inner) === true;
+  const store = hasStore ? storeOf(world, nodeProcess, partitionId) : undefined;
+  const isAltered = (): boolean => world.activeModel?.isAltered(inner) === true;
   const watched = watchedMachine({
     inner,
     tally:
       world.ranges === undefined || isFixed(world, partitionId)
         ? undefined
         : newTally(world, inner, {
-            counted: (entry, count) => checkCounted(world, life, entry, count),
-            forgets: () => checkForgetting(world, life, partitionId),
+            counted: (entry, count) => checkCounted(world, nodeProcess, entry, count),
+            forgets: () => checkForgetting(world, nodeProcess, partitionId),
           }),
     order,
-    clock: life.clock,
+    clock: nodeProcess.clock,
     delayMs() {
-      const stallMs = (life.stalls.get(partitionId) ?? 0) - world.time.monotonicMs();
+      const stallMs = (nodeProcess.stalls.get(partitionId) ?? 0) - world.time.monotonicMs();
       if (stallMs > 0) return Math.ceil(stallMs);
       return settings.applyMsMax === 0 ? 0 : random.below(settings.applyMsMax + 1);
     },
@@ -79,18 +79,20 @@ function machineOf(world: World, life: Life, partitionId: PartitionId): StateMac
     tallyOf:
       streamOf(settings.seed, `copying ${nodeId}`).below(3) === 0
         ? undefined
-        : (source) => [...life.machines.values()].find(({ machine }) => machine === source)?.tally,
+        : (source) =>
+            [...nodeProcess.machines.values()].find(({ machine }) => machine === source)?.tally,
     store,
     random: streamOf(settings.seed, `store ${of}`),
-    fate: (work) => fateOf(world, life, { partitionId, work, isOnDisk: store !== undefined }),
-    opened: (index) => noteOpened(world, life, partitionId, index),
+    fate: (work) =>
+      fateOf(world, nodeProcess, { partitionId, work, isOnDisk: store !== undefined }),
+    opened: (index) => noteOpened(world, nodeProcess, partitionId, index),
     gives(index) {
-      const applying = life.host?.replicas.partitions.get(partitionId)?.applying;
+      const applying = nodeProcess.layers?.replicas.partitions.get(partitionId)?.applying;
       if (index > (applying?.lastApplied ?? index)) coverage.snapshotAhead += 1;
     },
     isAltered,
-    stopsAll: world.play?.stopsAll,
-    failsAt: world.play?.failsAt,
+    stopsAll: world.activeModel?.stopsAll,
+    failsAt: world.activeModel?.failsAt,
     digests() {
       coverage.digestGiven += 1;
       if (isAltered()) world.alteredDigests.add(`${partitionId} ${nodeId}`);
@@ -102,20 +104,20 @@ function machineOf(world: World, life: Life, partitionId: PartitionId): StateMac
     },
     nextMoment: () => world.nextMoment++,
   });
-  life.machines.set(partitionId, watched);
+  nodeProcess.machines.set(partitionId, watched);
   return watched.machine;
 }
 
 function storeOf(
   { settings }: World,
-  life: Life,
+  nodeProcess: NodeProcess,
   partitionId: PartitionId,
 ): MachineStore | undefined {
   const { machines, seed } = settings;
   const isMixedOnDisk =
     machines === 'mixed' && streamOf(seed, `machine of ${partitionId}`).below(2) === 0;
   if (machines !== 'onDisk' && !isMixedOnDisk) return undefined;
-  const { machineStores } = life.seat;
+  const { machineStores } = nodeProcess.host;
   const store = machineStores.get(partitionId) ?? newMachineStore();
   machineStores.set(partitionId, store);
   return store;
@@ -123,7 +125,7 @@ function storeOf(
 
 function fateOf(
   world: World,
-  life: Life,
+  nodeProcess: NodeProcess,
   at: {
     readonly partitionId: PartitionId;
     readonly work: MachineWork;
@@ -135,23 +137,32 @@ function fateOf(
   const trouble = world.machineTroubles.find(
     (planned) => planned.work === work && (planned.fate === 'dies' || isOnDisk),
   );
-  if (trouble === undefined || life.clock.isDead) return 'goesOn';
+  if (trouble === undefined || nodeProcess.clock.isDead) return 'goesOn';
   trouble.stepsBefore -= 1;
   if (trouble.stepsBefore >= 0) return 'goesOn';
   const { fate } = trouble;
   world.machineTroubles.splice(world.machineTroubles.indexOf(trouble), 1);
-  world.log.note('machine-trouble', { nodeId: life.seat.nodeId, partitionId }, { work, fate });
-  if (fate === 'fails') life.failedMachines.add(partitionId);
-  else trouble.die(life);
+  world.log.note(
+    'machine-trouble',
+    { nodeId: nodeProcess.host.nodeId, partitionId },
+    { work, fate },
+  );
+  if (fate === 'fails') nodeProcess.failedMachines.add(partitionId);
+  else trouble.die(nodeProcess);
   return fate;
 }
 
 /** Counts at a start whether a machine's store is ahead of its node's log or behind it. */
-function noteOpened(world: World, life: Life, partitionId: PartitionId, index: LogIndex): void {
-  const { seat } = life;
+function noteOpened(
+  world: World,
+  nodeProcess: NodeProcess,
+  partitionId: PartitionId,
+  index: LogIndex,
+): void {
+  const { host } = nodeProcess;
   const { coverage, safety } = world;
-  const stored = seat.durable.partitions.get(partitionId);
-  const store = must(seat.machineStores.get(partitionId), 'the machine has a store');
+  const stored = host.durable.partitions.get(partitionId);
+  const store = must(host.machineStores.get(partitionId), 'the machine has a store');
   if (stored === undefined) return;
   const knownIndex = Math.max(stored.hardState.commitIndex, stored.base.index);
   if (index > knownIndex) coverage.machineAhead += 1;
@@ -163,15 +174,15 @@ function noteOpened(world: World, life: Life, partitionId: PartitionId, index: L
 }
 
 /** The listeners that check the entries of a node without state machines. */
-export function logListeners(world: World, life: Life): NodeListeners {
-  const { seat, logs } = life;
+export function logListeners(world: World, nodeProcess: NodeProcess): NodeListeners {
+  const { host, logs } = nodeProcess;
   const told = ({ entry }: { readonly entry: CommittedEntry }): void => {
     const log = logs.get(entry.partitionId);
-    if (log === undefined || life.clock.isDead) return;
+    if (log === undefined || nodeProcess.clock.isDead) return;
     if (entry.restored) world.coverage.restoredEntries += 1;
     try {
       log.told(entry, world.nextMoment++);
-      world.play?.told(entry);
+      world.activeModel?.told(entry);
     } catch (error) {
       // The node would treat a thrown violation as a failure of the listener.
       if (!(error instanceof ViolationError)) throw error;
@@ -182,7 +193,7 @@ export function logListeners(world: World, life: Life): NodeListeners {
     restoreStarted({ partitionId }) {
       if (partitionId === 0) return;
       const log = watchedLog(partitionRecord(world.safety, partitionId).order);
-      log.begin(seat.durable.partitions.get(partitionId)?.base.index ?? 0);
+      log.begin(host.durable.partitions.get(partitionId)?.base.index ?? 0);
       logs.set(partitionId, log);
     },
     entryRestored: told,
@@ -196,7 +207,7 @@ export function logListeners(world: World, life: Life): NodeListeners {
  */
 export function noteMembers(world: World, partitionId: PartitionId, confState: ConfState): void {
   const members = new Set(membersOf(confState));
-  for (const { nodeId, replicaId } of world.seats.values()) {
+  for (const { nodeId, replicaId } of world.hosts.values()) {
     if (!members.has(replicaId)) world.formerMembers.add(`${partitionId} ${nodeId}`);
   }
 }
@@ -204,15 +215,15 @@ export function noteMembers(world: World, partitionId: PartitionId, confState: C
 /** Called when a log without a state machine skips to a checkpoint, past its listeners. */
 export function noteJump(
   world: World,
-  life: Life,
+  nodeProcess: NodeProcess,
   partitionId: PartitionId,
   index: LogIndex,
 ): void {
-  const log = life.logs.get(partitionId);
+  const log = nodeProcess.logs.get(partitionId);
   if (log === undefined) return;
   log.jump(index);
   world.coverage.logOnlySkipped += 1;
-  const { nodeId, durableBefore } = life.seat;
+  const { nodeId, durableBefore } = nodeProcess.host;
   const isAllowed =
     world.settings.nodeSettings.logOnlyCompaction === 'checkpoint' ||
     durableBefore !== undefined ||
@@ -226,11 +237,15 @@ export function noteJump(
 }
 
 /** Counts the compactions of a log without a state machine, and those that were held back. */
-export function noteLogOnly({ coverage }: World, life: Life, partition: Partition): void {
-  const log = life.logs.get(partition.id);
+export function noteLogOnly(
+  { coverage }: World,
+  nodeProcess: NodeProcess,
+  partition: Partition,
+): void {
+  const log = nodeProcess.logs.get(partition.id);
   if (log === undefined) return;
   const { compactedIndex } = partition.raft.log;
-  const isJump = compactedIndex === life.restoredIndexes.get(partition.id);
+  const isJump = compactedIndex === nodeProcess.restoredIndexes.get(partition.id);
   const isShorter = compactedIndex > (log.compactedIndex ?? compactedIndex);
   if (isShorter && !isJump) coverage.logOnlyCompacted += 1;
   log.compactedIndex = compactedIndex;

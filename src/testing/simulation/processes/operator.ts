@@ -10,14 +10,14 @@ import { anyOf, oneOf, streamOf } from '../plan/options.ts';
 import { ViolationError } from '../records/violation.ts';
 import {
   callNode,
-  type Life,
-  openLives,
+  type Host,
+  type NodeProcess,
+  openProcesses,
   partitionIds,
   raftOf,
-  type Seat,
   type World,
 } from '../world.ts';
-import { loseSeat } from './lives.ts';
+import { loseHost } from './node-processes.ts';
 
 /** Milliseconds between two checks of a readmission. */
 const lookMs = 100;
@@ -25,46 +25,46 @@ const lookMs = 100;
 const givenUpOneIn = 4;
 
 /** Called when a node reports that the cluster has refused it. */
-export function noteRefused(world: World, { seat, number }: Life): void {
-  if (seat.expected === 'readmission') return;
-  if (seat.expected !== 'wiped') {
+export function noteRefused(world: World, { host, number }: NodeProcess): void {
+  if (host.expected === 'readmission') return;
+  if (host.expected !== 'wiped') {
     throw new ViolationError(
       'A node is refused only when its disk was emptied',
-      `${seat.nodeId} was refused`,
+      `${host.nodeId} was refused`,
     );
   }
   world.coverage.wipedRefused += 1;
-  const random = streamOf(world.settings.seed, `operator ${seat.nodeId} ${number}`);
+  const random = streamOf(world.settings.seed, `operator ${host.nodeId} ${number}`);
   // Where partitions change no node is given up, because a merge may wait for any member.
   if (random.below(givenUpOneIn) === 0 && world.ranges === undefined) {
-    loseSeat(world, seat);
+    loseHost(world, host);
     return;
   }
-  seat.expected = 'readmission';
+  host.expected = 'readmission';
   const look = (): void => {
-    if (world.violation !== undefined || seat.expected !== 'readmission') return;
-    if (isReadmitted(world, seat)) {
-      seat.expected = undefined;
+    if (world.violation !== undefined || host.expected !== 'readmission') return;
+    if (isReadmitted(world, host)) {
+      host.expected = undefined;
       world.coverage.readmitted += 1;
-      world.log.note('readmitted', { nodeId: seat.nodeId }, {});
+      world.log.note('readmitted', { nodeId: host.nodeId }, {});
       return;
     }
-    const asked = anyOf(random, openLives(world));
-    if (seat.life?.host?.node.state === 'refused')
-      callNode(world, asked, (node) => node.readmit(seat.nodeId));
+    const asked = anyOf(random, openProcesses(world));
+    if (host.nodeProcess?.layers?.node.state === 'refused')
+      callNode(world, asked, (node) => node.readmit(host.nodeId));
     world.time.setTimer(lookMs, look);
   };
   world.time.setTimer(random.below(oneOf(random, [10, 1_000, 5_000])), look);
 }
 
 /** Whether the node runs, and no member of any partition lists one of its former replica ids. */
-function isReadmitted(world: World, seat: Seat): boolean {
-  if (seat.life?.host?.node.state !== 'running') return false;
+function isReadmitted(world: World, host: Host): boolean {
+  if (host.nodeProcess?.layers?.node.state !== 'running') return false;
   return [0, ...partitionIds(world)].every((partitionId) => {
-    const present = raftOf(seat.life, partitionId)?.id ?? 0;
+    const present = raftOf(host.nodeProcess, partitionId)?.id ?? 0;
     const members = membersOfPartition(world, partitionId);
-    const isSettled = (life: Life): boolean => {
-      const { confState } = must(raftOf(life, partitionId), 'a member has a replica');
+    const isSettled = (nodeProcess: NodeProcess): boolean => {
+      const { confState } = must(raftOf(nodeProcess, partitionId), 'a member has a replica');
       return !isJoint(confState) && !membersOf(confState).some((id) => isFormerOf(present, id));
     };
     return members.length > 0 && members.every(isSettled);

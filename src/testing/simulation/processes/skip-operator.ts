@@ -6,26 +6,26 @@ import { isKommanderError } from '../../../base/errors.ts';
 import { skipEntry } from '../../../offline/skip-entry.ts';
 import { streamOf } from '../plan/options.ts';
 import { watchedWal } from '../records/durable-view.ts';
-import type { Life, World } from '../world.ts';
+import type { NodeProcess, World } from '../world.ts';
 
 /** At one in this many stops, the operator only restarts the node. */
 const restartOneIn = 3;
 
 /** @returns whether the simulation expects this stop */
-export function tryOrderSkip(world: World, { seat, number }: Life, error: unknown): boolean {
-  const isExpected = (world.play?.stopsAll ?? world.play?.failsAt) !== undefined;
+export function tryOrderSkip(world: World, { host, number }: NodeProcess, error: unknown): boolean {
+  const isExpected = (world.activeModel?.stopsAll ?? world.activeModel?.failsAt) !== undefined;
   if (!isExpected || !isKommanderError(error, 'APPLY_FAILED')) return false;
   const { entry } = error.details;
-  const random = streamOf(world.settings.seed, `skip ${seat.nodeId} ${number}`);
-  if (random.below(restartOneIn) > 0) seat.entryToSkip = entry;
+  const random = streamOf(world.settings.seed, `skip ${host.nodeId} ${number}`);
+  if (random.below(restartOneIn) > 0) host.entryToSkip = entry;
   return entry !== undefined;
 }
 
-export async function skipIfOrdered({ seat, clock }: Life): Promise<void> {
-  const { entryToSkip: entry } = seat;
+export async function skipIfOrdered({ host, clock }: NodeProcess): Promise<void> {
+  const { entryToSkip: entry } = host;
   if (entry === undefined) return;
-  seat.entryToSkip = undefined;
-  await skipEntry({ wal: watchedWal(seat.disk.wal(clock), seat.durable), entry }).catch(
+  host.entryToSkip = undefined;
+  await skipEntry({ wal: watchedWal(host.disk.wal(clock), host.durable), entry }).catch(
     (error: unknown) => {
       // The node was killed before it had stored its stop, and will name the entry again.
       if (!isKommanderError(error, 'INVALID_OPTION')) throw error;

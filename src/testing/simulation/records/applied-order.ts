@@ -1,4 +1,4 @@
-// Checks that the state machines of one partition, over all replicas and lives, get the same
+// Checks that the state machines of one partition, over all replicas and processes, get the same
 // sequence of entries, with none twice and none left out (state machine safety, Figure 3).
 // Snapshots carry a hash chain over the sequence, so restored states are checked too.
 

@@ -26,11 +26,11 @@ import { type AppliedOrder, newAppliedOrder } from './applied-order.ts';
 import { type DurableView, durableTerm, holdsDurably } from './durable-view.ts';
 import { ViolationError } from './violation.ts';
 
-/** What is known of one partition, over all replicas and all lives. */
+/** What is known of one partition, over all replicas and all processes. */
 interface PartitionRecord {
   readonly partitionId: PartitionId;
-  /** Which life of which replica led a term. */
-  readonly leaders: Map<Term, { readonly nodeId: NodeId; readonly life: number }>;
+  /** Which process of which replica led a term. */
+  readonly leaders: Map<Term, { readonly nodeId: NodeId; readonly nodeProcess: number }>;
   /** The vote of each replica and term. */
   readonly votes: Map<string, ReplicaId>;
   /** Terms of committed entries, and the term of the leader that committed them. */
@@ -41,10 +41,10 @@ interface PartitionRecord {
   readonly order: AppliedOrder;
 }
 
-/** What a replica looked like after the last step, in one life. */
+/** What a replica looked like after the last step, in one process. */
 export interface ReplicaWatch {
   readonly nodeId: NodeId;
-  readonly life: number;
+  readonly nodeProcess: number;
   term: Term;
   role: Role;
   lastIndex: LogIndex;
@@ -107,10 +107,14 @@ export function partitionRecord(safety: Safety, partitionId: PartitionId): Parti
   return record;
 }
 
-export function newReplicaWatch(nodeId: NodeId, life: number, raft: RaftState): ReplicaWatch {
+export function newReplicaWatch(
+  nodeId: NodeId,
+  nodeProcess: number,
+  raft: RaftState,
+): ReplicaWatch {
   return {
     nodeId,
-    life,
+    nodeProcess,
     term: 0,
     role: Role.follower,
     lastIndex: raft.log.compactedIndex,
@@ -246,20 +250,20 @@ function checkEntry(
 function checkLeader(replica: Replica): void {
   const { safety, record, watch, raft } = replica;
   const { currentTerm: term, log } = raft;
-  const { nodeId, life } = watch;
+  const { nodeId, nodeProcess } = watch;
   const known = record.leaders.get(term);
   if (known === undefined) {
-    record.leaders.set(term, { nodeId, life });
+    record.leaders.set(term, { nodeId, nodeProcess });
     watch.inheritedIndex = log.commitIndex;
     safety.coverage.leaderElected += 1;
     checkCompleteness(replica);
     checkOwnVote(replica);
     return;
   }
-  if (known.nodeId !== nodeId || known.life !== life) {
+  if (known.nodeId !== nodeId || known.nodeProcess !== nodeProcess) {
     throw new ViolationError(
       'Election safety: at most one leader per term',
-      `term ${term} was led by ${known.nodeId} (life ${known.life}) and is led by ${nodeId} (life ${life})`,
+      `term ${term} was led by ${known.nodeId} (life ${known.nodeProcess}) and is led by ${nodeId} (life ${nodeProcess})`,
       record.partitionId,
     );
   }

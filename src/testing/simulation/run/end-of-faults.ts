@@ -14,9 +14,9 @@ import {
 import type { Clients } from '../clients/clients.ts';
 import { oneOf } from '../plan/options.ts';
 import { healthyLink } from '../platform/network.ts';
-import { beginLife } from '../processes/lives.ts';
+import { startProcess } from '../processes/node-processes.ts';
 import { ViolationError } from '../records/violation.ts';
-import { type Life, openLives, partitionIds, type World } from '../world.ts';
+import { type NodeProcess, openProcesses, partitionIds, type World } from '../world.ts';
 
 /** Timeout of a new write or read at the end, in virtual milliseconds. */
 const serviceMs = 60_000;
@@ -30,17 +30,17 @@ export async function heal(world: World, clients: Clients): Promise<void> {
   world.baseQuality = healthyLink;
   world.machineTroubles = [];
   world.network.heal(healthyLink);
-  for (const seat of world.seats.values()) {
-    seat.disk.heal();
-    seat.life?.clock.resume();
-    if (seat.life !== undefined) world.touched.add(seat.life);
-    beginLife(world, seat);
+  for (const host of world.hosts.values()) {
+    host.disk.heal();
+    host.nodeProcess?.clock.resume();
+    if (host.nodeProcess !== undefined) world.touched.add(host.nodeProcess);
+    startProcess(world, host);
   }
   // Clients give up after a while.
   await waitFor(world, clients, 'a client');
   await recover(world);
   if (world.ranges?.isPlaced) await checkBalancer(world);
-  await world.play?.finish();
+  await world.activeModel?.finish();
   await checkService(world);
   await recover(world);
   await checkEqualStates(world);
@@ -80,7 +80,7 @@ async function checkBalancer(world: World): Promise<void> {
     (node: KommanderNode) => node.setBalance({ paused: true }),
   ];
   for (const call of calls) {
-    const problem = await tried(world, oneOf(world.random, openLives(world)), call);
+    const problem = await tried(world, oneOf(world.random, openProcesses(world)), call);
     if (problem !== undefined)
       throw new ViolationError('Liveness: the balancer of a healed cluster comes to rest', problem);
     await recover(world);
@@ -99,7 +99,7 @@ function sampledIds(world: World): PartitionId[] {
  */
 async function checkService(world: World): Promise<void> {
   for (const partitionId of [0, ...sampledIds(world)]) {
-    for (const life of membersOfPartition(world, partitionId)) {
+    for (const nodeProcess of membersOfPartition(world, partitionId)) {
       const calls = {
         'takes new writes': (node: KommanderNode) =>
           node.checkpoint(partitionId, { timeoutMs: serviceMs }),
@@ -107,11 +107,11 @@ async function checkService(world: World): Promise<void> {
           node.read(partitionId, { timeoutMs: serviceMs }),
       };
       for (const [what, call] of Object.entries(calls)) {
-        const problem = await tried(world, life, call);
+        const problem = await tried(world, nodeProcess, call);
         if (problem === undefined) continue;
         throw new ViolationError(
           `Liveness: a healed cluster ${what}, on every member`,
-          `${life.seat.nodeId} did not within ${serviceMs} ms: ${problem}`,
+          `${nodeProcess.host.nodeId} did not within ${serviceMs} ms: ${problem}`,
           partitionId,
         );
       }
@@ -122,9 +122,11 @@ async function checkService(world: World): Promise<void> {
 async function checkCompared(world: World): Promise<void> {
   for (const partitionId of sampledIds(world)) {
     const members = membersOfPartition(world, partitionId);
-    const life = members.find((each) => isCompared(world, each));
-    if (life === undefined) continue;
-    const problem = await tried(world, life, (node) => expectEqual(node, partitionId, members));
+    const nodeProcess = members.find((each) => isCompared(world, each));
+    if (nodeProcess === undefined) continue;
+    const problem = await tried(world, nodeProcess, (node) =>
+      expectEqual(node, partitionId, members),
+    );
     if (problem !== undefined)
       throw new ViolationError(
         'Liveness: a healed cluster compares all its replicas, and finds them equal',
@@ -137,16 +139,16 @@ async function checkCompared(world: World): Promise<void> {
 /** Reads every member's stored log, as a restart would. */
 async function checkLogs(world: World): Promise<void> {
   for (const partitionId of sampledIds(world)) {
-    for (const life of membersOfPartition(world, partitionId)) {
+    for (const nodeProcess of membersOfPartition(world, partitionId)) {
       const endMs = world.time.monotonicMs() + serviceMs;
-      const outcome = await outcomeOf(world, { life, endMs }, () =>
-        checkStoredLog(world, life, partitionId),
+      const outcome = await outcomeOf(world, { nodeProcess, endMs }, () =>
+        checkStoredLog(world, nodeProcess, partitionId),
       );
       if (outcome?.status === 'rejected') throw outcome.reason;
       if (outcome !== undefined) continue;
       throw new ViolationError(
         'Liveness: a healed node reads its log',
-        `${life.seat.nodeId} did not within ${serviceMs} ms`,
+        `${nodeProcess.host.nodeId} did not within ${serviceMs} ms`,
         partitionId,
       );
     }
@@ -159,14 +161,14 @@ async function checkLogs(world: World): Promise<void> {
  */
 async function tried(
   world: World,
-  life: Life,
+  nodeProcess: NodeProcess,
   call: (node: KommanderNode) => Promise<unknown>,
 ): Promise<string | undefined> {
   const endMs = world.time.monotonicMs() + serviceMs;
-  const { node } = life;
+  const { node } = nodeProcess;
   let problem = 'no answer';
   while (world.time.monotonicMs() < endMs && node !== undefined) {
-    const outcome = await outcomeOf(world, { life, endMs }, () => call(node));
+    const outcome = await outcomeOf(world, { nodeProcess, endMs }, () => call(node));
     if (outcome === undefined) break;
     if (outcome.status === 'fulfilled') return undefined;
     // Even now a write may fail, if a snapshot replaces its entry on a replica that was behind.
@@ -182,11 +184,13 @@ async function tried(
  */
 async function outcomeOf(
   world: World,
-  { life, endMs }: { readonly life: Life; readonly endMs: number },
+  { nodeProcess, endMs }: { readonly nodeProcess: NodeProcess; readonly endMs: number },
   work: () => Promise<unknown>,
 ): Promise<PromiseSettledResult<unknown> | undefined> {
   const outcomes: PromiseSettledResult<unknown>[] = [];
-  life.clock.input(() => void Promise.allSettled([work()]).then((all) => outcomes.push(...all)));
+  nodeProcess.clock.input(
+    () => void Promise.allSettled([work()]).then((all) => outcomes.push(...all)),
+  );
   while (outcomes.length === 0 && world.time.monotonicMs() < endMs) await run(world, 5);
   return outcomes[0];
 }

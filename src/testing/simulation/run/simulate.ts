@@ -45,21 +45,21 @@ import { type PlannedFault, planFaults } from '../plan/schedule.ts';
 import { type SimulatedDisk, simulatedDisk } from '../platform/disk.ts';
 import { healthyLink, type LinkQuality, simulatedNetwork } from '../platform/network.ts';
 import { segmentDisk } from '../platform/segment-disk.ts';
-import { beginLife } from '../processes/lives.ts';
+import { startProcess } from '../processes/node-processes.ts';
 import { eventLog } from '../records/event-log.ts';
 import { newFleet } from '../records/fleet.ts';
 import { newRanges } from '../records/ranges.ts';
 import { checkSent, newSafety } from '../records/safety.ts';
 import { asViolation, type ViolationError } from '../records/violation.ts';
 import {
+  type ActiveModel,
   endpointAt,
   failRun,
-  newSeat,
-  openLives,
-  type Play,
+  type Host,
+  hostOf,
+  newHost,
+  openProcesses,
   raftOf,
-  type Seat,
-  seatOf,
   type World,
 } from '../world.ts';
 import { heal, run } from './end-of-faults.ts';
@@ -95,8 +95,8 @@ export interface SimulationResult {
 }
 
 /** What `modelProof` adds to the options. */
-export interface Played {
-  readonly play?: (world: World, clients: Clients) => Play;
+export interface ModelOptions {
+  readonly activeModel?: (world: World, clients: Clients) => ActiveModel;
   /** The real event loop gets a turn after every step. */
   readonly needsRealTurns?: boolean;
 }
@@ -116,14 +116,16 @@ export async function simulate<Input, Output, Machine extends StateMachine>(
   return simulateAny(options as unknown as AnySimulationOptions);
 }
 
-async function simulateAny(options: AnySimulationOptions & Played): Promise<SimulationResult> {
+async function simulateAny(
+  options: AnySimulationOptions & ModelOptions,
+): Promise<SimulationResult> {
   const settings = settingsOf(options);
   checkNodeSettings(settings);
   checkMachines(options, settings);
   const faults = planFaults(settings, options.onlyFaults);
   const clients = newClients();
   const world = newWorld(settings, options, clients);
-  world.play = options.play?.(world, clients);
+  world.activeModel = options.activeModel?.(world, clients);
   const { workload } = options;
   let isHistoryChecked: boolean | undefined;
   try {
@@ -131,7 +133,7 @@ async function simulateAny(options: AnySimulationOptions & Played): Promise<Simu
     await heal(world, clients);
     checkRecording(world);
     const { model } = options;
-    const isUnique = workload.isUnique === true && !world.play?.hasMachine;
+    const isUnique = workload.isUnique === true && !world.activeModel?.hasMachine;
     checkOutcomes(world, clients, isUnique);
     if (model !== undefined) isHistoryChecked = checkHistory(world, clients, { model, isUnique });
   } catch (error) {
@@ -141,7 +143,7 @@ async function simulateAny(options: AnySimulationOptions & Played): Promise<Simu
     ? world.violation
     : await withCause(world, clients.reads);
   const evidence = violation === undefined ? [] : evidenceFor(world, violation);
-  for (const { life } of world.seats.values()) life?.clock.kill();
+  for (const { nodeProcess } of world.hosts.values()) nodeProcess?.clock.kill();
   return {
     seed: settings.seed,
     stepCount: world.stepCount,
@@ -158,11 +160,11 @@ async function simulateAny(options: AnySimulationOptions & Played): Promise<Simu
 }
 
 function evidenceFor(world: World, { partitionId }: ViolationError): CrashReport[] {
-  return openLives(world).flatMap(({ host }) => {
+  return openProcesses(world).flatMap(({ layers }) => {
     const partition =
-      partitionId === undefined ? undefined : host?.replicas.partitions.get(partitionId);
-    if (host === undefined || partition === undefined) return [];
-    return [crashReportOf(host.replicas, partition)];
+      partitionId === undefined ? undefined : layers?.replicas.partitions.get(partitionId);
+    if (layers === undefined || partition === undefined) return [];
+    return [crashReportOf(layers.replicas, partition)];
   });
 }
 
@@ -209,7 +211,7 @@ async function trouble(
   },
 ): Promise<void> {
   const { time, settings } = world;
-  for (const seat of world.seats.values()) beginLife(world, seat);
+  for (const host of world.hosts.values()) startProcess(world, host);
   if (world.fleet !== undefined) {
     splitFounders(world);
     operate(world);
@@ -219,9 +221,9 @@ async function trouble(
       if (!world.isOver) happen(world, fault);
     });
   }
-  world.play?.start();
+  world.activeModel?.start();
   keepVerifying(world);
-  const clientCount = world.play?.hasMachine ? 0 : settings.clients;
+  const clientCount = world.activeModel?.hasMachine ? 0 : settings.clients;
   for (let client = 0; client < clientCount; client++) {
     runClient(world, clients, parts.workload, client).catch(failRun(world));
   }
@@ -239,7 +241,7 @@ function newDisk(seed: number, nodeId: NodeId, time: VirtualClock): SimulatedDis
 
 function newWorld(
   settings: SimulationSettings,
-  options: AnySimulationOptions & Played,
+  options: AnySimulationOptions & ModelOptions,
   clients: Clients,
 ): World {
   const { seed, nodeIds, profile } = settings;
@@ -251,10 +253,10 @@ function newWorld(
   const members = Object.fromEntries(nodeIds.map((nodeId, place) => [nodeId, endpointAt(place)]));
   const fleet = settings.isFleet ? newFleet(settings) : undefined;
   const clockRandom = streamOf(seed, 'clocks');
-  const seats = new Map<NodeId, Seat>(
+  const hosts = new Map<NodeId, Host>(
     nodeIds.map((nodeId, place) => [
       nodeId,
-      newSeat({
+      newHost({
         nodeId,
         endpoint: endpointAt(place),
         isLost: fleet?.firstNodes.includes(nodeId) === false,
@@ -269,18 +271,18 @@ function newWorld(
     fleet === undefined ? nodeIds[(replicaId - 1) % memberCountMax] : fleet.owners.get(replicaId);
   const safety = newSafety({
     coverage,
-    durable: (nodeId) => must(seats.get(nodeId), 'every node has a seat').durable,
+    durable: (nodeId) => must(hosts.get(nodeId), 'every node has a seat').durable,
     durableOf(replicaId) {
       if (fleet !== undefined) return [fleet.disks.get(replicaId) ?? []].flat();
-      const seat = seats.get(nodeIdOf(replicaId) ?? '');
-      if (seat === undefined) return [];
+      const host = hosts.get(nodeIdOf(replicaId) ?? '');
+      if (host === undefined) return [];
       // An older image that has replaced the disk does not count towards a commit.
-      const isPresent = seat.replicaId === replicaId && seat.expected !== 'outdated';
-      const present = isPresent ? [seat.durable] : [];
-      const before = seat.durableBefore?.replicaId === replicaId ? [seat.durableBefore.view] : [];
+      const isPresent = host.replicaId === replicaId && host.expected !== 'outdated';
+      const present = isPresent ? [host.durable] : [];
+      const before = host.durableBefore?.replicaId === replicaId ? [host.durableBefore.view] : [];
       return [...present, ...before];
     },
-    isOutdated: (nodeId) => seats.get(nodeId)?.expected === 'outdated',
+    isOutdated: (nodeId) => hosts.get(nodeId)?.expected === 'outdated',
     nodeIdOf,
   });
   const log = eventLog({
@@ -295,8 +297,8 @@ function newWorld(
     coverage,
     sending: (from, _to, frame) => {
       try {
-        checkMaySend(seatOf(world, from));
-        checkSent(safety, from, frame, (id) => raftOf(seats.get(from)?.life, id));
+        checkMaySend(hostOf(world, from));
+        checkSent(safety, from, frame, (id) => raftOf(hosts.get(from)?.nodeProcess, id));
       } catch (error) {
         // If the violation were thrown, the sending node would treat it as its own failure.
         world.violation ??= asViolation(error);
@@ -321,12 +323,12 @@ function newWorld(
     coverage,
     network,
     safety,
-    seats,
+    hosts,
     members,
     fleet,
     ranges: settings.hasRanges ? newRanges(settings) : undefined,
     parts: new Map(),
-    play: undefined,
+    activeModel: undefined,
     random: streamOf(seed, 'world'),
     makeMachine: options.stateMachine,
     isMachineTrusted: options.stateMachine === keyValueMachine || settings.machines === 'none',
@@ -340,8 +342,8 @@ function newWorld(
       if (!world.isOver) powerLossBehindSplit(world, disturbance, apart);
     },
     rush(many) {
-      world.play?.rush(many);
-      if (!world.play?.hasMachine) rush(world, clients, options.workload, many);
+      world.activeModel?.rush(many);
+      if (!world.activeModel?.hasMachine) rush(world, clients, options.workload, many);
     },
     momentListeners: new Set(),
     touched: new Set(),

@@ -15,15 +15,15 @@ import { checkLedger } from '../checks/ledger.ts';
 import { noteStage } from '../checks/range-stages.ts';
 import { checkMaps, checkSourceKept, checkSplitKept } from '../checks/ranges.ts';
 import { checkSleep } from '../checks/sleep.ts';
+import { noteLogOnly } from '../processes/machines.ts';
 import {
   afterMachineFailure,
   isRot,
-  loseSeat,
+  loseHost,
   noteRemoved,
   noteRotten,
   replaceFailed,
-} from '../processes/lives.ts';
-import { noteLogOnly } from '../processes/machines.ts';
+} from '../processes/node-processes.ts';
 import { noteRefused } from '../processes/operator.ts';
 import { tryOrderSkip } from '../processes/skip-operator.ts';
 import {
@@ -34,80 +34,81 @@ import {
 } from '../records/safety.ts';
 import { checkStandstill } from '../records/standstill.ts';
 import { ViolationError } from '../records/violation.ts';
-import { type Life, openLives, raftOf, tellMoment, type World } from '../world.ts';
+import { type NodeProcess, openProcesses, raftOf, tellMoment, type World } from '../world.ts';
 
 /** @throws ViolationError */
 export function checkTouched(world: World): void {
   world.stepCount += 1;
   if (world.violation !== undefined) throw world.violation;
   if (world.touched.size === 0) return;
-  for (const life of world.touched) if (!life.clock.isDead) checkLife(world, life);
+  for (const nodeProcess of world.touched)
+    if (!nodeProcess.clock.isDead) checkProcess(world, nodeProcess);
   world.touched.clear();
 }
 
-function checkLife(world: World, life: Life): void {
-  const { host } = life;
-  if (host === undefined) return;
-  if (world.ranges !== undefined) checkMaps(world, life);
-  if (world.fleet !== undefined) checkFleetNode(world, life.seat, host);
+function checkProcess(world: World, nodeProcess: NodeProcess): void {
+  const { layers } = nodeProcess;
+  if (layers === undefined) return;
+  if (world.ranges !== undefined) checkMaps(world, nodeProcess);
+  if (world.fleet !== undefined) checkFleetNode(world, nodeProcess.host, layers);
   if (
-    host.node.failure?.code === 'NODE_REMOVED' ||
-    (host.node.state === 'closed' && hasLeft(host.control))
+    layers.node.failure?.code === 'NODE_REMOVED' ||
+    (layers.node.state === 'closed' && hasLeft(layers.control))
   ) {
-    noteRemoved(world, life);
+    noteRemoved(world, nodeProcess);
     return;
   }
-  if (host.node.state === 'failed') {
-    replaceFailed(world, life);
+  if (layers.node.state === 'failed') {
+    replaceFailed(world, nodeProcess);
     return;
   }
-  if (host.node.state === 'refused') {
-    noteRefused(world, life);
+  if (layers.node.state === 'refused') {
+    noteRefused(world, nodeProcess);
     return;
   }
-  const isOpen = host.node.state !== 'closed';
-  if (isOpen) checkNode(life, host.replicas);
-  for (const partition of host.replicas.partitions.values()) {
+  const isOpen = layers.node.state !== 'closed';
+  if (isOpen) checkNode(nodeProcess, layers.replicas);
+  for (const partition of layers.replicas.partitions.values()) {
     const { id, raft, stopped } = partition;
-    if (partition.retention.holds.size > 0) checkHolds(life, partition);
-    noteLogOnly(world, life, partition);
+    if (partition.retention.holds.size > 0) checkHolds(nodeProcess, partition);
+    noteLogOnly(world, nodeProcess, partition);
     if (world.ranges !== undefined) {
-      noteStage(world, life, partition);
-      checkSourceKept(world, life, partition);
-      checkSplitKept(world, life, partition);
+      noteStage(world, nodeProcess, partition);
+      checkSourceKept(world, nodeProcess, partition);
+      checkSplitKept(world, nodeProcess, partition);
     }
     // The partitions of `stateMachine` do not run on nodes that have only named machines.
     if (stopped?.code === 'UNKNOWN_PARTITION' && world.ranges?.names?.hasStateMachine === false)
       continue;
     if (stopped !== undefined) {
-      noteStopped(world, life, id, stopped);
+      noteStopped(world, nodeProcess, id, stopped);
       return;
     }
-    if (isOpen) checkNode(life, host.replicas, partition);
-    checkLedger(world, life, partition);
-    checkSleep(world, life, partition);
-    let watch = life.watches.get(id);
+    if (isOpen) checkNode(nodeProcess, layers.replicas, partition);
+    checkLedger(world, nodeProcess, partition);
+    checkSleep(world, nodeProcess, partition);
+    let watch = nodeProcess.watches.get(id);
     if (watch === undefined) {
-      watch = newReplicaWatch(life.seat.nodeId, life.number, raft);
-      life.watches.set(id, watch);
+      watch = newReplicaWatch(nodeProcess.host.nodeId, nodeProcess.number, raft);
+      nodeProcess.watches.set(id, watch);
     }
     if (raft.reads.leaderTicks !== watch.leaderTicks) checkStandstill(id, watch, raft);
     const wasLeader = watch.role === Role.leader && watch.term === raft.currentTerm;
     const isChanged = checkReplica(world.safety, id, watch, raft);
     if (isChanged) watch.isInheriting = isInheriting(raft);
     if (raft.role === Role.leader && (isChanged || watch.isInheriting)) {
-      noteLeaderStates(world, life, partition, { watch, wasLeader });
+      noteLeaderStates(world, nodeProcess, partition, { watch, wasLeader });
     }
   }
 }
 
 /** Checks the invariants of one replica, or without a partition those of the node. */
-function checkNode({ seat }: Life, replicas: Replicas, partition?: Partition): void {
+function checkNode({ host }: NodeProcess, replicas: Replicas, partition?: Partition): void {
   try {
     if (partition === undefined) checkNodeInvariants(replicas);
     else checkReplicaInvariants(replicas, partition);
   } catch (error) {
-    const what = `${seat.nodeId}: ${error instanceof Error ? error.message : String(error)}`;
+    const what = `${host.nodeId}: ${error instanceof Error ? error.message : String(error)}`;
     throw new ViolationError('The invariants of a node hold', what, partition?.id, error);
   }
 }
@@ -118,41 +119,51 @@ function isInheriting({ role, log, currentTerm }: RaftState): boolean {
 }
 
 /** Only a leader's snapshot may remove held entries, on a replica that was too far behind. */
-function checkHolds({ seat, restoredIndexes }: Life, { id, raft, retention }: Partition): void {
+function checkHolds(
+  { host, restoredIndexes }: NodeProcess,
+  { id, raft, retention }: Partition,
+): void {
   const { compactedIndex } = raft.log;
   if (compactedIndex === restoredIndexes.get(id)) return;
   for (const { owner, fromIndex } of retention.holds) {
     if (fromIndex > compactedIndex) continue;
     throw new ViolationError(
       'Holds: nothing at or above the lowest hold of a partition is compacted',
-      `${seat.nodeId} has compacted up to ${compactedIndex}, and "${owner}" holds from ${fromIndex}`,
+      `${host.nodeId} has compacted up to ${compactedIndex}, and "${owner}" holds from ${fromIndex}`,
       id,
     );
   }
 }
 
 /** A replica stops only for a reason that the run has given it. */
-function noteStopped(world: World, life: Life, partitionId: number, stopped: Error): void {
+function noteStopped(
+  world: World,
+  nodeProcess: NodeProcess,
+  partitionId: number,
+  stopped: Error,
+): void {
   const cause = stopped.cause;
   if (cause instanceof ViolationError) throw cause;
-  const isDamage = isKommanderError(cause, 'WAL_CORRUPT') && life.seat.expected === 'damaged';
+  const isDamage =
+    isKommanderError(cause, 'WAL_CORRUPT') && nodeProcess.host.expected === 'damaged';
   if (isDamage) {
     world.coverage.damageFound += 1;
-    loseSeat(world, life.seat);
+    loseHost(world, nodeProcess.host);
     return;
   }
-  if (isRot(life.seat, cause)) {
-    noteRotten(world, life.seat);
+  if (isRot(nodeProcess.host, cause)) {
+    noteRotten(world, nodeProcess.host);
     return;
   }
-  const isExpected = life.failedMachines.has(partitionId) || tryOrderSkip(world, life, stopped);
+  const isExpected =
+    nodeProcess.failedMachines.has(partitionId) || tryOrderSkip(world, nodeProcess, stopped);
   if (isKommanderError(stopped, 'APPLY_FAILED') && isExpected) {
-    afterMachineFailure(world, life.seat);
+    afterMachineFailure(world, nodeProcess.host);
     return;
   }
   throw new ViolationError(
     'A replica stops only when its disk or its state machine fails',
-    `${life.seat.nodeId}: ${stopped.message}\n${cause instanceof Error ? cause.stack : ''}`,
+    `${nodeProcess.host.nodeId}: ${stopped.message}\n${cause instanceof Error ? cause.stack : ''}`,
     partitionId,
     stopped,
   );
@@ -161,7 +172,7 @@ function noteStopped(world: World, life: Life, partitionId: number, stopped: Err
 /** Counts a leader's notable states, and announces its moments to the faults that wait for them. */
 function noteLeaderStates(
   world: World,
-  life: Life,
+  nodeProcess: NodeProcess,
   { id: partitionId, raft }: Partition,
   { watch, wasLeader }: { readonly watch: ReplicaWatch; readonly wasLeader: boolean },
 ): void {
@@ -172,13 +183,13 @@ function noteLeaderStates(
   if (isInherited && onQuorum > watch.inheritedIndex) {
     watch.inheritedIndex = onQuorum;
     coverage.oldTermOnQuorum += 1;
-    tellMoment(world, 'fragile', partitionId, life);
+    tellMoment(world, 'fragile', partitionId, nodeProcess);
   }
   if (wasLeader) return;
-  tellMoment(world, 'elected', partitionId, life);
+  tellMoment(world, 'elected', partitionId, nodeProcess);
   const record = partitionRecord(world.safety, partitionId);
-  for (const other of openLives(world)) {
-    if (other === life) continue;
+  for (const other of openProcesses(world)) {
+    if (other === nodeProcess) continue;
     const theirs = raftOf(other, partitionId);
     if (theirs === undefined) continue;
     if (theirs.role === Role.leader && theirs.currentTerm < currentTerm) coverage.staleLeader += 1;

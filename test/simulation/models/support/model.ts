@@ -1,6 +1,6 @@
 // The interface of a model: a file in `models/` that exports `model`, uses the public API of
 // simulated nodes under faults, and checks the promises of one feature. The simulator's own rules
-// are checked beside the model's. `play.ts` runs a model.
+// are checked beside the model's. `model-run.ts` runs a model.
 //
 // A new rule must avoid these false alarms. The former content of an emptied disk still counts for
 // the commits that it supported. A commit is judged by the members at its very moment, even if one

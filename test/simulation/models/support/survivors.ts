@@ -4,20 +4,23 @@ import { baseDescriptor } from '../../../../src/node/replica/snapshots/stored.ts
 import { type OldStore, snapshotPieces } from '../../../../src/offline/recovery/survivors.ts';
 import type { NodeId } from '../../../../src/ports/transport.ts';
 import { processClock } from '../../../../src/testing/simulation/platform/process-clock.ts';
-import { beginLife, endLife } from '../../../../src/testing/simulation/processes/lives.ts';
-import { seatOf, type World } from '../../../../src/testing/simulation/world.ts';
+import {
+  endProcess,
+  startProcess,
+} from '../../../../src/testing/simulation/processes/node-processes.ts';
+import { hostOf, type World } from '../../../../src/testing/simulation/world.ts';
 import { memoryWal } from '../../../../src/wal/memory.ts';
 import { storeIn } from '../../../support/recovered-cluster.ts';
 
 /** Cuts the node's power, copies its disk into memory, and starts it again. */
 export async function diskOf(world: World, nodeId: NodeId): Promise<OldStore> {
-  const seat = seatOf(world, nodeId);
-  if (seat.life !== undefined) endLife(world, seat.life, 'power');
+  const host = hostOf(world, nodeId);
+  if (host.nodeProcess !== undefined) endProcess(world, host.nodeProcess, 'power');
   // No process may begin on the disk meanwhile.
-  seat.isLost = true;
-  seat.disk.heal();
+  host.isLost = true;
+  host.disk.heal();
   const clock = processClock({ time: world.time, touched() {}, wallOffsetMs: 0, rate: 1 });
-  const wal = seat.disk.wal(clock);
+  const wal = host.disk.wal(clock);
   const store = await storeIn({ ...wal, close: async () => {} }, nodeId);
   const copy = memoryWal();
   await copy.open();
@@ -30,8 +33,8 @@ export async function diskOf(world: World, nodeId: NodeId): Promise<OldStore> {
   }
   await wal.close();
   clock.kill();
-  seat.disk.crash('kill');
-  seat.isLost = false;
-  beginLife(world, seat);
+  host.disk.crash('kill');
+  host.isLost = false;
+  startProcess(world, host);
   return { ...store, snapshots: copy.snapshots };
 }

@@ -5,7 +5,7 @@
 import { standstillMsMax } from '../../../../src/base/log-time.ts';
 import type { RunDetails, RunSummary, Workflows } from '../../../../src/workflows/index.ts';
 import { type ModelClient, type ModelProcess, within } from '../support/model.ts';
-import { answerOf } from '../support/play.ts';
+import { answerOf } from '../support/model-run.ts';
 import { audit } from './audit.ts';
 import { flowsOn, retry } from './operators.ts';
 import {

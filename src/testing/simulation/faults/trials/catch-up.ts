@@ -8,7 +8,7 @@ import { isMember } from '../../../../raft/membership.ts';
 import { Role } from '../../../../raft/types.ts';
 import { oneOf } from '../../plan/options.ts';
 import { ViolationError } from '../../records/violation.ts';
-import { isFixed, type Life, leaderOf, raftOf, type World } from '../../world.ts';
+import { isFixed, leaderOf, type NodeProcess, raftOf, type World } from '../../world.ts';
 import { setAllLinks } from '../interventions.ts';
 import { type TrialContext, waitUntil } from './health.ts';
 
@@ -21,23 +21,23 @@ const speed = 1.5;
 const snapshotsMax = 2;
 
 export async function catchUp(world: World, scene: TrialContext): Promise<void> {
-  const { trial, random, life } = scene;
+  const { trial, random, nodeProcess } = scene;
   const { electionMs, applyMsMax, nodeSettings } = world.settings;
   const { trailingEntries = 0, checkpointEntries = 0 } = nodeSettings;
   // Otherwise the state machine is too slow, or the log is not compacted within a trial.
   if (applyMsMax > 5 || Math.max(trailingEntries, checkpointEntries) > 100) return;
-  const followed = followedIds(world, life);
-  if (followed.length === 0 || world.play?.examine === undefined) return;
+  const followed = followedIds(world, nodeProcess);
+  if (followed.length === 0 || world.activeModel?.examine === undefined) return;
   const partitionId = oneOf(random, followed);
   const leader = leaderOf(world, partitionId);
   if (leader === undefined) return;
   trial.paddings.set(partitionId, stateBytes);
   // Other writes would make the follower slower than the load.
   world.lullUntilMs = world.time.monotonicMs() + electionMs;
-  void world.play.examine({
+  void world.activeModel.examine({
     kind: 'catchUp',
     partitionId,
-    nodeId: leader.seat.nodeId,
+    nodeId: leader.host.nodeId,
     entryBytes,
     gapMs: electionMs / writeCount,
     get isOn() {
@@ -48,11 +48,11 @@ export async function catchUp(world: World, scene: TrialContext): Promise<void> 
 }
 
 /** The partitions with keys in which this process is a follower. */
-function followedIds(world: World, { host }: Life): PartitionId[] {
+function followedIds(world: World, { layers }: NodeProcess): PartitionId[] {
   return (world.ranges?.map.ranges ?? [])
     .map(({ partitionId }) => partitionId)
     .filter((partitionId) => {
-      const raft = host?.replicas.partitions.get(partitionId)?.raft;
+      const raft = layers?.replicas.partitions.get(partitionId)?.raft;
       if (raft === undefined || isFixed(world, partitionId)) return false;
       return raft.role === Role.follower && isMember(raft.confState, raft.id);
     });
@@ -60,11 +60,11 @@ function followedIds(world: World, { host }: Life): PartitionId[] {
 
 async function fallBehindAndReturn(
   world: World,
-  { trial, life }: TrialContext,
-  { leader, partitionId }: { readonly leader: Life; readonly partitionId: PartitionId },
+  { trial, nodeProcess }: TrialContext,
+  { leader, partitionId }: { readonly leader: NodeProcess; readonly partitionId: PartitionId },
 ): Promise<void> {
-  const { nodeId } = life.seat;
-  const own = raftOf(life, partitionId);
+  const { nodeId } = nodeProcess.host;
+  const own = raftOf(nodeProcess, partitionId);
   const led = raftOf(leader, partitionId);
   if (own === undefined || led === undefined) return;
   const circumstances = (): string =>
@@ -73,7 +73,9 @@ async function fallBehindAndReturn(
   const isDisturbed = (): boolean => {
     world.lullUntilMs = world.time.monotonicMs() + world.settings.electionMs;
     const isChanging = (world.ranges?.map.changes.length ?? 0) > 0;
-    return isChanging || leader.clock.isDead || life.clock.isDead || circumstances() !== first;
+    return (
+      isChanging || leader.clock.isDead || nodeProcess.clock.isDead || circumstances() !== first
+    );
   };
   setAllLinks(world, nodeId, 'cut');
   const isBehind = () => isDisturbed() || led.log.compactedIndex > own.log.lastIndex;
@@ -82,10 +84,10 @@ async function fallBehindAndReturn(
   if (!hasFallenBehind) return;
   world.log.note('catches-up', { nodeId, partitionId });
   trial.delays.set(nodeId, (batch) => delayOf(world, batch, partitionId));
-  const snapshotIndexes = new Set([life.restoredIndexes.get(partitionId)]);
+  const snapshotIndexes = new Set([nodeProcess.restoredIndexes.get(partitionId)]);
   await waitUntil(world, { trial, elections: 60 }, () => {
     if (isDisturbed()) return true;
-    const count = snapshotIndexes.add(life.restoredIndexes.get(partitionId)).size - 1;
+    const count = snapshotIndexes.add(nodeProcess.restoredIndexes.get(partitionId)).size - 1;
     if (count > snapshotsMax)
       throw new ViolationError(
         'A follower that is faster than the writes catches up with one snapshot, or two',

@@ -10,15 +10,22 @@ import type { degradedStates } from '../../plan/coverage.ts';
 import { oneOf } from '../../plan/options.ts';
 import { healthyLink, type LaneFault } from '../../platform/network.ts';
 import { ViolationError } from '../../records/violation.ts';
-import { type Life, leaderOf, openLives, partitionIds, raftOf, type World } from '../../world.ts';
-import { steadyLives, type TrialContext, waitUntil } from './health.ts';
+import {
+  leaderOf,
+  type NodeProcess,
+  openProcesses,
+  partitionIds,
+  raftOf,
+  type World,
+} from '../../world.ts';
+import { steadyProcesses, type TrialContext, waitUntil } from './health.ts';
 
 /** What a fault leaves of the cluster. */
 interface Degradation {
   /** The time that the fault may add to a write, and to the recovery from its onset. */
   readonly delayMs: number;
   /** The node through which writes need not succeed. */
-  readonly victim?: Life;
+  readonly victim?: NodeProcess;
   /** A write that has gone to a leader may stay unanswered, so it is repeated early. */
   readonly swallowsWrites?: boolean;
   /** No node is doing better than another, so the terms must stay as they are. */
@@ -72,20 +79,22 @@ export async function degrade(world: World, scene: TrialContext): Promise<void> 
 function hasBacklog(world: World): boolean {
   return partitionIds(world).some((id) => {
     const lastIndex = raftOf(leaderOf(world, id), id)?.log.lastIndex ?? 0;
-    const applied = openLives(world).map((life) => raftOf(life, id)?.log.appliedIndex ?? 0);
+    const applied = openProcesses(world).map(
+      (nodeProcess) => raftOf(nodeProcess, id)?.log.appliedIndex ?? 0,
+    );
     return lastIndex - Math.min(...applied) > backlogMax;
   });
 }
 
 /** Whether all nodes run, and agree on a leader and a log that is committed for each partition. */
 function isSettled(world: World): boolean {
-  const lives = steadyLives(world);
-  if (lives.length < world.seats.size || hasBacklog(world)) return false;
+  const processes = steadyProcesses(world);
+  if (processes.length < world.hosts.size || hasBacklog(world)) return false;
   return [0, ...partitionIds(world)].every((id) => {
     const leader = raftOf(leaderOf(world, id), id);
     if (leader === undefined || leader.transferee !== undefined) return false;
-    return lives.every((life) => {
-      const raft = raftOf(life, id);
+    return processes.every((nodeProcess) => {
+      const raft = raftOf(nodeProcess, id);
       return raft?.leader === leader.id && raft.electionScale === 1;
     });
   });
@@ -93,7 +102,11 @@ function isSettled(world: World): boolean {
 
 function termsOf(world: World): string {
   return [0, ...partitionIds(world)]
-    .map((id) => Math.max(...openLives(world).map((life) => raftOf(life, id)?.currentTerm ?? 0)))
+    .map((id) =>
+      Math.max(
+        ...openProcesses(world).map((nodeProcess) => raftOf(nodeProcess, id)?.currentTerm ?? 0),
+      ),
+    )
     .join();
 }
 
@@ -104,9 +117,9 @@ async function expectWrite(
   { id, state, delayMs, victim, swallowsWrites }: Degradation & { id: PartitionId; state: string },
 ): Promise<void> {
   const { time, settings } = world;
-  const life = oneOf(
+  const nodeProcess = oneOf(
     random,
-    openLives(world).filter((each) => each !== victim),
+    openProcesses(world).filter((each) => each !== victim),
   );
   const applyMs = (backlogMax + 4 * settings.clients) * settings.applyMsMax;
   const boundMs = delayMs + applyMs + writeElections * settings.electionMs;
@@ -115,9 +128,9 @@ async function expectWrite(
   while (time.monotonicMs() < endMs) {
     if (world.trial !== trial) return;
     const error = await new Promise((resolve) =>
-      life.clock.input(() => {
+      nodeProcess.clock.input(() => {
         const timeoutMs = Math.ceil(swallowsWrites ? applyMs + 2 * settings.electionMs : boundMs);
-        life.node?.checkpoint(id, { timeoutMs }).then(() => resolve(undefined), resolve);
+        nodeProcess.node?.checkpoint(id, { timeoutMs }).then(() => resolve(undefined), resolve);
       }),
     );
     if (error === undefined && time.monotonicMs() <= endMs) return;
@@ -127,7 +140,7 @@ async function expectWrite(
   if (world.trial !== trial) return;
   throw new ViolationError(
     'Liveness: while a quorum can store and exchange entries, however slowly, writes go on',
-    `under ${state}, ${life.seat.nodeId} wrote nothing within ${Math.round(boundMs)} ms: ${problem}`,
+    `under ${state}, ${nodeProcess.host.nodeId} wrote nothing within ${Math.round(boundMs)} ms: ${problem}`,
     id,
   );
 }
@@ -136,16 +149,16 @@ const onsets: Readonly<Record<keyof typeof degradedStates, Onset>> = {
   allDisksSlow(world, { trial, random }, slowMs) {
     // Writes that take from 70 to 100 % of the time make no disk twice as quick as another.
     const spread = oneOf(random, [0, 0.3, 1]);
-    for (const nodeId of world.seats.keys())
+    for (const nodeId of world.hosts.keys())
       trial.delays.set(nodeId, ({ sync }) => (sync ? slowMs * (1 - spread * random.unit()) : 0));
     return { delayMs: (16 + 2 * backlogRounds(world)) * slowMs, isEven: spread < 1 };
   },
 
   pausedInTurn(world, scene, slowMs) {
-    const lives = openLives(world);
-    for (const [at, life] of lives.entries()) {
-      const runMs = (lives.length - 1) * slowMs;
-      keepPausing(world, scene, life, { firstMs: at * slowMs, next: () => [slowMs, runMs] });
+    const processes = openProcesses(world);
+    for (const [at, nodeProcess] of processes.entries()) {
+      const runMs = (processes.length - 1) * slowMs;
+      keepPausing(world, scene, nodeProcess, { firstMs: at * slowMs, next: () => [slowMs, runMs] });
     }
     return { delayMs: 6 * slowMs, swallowsWrites: true };
   },
@@ -153,9 +166,9 @@ const onsets: Readonly<Record<keyof typeof degradedStates, Onset>> = {
   pausedTogether(world, scene, slowMs) {
     const runMs = world.settings.electionMs / 2;
     // As with one slow command on hosts of different speeds.
-    for (const life of openLives(world)) {
+    for (const nodeProcess of openProcesses(world)) {
       const savedMs = (scene.random.unit() * slowMs) / 3;
-      keepPausing(world, scene, life, {
+      keepPausing(world, scene, nodeProcess, {
         firstMs: 0,
         next: () => [slowMs - savedMs, runMs + savedMs],
       });
@@ -167,7 +180,8 @@ const onsets: Readonly<Record<keyof typeof degradedStates, Onset>> = {
     const { random } = scene;
     const { electionMs } = world.settings;
     const next = () => [random.unit() * slowMs, random.unit() * electionMs] as const;
-    for (const life of openLives(world)) keepPausing(world, scene, life, { firstMs: 0, next });
+    for (const nodeProcess of openProcesses(world))
+      keepPausing(world, scene, nodeProcess, { firstMs: 0, next });
     return { delayMs: 40 * slowMs };
   },
 
@@ -209,16 +223,16 @@ function backlogRounds({ settings: { clients, nodeSettings } }: World): number {
 function keepPausing(
   world: World,
   { trial }: TrialContext,
-  life: Life,
+  nodeProcess: NodeProcess,
   { firstMs, next }: { firstMs: number; next: () => readonly [number, number] },
 ): void {
   const stop = (): void => {
     if (world.trial !== trial) return;
     const [pauseMs, runMs] = next();
-    life.clock.pause();
+    nodeProcess.clock.pause();
     world.time.setTimer(pauseMs, () => {
-      world.touched.add(life);
-      life.clock.resume();
+      world.touched.add(nodeProcess);
+      nodeProcess.clock.resume();
       world.time.setTimer(runMs, stop);
     });
   };
@@ -227,10 +241,10 @@ function keepPausing(
 
 /** Gives all links from the leader of the first partition a fault. */
 function harmLeader(world: World, fault: LaneFault): Degradation {
-  const life = leaderOf(world, partitionIds(world)[0] ?? 0) as Life;
+  const nodeProcess = leaderOf(world, partitionIds(world)[0] ?? 0) as NodeProcess;
   for (const [from, to] of allPairs(world))
-    if (from === life.seat.nodeId) world.network.setLaneFault(from, to, fault);
-  return { delayMs: 0, victim: life, swallowsWrites: true };
+    if (from === nodeProcess.host.nodeId) world.network.setLaneFault(from, to, fault);
+  return { delayMs: 0, victim: nodeProcess, swallowsWrites: true };
 }
 
 function allPairs({ settings: { nodeIds } }: World): (readonly [string, string])[] {

@@ -8,14 +8,14 @@ import { quorumSize } from '../../../../raft/quorum.ts';
 import type { ReplicaId } from '../../../../raft/types.ts';
 import { pause } from '../../clients/clients.ts';
 import type { Trial } from '../../records/trial.ts';
-import { type Life, openLives, partitionIds, type World } from '../../world.ts';
+import { type NodeProcess, openProcesses, partitionIds, type World } from '../../world.ts';
 
 /** What the course of a trial works with. */
 export interface TrialContext {
   readonly trial: Trial;
   readonly random: Random;
   /** The process that gets the fault. Every partition has a quorum without it. */
-  readonly life: Life;
+  readonly nodeProcess: NodeProcess;
 }
 
 /**
@@ -25,26 +25,26 @@ export interface TrialContext {
 const reconnectionMs = 3_500;
 
 /** The running members that their peers can reach, and whose removal nobody has asked for. */
-export function steadyLives(world: World): Life[] {
+export function steadyProcesses(world: World): NodeProcess[] {
   const nowMs = world.time.monotonicMs();
-  return openLives(world).filter(({ host, seat }) => {
-    const wish = world.fleet?.wishes.get(seat.nodeId);
+  return openProcesses(world).filter(({ layers, host }) => {
+    const wish = world.fleet?.wishes.get(host.nodeId);
     const isStaying = world.fleet === undefined || wish?.mayBeRemoved === false;
-    const isConnected = nowMs - seat.endedAtMs >= reconnectionMs;
-    return host?.node.state === 'running' && isStaying && isConnected;
+    const isConnected = nowMs - host.endedAtMs >= reconnectionMs;
+    return layers?.node.state === 'running' && isStaying && isConnected;
   });
 }
 
 /** Whether each member of every partition sees a quorum of steady processes without this node. */
 export function hasQuorumsWithout(world: World, nodeId: NodeId): boolean {
-  const healthy = steadyLives(world).filter(({ seat }) => seat.nodeId !== nodeId);
-  const ids = new Set(healthy.map(({ seat }) => seat.replicaId));
+  const healthy = steadyProcesses(world).filter(({ host }) => host.nodeId !== nodeId);
+  const ids = new Set(healthy.map(({ host }) => host.replicaId));
   const isQuorum = (voters: readonly ReplicaId[]): boolean =>
     voters.length === 0 || voters.filter((id) => ids.has(id)).length >= quorumSize(voters.length);
-  const lives = openLives(world);
+  const processes = openProcesses(world);
   return [0, ...partitionIds(world)].every((partitionId) => {
-    const replicas = lives.flatMap(
-      ({ host }) => host?.replicas.partitions.get(partitionId)?.raft ?? [],
+    const replicas = processes.flatMap(
+      ({ layers }) => layers?.replicas.partitions.get(partitionId)?.raft ?? [],
     );
     const [newest] = replicas.toSorted((a, b) => b.confIndex - a.confIndex);
     return replicas

@@ -7,7 +7,7 @@ import { pause } from '../../clients/clients.ts';
 import { oneOf } from '../../plan/options.ts';
 import type { SicknessView } from '../../records/trial.ts';
 import { partitionIds, type World } from '../../world.ts';
-import { hasQuorumsWithout, steadyLives, type TrialContext, waitUntil } from './health.ts';
+import { hasQuorumsWithout, steadyProcesses, type TrialContext, waitUntil } from './health.ts';
 
 const sicknesses = ['diskStayedFull', 'diskHung', 'diskStayedSlow', 'machinesStalled'] as const;
 type Sickness = (typeof sicknesses)[number];
@@ -17,8 +17,8 @@ const sickElections = 20;
 const sickElectionsMax = 200;
 
 export async function sickNode(world: World, scene: TrialContext): Promise<void> {
-  const { trial, random, life } = scene;
-  const { nodeId } = life.seat;
+  const { trial, random, nodeProcess } = scene;
+  const { nodeId } = nodeProcess.host;
   const sickness = oneOf(random, sicknesses);
   const soundSinceMs = new Map<NodeId, number>();
   let isSick = false;
@@ -30,8 +30,8 @@ export async function sickNode(world: World, scene: TrialContext): Promise<void>
     return false;
   }).then(() => trial.cure());
   trial.remedies.push(() => {
-    life.seat.disk.heal();
-    life.stalls.clear();
+    nodeProcess.host.disk.heal();
+    nodeProcess.stalls.clear();
   });
   const view: SicknessView = {
     kind: 'sickNode',
@@ -50,25 +50,25 @@ export async function sickNode(world: World, scene: TrialContext): Promise<void>
       return view.isOn && (soundSinceMs.get(other) ?? Infinity) <= sinceMs;
     },
   };
-  if (world.play?.examine !== undefined) return world.play.examine(view);
+  if (world.activeModel?.examine !== undefined) return world.activeModel.examine(view);
   view.strike();
   await pause(world, sickElections * world.settings.electionMs);
 }
 
-function afflict(world: World, { trial, life }: TrialContext, sickness: Sickness): void {
-  const { seat, stalls } = life;
+function afflict(world: World, { trial, nodeProcess }: TrialContext, sickness: Sickness): void {
+  const { host, stalls } = nodeProcess;
   const { electionMs } = world.settings;
-  if (sickness === 'diskStayedFull') seat.disk.state = 'full';
-  if (sickness === 'diskHung') trial.delays.set(seat.nodeId, () => Infinity);
-  if (sickness === 'diskStayedSlow') seat.disk.syncMsMax = 6 * electionMs;
+  if (sickness === 'diskStayedFull') host.disk.state = 'full';
+  if (sickness === 'diskHung') trial.delays.set(host.nodeId, () => Infinity);
+  if (sickness === 'diskStayedSlow') host.disk.syncMsMax = 6 * electionMs;
   if (sickness === 'machinesStalled')
     for (const partitionId of partitionIds(world)) stalls.set(partitionId, Infinity);
 }
 
 function noteSound(world: World, sickId: NodeId, soundSinceMs: Map<NodeId, number>): void {
-  const lives = hasQuorumsWithout(world, sickId) ? steadyLives(world) : [];
-  for (const { nodeId, life } of world.seats.values()) {
-    if (life === undefined || !lives.includes(life)) soundSinceMs.delete(nodeId);
+  const processes = hasQuorumsWithout(world, sickId) ? steadyProcesses(world) : [];
+  for (const { nodeId, nodeProcess } of world.hosts.values()) {
+    if (nodeProcess === undefined || !processes.includes(nodeProcess)) soundSinceMs.delete(nodeId);
     else if (!soundSinceMs.has(nodeId)) soundSinceMs.set(nodeId, world.time.monotonicMs());
   }
 }

@@ -19,16 +19,16 @@ export async function slowReadmission(
   const { fleet, ranges, settings } = world;
   if (fleet === undefined || ranges === undefined) return;
   fleetChanges.loseDisk(world, random);
-  const seat = [...world.seats.values()].find(({ expected }) => expected === 'readmission');
-  if (seat === undefined) return;
+  const host = [...world.hosts.values()].find(({ expected }) => expected === 'readmission');
+  if (host === undefined) return;
   // Each write has its own delay, so some partitions finish the readmission before others.
-  trial.delays.set(seat.nodeId, ({ writes }) =>
+  trial.delays.set(host.nodeId, ({ writes }) =>
     writes.some(({ partitionId }) => partitionId > 0) ? random.below(3 * settings.electionMs) : 0,
   );
   const isLearner = (): boolean =>
     [...fleet.configurations].some(
       ([partitionId, { plain }]) =>
-        partitionId > 0 && plain.learners.some((id) => isFormerOf(seat.replicaId, id)),
+        partitionId > 0 && plain.learners.some((id) => isFormerOf(host.replicaId, id)),
     );
   if (!(await waitUntil(world, { trial, elections: 30 }, isLearner))) return;
   for (let count = 0; count < 6 && world.trial === trial && isLearner(); count++) {

@@ -4,12 +4,12 @@
 import type { Random } from '../../../../base/random.ts';
 import type { FaultKind, TrialKind } from '../../plan/fault-kinds.ts';
 import { oneOf } from '../../plan/options.ts';
-import { beginLife } from '../../processes/lives.ts';
+import { startProcess } from '../../processes/node-processes.ts';
 import type { Trial } from '../../records/trial.ts';
 import { failRun, type World } from '../../world.ts';
 import { catchUp } from './catch-up.ts';
 import { degrade } from './degraded.ts';
-import { hasQuorumsWithout, steadyLives, type TrialContext, waitUntil } from './health.ts';
+import { hasQuorumsWithout, steadyProcesses, type TrialContext, waitUntil } from './health.ts';
 import { sickNode } from './sick-node.ts';
 import { slowReadmission } from './slow-readmission.ts';
 import { wrongClock } from './wrong-clock.ts';
@@ -63,25 +63,26 @@ function begin(world: World, companions: readonly FaultKind[]): Trial {
   world.trial = trial;
   world.machineTroubles = [];
   world.network.heal(world.baseQuality);
-  for (const seat of world.seats.values()) {
-    seat.disk.heal();
-    seat.life?.stalls.clear();
-    seat.life?.clock.resume();
-    beginLife(world, seat);
+  for (const host of world.hosts.values()) {
+    host.disk.heal();
+    host.nodeProcess?.stalls.clear();
+    host.nodeProcess?.clock.resume();
+    startProcess(world, host);
   }
   return trial;
 }
 
 async function runCourse(
   world: World,
-  scene: Omit<TrialContext, 'life'>,
+  scene: Omit<TrialContext, 'nodeProcess'>,
   course: Course,
 ): Promise<void> {
   const { trial, random } = scene;
   const candidates = () =>
-    steadyLives(world).filter(({ seat }) => hasQuorumsWithout(world, seat.nodeId));
+    steadyProcesses(world).filter(({ host }) => hasQuorumsWithout(world, host.nodeId));
   const limits = { trial, elections: settlingElections };
   if (!(await waitUntil(world, limits, () => candidates().length >= 3))) return;
-  const lives = candidates();
-  if (lives.length > 0) await course(world, { ...scene, life: oneOf(random, lives) });
+  const processes = candidates();
+  if (processes.length > 0)
+    await course(world, { ...scene, nodeProcess: oneOf(random, processes) });
 }

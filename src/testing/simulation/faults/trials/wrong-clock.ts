@@ -4,8 +4,8 @@
 
 import { pause } from '../../clients/clients.ts';
 import { oneOf } from '../../plan/options.ts';
-import { beginLife, endLife } from '../../processes/lives.ts';
-import { leaderOf, partitionIds, type Seat, type World } from '../../world.ts';
+import { endProcess, startProcess } from '../../processes/node-processes.ts';
+import { type Host, leaderOf, partitionIds, type World } from '../../world.ts';
 import { transfer } from '../interventions.ts';
 import type { TrialContext } from './health.ts';
 
@@ -13,20 +13,20 @@ const hourMs = 3_600_000;
 
 export async function wrongClock(
   world: World,
-  { trial, random, life }: TrialContext,
+  { trial, random, nodeProcess }: TrialContext,
 ): Promise<void> {
-  const { seat } = life;
+  const { host } = nodeProcess;
   const { electionMs } = world.settings;
   const byMs = oneOf(random, [-1, 1, 1]) * oneOf(random, [2, 8, 24 * 30]) * hourMs;
   const restart = (): void => {
-    if (seat.life !== undefined) endLife(world, seat.life, 'kill');
-    beginLife(world, seat);
+    if (host.nodeProcess !== undefined) endProcess(world, host.nodeProcess, 'kill');
+    startProcess(world, host);
   };
   let isWrong = true;
   const correct = (): void => {
     if (!isWrong) return;
     isWrong = false;
-    shift(world, seat, -byMs);
+    shift(world, host, -byMs);
     world.clocksRightSinceMs = world.time.monotonicMs();
   };
   const goesOnAfter = async (elections: number): Promise<boolean> => {
@@ -36,31 +36,31 @@ export async function wrongClock(
   trial.remedies.push(correct);
   world.clocksRightSinceMs = Infinity;
   world.coverage[byMs > 0 ? 'clockAhead' : 'clockBehind'] += 1;
-  shift(world, seat, byMs);
+  shift(world, host, byMs);
   const wrongElections = oneOf(random, [0.5, 3, 10]);
   if (random.below(3) === 0) {
     world.coverage.startedWithWrongClock += 1;
     restart();
   }
   if (!(await goesOnAfter(wrongElections))) return;
-  if (random.below(2) === 0) handOverTo(world, seat);
+  if (random.below(2) === 0) handOverTo(world, host);
   if (!(await goesOnAfter(wrongElections))) return;
   correct();
   if (random.below(3) === 0) restart();
   if (!(await goesOnAfter(2))) return;
-  handOverTo(world, seat);
+  handOverTo(world, host);
   if (!(await goesOnAfter(3))) return;
-  if (partitionIds(world).some((id) => leaderOf(world, id)?.seat === seat))
+  if (partitionIds(world).some((id) => leaderOf(world, id)?.host === host))
     world.coverage.ledAfterWrongClock += 1;
 }
 
-function shift(world: World, seat: Seat, byMs: number): void {
-  world.log.note('clock-set', { nodeId: seat.nodeId }, { byMs });
-  seat.wallOffsetMs += byMs;
-  seat.life?.clock.jumpWall(byMs);
+function shift(world: World, host: Host, byMs: number): void {
+  world.log.note('clock-set', { nodeId: host.nodeId }, { byMs });
+  host.wallOffsetMs += byMs;
+  host.nodeProcess?.clock.jumpWall(byMs);
 }
 
-function handOverTo(world: World, { nodeId: to }: Seat): void {
+function handOverTo(world: World, { nodeId: to }: Host): void {
   for (const partitionId of partitionIds(world).slice(-8)) {
     const leader = leaderOf(world, partitionId);
     if (leader !== undefined) transfer(world, leader, { partitionId, to });

@@ -10,17 +10,17 @@ import type { NodeId } from '../../../../src/ports/transport.ts';
 import { type Clients, pause, think } from '../../../../src/testing/simulation/clients/clients.ts';
 import { oneOf, streamOf } from '../../../../src/testing/simulation/plan/options.ts';
 import type { ProfileName } from '../../../../src/testing/simulation/plan/profiles.ts';
-import { restartLife } from '../../../../src/testing/simulation/processes/lives.ts';
+import { restartProcess } from '../../../../src/testing/simulation/processes/node-processes.ts';
 import {
   asViolation,
   ViolationError,
 } from '../../../../src/testing/simulation/records/violation.ts';
 import { waitFor } from '../../../../src/testing/simulation/run/end-of-faults.ts';
-import type { Played } from '../../../../src/testing/simulation/run/simulate.ts';
+import type { ModelOptions } from '../../../../src/testing/simulation/run/simulate.ts';
 import {
-  type Life,
-  openLives,
-  type Play,
+  type ActiveModel,
+  type NodeProcess,
+  openProcesses,
   type Rush,
   type World,
 } from '../../../../src/testing/simulation/world.ts';
@@ -37,7 +37,7 @@ import {
 import { diskOf } from './survivors.ts';
 
 /** The options of one run for `simulate`, and the model's counters, which that run fills. */
-export interface ModelSimulation extends KeyValueSimulation, Played {
+export interface ModelSimulation extends KeyValueSimulation, ModelOptions {
   readonly counts: Readonly<Record<string, number>>;
 }
 
@@ -45,7 +45,7 @@ interface Stage {
   readonly world: World;
   readonly clients: Clients;
   readonly parts: ModelParts<StateMachine>;
-  readonly processes: Map<Life, ModelProcess>;
+  readonly processes: Map<NodeProcess, ModelProcess>;
   /** Partition and index of the entries that the model was told of. */
   readonly applied: Set<string>;
   clientCount: number;
@@ -73,11 +73,11 @@ export function modelProof(
     }),
     counts,
     needsRealTurns: model.needsRealTurns === true,
-    play(world, clients) {
+    activeModel(world, clients) {
       const parts = model.begin(runOf(world, counts));
       if (parts.delayOf !== undefined) delayItems(world, parts.delayOf);
       const seen = { processes: new Map(), applied: new Set<string>(), clientCount: 0 };
-      return playOf({ world, clients, parts, ...seen });
+      return activeModelOf({ world, clients, parts, ...seen });
     },
   };
 }
@@ -93,7 +93,7 @@ function delayItems(world: World, delayOf: NonNullable<ModelParts<StateMachine>[
         if (delayMs > 0 && delayMs < Infinity)
           clock.setTimer(delayMs, () => {
             // The node has sent the item in time, but the check of removed nodes would blame it.
-            if (world.seats.get(from)?.life?.isRemoved !== true)
+            if (world.hosts.get(from)?.nodeProcess?.isRemoved !== true)
               inner.send(to, lane, { ...frame, items: [item] });
           });
         return delayMs === 0;
@@ -119,8 +119,8 @@ function runOf(world: World, counts: Record<string, number>): ModelRun {
     get timeCorrectionCount() {
       return world.coverage.timeCorrected;
     },
-    diskOf: (nodeId) => world.seats.get(nodeId)?.durable,
-    isLost: (nodeId) => world.seats.get(nodeId)?.isLost === true,
+    diskOf: (nodeId) => world.hosts.get(nodeId)?.durable,
+    isLost: (nodeId) => world.hosts.get(nodeId)?.isLost === true,
     key: (number) => `key${number}`,
     sleep: (ms) => pause(world, ms),
     count(counter) {
@@ -133,11 +133,12 @@ function runOf(world: World, counts: Record<string, number>): ModelRun {
   };
 }
 
-function playOf(stage: Stage): Play {
+function activeModelOf(stage: Stage): ActiveModel {
   const { world, parts, processes } = stage;
   const actors = { busyCount: 0 };
   const stores: OldStore[] = [];
-  const open = (): ModelProcess[] => openLives(world).flatMap((life) => processes.get(life) ?? []);
+  const open = (): ModelProcess[] =>
+    openProcesses(world).flatMap((nodeProcess) => processes.get(nodeProcess) ?? []);
   return {
     hasMachine: parts.stateMachine !== undefined,
     machine: (id, nodeId) =>
@@ -160,10 +161,10 @@ function playOf(stage: Stage): Play {
       if (parts.client === undefined) return;
       for (let count = 0; count < world.settings.clients; count++) void keepCalling(stage);
     },
-    opened(life) {
-      const process = processOf(world, life);
-      processes.set(life, process);
-      void busy(world, actors, () => within(life, async () => parts.actor?.(process)));
+    opened(nodeProcess) {
+      const process = processOf(world, nodeProcess);
+      processes.set(nodeProcess, process);
+      void busy(world, actors, () => within(nodeProcess, async () => parts.actor?.(process)));
     },
     rush(rush) {
       for (let count = 0; count < rush.countMax; count++)
@@ -198,22 +199,22 @@ function tellOnce({ parts, applied }: Stage, entry: CommittedEntry, result: unkn
   applied.add(name);
 }
 
-function processOf(world: World, life: Life): ModelProcess {
-  const { clock, seat, end } = life;
+function processOf(world: World, nodeProcess: NodeProcess): ModelProcess {
+  const { clock, host, end } = nodeProcess;
   const leftMs = Math.max(0, world.settings.durationMs - world.time.monotonicMs());
   return {
-    node: must(life.node, 'the node is open'),
+    node: must(nodeProcess.node, 'the node is open'),
     clock,
-    random: streamOf(world.settings.seed, `actor ${seat.nodeId} ${life.number}`),
+    random: streamOf(world.settings.seed, `actor ${host.nodeId} ${nodeProcess.number}`),
     end,
     over: new Promise((resolve) => world.time.setTimer(leftMs + 1, () => clock.input(resolve))),
     sleep: (ms) => sleep(clock, ms),
     restart(delayMs) {
       world.time.setTimer(0, () => {
-        if (seat.life === life) restartLife(world, life, 'kill', delayMs);
+        if (host.nodeProcess === nodeProcess) restartProcess(world, nodeProcess, 'kill', delayMs);
       });
     },
-    machine: (partitionId) => life.machines.get(partitionId)?.inner,
+    machine: (partitionId) => nodeProcess.machines.get(partitionId)?.inner,
   };
 }
 
@@ -238,17 +239,19 @@ function newClient(stage: Stage, rush: Rush | undefined): ModelClient {
     random,
     rush,
     async call(work, patienceMs) {
-      while (openLives(world).length === 0) await pause(world, world.settings.electionMs);
-      const lives = openLives(world);
+      while (openProcesses(world).length === 0) await pause(world, world.settings.electionMs);
+      const open = openProcesses(world);
       const isAtHome = rush !== undefined || random.below(2) === 0;
-      const life =
-        lives.find(({ seat }) => isAtHome && seat.nodeId === home) ?? oneOf(random, lives);
-      const process = must(processes.get(life), 'the node is open');
+      const nodeProcess =
+        open.find(({ host }) => isAtHome && host.nodeId === home) ?? oneOf(random, open);
+      const process = must(processes.get(nodeProcess), 'the node is open');
       return new Promise((resolve) => {
         if (patienceMs !== undefined)
           world.time.setTimer(patienceMs, () => resolve({ kind: 'lost' }));
         void busy(world, clients, async () => {
-          resolve((await within(life, () => answerOf(() => work(process)))) ?? { kind: 'lost' });
+          resolve(
+            (await within(nodeProcess, () => answerOf(() => work(process)))) ?? { kind: 'lost' },
+          );
         });
       });
     },
