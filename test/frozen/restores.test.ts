@@ -111,7 +111,9 @@ test('a recovery takes the builds of the survivors along', limit, async (t) => {
   ]);
   await a.call('add');
   await Promise.all([hosts.stop('a'), hosts.stop('b')]);
-  writeFileSync(hosts.at(`a/state/builds/1/${old}.json`), '{"id":');
+  // The first survivor's copy is damaged, but is still JSON.
+  const copy = hosts.at(`a/state/builds/1/${old}.json`);
+  writeFileSync(copy, readFileSync(copy, 'utf8').replace('"text":"', '"text":" '));
   const [plan, out] = [hosts.at('plan.json'), hosts.at('new')];
   const members = { a: `${hosts.members.a}` };
   const planning = [hosts.at('a'), hosts.at('b'), '--members', `a=${members.a}`, '--out', plan];

@@ -122,6 +122,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
   ],
   offline: [
     'backup',
+    'frozen/builds/format',
     'base',
     'services',
     'raft',

@@ -79,6 +79,18 @@ export function checksumOf(build: Omit<Build, 'checksum'>): string {
   return exactHash(`${JSON.stringify([id, version, hasFolder, migrations])}${text}`);
 }
 
+/**
+ * The build in the file of a node's store; undefined if it is damaged, or is not the build `id`.
+ */
+export function intactBuildIn(text: string, id: string): Build | undefined {
+  try {
+    const build = JSON.parse(text) as Build;
+    return build.id === id && build.checksum === checksumOf(build) ? build : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
 /** The other builds that the migrations of this one need. */
 export function pinnedBy({ migrations }: Pick<Build, 'migrations'>): string[] {
   return migrations.flatMap(({ build, before }) => [build ?? [], before ?? []].flat());

@@ -10,9 +10,9 @@ import { type Period, periodsOf } from '../../backup/spans.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import { timestampWallMs } from '../../time/timestamp.ts';
-import { buildsFrom, type NeededBuilds, united } from './builds.ts';
 import { entriesOf, piecesOf } from './continuous-source.ts';
 import { openBackup } from './directory.ts';
+import { buildsFrom, type NeededBuilds, united } from './needed-builds.ts';
 import {
   type BackupSource,
   keptAlive,

@@ -9,9 +9,9 @@ import { checkMembers } from '../../node/shared/options.ts';
 import type { BackupAccess, BackupLocation } from '../../ports/backup-store.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { Wal } from '../../ports/wal.ts';
-import { buildsFrom, type NeededBuilds } from './builds.ts';
 import { checkedSingle } from './directory.ts';
 import { fillStore } from './first-member-store.ts';
+import { buildsFrom, type NeededBuilds } from './needed-builds.ts';
 import type { ChosenSource } from './source.ts';
 import { type NeededVersions, notingVersions } from './versions.ts';
 

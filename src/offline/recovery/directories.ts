@@ -10,9 +10,9 @@ import { lockStoreForReading } from '../../wal/directory/store-lock.ts';
 import { buildStore, placeStore } from '../stores/build.ts';
 import { type ClosedStore, openClosedStore, type WalEngine } from '../stores/engines.ts';
 import type { Progress } from '../stores/progress.ts';
-import { copyBuilds } from './builds.ts';
 import { hashOf, logsIn, type Plan, planOf } from './plan.ts';
 import { prepareRecovery, type Recovery } from './recovery.ts';
+import { copyBuilds } from './survivor-builds.ts';
 import type { OldStore } from './survivors.ts';
 
 export interface Planned {

@@ -2,7 +2,8 @@
 // not carry the code that its log needs.
 
 import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
-import { dirname, join, relative } from 'node:path';
+import { basename, dirname, join, relative } from 'node:path';
+import { intactBuildIn } from '../../frozen/builds/format.ts';
 import { buildsFolderName } from '../../services/deployed.ts';
 import { stateFolderName, syncDirectory } from '../../wal/directory/store-directory.ts';
 import { unlessMissing } from '../../wal/files/files.ts';
@@ -29,15 +30,11 @@ export async function copyBuilds(survivors: readonly string[], draft: string): P
     await syncDirectory(folder);
 }
 
-/**
- * Undefined for a file that is plainly damaged, so that the copy of another survivor is taken. A
- * node checks each build before it runs it, and names one that it lacks.
- */
+/** Undefined for a damaged file, so that the copy of another survivor is taken. */
 async function textOf(path: string): Promise<string | undefined> {
   try {
     const text = await readFile(path, 'utf8');
-    JSON.parse(text);
-    return text;
+    return intactBuildIn(text, basename(path, '.json')) && text;
   } catch {
     return undefined;
   }
