@@ -12,7 +12,7 @@ import { freePorts } from '../../test/support/ports.ts';
 import { UsageError } from './arguments.ts';
 import type { Servers } from './process-sides.ts';
 import { sum } from './statistics.ts';
-import { diskBytesOf } from './traffic.ts';
+import { diskBytesOf, writtenBytesOf } from './traffic.ts';
 
 export interface Postgres extends Servers {
   /** Of the primary. */
@@ -79,6 +79,7 @@ export async function startPostgres(stack: AsyncDisposableStack, cwd: string): P
     version: version.trim(),
     cpuMs: () => sum(pids().map(cpuMsOf)),
     diskBytes: () => sum(pids().map((pid) => diskBytesOf(pid) || 0)),
+    writtenBytes: () => sum(pids().map((pid) => writtenBytesOf(pid) || 0)),
   };
 }
 

@@ -5,7 +5,7 @@ import { must } from '../../src/base/assert.ts';
 import { freeEndpoints, NodeProcess } from './cluster-processes.ts';
 import type { Opening, SideRequests } from './side-process.ts';
 import { sum } from './statistics.ts';
-import { diskBytesOf } from './traffic.ts';
+import { diskBytesOf, writtenBytesOf } from './traffic.ts';
 import type { Side } from './turns.ts';
 
 export type SideProcess = NodeProcess<SideRequests>;
@@ -15,6 +15,7 @@ export type Start = (id: string) => SideProcess;
 export interface Servers {
   cpuMs(): number;
   diskBytes(): number;
+  writtenBytes?(): number;
 }
 
 /** The warm-up of a slow load, such as single workflows, takes minutes on a slow disk. */
@@ -40,6 +41,8 @@ export function sideOf(name: string, processes: readonly SideProcess[], servers?
       sum(await Promise.all(processes.map((each) => each.ask('cpuMs')))) + (servers?.cpuMs() ?? 0),
     diskBytes: () =>
       sum(processes.map(({ pid }) => diskBytesOf(pid))) + (servers?.diskBytes() ?? 0),
+    writtenBytes: () =>
+      sum(processes.map(({ pid }) => writtenBytesOf(pid))) + (servers?.writtenBytes?.() ?? 0),
   };
 }
 

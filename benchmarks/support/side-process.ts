@@ -47,10 +47,12 @@ export interface Opening {
   readonly library: string;
   /** Undefined in a process that only calls. */
   readonly node?: NodeSettings;
-  /** Of the servers that it calls. */
+  /** Of the servers that it calls, or the path of its database. */
   readonly urls?: readonly string[];
   /** For loads that put values. */
   readonly valueBytes?: number;
+  /** The size of the tables of TPC-C. */
+  readonly warehouseCount?: number;
 }
 
 export interface Opened {

@@ -49,10 +49,13 @@ interface Entrant {
   readonly library: string;
 }
 
-interface RunningSide extends Side {
-  readonly kind: string;
-  /** Those of which `--profile` takes a profile. */
+export interface ProfiledSide extends Side {
+  /** The processes of which `--profile` takes a profile. */
   readonly profiled: readonly SideProcess[];
+}
+
+interface RunningSide extends ProfiledSide {
+  readonly kind: string;
 }
 
 interface Run {
@@ -205,10 +208,11 @@ function casesOf({ contest, settings }: Run, all: readonly RunningSide[]) {
   return cases.toSorted((a, b) => a.loads.length - b.loads.length);
 }
 
-async function takeProfiles(
-  side: RunningSide,
+/** Runs one more round with the profiler, if `--profile` asks for it. */
+export async function takeProfiles(
+  side: ProfiledSide,
   { loads, inFlight }: Case,
-  { profile, schedule }: Settings,
+  { profile, schedule }: Pick<Settings, 'profile' | 'schedule'>,
 ): Promise<void> {
   if (profile === undefined || side.profiled.length === 0) return;
   const ms = schedule.roundMs * schedule.roundCount;

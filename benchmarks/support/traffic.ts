@@ -40,8 +40,17 @@ function bytesBySocket(endpoints: readonly string[]): ReadonlyMap<string, number
 
 /** Since the start of the process, with those of its children that have ended. */
 export function diskBytesOf(pid: number): number {
+  return countOf(pid, /^write_bytes: (\d+)/m);
+}
+
+/** The same for all bytes that it has passed to `write` and its relatives. */
+export function writtenBytesOf(pid: number): number {
+  return countOf(pid, /^wchar: (\d+)/m);
+}
+
+function countOf(pid: number, line: RegExp): number {
   try {
-    return Number(/^write_bytes: (\d+)/m.exec(readFileSync(`/proc/${pid}/io`, 'utf8'))?.[1]);
+    return Number(line.exec(readFileSync(`/proc/${pid}/io`, 'utf8'))?.[1]);
   } catch {
     // The system is not Linux, or the process has ended.
     return Number.NaN;

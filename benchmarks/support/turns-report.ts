@@ -111,7 +111,7 @@ export function markdownTables(rows: readonly Row[], titles: Record<string, stri
   return lone.length > 0 ? `${rates}\n\nThe first calls of each case:\n\n${first}` : rates;
 }
 
-function rateOf(row: Row): number {
+export function rateOf(row: Row): number {
   return medianOf(row, perSecond);
 }
 
@@ -129,7 +129,7 @@ function printRow(row: Row): void {
   console.log([cells.join(' '), ...ratios, ...doubtsOf(row)].join('  '));
 }
 
-function doubtsOf(row: Row): string[] {
+export function doubtsOf(row: Row): string[] {
   const others = medianOf(row, ({ othersCores }) => othersCores);
   return [
     ...(others > othersCoresMax ? [`others used ${others.toFixed(1)} cores`] : []),
@@ -182,6 +182,6 @@ function callsIn(rounds: readonly Round[]): number {
   return sum(rounds.map(({ count }) => count));
 }
 
-function digits(value: number, count: number): string {
+export function digits(value: number, count: number): string {
   return shown(Number(value.toPrecision(count)));
 }

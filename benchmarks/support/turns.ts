@@ -14,6 +14,8 @@ export interface Side {
   cpuMs(): Promise<number>;
   /** The same for the bytes that they have written to disk. */
   diskBytes?(): number;
+  /** The same for the bytes that they have passed to `write` and its relatives. */
+  writtenBytes?(): number;
   /** Whether another node leads than the one for which the callers were placed. */
   hasNewLeader?(): Promise<boolean>;
 }
@@ -39,6 +41,8 @@ export interface Schedule {
 export interface Round extends Measured {
   /** Of the whole side, until it was at rest again. */
   readonly cpuMs: number;
+  /** The same for `Side.writtenBytes`. */
+  readonly writtenBytes?: number;
   /** Cores that the idle sides and all other programs used meanwhile. */
   readonly othersCores: number;
 }
@@ -158,10 +162,13 @@ class TurnTaker {
 }
 
 async function measureRound(side: Side, request: RoundRequest): Promise<Round> {
+  const writtenBytes = (): number => side.writtenBytes?.() ?? Number.NaN;
+  const bytesBefore = writtenBytes();
   const [beforeMs, machine] = [await side.cpuMs(), markMachine()];
   const measured = await side.round(request);
   const cpuMs = (await cpuMsAtRest(side)) - beforeMs;
-  return { ...measured, cpuMs, othersCores: othersCores(machine, 1_000 * cpuMs) };
+  const costs = { cpuMs, writtenBytes: writtenBytes() - bytesBefore };
+  return { ...measured, ...costs, othersCores: othersCores(machine, 1_000 * cpuMs) };
 }
 
 /** A replica that lags, or a checkpoint, is the cost of this round and must not slow the next. */
