@@ -118,8 +118,8 @@ export async function addLikes(blog: Blog): Promise<void> {
   const column = "likes: integer('likes').notNull().default(0),";
   await blog.edit('tables.ts', "body: text('body'),", `body: text('body'), ${column}`);
   const like = `like: command({ input: Name }, (db, slug) => {
-    const likes = (articleAt(db, slug)?.likes ?? 0) + 1;
-    return orm(db).update(articles).set({ likes }).where(eq(articles.slug, slug)).returning().get();
+    const likes = (statements(db).article.get({ slug })?.likes ?? 0) + 1;
+    return drizzle(drizzleClient(db)).update(articles).set({ likes }).where(eq(articles.slug, slug)).returning().get();
   }),`;
   await blog.edit('blog.ts', 'commands: {', `commands: { ${like}`);
 }
