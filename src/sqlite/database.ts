@@ -7,7 +7,7 @@ import { noteFile } from '../base/migration-files.ts';
 import { watch } from '../base/thenables.ts';
 import type { CompilableQuery, Database, SqlChanges, Statement } from './api.ts';
 import type { Connection, Prepared, Scope } from './connection.ts';
-import { plain, type RowFormat, type Select, type SelectRunner, setTo } from './rows.ts';
+import { forCells, type RowFormat, rowIn, type Select, type SelectRunner } from './rows.ts';
 import { lastRowid, statementsOf } from './sql.ts';
 
 type Method = 'run' | 'get' | 'all';
@@ -38,18 +38,19 @@ export function databaseOf(current: () => Connection | undefined): Database {
     }) as never;
   }
 
-  function ownRows(sql: string, given: Given, reading: RowFormat): Iterator<object> {
+  function ownRows(sql: string, given: Given, wanted: RowFormat): Iterator<object> {
     const connection = active();
+    const reading = { ...wanted };
     const prepared = connection.attempt(sql, () => connection.fresh(sql, connection.scope.role));
     if (prepared.effect !== 'read') throw new TypeError('iterate() only reads; use all()');
     const rows = connection.attempt(sql, () =>
-      setTo(prepared, reading).iterate(...given.map(bound)),
+      forCells(prepared, reading).iterate(...given.map(bound)),
     );
     return {
       next() {
+        const next = connection.timed(sql, () => rows.next());
         // This use of `prepared` keeps its statement from the garbage collector.
-        const next = connection.timed(prepared.statement.sourceSQL, () => rows.next());
-        return next.done === true ? next : { value: plain(next.value) };
+        return next.done === true ? next : { value: rowIn(prepared, reading, next.value) };
       },
       return: () => rows.return?.() as IteratorResult<object>,
     };
@@ -100,8 +101,8 @@ export function databaseOf(current: () => Connection | undefined): Database {
         columns() {
           const connection = active();
           const { role } = connection.scope;
-          const { statement } = connection.attempt(sql, () => connection.prepared(sql, role));
-          return statement.columns().map(({ name }) => ({ name }));
+          const { columnNames } = connection.attempt(sql, () => connection.prepared(sql, role));
+          return columnNames.map((name) => ({ name }));
         },
         setReadBigInts(isOn) {
           reading.readsBigInts = isOn;
@@ -159,15 +160,16 @@ function execute(
   reading: RowFormat,
 ): unknown {
   if (method === 'run') {
-    const { changes, lastInsertRowid } = setTo(prepared, exactReading).run(...values);
+    const { changes, lastInsertRowid } = forCells(prepared, exactReading).run(...values);
     if (reading.readsBigInts) return { changes, lastInsertRowid };
     return { changes: Number(changes), lastInsertRowid: narrowed(lastInsertRowid) };
   }
-  const statement = setTo(prepared, reading);
-  if (method === 'all') return statement.all(...values).map(plain);
+  const statement = forCells(prepared, reading);
+  if (method === 'all')
+    return statement.all(...values).map((cells) => rowIn(prepared, reading, cells));
   // A write that has given its first row may still violate a foreign key.
   const row = prepared.effect === 'read' ? statement.get(...values) : statement.all(...values)[0];
-  return row && plain(row);
+  return row && rowIn(prepared, reading, row);
 }
 
 /** After the last rowid, AUTOINCREMENT fails with the error of a full disk. */

@@ -18,7 +18,7 @@ export const scanLimits = { rowsMax: 8_192, bytesMax: 4_194_304 };
 const changes = { insert: '1.0', update: '2.0', delete: '3.0' } as const;
 const hash = new Hash();
 /** SQLite's default, which the library does not change. */
-const pageBytes = 4_096;
+export const pageBytes = 4_096;
 
 /** Begins to watch `tables`. The triggers belong to the connection, and are not in the file. */
 export function watch(connection: Connection, tables: readonly Table[], summary: Summary): void {
@@ -31,7 +31,7 @@ export function watch(connection: Connection, tables: readonly Table[], summary:
     checkRow(connection, tables[at] as Table, key, values[1]);
     if (formerKey !== null && formerKey !== connection.scope?.sources.key)
       connection.otherKeyChange ??= otherKeyChange(tables[at] as Table);
-    connection.changedPageCount += 1 + Math.floor(addValues(hash.reset(), values) / pageBytes);
+    connection.noteChange(1 + Math.floor(addValues(hash.reset(), values) / pageBytes));
     connection.sums[at] = ((connection.sums[at] as number) + hash.high) | 0;
     connection.changeSum = (connection.changeSum + hash.high) | 0;
     return null;

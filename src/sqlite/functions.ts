@@ -11,7 +11,7 @@ export interface SqlSources {
 }
 
 /** The positions of the arguments that are times. */
-const timeArguments: Readonly<Record<string, readonly number[]>> = {
+export const timeArguments: Readonly<Record<string, readonly number[]>> = {
   date: [0],
   time: [0],
   datetime: [0],
@@ -20,27 +20,65 @@ const timeArguments: Readonly<Record<string, readonly number[]>> = {
   strftime: [1],
   timediff: [0, 1],
 };
-const keywords = { current_date: 'date', current_time: 'time', current_timestamp: 'datetime' };
+/** The keywords that call a function without arguments. */
+export const timeKeywords: Readonly<Record<string, string>> = {
+  current_date: 'date',
+  current_time: 'time',
+  current_timestamp: 'datetime',
+};
+/** Gives NULL, and does not count as deterministic. */
+export const nullFunction = '_kommander_null';
 export const randomBytesMax = 1_048_576;
 
 /** A connection with SQLite's own functions, and its statements by function and arity. */
 let plain: DatabaseSync;
 const calls = new Map<string, StatementSync>();
 
+/** The name of the deterministic twin of a time function or keyword. */
+export function twinOf(name: string): string {
+  return `_kommander_${name}`;
+}
+
 /**
- * None of the replacements counts as deterministic, so SQLite refuses them in indexes and generated
- * columns. There a stored `'now'` would damage the index.
+ * The replacements do not count as deterministic, so SQLite refuses them in indexes and generated
+ * columns. There a stored `'now'` would damage the index. The application cannot name their twins.
+ *
+ * @param isReader the connection runs only queries, so its time functions can be deterministic
  */
-export function replaceFunctions(database: DatabaseSync, sources: () => SqlSources): void {
+export function replaceFunctions(
+  database: DatabaseSync,
+  sources: () => SqlSources,
+  isReader = false,
+): void {
   // The programs of child processes include this file, so it does not load the module itself.
   plain ??= new (database.constructor as typeof DatabaseSync)(':memory:');
-  const options = { varargs: true, useBigIntArguments: true };
-  for (const name of Object.keys(timeArguments))
-    database.function(name, options, (...given) => timeCall(name, given, sources().timeMs));
-  for (const [keyword, name] of Object.entries(keywords))
-    database.function(keyword, () => timeCall(name, [], sources().timeMs));
+  for (const name of [...Object.keys(timeArguments), ...Object.keys(timeKeywords)]) {
+    const options = { varargs: Object.hasOwn(timeArguments, name), useBigIntArguments: true };
+    const call = timeFunction(timeKeywords[name] ?? name, sources);
+    database.function(name, { ...options, deterministic: isReader }, call);
+    database.function(twinOf(name), { ...options, deterministic: true }, call);
+  }
+  database.function(nullFunction, () => null);
   database.function('random', () => randomBytes(8, sources()).readBigInt64BE());
   database.function('randomblob', (length) => randomBytes(Number(length), sources()));
+}
+
+/** It keeps its last result, because a view, a trigger or a default calls it for every row. */
+function timeFunction(
+  name: string,
+  sources: () => SqlSources,
+): (...given: SQLOutputValue[]) => SQLOutputValue {
+  let last: { timeMs: number; given: SQLOutputValue[]; result: SQLOutputValue } | undefined;
+  return (...given) => {
+    const { timeMs } = sources();
+    if (
+      last?.timeMs !== timeMs ||
+      last.given.length !== given.length ||
+      last.given.some((value, at) => !Object.is(value, given[at]))
+    )
+      last = { timeMs, given, result: timeCall(name, [...given], timeMs) };
+    return last.result;
+  };
 }
 
 function timeCall(name: string, given: SQLOutputValue[], timeMs: number): SQLOutputValue {

@@ -22,30 +22,44 @@ export interface SelectRunner {
   iterate(select: Select): Iterator<object>;
 }
 
-/** The statement, set to give its rows as wanted. */
-export function setTo(
-  prepared: RowFormat & { readonly statement: StatementSync },
-  { readsBigInts, returnsArrays }: RowFormat,
-): StatementSync {
-  const { statement } = prepared;
-  if (prepared.readsBigInts !== readsBigInts) statement.setReadBigInts(readsBigInts);
-  if (prepared.returnsArrays !== returnsArrays) statement.setReturnArrays(returnsArrays);
-  prepared.readsBigInts = readsBigInts;
-  prepared.returnsArrays = returnsArrays;
+/** A prepared statement that gives its rows as arrays of cells. */
+export interface RowSource {
+  /** Its text, and so the names of its columns, may differ from the application's. */
+  readonly statement: StatementSync;
+  readonly rowOf: (cells: readonly unknown[]) => object;
+  /** How `statement` is set to read at present; undefined before its first run. */
+  readsBigInts: boolean | undefined;
+}
+
+/** The statement, set to give its cells as wanted. */
+export function forCells(source: RowSource, { readsBigInts }: RowFormat): StatementSync {
+  const { statement } = source;
+  if (source.readsBigInts === readsBigInts) return statement;
+  statement.setReturnArrays(true);
+  statement.setReadBigInts(readsBigInts);
+  source.readsBigInts = readsBigInts;
   return statement;
 }
 
-/** Copies a row into an ordinary object, because those of node:sqlite have no prototype. */
-export function plain(row: object): object {
-  return Array.isArray(row) ? row : { ...row };
+/** The row as the application wants it. */
+export function rowIn({ rowOf }: RowSource, { returnsArrays }: RowFormat, cells: object): object {
+  return returnsArrays ? cells : rowOf(cells as unknown[]);
 }
 
-/** Makes an object of the cells of a row. Of two columns with one name, the last counts. */
+/**
+ * Makes an ordinary object of the cells of a row, more quickly than node:sqlite makes one without a
+ * prototype. Of two columns with one name, the last counts.
+ */
 export function rowMaker(names: readonly string[]): (cells: readonly unknown[]) => object {
   const empty = Object.fromEntries<unknown>(names.map((name) => [name, null]));
+  // V8 stores these strings as keys, and need not look them up for each row.
+  const keys = new Map(Object.keys(empty).map((key) => [key, key]));
+  const columns = names.map((name) => keys.get(name) as string);
+  // An assignment to a name such as `__proto__` would reach the prototype.
+  const isInherited = names.some((name) => name in Object.prototype);
   return (cells) => {
-    const row = { ...empty };
-    for (let at = 0; at < names.length; at++) row[names[at] as string] = cells[at];
+    const row: Record<string, unknown> = isInherited ? { ...empty } : {};
+    for (let at = 0; at < columns.length; at++) row[columns[at] as string] = cells[at];
     return row;
   };
 }

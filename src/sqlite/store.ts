@@ -201,6 +201,7 @@ export class SqliteStore implements ServiceStore {
 
   reading<Result>({ timeMs }: QueryContext, read: () => Result): Result {
     const database = this.#file.found();
+    database?.transaction.useTemporaryFiles();
     this.#check();
     const { connection } =
       database !== undefined && this.header.version > 0 ? database : this.#blank();

@@ -13,6 +13,7 @@ import type { Instance } from '../services/instance.ts';
 import { sqliteCodeOf } from '../wal/directory/node-sqlite.ts';
 import { CommitPace } from './commit-pace.ts';
 import { abandon, SpoiledTransaction } from './connection.ts';
+import { pageBytes } from './digest.ts';
 import { awaitRoom } from './full-disk.ts';
 import { fullError, type Health, isLocked, isPassing } from './health.ts';
 import * as open from './open-database.ts';
@@ -22,14 +23,14 @@ import * as open from './open-database.ts';
  * answered.
  */
 export const transactionLimits = {
-  /**
-   * Changed pages. Fewer than the cache holds, so that running the entries again seldom needs the
-   * disk.
-   */
-  pagesMax: 896,
+  /** Changed pages, which must also fit into `cacheShare`. */
+  pagesMax: 7_168,
   /** The bytes of the entries and their results. */
   bytesMax: 4_194_304,
 };
+
+/** What the changed pages may take of the cache, so that a repetition seldom needs the disk. */
+const cacheShare = 7 / 8;
 
 /** What an entry takes in memory beside its data. */
 const entryBytes = 256;
@@ -70,6 +71,8 @@ export class Transaction {
   /** The entries in which ranked searches fail without being run. */
   readonly #searching = new Set<LogIndex>();
   #isApplying = false;
+  /** Whether the last transaction has had several batches, by the clock of a real node. */
+  #wasBusy = false;
   /**
    * Remembers a failure that was not due to a full disk. If the disk fills up later, the same error
    * would be mistaken for a lack of room.
@@ -103,9 +106,11 @@ export class Transaction {
     this.#run = run;
     this.#isApplying = true;
     try {
-      if (answeredCount === 0) open.begin(database);
+      if (answeredCount === 0)
+        open.beginWith(database, connection.tempStore.choose(this.#wasBusy) ? 'MEMORY' : 'FILE');
+      this.#wasBusy = answeredCount > 0 && this.#host.instance.home?.isRealTime === true;
       for (const entry of entries) {
-        outcomes.push(this.#outlastingSearch(entry, run));
+        outcomes.push(this.#outlastingRollback(entry));
         this.#entries.push(entry);
         this.#byteCount += entryBytes + entry.data.byteLength;
       }
@@ -158,6 +163,20 @@ export class Transaction {
     if (this.#behind !== undefined) throw this.#noRoom();
   }
 
+  /** Called before a read whose time is not bounded, and so neither are its sorts. */
+  useTemporaryFiles(): void {
+    const { connection } = this.#database;
+    connection.tempStore.noteLargeWork();
+    if (!connection.tempStore.isInMemory) return;
+    // If the commit fails, the entries run again with files.
+    if (!this.tryCommit()) return;
+    this.#try(() => {
+      // Several queries may share a transaction that only reads.
+      if (connection.raw.isTransaction) connection.step('ROLLBACK');
+      open.setTempStore(this.#database, 'FILE');
+    });
+  }
+
   /** Goes on after a full disk has taken the database back to its last commit. */
   resume(database: open.OpenDatabase): void {
     this.#database = database;
@@ -182,16 +201,19 @@ export class Transaction {
   /**
    * If a full-text index does not match its content, a search with ORDER BY rank makes FTS5 report
    * a damaged file, and SQLite then refuses to commit. So the transaction begins again, and this
-   * time the entry's ranked searches fail without being run.
+   * time the entry's ranked searches fail without being run. It also begins again, with temporary
+   * files, for a command that is too large for memory. Each happens at most once for an entry.
    */
-  #outlastingSearch(entry: CommittedEntry, run: EntryApplier): unknown {
-    try {
-      return run(this.#database, entry, false);
-    } catch (error) {
-      if (!(this.#database.connection.failure instanceof SpoiledTransaction)) throw error;
-      this.#searching.add(entry.index);
-      this.#runAgain();
-      return this.#runOne(entry, false);
+  #outlastingRollback(entry: CommittedEntry): unknown {
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return this.#runOne(entry, false);
+      } catch (error) {
+        const { failure } = this.#database.connection;
+        if (!(failure instanceof SpoiledTransaction) || attempt === 3) throw error;
+        if (failure.reason === 'a ranked search') this.#searching.add(entry.index);
+        this.#runAgain();
+      }
     }
   }
 
@@ -230,8 +252,9 @@ export class Transaction {
 
   #isLarge(): boolean {
     const { connection, own, log } = this.#database;
-    const { pagesMax, bytesMax } = transactionLimits;
-    if (this.#byteCount + own.unsavedResultBytes >= bytesMax) return true;
+    if (this.#byteCount + own.unsavedResultBytes >= transactionLimits.bytesMax) return true;
+    const cachePages = (1_024 * connection.cacheKib) / pageBytes;
+    const pagesMax = Math.min(transactionLimits.pagesMax, cacheShare * cachePages);
     if (connection.changedPageCount < pagesMax) return false;
     // `changedPageCount` assumes a page for each row, but no more pages can change than the
     // database has.

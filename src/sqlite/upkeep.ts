@@ -1,5 +1,5 @@
-// The work in the background on one open database: it looks after the files, scans the tables for
-// damage, and gives the room of deleted rows back.
+// The work in the background on one open database: it looks after the files and the cache, scans
+// the tables for damage, and gives the room of deleted rows back.
 
 import { nextTurn } from '../base/sleep.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
@@ -7,6 +7,7 @@ import type { StoreHome } from '../services/instance.ts';
 import { checkPages, readerOf } from './copies.ts';
 import { type Health, isDamage, isFull } from './health.ts';
 import type { OpenDatabase } from './open-database.ts';
+import { cacheKibFor, cacheLimits } from './page-cache.ts';
 
 export const upkeepLimits = {
   tickMs: 1_000,
@@ -37,7 +38,7 @@ export const upkeepLimits = {
 };
 
 /** What the databases of one node share. */
-type Home = Pick<StoreHome, 'clock' | 'scanDueMs'>;
+type Home = Pick<StoreHome, 'clock' | 'scanDueMs'> & Partial<Pick<StoreHome, 'stores'>>;
 
 export class Upkeep {
   readonly #database: Pick<OpenDatabase, 'connection' | 'log' | 'files'>;
@@ -62,6 +63,8 @@ export class Upkeep {
     this.#clock = clock;
     this.#openedMs = clock.monotonicMs();
     this.#scanDueMs = this.#openedMs + firstScanMs + database.log.fileBytes() / scanBytesPerMs;
+    // A database takes more only at a tick, when those that were opened with it are counted.
+    database.connection.setCache(Math.min(cacheLimits.usualKib, this.#cacheKib()));
     if (database.files.isKept) this.#timer = clock.setTimer(tickMs, () => this.#tick());
   }
 
@@ -99,6 +102,10 @@ export class Upkeep {
     return isShrinkable ? undefined : this.#shrinking;
   }
 
+  #cacheKib(): number {
+    return cacheKibFor(Math.max(1, this.#home.stores?.size ?? 1));
+  }
+
   #tick(): void {
     const { connection, log } = this.#database;
     if (connection.failure !== undefined) return;
@@ -106,6 +113,11 @@ export class Upkeep {
     const nowMs = this.#clock.monotonicMs();
     if (!log.isAttached()) return;
     if (nowMs - this.#openedMs >= upkeepLimits.reopenedMs) this.#health.end('reopened');
+    try {
+      connection.setCache(this.#cacheKib());
+    } catch (error) {
+      this.#noteError(error);
+    }
     log.checkpointIfLong();
     const dueMs = Math.max(this.#scanDueMs, this.#home.scanDueMs ?? 0);
     if (nowMs >= dueMs && !this.#health.isDamaged) void this.#scan(nowMs);

@@ -13,7 +13,11 @@ import { WriteAheadLog, walLimits, walSettings } from './write-ahead-log.ts';
 const small = { usualBytes: 50_000, busyBytesMax: 200_000, freeBytesMin: 0 };
 
 /** A log after one checkpoint, during which `laterBytes` were written. */
-async function checkpointed(t: TestContext, laterBytes: number, limits = small) {
+async function checkpointed(
+  t: TestContext,
+  laterBytes: number,
+  limits: Partial<typeof walLimits> = small,
+) {
   const usual = { ...walLimits };
   Object.assign(walLimits, limits);
   const directory = mkdtempSync(join(tmpdir(), 'kommander-log-'));
@@ -45,6 +49,14 @@ test('a log that grows during its checkpoint stays longer, until the writes end'
   const { log, size } = await checkpointed(t, 40_000);
   log.checkpointIfLong();
   assert.equal(await size(), small.busyBytesMax);
+  log.checkpointIfLong();
+  assert.equal(await size(), small.usualBytes);
+});
+
+test('the log of a large database stays longer too, until the writes end', async (t) => {
+  const { log, size } = await checkpointed(t, 0, { ...small, busyShare: 0.5 });
+  assert.equal(await size(), log.fileBytes() / 2);
+  log.checkpointIfLong();
   log.checkpointIfLong();
   assert.equal(await size(), small.usualBytes);
 });

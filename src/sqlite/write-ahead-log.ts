@@ -28,10 +28,12 @@ export const walLimits = {
   usualBytes: 8_388_608,
   /**
    * Under load it begins later, so that it copies a busy page once for many changes: after this
-   * many times the growth during the last checkpoint, but at most after `busyBytesMax`.
+   * many times the growth during the last checkpoint, or after `busyShare` of the database, whose
+   * busy pages grow with it. But it begins at most after `busyBytesMax`.
    */
   busyFactor: 16,
-  busyBytesMax: 33_554_432,
+  busyShare: 0.125,
+  busyBytesMax: 50_331_648,
   /** Beyond this, it is reported if another program keeps the checkpoints from ending. */
   heldBytes: 67_108_864,
   /** Beyond this, entries wait for a checkpoint during which the log has doubled. */
@@ -430,9 +432,13 @@ export class WriteAheadLog {
   async #checkpoint(): Promise<void> {
     this.#connection.check();
     this.#firstBytes = fstatSync(this.#log).size;
+    const isDue = this.#firstBytes > this.#dueBytes;
     try {
       const mayEnd = await this.#copyBesideWrites();
-      this.#keptBytes = keptBytesAfter(this.#files, fstatSync(this.#log).size - this.#firstBytes);
+      this.#keptBytes = keptBytesAfter(this.#files, {
+        grownBytes: fstatSync(this.#log).size - this.#firstBytes,
+        busyFileBytes: isDue ? this.fileBytes() : 0,
+      });
       await this.#finishCheckpoint(mayEnd);
     } finally {
       this.#unpin();
@@ -540,9 +546,14 @@ export class WriteAheadLog {
   }
 }
 
-function keptBytesAfter(files: Files, grownBytes: number): number {
-  const { usualBytes, busyFactor, busyBytesMax, freeBytesMin } = walLimits;
-  const wantedBytes = Math.min(busyFactor * grownBytes, busyBytesMax);
+/** `busyFileBytes` is the size of the database, or 0 unless writes have caused the checkpoint. */
+function keptBytesAfter(
+  files: Files,
+  { grownBytes, busyFileBytes }: Readonly<Record<'grownBytes' | 'busyFileBytes', number>>,
+): number {
+  const { usualBytes, busyFactor, busyShare, busyBytesMax, freeBytesMin } = walLimits;
+  const busyBytes = Math.max(busyFactor * grownBytes, Math.floor(busyShare * busyFileBytes));
+  const wantedBytes = Math.min(busyBytes, busyBytesMax);
   const isBusy = wantedBytes > usualBytes && files.isKept && freeBytesOf(files) >= freeBytesMin;
   return isBusy ? wantedBytes : usualBytes;
 }

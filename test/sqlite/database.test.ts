@@ -14,7 +14,8 @@ import {
   SqliteQueryCompiler,
 } from 'kysely';
 import { defineMachine } from '../../src/index.ts';
-import { preparedCountMax } from '../../src/sqlite/connection.ts';
+import { Connection, preparedCountMax } from '../../src/sqlite/connection.ts';
+import { databaseOf } from '../../src/sqlite/database.ts';
 import { randomBytesMax } from '../../src/sqlite/functions.ts';
 import { type Database, drizzleClient, sqlite } from '../../src/sqlite/index.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
@@ -216,4 +217,38 @@ test('Kysely works on top', async () => {
     return show?.free satisfies number | undefined;
   });
   assert.equal(free, 5);
+});
+
+test('rows are ordinary objects, whatever their columns are called', async () => {
+  await using replica = open();
+  const sql = 'SELECT 1 AS a, 2 AS __proto__, 3 AS a, 4 AS toString, 5 AS "0"';
+  const check = (db: Database): void => {
+    for (const row of [db.get(sql), ...db.all(sql), ...db.prepare(sql).iterate()]) {
+      assert.equal(Object.getPrototypeOf(row), Object.prototype);
+      assert.equal(JSON.stringify(row), '{"0":5,"a":3,"__proto__":2,"toString":4}');
+    }
+    assert.deepEqual(db.get('SELECT 1 AS a, 2 AS b, 3 AS a'), { a: 3, b: 2 });
+    const large = db.prepare('SELECT 9007199254740993 AS n');
+    assert.throws(() => large.get());
+    large.setReadBigInts(true);
+    assert.deepEqual(large.get(), { n: 9_007_199_254_740_993n });
+  };
+  await replica.write(check);
+  await replica.read(check);
+});
+
+test('a cached SELECT * follows the columns through a migration, and through its undoing', () => {
+  const connection = new Connection(':memory:');
+  const db = databaseOf(() => connection);
+  connection.within({ role: 'migration', sources: { timeMs: 0 } }, () => {
+    db.exec('CREATE TABLE t (a); INSERT INTO t VALUES (1)');
+    const rows = [db.get('SELECT * FROM t')];
+    const undone = (): never => {
+      db.exec('ALTER TABLE t RENAME a TO b; ALTER TABLE t ADD c');
+      rows.push(db.get('SELECT * FROM t'));
+      throw new RangeError('undo');
+    };
+    assert.throws(() => db.transaction(undone), RangeError);
+    assert.deepEqual([...rows, db.get('SELECT * FROM t')], [{ a: 1 }, { b: 1, c: null }, { a: 1 }]);
+  });
 });

@@ -268,3 +268,21 @@ test('a description has the plan, and the end of a long statement', () => {
     statement: 'DROP TABLE gone',
   });
 });
+
+test('the planner sees the value of a parameter only where that may give a better plan', (t) => {
+  connection.raw.exec(`CREATE TABLE jobs (id INTEGER PRIMARY KEY, state TEXT);
+    CREATE INDEX open_jobs ON jobs (id) WHERE state = 'open'`);
+  const prepare = t.mock.method(connection.raw, 'prepare');
+  const hiddenCount = (text: string, ...values: (string | number)[]): number => {
+    const read: Read = (database) => database.all(text, ...values);
+    assert.deepEqual(guarded(read), unguarded(read));
+    const texts = prepare.mock.calls.map(({ arguments: [each] }) => each);
+    return texts.findLast((each) => each.includes('likelihood'))?.match(/\+ ?\?/g)?.length ?? 0;
+  };
+  assert.equal(hiddenCount('SELECT id FROM comments WHERE post =? ORDER BY id LIMIT ?', '7', 3), 2);
+  assert.equal(
+    hiddenCount('SELECT id FROM comments WHERE post = ? ORDER BY body LIMIT ?', 7, 3),
+    1,
+  );
+  assert.equal(hiddenCount('SELECT id FROM jobs WHERE state = ? ORDER BY id', 'open'), 0);
+});

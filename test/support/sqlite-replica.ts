@@ -40,6 +40,7 @@ export interface SqliteReplica extends AsyncDisposable {
   readonly write: (work: Work, key?: string) => Promise<unknown>;
   readonly read: (work: Work) => Promise<unknown>;
   readonly switchTo: (version: number) => Promise<unknown>;
+  readonly fireTimers: () => Promise<unknown>;
   readonly digest: () => Promise<string>;
 }
 
@@ -89,6 +90,8 @@ export function sqliteReplica(
           data: encode(serviceStepCodec, { kind: 'switch', version }),
         }),
       ),
+    fireTimers: () =>
+      apply(next({ type: serviceStepType, data: encode(serviceStepCodec, { kind: 'fire' }) })),
     digest: async () =>
       Buffer.from(await bytesOfSnapshot((await machine.stateDigest()) ?? [])).toString('hex'),
     [Symbol.asyncDispose]: async () => instanceOf(machine)?.store?.close(),

@@ -11,7 +11,7 @@ import { copyOf } from '../data/copy.ts';
 import { jsonCodec } from '../data/json-codec.ts';
 import { NotDataError } from '../data/rows.ts';
 import { dataCodec } from './data-codec.ts';
-import { flatTableOf, tableOf } from './writer.ts';
+import { smallSizeMax, smallTableOf, tableOf } from './writer.ts';
 
 const around = <Value>(value: Value) => dataCodec.decode(dataCodec.encode(value)) as Value;
 class Account {}
@@ -48,23 +48,18 @@ test('outcomes have their golden bytes', () => {
   }
 });
 
-test('a flat value has the same bytes by the short way (slow)', () => {
-  const cell = fc.oneof(
-    fc.anything({ withBigInt: true, maxDepth: 0 }),
-    fc.string({ unit: 'binary' }),
-  );
-  const flat = fc.oneof(
-    cell,
-    fc.array(cell),
-    fc.dictionary(fc.string(), cell, { noNullPrototype: true }),
-  );
-  fc.assert(
-    fc.property(flat, (value) => {
-      assert.deepEqual(flatTableOf(value), new Uint8Array(Buffer.concat([...tableOf(value)])));
-    }),
-  );
-  for (const other of [[[]], Object.freeze({}), new Array(1), { a: () => 1 }, 'x'.repeat(65)])
-    assert.equal(flatTableOf(other), undefined);
+test('a small value has the same bytes by the short way (slow)', () => {
+  const hasSameBytes = (value: unknown): void =>
+    assert.deepEqual(Buffer.from(smallTableOf(value) ?? []), Buffer.concat([...tableOf(value)]));
+  const small = fc.anything({ withBigInt: true, stringUnit: 'binary', maxDepth: 2, maxKeys: 5 });
+  fc.assert(fc.property(small, hasSameBytes));
+  const shared: unknown[] = [{}];
+  shared.push(shared, { again: shared[0] });
+  hasSameBytes(shared);
+  hasSameBytes('x'.repeat(smallSizeMax - 4));
+  const others = [new Map(), Object.freeze({}), new Array(1), { a: () => 1 }, Symbol()];
+  for (const other of [...others, 'x'.repeat(smallSizeMax - 7)])
+    assert.equal(smallTableOf([other]), undefined);
 });
 
 test('any data comes back equal, and gives the same bytes again', () => {

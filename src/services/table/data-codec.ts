@@ -7,13 +7,13 @@ import type { Codec } from '../../ports/state-machine.ts';
 import { finished, finishedInTurns } from '../data/steps.ts';
 import type { ReadTable } from './builder.ts';
 import { TableReader } from './reader.ts';
-import { flatTableOf, tableOf } from './writer.ts';
+import { smallTableOf, tableOf } from './writer.ts';
 
 /** `encode` throws NotDataError, and `decode` throws MalformedBytesError. Neither pauses. */
 export const dataCodec: Codec<unknown> = {
   encode(value) {
-    const flat = flatTableOf(value);
-    if (flat !== undefined) return flat;
+    const small = smallTableOf(value);
+    if (small !== undefined) return small;
     const pieces = [...tableOf(value)];
     return pieces.length === 1 ? (pieces[0] as Uint8Array) : Buffer.concat(pieces);
   },

@@ -25,8 +25,9 @@ export class TableText {
     return piece;
   }
 
-  /** As `take`, for a few bytes, which a loop copies faster than a native call. */
+  /** As `take`. A few bytes are copied faster by a loop than by a native call. */
   takeShort(): Uint8Array {
+    if (this.length > loopLengthMax) return this.take();
     const piece = new Uint8Array(this.length);
     for (let at = 0; at < piece.length; at++) piece[at] = this.#bytes[at] as number;
     this.length = 0;

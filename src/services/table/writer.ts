@@ -8,15 +8,14 @@ import { Hash, sliceLength, tags } from '../data/hash.ts';
 import { pathAlong } from '../data/paths.ts';
 import {
   checkPrimitive,
-  flatRowOf,
   isBytes,
-  isPrimitive,
   type KeyLists,
   kinds,
   NotDataError,
   nextBatch,
   type Row,
   rowInSteps,
+  shortRowOf,
 } from '../data/rows.ts';
 import { type Steps, stepWork } from '../data/steps.ts';
 import { type Graph, newGraph, routeTo } from './graph.ts';
@@ -93,27 +92,42 @@ export function* tableOf(root: unknown, rows?: Rows): Steps<WrittenTable> {
   return { byteLength: text.takenBytes, graph, rememberedCount, largest, keyLists };
 }
 
-/** The most cells, and characters of a string, that `flatTableOf` takes. */
-const flatLengthMax = 64;
-const flatText = new TableText();
+/** The most that `smallTableOf` takes, as `Writer.size` counts. Such a table has one line. */
+export const smallSizeMax = 8_192;
+const smallText = new TableText();
 
 /**
- * The same table as that of `tableOf` for a small value that refers to no object, as most results
- * are. It takes a tenth of the time, because it needs no graph. Undefined for any other value.
+ * The same table as that of `tableOf` for a small value of plain objects and arrays, as most
+ * results are. It is quicker, because it needs no graph. Undefined for any other value.
  */
-export function flatTableOf(root: unknown): Uint8Array | undefined {
-  const row = isObject(root) ? flatRowOf(root) : undefined;
-  const cells = row?.cells ?? [root];
-  if (cells.length > flatLengthMax || !cells.every(isShortPrimitive)) return undefined;
-  flatText.signs('[1');
-  if (row !== undefined) flatText.signs(row.kind === 'Array' ? ',[0],["Array"' : ',[0],["Object"');
-  for (const cell of cells) flatText.primitive(cell);
-  flatText.signs(row === undefined ? ']' : ']]');
-  return flatText.takeShort();
-}
-
-function isShortPrimitive(value: unknown): boolean {
-  return typeof value === 'string' ? value.length <= flatLengthMax : isPrimitive(value);
+export function smallTableOf(root: unknown): Uint8Array | undefined {
+  const rows: Pick<Row, 'cells'>[] = [{ cells: [root] }];
+  const numbers = new Map<object, number>();
+  const keyLists: KeyLists = new Map();
+  let size = 0;
+  // The list grows while it is walked.
+  for (const { cells } of rows)
+    for (const cell of cells) {
+      size += typeof cell === 'string' ? cell.length + 4 : 4;
+      if (size > smallSizeMax || typeof cell === 'function' || typeof cell === 'symbol')
+        return undefined;
+      if (typeof cell !== 'object' || cell === null || numbers.has(cell)) continue;
+      const row = shortRowOf(cell, keyLists);
+      if (row === undefined) return undefined;
+      numbers.set(cell, numbers.size);
+      rows.push(row);
+    }
+  for (const [at, row] of rows.entries()) {
+    if (at === 0) smallText.signs('[1');
+    else smallText.signs((row as Row).kind === 'Array' ? ',["Array"' : ',["Object"');
+    for (const cell of row.cells)
+      if (typeof cell === 'object' && cell !== null)
+        smallText.reference(numbers.get(cell) as number);
+      else smallText.primitive(cell);
+    if (at > 0) smallText.signs(']');
+  }
+  smallText.signs(']');
+  return smallText.takeShort();
 }
 
 /** Writes all rows: a generator per row would double the time. @returns the largest collection */

@@ -54,7 +54,7 @@ function open(given: { readonly path: string; readonly temporaryDirectory?: stri
   } catch {
     // The directory is not writable, which matters only to a large sort.
   }
-  replaceFunctions(opened, () => ({ timeMs: selecting?.timeMs ?? 0 }));
+  replaceFunctions(opened, () => ({ timeMs: selecting?.timeMs ?? 0 }), true);
   return begin();
 }
 

@@ -10,7 +10,7 @@ import type { Clock } from '../../ports/clock.ts';
 import { sqliteCodeOf } from '../../wal/directory/node-sqlite.ts';
 import type { Connection, Prepared } from '../connection.ts';
 import { planOf } from '../plans.ts';
-import { bytesOf, rowMaker, type Select, type SelectRunner, setTo } from '../rows.ts';
+import { bytesOf, forCells, rowIn, type Select, type SelectRunner } from '../rows.ts';
 import {
   type Relation,
   rowFunction,
@@ -20,6 +20,7 @@ import {
 } from './interrupt-points.ts';
 import { type Trust, trustLimits } from './known-quick-statements.ts';
 import { type CheckHeap, memoryLimits, shortageOf } from './memory.ts';
+import { withHiddenValues } from './parameters.ts';
 
 export const guardLimits = {
   /** The time that the statements of a query may take in one piece. */
@@ -53,8 +54,6 @@ interface Guarded {
    * parameters.
    */
   readonly gap: 'none' | 'pass' | 'search' | 'any';
-  /** Uses the names of the original, because ticks in a subquery may change that of its column. */
-  readonly rowOf: (cells: readonly unknown[]) => object;
   /** Whether its last run on the event loop was slow. */
   wasSlow?: boolean;
 }
@@ -108,11 +107,11 @@ export class Guard implements SelectRunner {
   first(select: Select): object | undefined {
     const guarded = this.#admitted(select);
     const cells = this.#timed(select, guarded, () =>
-      statementOf(guarded, select).get(...select.values),
+      forCells(guarded.prepared, select).get(...select.values),
     ) as unknown[] | undefined;
     if (cells === undefined) return undefined;
     this.#noteRow(select, cells, 0);
-    return rowIn(guarded, select, cells);
+    return rowIn(guarded.prepared, select, cells);
   }
 
   all(select: Select): object[] {
@@ -120,7 +119,7 @@ export class Guard implements SelectRunner {
     return this.#timed(select, guarded, () => {
       const rows: object[] = [];
       let byteCount = 0;
-      const found = statementOf(guarded, select).iterate(...select.values);
+      const found = forCells(guarded.prepared, select).iterate(...select.values);
       // The scope resets the statement even if the time limit of a brief attempt ends this loop.
       const scope = must(this.connection.scope, 'a statement runs within its query');
       scope.iterators ??= new Set();
@@ -128,7 +127,7 @@ export class Guard implements SelectRunner {
       try {
         for (const cells of found as Iterable<unknown> as Iterable<unknown[]>) {
           byteCount += this.#noteRow(select, cells, byteCount);
-          rows.push(rowIn(guarded, select, cells));
+          rows.push(rowIn(guarded.prepared, select, cells));
         }
       } finally {
         scope.iterators.delete(found);
@@ -144,11 +143,8 @@ export class Guard implements SelectRunner {
     // The same statement may be used again while this one is under way.
     const { raw } = this.connection;
     const statement = raw.prepare(kept.prepared.statement.sourceSQL);
-    const prepared = { ...kept.prepared, statement, readsBigInts: false, returnsArrays: false };
-    const own = { ...kept, prepared };
-    const rows = this.#timed(select, kept, () =>
-      statementOf(own, select).iterate(...select.values),
-    );
+    const own = { ...kept.prepared, statement, readsBigInts: undefined };
+    const rows = this.#timed(select, kept, () => forCells(own, select).iterate(...select.values));
     let isDone = false;
     const end = (): IteratorResult<object> => {
       isDone = true;
@@ -277,8 +273,7 @@ function guardedOf(connection: Connection, original: Prepared): Guarded {
   const { raw } = connection;
   const relations = new Map<string, Relation | undefined>();
   const { sourceSQL } = original.statement;
-  const names = original.statement.columns().map(({ name }) => name);
-  const asItIs: Guarded = { prepared: original, gap: 'any', rowOf: rowMaker(names) };
+  const asItIs: Guarded = { prepared: original, gap: 'any' };
   const plan = planOf(raw, sourceSQL);
   if (plan.length === 1 && plan[0]?.endsWith('(rowid=?)')) return { ...asItIs, gap: 'none' };
   const ticked = withTicks(sourceSQL, (name) => {
@@ -286,23 +281,27 @@ function guardedOf(connection: Connection, original: Prepared): Guarded {
     return relations.get(name);
   });
   if (ticked === undefined) return asItIs;
+  const partial = connection.own('SELECT 1 FROM pragma_index_list(?) WHERE partial');
+  const sql = withHiddenValues(ticked.sql, {
+    compared: [...relations.keys()].every((name) => partial.get(name) === undefined),
+    limits: !plan.some((step) => step.includes('TEMP B-TREE')),
+  });
   let statement: StatementSync;
   try {
-    statement = raw.prepare(ticked.sql);
+    statement = raw.prepare(sql);
   } catch (error) {
     // A keyword was used as a name, which has misled the rewriting.
     if (sqliteCodeOf(error) === undefined) throw error;
     return asItIs;
   }
   // The same loops in the same order give the same rows, in the same time.
-  if (shapeOf(planOf(raw, ticked.sql)) !== shapeOf(plan)) return asItIs;
+  if (shapeOf(planOf(raw, sql)) !== shapeOf(plan)) return asItIs;
   const hasPass = ticked.hasShortcut || plan.some((step) => /AUTOMATIC|BLOOM FILTER ON/.test(step));
   const ownGap = hasPass ? 'pass' : 'none';
-  assert(statement.columns().length === names.length, 'ticks add no column');
+  assert(statement.columns().length === original.columnNames.length, 'ticks add no column');
   return {
-    prepared: { ...original, statement, readsBigInts: false, returnsArrays: false },
+    prepared: { ...original, statement, readsBigInts: undefined },
     gap: ticked.hasSearch ? 'search' : ownGap,
-    rowOf: asItIs.rowOf,
   };
 }
 
@@ -327,14 +326,6 @@ function relationOf(connection: Connection, name: string): Relation | undefined 
   if (row.wr === 0) return { kind: 'table' };
   const keyColumn = textOf('SELECT name AS value FROM pragma_table_info(?) WHERE pk = 1');
   return { kind: 'tableWithoutRowid', keyColumn };
-}
-
-function statementOf({ prepared }: Guarded, { readsBigInts }: Select): StatementSync {
-  return setTo(prepared, { readsBigInts, returnsArrays: true });
-}
-
-function rowIn({ rowOf }: Guarded, { returnsArrays }: Select, cells: unknown[]): object {
-  return returnsArrays ? cells : rowOf(cells);
 }
 
 /**

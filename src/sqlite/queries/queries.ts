@@ -82,6 +82,9 @@ export class Queries {
   /** On the event loop, the guard can only end the query when its caller's time is over. */
   #runToTheEnd<Result>(guard: Guard, job: QueryJob<Result>): Result {
     const { deadlineMs, isBrief = false } = job.limits;
+    const transaction = this.#host.file.found()?.transaction;
+    transaction?.useTemporaryFiles();
+    transaction?.checkCurrent();
     const restMs = deadlineMs - this.#host.clock.monotonicMs();
     guard.beginRun(isBrief ? Math.min(restMs, briefMs) : restMs, false);
     const result = this.#runOn(guard, job);

@@ -7,7 +7,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { assert, must } from '../../base/assert.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { errorOf, type Thrown } from '../processes/protocol.ts';
-import { bytesOf, rowMaker, type Select, type SelectRunner } from '../rows.ts';
+import { bytesOf, type Select, type SelectRunner } from '../rows.ts';
 import { type Guard, guardLimits, stopped } from './guard.ts';
 import { trustLimits } from './known-quick-statements.ts';
 
@@ -183,9 +183,8 @@ export class Replay implements SelectRunner {
 
   #knownOf(wanted: RowRequest, rows: readonly (readonly unknown[])[]): Answered {
     assert(rows.length <= wanted.rowCountMax, 'a statement gives no more rows than are wanted');
-    const { statement } = this.#guard.connection.prepared(wanted.sql, 'query');
-    const isNamed = !wanted.returnsArrays && rows.length > 0;
-    const rowOf = isNamed ? rowMaker(statement.columns().map(({ name }) => name)) : undefined;
+    const prepared = this.#guard.connection.prepared(wanted.sql, 'query');
+    const rowOf = wanted.returnsArrays ? undefined : prepared.rowOf;
     let byteCount = statementBytes;
     for (const cells of rows) byteCount += bytesOf(cells);
     return { wanted, rows: () => rows, rowOf, byteCount };

@@ -1,0 +1,93 @@
+// Decides whether SQLite keeps a connection's temporary data in files or in memory. In a file, the
+// undo data of a busy state is more than all else that it writes. In memory, SQLite knows no bound
+// for it, nor for a sort. So memory is used only while all commands are small, and one that is not
+// begins again with files (docs/internals/state-machines.md#memory).
+
+import type { DatabaseSync } from 'node:sqlite';
+import { doubled } from '../base/backoff.ts';
+import { planOf } from './plans.ts';
+import { statementsOf, wordOf } from './sql.ts';
+
+/** Pages are counted as for `Connection.changedPageCount`. */
+export const tempStoreLimits = {
+  /** The undo data of a command with fewer pages stays in SQLite's buffer of 64 KiB anyway. */
+  commandPagesMin: 12,
+  commandPagesMax: 4_096,
+  /** The new statements that one transaction may examine, each at the cost of two preparations. */
+  examinedCountMax: 256,
+  /** The transactions that use files after large work. It doubles with each exit from memory. */
+  fileCountMin: 4,
+  fileCountMax: 4_096,
+};
+
+/** The instructions that open a sorter, a temporary table or a virtual table. */
+const temporaryOpcodes = /^(?:SorterOpen|OpenAutoindex|OpenEphemeral|VOpen|VUpdate)$/;
+/** A step of a plan that finds rows by equal values, or in the statement's text. */
+const narrowStep = /^SEARCH [^<>]*$|^SCAN (?:\d+ )?CONSTANT ROW|^SCAN \d+-ROW VALUES/;
+
+export class TempStore {
+  /** What `PRAGMA temp_store` is set to. */
+  isInMemory = false;
+  #commandPageCount = 0;
+  #examinedCount = 0;
+  /** Whether a command since the last choice would have gained from memory. */
+  #isMemoryUseful = false;
+  /** The transactions that must still use files. */
+  #fileCount: number = tempStoreLimits.fileCountMin;
+  #exitCount = 0;
+
+  /** Called before each transaction of entries. @returns whether it should use memory */
+  choose(isBusy: boolean): boolean {
+    const isWanted = this.#fileCount === 0 && (this.isInMemory || (isBusy && this.#isMemoryUseful));
+    this.#fileCount = Math.max(0, this.#fileCount - 1);
+    this.#isMemoryUseful = false;
+    this.#examinedCount = 0;
+    return isWanted;
+  }
+
+  beginCommand(): void {
+    this.#commandPageCount = 0;
+  }
+
+  /** Counts the pages that the command has changed. @returns whether it is still small */
+  tryAdd(pageCount: number): boolean {
+    this.#commandPageCount += pageCount;
+    this.#isMemoryUseful ||= this.#commandPageCount >= tempStoreLimits.commandPagesMin;
+    return this.#commandPageCount <= tempStoreLimits.commandPagesMax;
+  }
+
+  /** Keeps the next transactions in files, for longer each time that memory has to be given up. */
+  noteLargeWork(): void {
+    const { fileCountMin, fileCountMax } = tempStoreLimits;
+    if (this.isInMemory && this.#fileCount === 0) this.#exitCount += 1;
+    this.#fileCount = doubled(fileCountMin, this.#exitCount, fileCountMax);
+  }
+
+  /**
+   * Whether a statement needs no temporary data but the values in its text, the rows that it has
+   * changed, and the keys of the rows that it finds by equal values.
+   */
+  isSmall(database: DatabaseSync, sql: string): boolean {
+    if (++this.#examinedCount > tempStoreLimits.examinedCountMax) return false;
+    const program = database.prepare(`EXPLAIN ${sql}`).all();
+    // The programs of triggers follow that of the statement, and are not in its plan.
+    const isOwn = (at: number): boolean => program[at]?.addr === at;
+    let hasTable = false;
+    for (const [at, { opcode }] of program.entries()) {
+      if (!temporaryOpcodes.test(String(opcode))) continue;
+      if (opcode !== 'OpenEphemeral' || !isOwn(at)) return false;
+      hasTable = true;
+    }
+    if (!hasTable) return true;
+    return !copiesRows(sql) && planOf(database, sql).every((step) => narrowStep.test(step));
+  }
+}
+
+/** A write may copy all rows that it reads before it changes the first. Its plan does not tell. */
+function copiesRows(sql: string): boolean {
+  const [statement] = statementsOf(sql);
+  const words = statement?.tokens.map(wordOf) ?? [];
+  const isSource = (word: string, at: number): boolean =>
+    word === 'from' && words[at - 1] !== 'delete';
+  return statement?.effect === 'write' && words.some(isSource);
+}

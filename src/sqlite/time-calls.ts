@@ -1,0 +1,63 @@
+// Rewrites a statement so that a call such as `datetime('now', ?)` is evaluated once, and not for
+// every row. SQLite does that only for deterministic functions, so the call goes to the function's
+// deterministic twin (`functions.ts`). Definitions are never rewritten, which keeps the twins out
+// of indexes and generated columns.
+
+import { nullFunction, timeArguments, timeKeywords, twinOf } from './functions.ts';
+import { isSign, type Role, type SqlStatement, statementsOf, type Token, wordOf } from './sql.ts';
+
+/**
+ * A query may get a better plan by the rewriting. A write must keep the plan that it has in earlier
+ * releases: another order of rows, or of calls of `random()`, would let the replicas diverge. So
+ * its calls are wrapped in an expression that the planner still takes for non-deterministic.
+ *
+ * @returns undefined if there is nothing to rewrite. A name may have been mistaken for a call, and
+ * then SQLite does not accept the text.
+ */
+export function withConstantTimes(statement: SqlStatement, role: Role): string | undefined {
+  if (statement.effect !== 'read' && statement.effect !== 'write') return undefined;
+  if (!statement.tokens.some((_, at) => isTimeCall(statement.tokens, at))) return undefined;
+  // The positions of the given tokens count from the beginning of a longer text.
+  const { sql } = statement;
+  const tokens = statementsOf(sql)[0]?.tokens ?? [];
+  let [text, copiedEnd] = ['', 0];
+  /** The last token of the call that is being wrapped. */
+  let wrappedLast: number | undefined;
+  for (const [at, { value, end }] of tokens.entries()) {
+    const last = lastOfConstantCall(tokens, at);
+    if (last !== undefined) {
+      text += sql.slice(copiedEnd, end - value.length);
+      if (role !== 'query' && wrappedLast === undefined) {
+        text += 'coalesce(';
+        wrappedLast = last;
+      }
+      text += twinOf(value) + (last === at ? '()' : '');
+      copiedEnd = end;
+    }
+    if (at !== wrappedLast) continue;
+    text += `${sql.slice(copiedEnd, end)}, ${nullFunction}())`;
+    [copiedEnd, wrappedLast] = [end, undefined];
+  }
+  return copiedEnd === 0 ? undefined : text + sql.slice(copiedEnd);
+}
+
+function isTimeCall(tokens: readonly Token[], at: number): boolean {
+  const word = wordOf(tokens[at]);
+  if (Object.hasOwn(timeKeywords, word)) return true;
+  return Object.hasOwn(timeArguments, word) && isSign(tokens[at + 1], '(');
+}
+
+/** If a call of a time function begins at `first` and names no column, its last token. */
+function lastOfConstantCall(tokens: readonly Token[], first: number): number | undefined {
+  if (!isTimeCall(tokens, first)) return undefined;
+  if (Object.hasOwn(timeKeywords, wordOf(tokens[first]))) return first;
+  for (let at = first + 1, depth = 0; at < tokens.length; at++) {
+    const token = tokens[at] as Token;
+    if (isSign(token, '(')) depth += 1;
+    if (isSign(token, ')') && --depth === 0) return at;
+    const isNumberOrParameter = /^[\d:@$]/.test(wordOf(token));
+    const isName = token.kind === 'quoted' || (token.kind === 'word' && !isNumberOrParameter);
+    if (isName && !isTimeCall(tokens, at)) return undefined;
+  }
+  return undefined;
+}
