@@ -23,7 +23,7 @@ import { markOf, withMark } from './marks.ts';
 import type { Cut, KeptCut } from './memory.ts';
 import { getObject, newestSound, type Objects, putObject, unlessDamaged } from './objects.ts';
 import type { Origin } from './origin.ts';
-import { type CutPlace, fromCut } from './spans.ts';
+import { type CutPosition, fromCut } from './spans.ts';
 import { newUploads, type Upload, type Uploads } from './uploads.ts';
 
 /** The newest record without its entries, and the bases that it names. */
@@ -76,7 +76,7 @@ export interface Chain {
   /** The bases whose names have at most this sequence are older than `keep`. A sweep sets it. */
   oldSequence: number;
   /** The first cut to keep. Retention sets it, and the record that drops older cuts clears it. */
-  floor: CutPlace | undefined;
+  floor: CutPosition | undefined;
 }
 
 /** The part of a record that is gathered while it is made. */
@@ -88,7 +88,7 @@ export interface RecordDraft {
 }
 
 /**
- * Reads whatever backup the place has. `ownership.ts` decides whether it may be continued.
+ * Reads whatever backup the destination has. `ownership.ts` decides whether it may be continued.
  * @throws BACKUP_CORRUPT, BACKUP_STORE_FAILED
  */
 export async function loadChain(

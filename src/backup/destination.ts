@@ -1,6 +1,6 @@
 // Compares the place of a backup with what the cluster remembers. A volume may be unmounted, and a
 // bucket emptied or exchanged, between any two calls. So the shipper compares before and after
-// every write, and the other nodes now and then (docs/internals/backups.md#the-place).
+// every write, and the other nodes now and then (docs/internals/backups.md#the-destination).
 
 import { isKommanderError, KommanderError } from '../base/errors.ts';
 import { errorCodeOf } from '../base/thrown.ts';
@@ -10,7 +10,7 @@ import { isMarked, markLimits, markOf } from './marks.ts';
 import type { Mark } from './memory.ts';
 import { getRecord, namesIn, type Objects } from './objects.ts';
 
-/** How a place differs from a mark. */
+/** How a destination differs from a mark. */
 export type Difference =
   | 'empty'
   /** It ends before the marked record. */
@@ -21,7 +21,7 @@ export type Difference =
   | 'unknown';
 
 /**
- * @returns undefined if the place has the marked record
+ * @returns undefined if the destination has the marked record
  * @throws BACKUP_STORE_FAILED, ABORTED
  */
 async function differenceFrom(objects: Objects, mark: Mark): Promise<Difference | undefined> {
@@ -68,7 +68,7 @@ const newPlace =
  * The error for a difference. Only `unknown` is reported as a failure that may end by itself,
  * because the mark may merely be outdated.
  */
-export function placeError(
+export function destinationError(
   title: string,
   difference: Difference,
   { place, sequence }: Pick<Mark, 'place' | 'sequence'>,
@@ -97,7 +97,10 @@ export function foreignError(title: string, reason: string): KommanderError {
   );
 }
 
-/** Whether only an operator can end a failure: the place, its key or its permissions are wrong. */
+/**
+ * Whether only an operator can end a failure: the destination, its key or its permissions are
+ * wrong.
+ */
 export function isRefusal(error: unknown): boolean {
   const codes = ['WRONG_CLUSTER', 'INVALID_OPTION', 'BACKUP_CORRUPT'];
   if (!isKommanderError(error, 'BACKUP_STORE_FAILED'))
@@ -109,16 +112,16 @@ export function isRefusal(error: unknown): boolean {
 }
 
 /**
- * Checks the place for a node that does not ship.
+ * Checks the destination for a node that does not ship.
  *
- * @param seen the mark of that node's last check, if the place agreed with it
- * @throws the `placeError` of a difference; BACKUP_STORE_FAILED, ABORTED
+ * @param seen the mark of that node's last check, if the destination agreed with it
+ * @throws the `destinationError` of a difference; BACKUP_STORE_FAILED, ABORTED
  */
 export async function checkMark(objects: Objects, mark: Mark, seen?: Mark): Promise<void> {
   const isSeen = seen?.sequence === mark.sequence && seen.digests[0] === mark.digests[0];
   if (mark.isLarge && isSeen && (await newestSequence(objects)) === mark.sequence) return;
   const difference = await differenceFrom(objects, mark);
-  if (difference !== undefined) throw placeError(objects.title, difference, mark);
+  if (difference !== undefined) throw destinationError(objects.title, difference, mark);
 }
 
 /**
@@ -136,10 +139,10 @@ export async function fetchMark(
     record === undefined
       ? differenceBySequence(await newestSequence(objects), sequence)
       : 'foreign';
-  throw placeError(title, difference, { place: title, sequence });
+  throw destinationError(title, difference, { place: title, sequence });
 }
 
-/** What a shipper expects of its place. */
+/** What a shipper expects of its destination. */
 export interface Expectation {
   /** The mark of the shipper's newest record; undefined until the first one is written. */
   mark: Mark | undefined;
@@ -150,20 +153,21 @@ export interface Expectation {
 }
 
 /**
- * A shipper that has not checked the place for this long must list the records before it writes.
- * Another shipper may meanwhile have written the next record, merged it and deleted it. That name
- * is then free again, so the write would succeed although this shipper is deposed.
+ * A shipper that has not checked the destination for this long must list the records before it
+ * writes. Another shipper may meanwhile have written the next record, merged it and deleted it.
+ * That name is then free again, so the write would succeed although this shipper is deposed.
  */
 const fencedMsMax = 30_000;
 
 /**
- * Checks the place for the shipper.
+ * Checks the destination for the shipper.
  *
  * @param isThorough whether to look for later records too, which costs a listing
- * @throws BACKUP_STORE_FAILED the right place may come back, so the shipper waits as in an outage
+ * @throws BACKUP_STORE_FAILED the right destination may come back, so the shipper waits as in an
+ * outage
  * @throws BACKUP_CORRUPT the shipper must read the chain again
  */
-export async function checkPlace(
+export async function checkDestination(
   objects: Objects,
   expected: Expectation,
   isThorough = false,
@@ -179,9 +183,9 @@ export async function checkPlace(
     const difference = await differenceFrom(objects, mark);
     // The shipper has a newer mark by now, and retention may have deleted the old mark's record.
     if (difference === 'unknown' && mark !== expected.mark)
-      return checkPlace(objects, expected, isThorough);
+      return checkDestination(objects, expected, isThorough);
     if (difference === 'unknown') throw overtaken(title);
-    if (difference !== undefined) throw asOutage(placeError(title, difference, mark));
+    if (difference !== undefined) throw asOutage(destinationError(title, difference, mark));
   }
   expected.agreedMs = Math.max(expected.agreedMs, startMs);
 }
@@ -199,15 +203,15 @@ function asOutage(cause: KommanderError): KommanderError {
 }
 
 /**
- * Wraps the store so that it checks the place before it writes or deletes anything. It also checks
- * after a write, because the place may have been exchanged in between. A new record must then be
- * found there, because the cluster is about to remember it.
+ * Wraps the store so that it checks the destination before it writes or deletes anything. It also
+ * checks after a write, because the destination may have been exchanged in between. A new record
+ * must then be found there, because the cluster is about to remember it.
  */
 export function guardedStore(objects: Objects, expected: Expectation): BackupStore {
   const { store } = objects;
   // A failed check is not repeated here, because the caller repeats the whole call of the store.
   const check = ({ signal }: StoreCall): Promise<void> =>
-    checkPlace({ ...objects, signal, mayRepeat: () => false }, expected);
+    checkDestination({ ...objects, signal, mayRepeat: () => false }, expected);
   /** Deletions come in batches, which share one comparison. */
   let checking: Promise<void> | undefined;
   return {

@@ -1,5 +1,5 @@
-// An object counts as lost only if the newest recovery point needs it, and the place is the right
-// one.
+// An object counts as lost only if the newest recovery point needs it, and the destination is the
+// right one.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

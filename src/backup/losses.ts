@@ -3,7 +3,7 @@
 // moment.
 
 import type { Chain, Head } from './chain.ts';
-import { checkPlace, newestSequence } from './destination.ts';
+import { checkDestination, newestSequence } from './destination.ts';
 import { recordsPrefix, sequenceIn } from './format.ts';
 import { getObject, listedOnce, type Objects, unlessDamaged } from './objects.ts';
 import { RecordReader, wholeContent } from './record-reader.ts';
@@ -20,8 +20,8 @@ export function isTooLongToList({ origin }: Chain, head: Head): boolean {
 }
 
 /**
- * Whether one listing of the whole place shows all that the newest recovery point needs, and no
- * later record. Listings are the main cost of an idle backup, and this listing replaces three
+ * Whether one listing of the whole destination shows all that the newest recovery point needs, and
+ * no later record. Listings are the main cost of an idle backup, and this listing replaces three
  * others.
  *
  * @returns undefined if one listing cannot tell
@@ -43,7 +43,7 @@ async function isStateSound(objects: Objects, name: string): Promise<boolean> {
 /**
  * Finds, with a few listings, an object that the newest recovery point needs and the store lacks.
  *
- * @throws as `checkPlace`
+ * @throws as `checkDestination`
  */
 export async function findLoss(
   chain: Chain,
@@ -56,25 +56,25 @@ export async function findLoss(
 }
 
 /**
- * Looks again after an object was not found. The place is checked before and after, so that an
- * unmounted volume does not pass for a lost object.
+ * Looks again after an object was not found. The destination is checked before and after, so that
+ * an unmounted volume does not pass for a lost object.
  *
  * @returns the name of an object that the newest recovery point really lacks, which need not be
  * `name`
- * @throws as `checkPlace`
+ * @throws as `checkDestination`
  */
 export async function confirmedLoss(
   chain: Chain,
   name: string,
   objects: Objects = chain.objects,
 ): Promise<string | undefined> {
-  await checkPlace(objects, chain.expected);
+  await checkDestination(objects, chain.expected);
   const { head } = chain;
   if (head === undefined) return undefined;
   const missing =
     (await missingObject(objects, head)) ??
     ((await isNeededAndUnread(objects, head, name)) ? name : undefined);
-  await checkPlace(objects, chain.expected);
+  await checkDestination(objects, chain.expected);
   return missing;
 }
 

@@ -1,4 +1,4 @@
-// A cluster recognises its last few records in each of its last few places, and no others.
+// A cluster recognises its last few records in each of its last few destinations, and no others.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

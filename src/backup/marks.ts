@@ -1,12 +1,15 @@
 // Makes the marks by which a cluster recognises its own records. A mark names the last record that
-// the cluster has written to a place, with a digest of it. Pure functions.
+// the cluster has written to a destination, with a digest of it. Pure functions.
 
 import { crc32 } from 'node:zlib';
 import { assert } from '../base/assert.ts';
 import type { BackupRecord } from './format.ts';
 import type { Mark } from './memory.ts';
 
-/** How many places have a mark: the present one, and former ones to which a cluster may go back. */
+/**
+ * How many destinations have a mark: the present one, and former ones to which a cluster may go
+ * back.
+ */
 const placesMax = 8;
 /** If this many of the newest records are damaged, the backup cannot be recognised. */
 const digestsMax = 8;
@@ -33,8 +36,8 @@ export function isMarked(mark: Mark, record: BackupRecord): boolean {
 }
 
 /**
- * Puts `mark` first, and removes the former mark of the same place. The new mark takes over the
- * former one's digests of the records just before it.
+ * Puts `mark` first, and removes the former mark of the same destination. The new mark takes over
+ * the former one's digests of the records just before it.
  */
 export function withMark(marks: readonly Mark[], mark: Mark): readonly Mark[] {
   assert(mark.digests.length === 1, 'the mark is that of one record');

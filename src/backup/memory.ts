@@ -24,7 +24,7 @@ export interface Stamp {
   readonly count: number;
 }
 
-/** The last record that the cluster has written to one place. */
+/** The last record that the cluster has written to one destination. */
 export interface Mark {
   /** The title of the store. */
   readonly place: string;
@@ -46,7 +46,7 @@ export interface VersionNeed {
 
 /** All of the memory but the cuts. It is small, and is replaced as a whole. */
 export interface Summary {
-  /** One for each place, the latest first. The first is the mark of the present backup. */
+  /** One for each destination, the latest first. The first is the mark of the present backup. */
   readonly marks: readonly Mark[];
   /** The cuts up to this one are in a record, or were given up. */
   readonly storedStamp: Stamp;
@@ -61,7 +61,7 @@ export interface KeptCut extends Cut {
 
 /** What the other running members have said. */
 export interface Gathered {
-  /** The places in their options; undefined for a member of an earlier release. */
+  /** The destinations in their options; undefined for a member of an earlier release. */
   readonly places: ReadonlyMap<NodeId, string | undefined>;
   /** Whether a majority has answered. If there was an earlier backup, one of them knows of it. */
   readonly isMajority: boolean;

@@ -200,10 +200,11 @@ export async function* namesIn(
 }
 
 /**
- * Lists the whole place once, and returns `Objects` that answer all listings from that result.
+ * Lists the whole destination once, and returns `Objects` that answer all listings from that
+ * result.
  *
- * @returns undefined if the place has more than one page of names, or cannot be listed as a whole,
- * as when it has a folder of another user
+ * @returns undefined if the destination has more than one page of names, or cannot be listed as a
+ * whole, as when it has a folder of another user
  */
 export async function listedOnce(objects: Objects): Promise<Objects | undefined> {
   const page = await callStore(objects, (store, call) =>

@@ -1,5 +1,5 @@
 // A shipper continues a backup only with a proof that it is this cluster's, and begins one only in
-// a place that the cluster has never used.
+// a destination that the cluster has never used.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

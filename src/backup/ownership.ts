@@ -1,6 +1,6 @@
-// Decides whether a shipper may continue the backup that it finds in its place, or begin one there.
-// The id of a cluster proves nothing: any cluster with the same members has the same id, and so has
-// a copy of the disks. A backup that cannot be proved to be this cluster's counts as foreign
+// Decides whether a shipper may continue the backup that it finds in its destination, or begin one
+// there. The id of a cluster proves nothing: any cluster with the same members has the same id, and
+// so has a copy of the disks. A backup that cannot be proved to be this cluster's counts as foreign
 // (docs/internals/backups.md#ownership).
 
 import { crc32 } from 'node:zlib';
@@ -9,7 +9,7 @@ import type { PartitionId } from '../ports/wal.ts';
 import { type Entry, type LogIndex, payloadOf } from '../raft/types.ts';
 import { timestampWallMs } from '../time/timestamp.ts';
 import { type Chain, type Head, isBehind } from './chain.ts';
-import { foreignError, placeError } from './destination.ts';
+import { destinationError, foreignError } from './destination.ts';
 import { lastCutSequence } from './format.ts';
 import { isMarked } from './marks.ts';
 import type { Cut, Gathered, KeptCut } from './memory.ts';
@@ -21,8 +21,8 @@ const searchedEntriesMax = 8;
 const commitMsMax = 1_000;
 
 /**
- * A backup may begin in an empty place only if the cluster has no backup yet, or has been given a
- * new place.
+ * A backup may begin in an empty destination only if the cluster has no backup yet, or has been
+ * given a new destination.
  * @throws BACKUP_CORRUPT, NO_LEADER
  */
 export function checkMayBegin({ origin, objects }: Chain, { places, isMajority }: Gathered): void {
@@ -30,11 +30,11 @@ export function checkMayBegin({ origin, objects }: Chain, { places, isMajority }
   const { marks } = origin.memory.summary();
   const [present] = marks;
   const own = marks.find(({ place }) => place === title);
-  if (own !== undefined) throw placeError(title, 'empty', own);
-  // All running members must name the new place. Otherwise each node with a directory of its own
-  // would begin another backup when it becomes the shipper.
+  if (own !== undefined) throw destinationError(title, 'empty', own);
+  // All running members must name the new destination. Otherwise each node with a directory of its
+  // own would begin another backup when it becomes the shipper.
   if (present !== undefined && [...places.values()].some((place) => place !== title))
-    throw placeError(title, 'empty', present);
+    throw destinationError(title, 'empty', present);
   if (isMajority) return;
   throw new KommanderError(
     `${title} is empty, and too few members have told whether this cluster has had a backup; a majority must run`,
@@ -62,7 +62,7 @@ export async function checkOwn(chain: Chain, head: Head, cut: Cut): Promise<Kept
     throw foreignError(title, `is that of cluster ${head.clusterId}`);
   if (isBehind(chain, cut)) throw foreign;
   if (own !== undefined && expected.sequenceMax < own.sequence)
-    throw placeError(title, 'shorter', own);
+    throw destinationError(title, 'shorter', own);
   if (marks.some((mark) => isMarked(mark, head))) return undefined;
   if (own !== undefined && head.sequence <= own.sequence) throw foreign;
   // The record may be ours: its shipper may have stopped after writing it, before remembering it.

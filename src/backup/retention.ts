@@ -17,7 +17,7 @@ import {
 } from './format.ts';
 import { deleteObjects, getObject, namesIn, type Objects, unlessDamaged } from './objects.ts';
 import { RecordReader } from './record-reader.ts';
-import type { CutPlace } from './spans.ts';
+import type { CutPosition } from './spans.ts';
 
 /**
  * Deletes the objects that only cuts before this record need. If the record or its layout cannot be
@@ -95,7 +95,7 @@ export function pieceNames(base: Base): string[] {
  * @returns undefined if no earlier cut is listed
  * @throws BACKUP_STORE_FAILED, ABORTED
  */
-export async function floorOf(chain: Chain, head: Head): Promise<CutPlace | undefined> {
+export async function floorOf(chain: Chain, head: Head): Promise<CutPosition | undefined> {
   const { spans } = head;
   const fromSequence = spans[0]?.fromSequence ?? head.sequence;
   const reader = new RecordReader(chain.objects);

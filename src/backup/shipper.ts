@@ -10,7 +10,7 @@ import { messageOf } from '../base/thrown.ts';
 import { pause } from '../ports/pauses.ts';
 import { type Chain, type Head, isBehind, loadChain, rememberHead, tryAppend } from './chain.ts';
 import { type Cuts, forgetKnown, newCuts, recallCuts, takeNext } from './cuts.ts';
-import { checkPlace, isRefusal } from './destination.ts';
+import { checkDestination, isRefusal } from './destination.ts';
 import { confirmedLoss, findLoss, seemsWhole } from './losses.ts';
 import type { Gathered } from './memory.ts';
 import { damagedObject, type Objects } from './objects.ts';
@@ -45,7 +45,7 @@ export interface Shipper {
 }
 
 /**
- * The kinds of work that can fail: writing, the periodic look at the place, repairing a lost
+ * The kinds of work that can fail: writing, the periodic look at the destination, repairing a lost
  * object, reading objects back whole or by their first byte, and taking a cut. If several
  * fail, the first in this list is reported.
  */
@@ -83,7 +83,9 @@ const sleepMsMax = 1_000;
 const lookIntervalMs = 20_000;
 /** After being stuck for so long, old cuts are deleted although the newest record lists them. */
 const stuckMsMax = 10_000;
-/** If the place was too large for one listing, that shortcut is not tried again for so long. */
+/**
+ * If the destination was too large for one listing, that shortcut is not tried again for so long.
+ */
 const wholeListingPauseMs = 3_600_000;
 const versionsIntervalMs = 2_000;
 
@@ -259,7 +261,7 @@ async function freeIfStuck(shipping: Shipping, chain: Chain, error: unknown): Pr
   await freeRoom(chain);
 }
 
-/** @throws why this cluster must not write to the place */
+/** @throws why this cluster must not write to the destination */
 async function takeOver(shipping: Shipping, chain: Chain, gathered: Gathered): Promise<void> {
   const { origin, cuts } = shipping;
   const { head, objects } = chain;
@@ -309,7 +311,8 @@ async function writeRecords(shipping: Shipping, chain: Chain): Promise<void> {
 }
 
 /**
- * Checks the place periodically, so that a lost object is found even while nothing is written.
+ * Checks the destination periodically, so that a lost object is found even while nothing is
+ * written.
  *
  * @throws if the chain must be read again
  */
@@ -325,7 +328,7 @@ async function keepLooking(shipping: Shipping, chain: Chain): Promise<void> {
       const nowMs = origin.clock.monotonicMs();
       const isWhole = nowMs >= nextTryMs && (await seemsWhole(chain, objects));
       if (isWhole === undefined) nextTryMs = nowMs + wholeListingPauseMs;
-      await checkPlace(objects, chain.expected, !isWhole);
+      await checkDestination(objects, chain.expected, !isWhole);
       if (!isWhole) noteDamage(shipping, chain, await findLoss(chain, objects));
       failures.delete('look');
     } catch (error) {

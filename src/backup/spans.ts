@@ -4,7 +4,7 @@
 import { gapMsMin, type Span, spansMax } from './format.ts';
 
 /** Where a cut is in the chain: the number of its record, and its time. */
-export interface CutPlace {
+export interface CutPosition {
   readonly sequence: number;
   readonly timeMs: number;
 }
@@ -30,7 +30,7 @@ interface Joining {
 /** Adds a cut to the last span, or begins a span if a write has waited too long for the cut. */
 export function withCut(
   spans: readonly Span[],
-  { sequence, timeMs }: CutPlace,
+  { sequence, timeMs }: CutPosition,
   { changedMs = timeMs, isJoined, intervalMs }: Joining,
 ): readonly Span[] {
   const end = { throughSequence: sequence, throughMs: timeMs, untilMs: timeMs };
@@ -46,7 +46,7 @@ export function withCut(
 }
 
 /** The spans without the cuts before `floor`. */
-export function fromCut(spans: readonly Span[], floor: CutPlace): readonly Span[] {
+export function fromCut(spans: readonly Span[], floor: CutPosition): readonly Span[] {
   return spans
     .filter(({ throughSequence }) => throughSequence >= floor.sequence)
     .map((span) =>

@@ -1,6 +1,6 @@
 // Reads back what the newest recovery point needs. A listing shows that an object is there, but not
 // that it is sound or that the store gives it, and one such object makes every cut useless until
-// there are new bases (docs/internals/backups.md#the-place).
+// there are new bases (docs/internals/backups.md#the-destination).
 
 import { isKommanderError, type KommanderError } from '../base/errors.ts';
 import { pause } from '../ports/pauses.ts';

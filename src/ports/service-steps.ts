@@ -66,7 +66,7 @@ export interface Agenda {
 
 /**
  * What a migration costs the node. A `concurrent` one runs in another process, and entries are
- * applied during its trial. A `blocking` one holds the machine's thread.
+ * applied during its dry run. A `blocking` one holds the machine's thread.
  */
 export type MigrationKind = 'none' | 'concurrent' | 'blocking';
 

@@ -193,8 +193,8 @@ export class DatabaseFile implements OwnStore {
     transaction.mend();
     const { failure } = connection;
     if (failure === undefined) return;
-    // A query has found no room for a temporary file, or a trial has met a lock. Neither has harmed
-    // the database.
+    // A query has found no room for a temporary file, or a dry run has met a lock. Neither has
+    // harmed the database.
     if (isPassing(failure, files) && !connection.raw.isTransaction) connection.failure = undefined;
     else this.#health.begin(isDamage(failure) ? 'unusable' : 'failed', files, failure);
   }

@@ -39,7 +39,7 @@ const pieceBytes = 1_048_576;
 /** A file is synced in parts, because one long sync would delay those of the log. */
 const unsyncedBytesMax = 8_388_608;
 /** More than SQLite needs to open a database. */
-const trialBytes = 131_072;
+const dryRunBytes = 131_072;
 
 let temporaryDirectory: string | undefined;
 let temporaryCount = 0;
@@ -170,12 +170,12 @@ export function isOutOfRoom(error: unknown): boolean {
 
 /** Whether there is room for a small file beside the database. */
 export function takesBytes({ path }: Files): boolean {
-  const trialPath = `${path}.trial`;
+  const dryRunPath = `${path}.trial`;
   try {
     try {
-      writeFileSync(trialPath, Buffer.alloc(trialBytes, 1));
+      writeFileSync(dryRunPath, Buffer.alloc(dryRunBytes, 1));
     } finally {
-      rmSync(trialPath, { force: true });
+      rmSync(dryRunPath, { force: true });
     }
     return true;
   } catch (error) {

@@ -3,7 +3,7 @@
 
 import { Connection } from './connection.ts';
 import { firstStage, runStages } from './migration-stages.ts';
-import { type Schema, trialSources } from './schema.ts';
+import { dryRunSources, type Schema } from './schema.ts';
 import { ownPrefix } from './sql.ts';
 
 interface Column {
@@ -58,7 +58,7 @@ function columnsOf({ sql }: Schema): Column[] {
   const connection = new Connection(':memory:');
   try {
     connection.raw.exec('PRAGMA foreign_keys = OFF');
-    runStages(connection, [firstStage(sql)], trialSources());
+    runStages(connection, [firstStage(sql)], dryRunSources());
     return connection.raw.prepare(columnsSql).all() as object[] as Column[];
   } finally {
     connection.close();

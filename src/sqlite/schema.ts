@@ -70,7 +70,7 @@ export const rowid = '_rowid_';
 export const columnCountMax = 995;
 
 /** For a database that is not replicated. The numbers differ, as unique columns need them to. */
-export function trialSources(onUse: () => void = () => {}): Sources {
+export function dryRunSources(onUse: () => void = () => {}): Sources {
   let drawCount = 0;
   return {
     key: '',
@@ -89,7 +89,7 @@ export function trialSources(onUse: () => void = () => {}): Sources {
 export function checkedSchema({ schema: sql, keys }: SqliteOptions, isHistory = false): Schema {
   const connection = new Connection(':memory:');
   let isVarying = false;
-  const sources = trialSources(() => {
+  const sources = dryRunSources(() => {
     isVarying = true;
   });
   try {
@@ -132,7 +132,7 @@ export function checkMigration(versions: Versions): void {
   const connection = new Connection(':memory:');
   try {
     connection.raw.exec('PRAGMA foreign_keys = OFF');
-    const sources = trialSources();
+    const sources = dryRunSources();
     migrate(connection, versions, { from: 0, to: newest.number - 1, sources });
     const steps = { from: newest.number - 1, to: newest.number, sources };
     migrate(connection, versions, steps);
@@ -150,8 +150,10 @@ export function checkMigration(versions: Versions): void {
 export interface Span {
   readonly from: number;
   readonly to: number;
-  /** A trial also looks for lost counters, and for rows at which an insert or split would fail. */
-  readonly isTrial?: boolean;
+  /**
+   * A dry run also looks for lost counters, and for rows at which an insert or split would fail.
+   */
+  readonly isDryRun?: boolean;
 }
 
 /**
@@ -167,16 +169,16 @@ export function migrate(
 }
 
 /** The stages of one run of a migration. A version without one reads no table. */
-export function stagesOf(versions: Versions, { from, to, isTrial }: Span): Stage[] {
+export function stagesOf(versions: Versions, { from, to, isDryRun }: Span): Stage[] {
   if (from === 0) return [firstStage(schemaOf(versionAt(versions, to)).sql)];
   const stages = versionsBetween(versions, from, to).map((version): Stage => {
     const { tables, references } = schemaOf(version);
     const before = schemaOf(formerOf(versions, version));
     const changes = new Changes(before.definitions.values());
-    const counters = isTrial ? counterChecks(before.definitions.values(), changes) : undefined;
+    const counters = isDryRun ? counterChecks(before.definitions.values(), changes) : undefined;
     const checks = (): Check[] => {
       const broken = references.filter((each) => changes.mayBreak(each));
-      const changed = (isTrial && version.number === to ? tables : []).filter(({ name }) =>
+      const changed = (isDryRun && version.number === to ? tables : []).filter(({ name }) =>
         stages.some((each) => each.changes.concerns(name)),
       );
       return [

@@ -40,7 +40,7 @@ import { reportOtherKey, splitObstacleOf } from './other-keys.ts';
 import { OwnTables } from './own-tables.ts';
 import { describedStatement } from './plans.ts';
 import { Queries } from './queries/queries.ts';
-import { checkStored, migrate, schemaOf, trialSources } from './schema.ts';
+import { checkStored, dryRunSources, migrate, schemaOf } from './schema.ts';
 import type { EntryApplier } from './transaction.ts';
 
 /** An empty database in memory, which answers queries until a partition has a version. */
@@ -531,7 +531,7 @@ export class SqliteStore implements ServiceStore {
 function blankOf(versions: Versions): Blank {
   const connection = new Connection(':memory:');
   const blank = { connection, own: new OwnTables(connection, '') };
-  const sources = trialSources();
+  const sources = dryRunSources();
   if (schemaOf(versions.newest).isHistory) connection.raw.exec('PRAGMA foreign_keys = OFF');
   migrate(connection, versions, { from: 0, to: versions.newest.number, sources });
   return blank;

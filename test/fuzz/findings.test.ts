@@ -25,7 +25,7 @@ import { decodeNumber, encodeNumber } from '../../src/node/shared/formats/meta.t
 import {
   decodeDescriptor,
   encodeDescriptor,
-  receivedPlace,
+  receivedPosition,
 } from '../../src/node/shared/formats/snapshot-descriptor.ts';
 import { encodeRuns, layOutRun } from '../../src/ports/run.ts';
 import { EntryKind } from '../../src/raft/types.ts';
@@ -128,7 +128,7 @@ test('a descriptor names a snapshot that a store could have', () => {
   assert.throws(() => decodeDescriptor(encodeDescriptor(descriptor)), MalformedBytesError);
   const nowhere = encodeDescriptor({ ...descriptor, stored: { ...stored, name: '', checksum: 1 } });
   assert.throws(() => decodeDescriptor(nowhere), MalformedBytesError);
-  assert.equal(receivedPlace(`p1-i${'9'.repeat(20)}-b1-c1`), undefined);
+  assert.equal(receivedPosition(`p1-i${'9'.repeat(20)}-b1-c1`), undefined);
 });
 
 test('what a manifest or an option file says is shown, however deep it is', () => {

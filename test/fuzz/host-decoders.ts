@@ -61,7 +61,7 @@ import {
   encodeDescriptor,
   machinePart,
   receivedName,
-  receivedPlace,
+  receivedPosition,
 } from '../../src/node/shared/formats/snapshot-descriptor.ts';
 import { describeEntry } from '../../src/offline/inspection.ts';
 import {
@@ -424,7 +424,7 @@ export const hostDecoders: readonly Decoder[] = [
     form: 'text',
     samples: [textSample(receivedName(3, { index: 9, byteLength: 100, checksum: 0xabcd }))],
     decode(bytes) {
-      const place = receivedPlace(Buffer.from(bytes).toString());
+      const place = receivedPosition(Buffer.from(bytes).toString());
       const { partitionId, index } = place ?? { partitionId: 0, index: 0 };
       return receivedName(partitionId, { index, byteLength: 1, checksum: 1 });
     },

@@ -60,7 +60,7 @@ export const backupBugs: readonly SeededBug[] = [
     profile: 'calm',
     model: 'backup-places',
     seed: 1,
-    places: [{ function: 'checkPlace', change: { returns: 'undefined' } }],
+    places: [{ function: 'checkDestination', change: { returns: 'undefined' } }],
   },
   {
     id: 'empty-place-begun-anew',
@@ -84,7 +84,9 @@ export const backupBugs: readonly SeededBug[] = [
     profile: 'calm',
     model: 'backup-places',
     seed: 23,
-    places: [{ function: 'checkMark', beside: 'checkPlace', change: { returns: 'undefined' } }],
+    places: [
+      { function: 'checkMark', beside: 'checkDestination', change: { returns: 'undefined' } },
+    ],
   },
   {
     id: 'lost-base-unnoticed',

@@ -252,7 +252,7 @@ async function migrate(world: World): Promise<void> {
     if (world.isKeyed) for (const table of next.tables) rowsOf(plain as never, table, true);
   });
   plain.exec('PRAGMA foreign_keys = ON');
-  const refusal = trials.find((trial) => trial.status === 'rejected');
+  const refusal = trials.find((dryRun) => dryRun.status === 'rejected');
   assert.equal(refusal !== undefined, outcome === 'failed', String(refusal?.reason));
   if (refusal !== undefined) return;
   for (const partition of partitions)

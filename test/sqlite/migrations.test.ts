@@ -177,8 +177,8 @@ test('a process that meets a lock fails no trial permanently, and its switch wai
   await replica.machine.appliedIndex();
   const other = new DatabaseSync(join(replica.directory, 'partition-1.sqlite'));
   other.exec('BEGIN IMMEDIATE');
-  const trial = async (): Promise<void> => await replica.machine.tryVersion(2, true);
-  await assert.rejects(trial, { code: 'PARTITION_BUSY' });
+  const dryRun = async (): Promise<void> => await replica.machine.tryVersion(2, true);
+  await assert.rejects(dryRun, { code: 'PARTITION_BUSY' });
   other.exec('ROLLBACK');
   // The lock is taken after the node's own rehearsal, and is free once the process has failed.
   intercept(t, (request, ask) => {

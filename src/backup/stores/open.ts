@@ -43,7 +43,8 @@ async function bareStore(opening: Opening): Promise<OpenedStore> {
   const scheme = /^([a-z][a-z0-9+.-]+):\//i.exec(typeof location === 'string' ? location : '')?.[1];
   if (typeof location === 'string' && /^s3:\/\//i.test(location)) {
     const { openS3 } = await import('./s3.ts');
-    // The title identifies the place, so it must be the same with or without a slash at the end.
+    // The title identifies the destination, so it must be the same with or without a slash at the
+    // end.
     const title = location.replace(/\/$/, '');
     const store = await openS3({ ...opening, location }, process.env);
     return { store, title, probe: store.probe };

@@ -34,13 +34,13 @@ interface BackupFlags {
   readonly out?: string;
 }
 
-interface PlaceFlags {
+interface DestinationFlags {
   readonly from: string;
   readonly backupKeyFile?: string | undefined;
   readonly backupEndpoint?: string | undefined;
 }
 
-interface RestoreFlags extends PlaceFlags {
+interface RestoreFlags extends DestinationFlags {
   readonly at?: string;
   readonly attempt?: string;
   readonly readOnly?: boolean;
@@ -202,7 +202,7 @@ async function* received(
 }
 
 /** How the commands reach a backup. */
-function placeOf(flags: PlaceFlags): BackupSource {
+function placeOf(flags: DestinationFlags): BackupSource {
   const variable = (name: string): string | undefined => process.env[variableOf(name)] || undefined;
   const access = backupAccessOf({
     backupKeyFile: flags.backupKeyFile ?? variable('backupKeyFile'),
@@ -212,13 +212,13 @@ function placeOf(flags: PlaceFlags): BackupSource {
   return { from: flags.from, ...access };
 }
 
-async function runList(flags: PlaceFlags, command: Command): Promise<void> {
+async function runList(flags: DestinationFlags, command: Command): Promise<void> {
   const { listBackup } = await import('../../offline/index.ts');
   const listing = await listBackup(placeOf(flags));
   show(command, { ...listing, periods: periodsOf(listing) }, listingText);
 }
 
-async function runCheck(flags: PlaceFlags, command: Command): Promise<void> {
+async function runCheck(flags: DestinationFlags, command: Command): Promise<void> {
   const { checkBackup } = await import('../../offline/index.ts');
   const check = await withProgress(command, 'checking', (progress) =>
     checkBackup(placeOf(flags), (share) => progress(`${Math.floor(100 * share)} %`)),

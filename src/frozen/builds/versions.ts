@@ -143,7 +143,7 @@ export class BuildVersions implements Versions, Builds {
     if (this.#home === undefined) return;
     if (this.#space === undefined) library.open(new BuildStore(this.#home.store, space));
     this.#space ??= space;
-    // A machine that was made on trial, or whose partition is gone, may have lost its space.
+    // A machine that was made in a dry run, or whose partition is gone, may have lost its space.
     if (space !== this.#space) return;
     if (history !== undefined && history !== this.#numbering.history) this.#adopt(history);
     if (!this.#isKept) this.#keepOwn();

@@ -11,7 +11,7 @@ import type { CertificateProblem } from '../../ports/certificates.ts';
 import { alternativeNames } from './certificate-owner.ts';
 import { certificatesIn, type TlsContents, type WatchedFiles } from './contents.ts';
 import { gapText, type SignerPath, signerPath } from './signers.ts';
-import { tryHandshake } from './trial.ts';
+import { tryHandshake } from './test-handshake.ts';
 
 /** Whom a certificate is shown to. */
 export interface Audience {

@@ -41,11 +41,14 @@ export type OpenedBackup =
       readonly damage: string | undefined;
     };
 
-const placeOptionTable: OptionTable<BackupSource> = { from: locationRule, ...accessOptionTable };
+const destinationOptionTable: OptionTable<BackupSource> = {
+  from: locationRule,
+  ...accessOptionTable,
+};
 
 /** @throws INVALID_OPTION, BACKUP_CORRUPT, BACKUP_STORE_FAILED */
 export async function openPlace(place: BackupSource): Promise<OpenedBackup> {
-  const { from: location, ...access } = settingsOf(placeOptionTable, place);
+  const { from: location, ...access } = settingsOf(destinationOptionTable, place);
   const opened = await openStore({ location, access, option: 'from', clock: systemClock });
   const isPath = typeof location === 'string' && !location.includes('://');
   // A directory without the folders of a continuous backup can only be a single backup.

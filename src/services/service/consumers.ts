@@ -18,7 +18,7 @@ import {
   forgetFinished,
   isRunnerWrite,
   noteFailure,
-  type RecordPlace,
+  type RecordPosition,
   type RunnerWrite,
   settleFailed,
 } from './deliveries.ts';
@@ -57,7 +57,7 @@ export type ConsumerStep = { readonly name: string } & (
   | { readonly kind: 'configure'; readonly guarded?: readonly ReadKind[] }
   | ({ readonly kind: 'exchange' } & RunnerWrite)
   /** Retries or removes a record that has failed permanently. */
-  | ({ readonly kind: 'settle'; readonly isRetried: boolean } & RecordPlace)
+  | ({ readonly kind: 'settle'; readonly isRetried: boolean } & RecordPosition)
 );
 
 /** The steps that only an upgraded journal takes. */

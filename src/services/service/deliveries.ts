@@ -159,7 +159,7 @@ export function forgetFinished(consumer: Consumer): void {
   };
 }
 
-export interface RecordPlace {
+export interface RecordPosition {
   readonly position: number;
   readonly key: string;
 }
@@ -167,7 +167,7 @@ export interface RecordPlace {
 /** Removes a failed record, if it is there. A retry appends its event for this consumer alone. */
 export function settleFailed(
   scene: EntryContext,
-  { name: consumer, isRetried, ...place }: RecordPlace & { name: string; isRetried: boolean },
+  { name: consumer, isRetried, ...place }: RecordPosition & { name: string; isRetried: boolean },
 ): void {
   const { store } = scene;
   const found = recordAt(store, place);
@@ -179,7 +179,10 @@ export function settleFailed(
   addRecord(store, scene, { key: found.key, kind, name, data, again: { consumer, id, timeMs } });
 }
 
-export function recordAt({ journal }: ServiceStore, place: RecordPlace): JournalRecord | undefined {
+export function recordAt(
+  { journal }: ServiceStore,
+  place: RecordPosition,
+): JournalRecord | undefined {
   for (const record of journal.after(place.position - 1)) {
     if (record.position > place.position) break;
     if (record.key === place.key) return record;

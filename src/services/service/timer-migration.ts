@@ -18,7 +18,7 @@ interface Span {
   readonly to: number;
 }
 
-/** The timers that a trial checks before other work gets its turn. */
+/** The timers that a dry run checks before other work gets its turn. */
 const checkedPerTurn = 1_024;
 
 /** Throws what `migrateTimer` throws. */

@@ -35,7 +35,7 @@ import { isTiny } from './tiny-state.ts';
 export interface StateStore<State> {
   /** A copy of the initial state, as if it came from a snapshot. */
   first(initial: State): State;
-  /** Encodes the state on trial, for at most a few milliseconds. */
+  /** Encodes the state in a dry run, for at most a few milliseconds. */
   tryOut(state: State): void;
   snapshot(state: State): Uint8Array | Iterable<Uint8Array>;
   /** As `snapshot`, for a state that is not the replica's own. */
@@ -65,8 +65,10 @@ export interface CapturedState {
 }
 
 /** The pieces that `tryOut` encodes. */
-const trialPiecesMax = 4;
-/** With a `stateCodec`, a larger state has no trials, and is compared only with `compare: true`. */
+const dryRunPiecesMax = 4;
+/**
+ * With a `stateCodec`, a larger state has no dry runs, and is compared only with `compare: true`.
+ */
 const codecBytesMax = 4_194_304;
 /** A guess at the heap of a decoded state and its view, for each byte of its encoding. */
 const decodedBytesPerByte = 12;
@@ -122,7 +124,7 @@ export function tableStore<State extends object>(isCompared: boolean): StateStor
     },
     tryOut(state) {
       const pieces = explained(tableOf(state));
-      for (let count = 0; count < trialPiecesMax; count++) if (pieces.next().done === true) return;
+      for (let count = 0; count < dryRunPiecesMax; count++) if (pieces.next().done === true) return;
     },
     snapshot: (state) => lettingGo(snapshotOf(state)),
     partBytes: (part) => explained(tableOf(part)),

@@ -1,4 +1,4 @@
-// Which statements get a last trial: all that rows can make fail, and not the everyday others.
+// Which statements get a last dry run: all that rows can make fail, and not the everyday others.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -8,7 +8,7 @@ import type { Span } from '../schema.ts';
 import { walSettings } from '../write-ahead-log.ts';
 import type { MigrationSeed, RemoteConnection } from './remote.ts';
 
-/** One attempt at a trial or a switch. */
+/** One attempt at a dry run or a switch. */
 export interface Job {
   readonly database: OpenDatabase;
   readonly span: Span;

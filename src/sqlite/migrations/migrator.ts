@@ -28,15 +28,15 @@ import { tryVersion } from '../open-database.ts';
 import { ProcessFailure, processObstacle } from '../processes/sql-process.ts';
 import type { Span } from '../schema.ts';
 import { statementsOf } from '../sql.ts';
+import { tryRemotely } from './dry-run.ts';
 import { canFailOnRows } from './hazards.ts';
 import type { Job } from './in-place.ts';
 import { type RemoteConnection, withRemote } from './remote.ts';
 import { MigrationTiming } from './step-durations.ts';
 import { type StandIn, switchRemotely } from './switch.ts';
-import { tryRemotely } from './trial.ts';
 
 export const migratorLimits = {
-  /** The processes that may be killed before a trial fails, or a switch stops its replica. */
+  /** The processes that may be killed before a dry run fails, or a switch stops its replica. */
   attemptsMax: 5,
   /** The pause before the second attempt. It doubles for each further one. */
   pauseMs: 100,
@@ -62,8 +62,8 @@ export class Migrator {
   readonly #areEmpty = new Map<Version, boolean>();
   readonly #canFail = new Map<Version, boolean>();
   #hasStartFailed = false;
-  /** Ends the trial that is under way. */
-  #trial: AbortController | undefined;
+  /** Ends the dry run that is under way. */
+  #dryRun: AbortController | undefined;
 
   constructor(versions: Versions, instance: Instance<object>, file: DatabaseFile) {
     this.#versions = versions;
@@ -92,22 +92,22 @@ export class Migrator {
   }
 
   /**
-   * Tries the migration to version `to`. Entries may be applied meanwhile, except in the last trial
-   * before the switch (`isLast`).
+   * Tries the migration to version `to`. Entries may be applied meanwhile, except in the last dry
+   * run before the switch (`isLast`).
    * @throws what the switch would throw; PARTITION_BUSY if the database is locked, or has changed
    */
   async tryVersion(to: number, isLast = false): Promise<void> {
     const database = await this.#file.attached();
     const span = { from: database?.own.summary.header.version ?? 0, to };
     if (database === undefined || span.from === 0 || span.from >= to) return;
-    // Empty migrations need no trial: the schemas were compared when the version was defined.
+    // Empty migrations need no dry run: the schemas were compared when the version was defined.
     if (this.#kindsOf(span).every((kind) => kind === 'none')) return;
-    const trial = new AbortController();
-    this.#trial = trial;
+    const dryRun = new AbortController();
+    this.#dryRun = dryRun;
     const isOvertaken = (): boolean =>
       database !== this.#file.found() || database.own.summary.header.version !== span.from;
     try {
-      const isDone = await this.#remotely(span, trial.signal, (job) => {
+      const isDone = await this.#remotely(span, dryRun.signal, (job) => {
         if (isOvertaken()) throw overtaken();
         return tryRemotely(job, isLast);
       });
@@ -130,7 +130,7 @@ export class Migrator {
   applying(database: Opened, batch: Batch): unknown[] | Promise<unknown[]> {
     const span = this.#switchIn(database, batch.entries);
     if (span === undefined) return batch.apply();
-    this.#trial?.abort(overtaken());
+    this.#dryRun?.abort(overtaken());
     return this.#switch(span, batch);
   }
 

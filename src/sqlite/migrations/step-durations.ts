@@ -8,7 +8,7 @@ import { systemClock } from '../../time/system-clock.ts';
 import type { Connection } from '../connection.ts';
 import { describedStatement } from '../plans.ts';
 
-/** The timing of one trial or switch. It starts at construction. */
+/** The timing of one dry run or switch. It starts at construction. */
 export class MigrationTiming {
   readonly #connection: Connection;
   readonly #beganMs = systemClock.monotonicMs();

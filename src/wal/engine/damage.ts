@@ -7,7 +7,7 @@ import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
 
 /** What is known of a damaged record. */
-export interface RecordPlace {
+export interface RecordPosition {
   readonly partitionId?: PartitionId;
   readonly index?: LogIndex;
   readonly record?: string;
@@ -21,7 +21,7 @@ export interface RecordPlace {
  *
  * @throws WAL_CORRUPT in place of MalformedBytesError
  */
-export function decoded<T>(where: RecordPlace, decode: () => T): T {
+export function decoded<T>(where: RecordPosition, decode: () => T): T {
   try {
     return decode();
   } catch (error) {
@@ -46,7 +46,7 @@ export function missing(partitionId: PartitionId, index: LogIndex): KommanderErr
 }
 
 /** A stored record is not what was written. */
-export function corrupt(what: string, where: RecordPlace): KommanderError {
+export function corrupt(what: string, where: RecordPosition): KommanderError {
   const place = Object.entries(where).map(([name, value]) => `${name} ${value}`);
   return new KommanderError(`the log store is damaged at ${place.join(', ')}: ${what}`, {
     code: 'WAL_CORRUPT',

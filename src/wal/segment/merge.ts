@@ -9,7 +9,7 @@ import { addScannedRecord, finishScan, newPartitionScan } from '../engine/partit
 import type { CompactionMark } from '../engine/record.ts';
 import { lastRun } from '../engine/run-index.ts';
 import { partitionIn } from '../engine/stored-partition.ts';
-import type { PlacedBase, PlacedMetadata, RunPlace, SegmentPartition } from './places.ts';
+import type { PlacedBase, PlacedMetadata, RunLocation, SegmentPartition } from './places.ts';
 import { addPlacedRun, emptyPlacedRuns } from './places.ts';
 import { type PartitionSummary, placeOf, type SegmentSummary, type SummaryRun } from './summary.ts';
 
@@ -153,7 +153,7 @@ export function liveEnd(
 /** Adds the runs above the compaction mark to `scan`. There must be no gap between them. */
 function joinRuns(
   { partitionId, compaction, runs }: MergedPartition,
-  scan: PartitionScan<RunPlace>,
+  scan: PartitionScan<RunLocation>,
 ): void {
   const { runs: placed, termRuns } = scan;
   let lastTerm = compaction.term;

@@ -13,11 +13,11 @@ import {
 import type { SummaryBase } from './summary.ts';
 
 /** The segment of a run, the offset of its first byte in the file, and its size. */
-export type RunPlace = 'segmentNumber' | 'offset' | 'byteLength';
+export type RunLocation = 'segmentNumber' | 'offset' | 'byteLength';
 
-export type PlacedRun = IndexedRun<RunPlace>;
+export type PlacedRun = IndexedRun<RunLocation>;
 
-export type PlacedRuns = RunIndex<RunPlace>;
+export type PlacedRuns = RunIndex<RunLocation>;
 
 /** The newest record of a base. */
 export interface PlacedBase extends SummaryBase {
@@ -30,7 +30,7 @@ export interface PlacedMetadata {
   readonly segmentNumber: number;
 }
 
-export interface SegmentPartition extends IndexedPartition<RunPlace> {
+export interface SegmentPartition extends IndexedPartition<RunLocation> {
   /** The batch that has set `stored`; 0 if none has since `open`. */
   storedBatch: number;
   /** Numbers of the segments with the newest records. */

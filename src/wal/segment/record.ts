@@ -76,7 +76,7 @@ interface Metadata {
 }
 
 /** Position of a record in the stream. */
-export interface StreamPlace {
+export interface StreamPosition {
   readonly segmentNumber: number;
   readonly batchNumber: number;
   readonly syncedBatch: number;
@@ -85,7 +85,7 @@ export interface StreamPlace {
 /**
  * A record that was read. Its body is only checked as far as the record's own checksum covers it.
  */
-export interface ReadRecord extends StreamPlace {
+export interface ReadRecord extends StreamPosition {
   readonly kind: StreamKind;
   readonly partitionId: PartitionId;
   readonly dropsLog: boolean;
@@ -126,7 +126,7 @@ export interface EncodedBatch {
  */
 export function encodeBatchRecords(
   records: readonly StreamRecord[],
-  place: StreamPlace,
+  place: StreamPosition,
   previousCrc: number,
   buffer?: Uint8Array,
 ): EncodedBatch {
@@ -170,7 +170,7 @@ function writeHeader(
   at: number,
   header: {
     readonly record: StreamRecord;
-    readonly place: StreamPlace;
+    readonly place: StreamPosition;
     readonly previousCrc: number;
     readonly isLast: boolean;
   },

@@ -5,7 +5,7 @@
 import { crc32 } from 'node:zlib';
 import { ByteReader } from '../../base/bytes.ts';
 import { readRunHeader } from '../../ports/run.ts';
-import { corrupt, decoded, type RecordPlace, unlessMalformed } from '../engine/damage.ts';
+import { corrupt, decoded, type RecordPosition, unlessMalformed } from '../engine/damage.ts';
 import {
   type ReadRecord,
   recordAlignment,
@@ -183,7 +183,7 @@ export function lostBatch(
 function firstDamage(
   bytes: Uint8Array,
   place: { readonly name: string; readonly number: number; readonly offset: number },
-): RecordPlace {
+): RecordPosition {
   let { offset } = place;
   for (;;) {
     const record = tryReadRecord(bytes, offset, place.number);
@@ -198,7 +198,7 @@ const previousCrcOffset = 16;
 const partitionOffset = 20;
 const kindOffset = 5;
 
-function headerSays(bytes: Uint8Array, offset: number): RecordPlace {
+function headerSays(bytes: Uint8Array, offset: number): RecordPosition {
   if (offset + recordHeaderBytes > bytes.byteLength) return {};
   const kind = bytes[offset + kindOffset] as StreamKind;
   if (kind < StreamKind.hardState || kind > StreamKind.run || kind === StreamKind.metadata)
@@ -218,7 +218,7 @@ const kindNames = {
   [StreamKind.run]: 'run',
 } as const;
 
-function placeOf(bytes: Uint8Array, record: ReadRecord, file: string): RecordPlace {
+function placeOf(bytes: Uint8Array, record: ReadRecord, file: string): RecordPosition {
   const { kind, partitionId, bodyOffset: offset } = record;
   const place = { record: kindNames[kind], file, offset };
   if (kind === StreamKind.metadata || kind === StreamKind.closed) return place;

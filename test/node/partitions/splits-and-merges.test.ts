@@ -3,7 +3,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { hashOfKey } from '../../../src/cluster/hash-ranges.ts';
-import { receivedPlace, storedName } from '../../../src/node/shared/formats/snapshot-descriptor.ts';
+import {
+  receivedPosition,
+  storedName,
+} from '../../../src/node/shared/formats/snapshot-descriptor.ts';
 import {
   type CounterCluster,
   type Counters,
@@ -16,7 +19,7 @@ function receivedCount(cluster: CounterCluster): number {
   const writes = [...cluster.seats.values()].flatMap(({ disk }) =>
     disk.batches.flatMap((batch) => batch.writes),
   );
-  return writes.filter(({ base }) => receivedPlace(storedName(base?.data) ?? '') !== undefined)
+  return writes.filter(({ base }) => receivedPosition(storedName(base?.data) ?? '') !== undefined)
     .length;
 }
 

@@ -1,4 +1,5 @@
-// The trials of a migration under a hold, and on all partitions before the first of them switches.
+// The dry runs of a migration under a hold, and on all partitions before the first of them
+// switches.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -158,7 +159,7 @@ test('slow trials of many partitions lead to the switch, and are not repeated un
       .partitions.map((each) => each.machineVersion);
   const isSwitched = () => versions().filter((version) => version === 2).length === 6;
   await cluster.until(isSwitched, 'all have switched', 100 * electionMs);
-  // A leader tries once more if its last trial is old, and entries have come since.
+  // A leader tries once more if its last dry run is old, and entries have come since.
   assert.ok(trialCount <= 18 + 18 + 6, `${trialCount} trials`);
 });
 

@@ -1,5 +1,5 @@
-// A write after the trials that the migration fails at: the switch does not happen, and no replica
-// stops.
+// A write after the dry runs that the migration fails at: the switch does not happen, and no
+// replica stops.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -24,10 +24,10 @@ interface Tried {
   readonly isLast: boolean;
 }
 
-/** `afterTrial` runs when a trial has read its state, and before it ends. */
+/** `afterDryRun` runs when a dry run has read its state, and before it ends. */
 async function deployed(
   migrate: string,
-  afterTrial: (cluster: NodeCluster, tried: Tried) => Promise<unknown>,
+  afterDryRun: (cluster: NodeCluster, tried: Tried) => Promise<unknown>,
 ): Promise<NodeCluster> {
   const initial = sqlite({ schema: `${users}; ${migrate}` });
   const second = defineMachine({ version: 2, previous: first, initial, migrate, ...operations });
@@ -40,7 +40,7 @@ async function deployed(
       const tryVersion = machine.tryVersion?.bind(machine);
       machine.tryVersion = async (version, isLast = false) => {
         await tryVersion?.(version, isLast);
-        await afterTrial(cluster, { nodeId, isLast });
+        await afterDryRun(cluster, { nodeId, isLast });
       };
       // Under the clock of a test, SQL would hold the event loop.
       const agenda = machine.agenda?.bind(machine) ?? assert.fail('a service has an agenda');

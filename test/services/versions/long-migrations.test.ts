@@ -28,16 +28,16 @@ const longMs = 8 * electionMs;
 
 interface Bench {
   readonly cluster: NodeCluster;
-  /** The nodes that are in a trial, and the most that have been at once. */
+  /** The nodes that are in a dry run, and the most that have been at once. */
   readonly trying: Set<string>;
   mostAtOnce: number;
-  /** For each trial, how many partitions its node led. */
+  /** For each dry run, how many partitions its node led. */
   readonly ledCounts: number[];
   switchMs: number;
   deploy(nodeIds: string, settings?: Partial<NodeOptions>): Promise<void>;
 }
 
-/** A `blocking` trial makes its node stand still. A switch takes `switchMs` in the background. */
+/** A `blocking` dry run makes its node stand still. A switch takes `switchMs` in the background. */
 function benchOf(cluster: NodeCluster, kind: 'blocking' | 'concurrent'): Bench {
   const machineAt = (nodeId: string): StateMachine => {
     const machine = v2();
@@ -104,8 +104,8 @@ async function statusAt(cluster: NodeCluster, nodeId: string): Promise<MachineVe
   return status.machines?.[0] ?? assert.fail();
 }
 
-/** Lets time pass until a trial begins. @returns its node, and another one */
-async function nextTrial({
+/** Lets time pass until a dry run begins. @returns its node, and another one */
+async function nextDryRun({
   cluster,
   trying,
   ledCounts,
@@ -122,7 +122,7 @@ test('trials that hold their nodes run one at a time, on nodes that lead nothing
   await bench.deploy('abc');
   await writeThrough(bench);
   assert.equal(bench.mostAtOnce, 1);
-  // Under a virtual clock, the first trial is expected to take no time.
+  // Under a virtual clock, the first dry run is expected to take no time.
   assert.deepEqual(bench.ledCounts.slice(1), Array(8).fill(0));
 });
 
@@ -130,7 +130,7 @@ test('writes go on during trials in a process, and no leader changes (slow)', as
   await using cluster = await countedCluster();
   const bench = benchOf(cluster, 'concurrent');
   await bench.deploy('abc');
-  await nextTrial(bench);
+  await nextDryRun(bench);
   const terms = () =>
     cluster
       .node('a')
@@ -148,7 +148,7 @@ test('nodes that hold the version take turns too, and wait for a voter that is a
   await using cluster = await countedCluster({ partitions: 2 });
   const bench = benchOf(cluster, 'blocking');
   await bench.deploy('a', { holdVersions });
-  await nextTrial(bench);
+  await nextDryRun(bench);
   await cluster.crash('b');
   await cluster.run(longMs + 15 * electionMs);
   assert.equal(bench.ledCounts.length, 1);
@@ -161,8 +161,8 @@ test('a node in its trial is called busy, and down only when that has lasted too
   await using cluster = await countedCluster();
   const bench = benchOf(cluster, 'blocking');
   await bench.deploy('abc');
-  await nextTrial(bench);
-  const [busy, other] = await nextTrial(bench);
+  await nextDryRun(bench);
+  const [busy, other] = await nextDryRun(bench);
   // The connections to a node that stands still end after some time.
   cluster.isolate([busy], 'cut');
   await cluster.run(3 * electionMs);
@@ -191,8 +191,8 @@ test('a node that is restarted in its trial gives up its turn (slow)', async () 
   await using cluster = await countedCluster();
   const bench = benchOf(cluster, 'blocking');
   await bench.deploy('abc');
-  await nextTrial(bench);
-  const [busy, other] = await nextTrial(bench);
+  await nextDryRun(bench);
+  const [busy, other] = await nextDryRun(bench);
   await cluster.restart(busy, { stateMachine: v1 });
   await cluster.run((underWayLimits.heardElectionsMax + 2) * electionMs);
   assert.deepEqual((await statusAt(cluster, other)).progress?.running, []);
@@ -228,12 +228,15 @@ test('the status follows the trials and a switch that outlasts every timeout (sl
   const bench = benchOf(cluster, 'concurrent');
   bench.switchMs = 30 * electionMs;
   await bench.deploy('abc');
-  await nextTrial(bench);
-  const [busy, other] = await nextTrial(bench);
+  await nextDryRun(bench);
+  const [busy, other] = await nextDryRun(bench);
   await cluster.run(electionMs);
-  const { running: [trial] = [], ...counts } = (await statusAt(cluster, other)).progress ?? {};
+  const { running: [dryRun] = [], ...counts } = (await statusAt(cluster, other)).progress ?? {};
   assert.deepEqual(counts, { trialCount: 3, passedCount: 1 });
-  assert.deepEqual([trial?.nodeId, trial?.stage, trial?.step], [busy, 'trial', 'statement 1 of 1']);
+  assert.deepEqual(
+    [dryRun?.nodeId, dryRun?.stage, dryRun?.step],
+    [busy, 'trial', 'statement 1 of 1'],
+  );
   await cluster.run(2 * longMs + 10 * electionMs);
   const { running = [] } = (await statusAt(cluster, other)).progress ?? {};
   assert.deepEqual(

@@ -84,7 +84,7 @@ async function adopt(
   return mark;
 }
 
-/** Notes that the place had the record of this mark at a time of the monotonic clock. */
+/** Notes that the destination had the record of this mark at a time of the monotonic clock. */
 export function noteAgreed(watch: Watch, mark: Mark | undefined, timeMs: number): void {
   watch.seen = mark;
   watch.agreedMs = Math.max(watch.agreedMs ?? -Infinity, timeMs);
@@ -95,7 +95,7 @@ export function noteAgreed(watch: Watch, mark: Mark | undefined, timeMs: number)
 
 /**
  * The time up to which this node believes the shipper, on the monotonic clock; undefined if it has
- * no reason to think that its place has any cut.
+ * no reason to think that its destination has any cut.
  */
 export function believedUntilMs(api: Api, watch: Watch): number | undefined {
   const { agreedMs, failure } = watch;

@@ -26,7 +26,7 @@ import type { CopyFacts, CopyPiece, HeldCopy, PeerHold } from '../state/backup.t
 import type { Api } from '../state/context.ts';
 import {
   type BackupWork,
-  type CopyPlace,
+  type CopyPosition,
   catchUpHere,
   holdHere,
   notCopied,
@@ -93,7 +93,11 @@ export async function holdThere(
 }
 
 /** @throws PEER_UNAVAILABLE, and as `versionHere` */
-export function versionOn(work: BackupWork, nodeId: NodeId, request: CopyPlace): Promise<number> {
+export function versionOn(
+  work: BackupWork,
+  nodeId: NodeId,
+  request: CopyPosition,
+): Promise<number> {
   return ask(work, nodeId, { topic: versionTopic, request });
 }
 
@@ -198,10 +202,10 @@ const holdWithLogTopic: typeof holdTopic = {
   answer: (api, request, from) => holdTopic.answer(api, { ...request, holdsLog: true }, from),
 };
 
-const versionTopic: Topic<CopyPlace, number, Api> = {
+const versionTopic: Topic<CopyPosition, number, Api> = {
   name: 'backup-version',
   isReadOnly: true,
-  request: record<CopyPlace>({ partitionId: whole, index: whole }),
+  request: record<CopyPosition>({ partitionId: whole, index: whole }),
   response: whole,
   answer: versionHere,
 };

@@ -5,7 +5,7 @@
 import { isKommanderError } from '../../../base/errors.ts';
 import { plainConstructor, type Unfinished } from '../../../base/plain-object.ts';
 import type { ProposalInput } from '../../../ports/state-machine.ts';
-import type { EntryPlace, Receipt, SessionOutcome } from '../../replica/index.ts';
+import type { EntryLocation, Receipt, SessionOutcome } from '../../replica/index.ts';
 import { resultsThere, sessionExpired, timedOut } from '../../replica/index.ts';
 import type { RoutedCommit, WriteId, WriteRequest, WriteTrace } from '../../shared/index.ts';
 import { aborted, unpackResults } from '../../shared/index.ts';
@@ -184,7 +184,7 @@ function isWaiting({ isAnswered }: SessionWrite): boolean {
 
 const GroupedCommit = plainConstructor(function (
   this: Unfinished<RoutedCommit>,
-  { partitionId, index, term, timestamp }: EntryPlace,
+  { partitionId, index, term, timestamp }: EntryLocation,
   laterCount: number,
   repeated: boolean,
 ) {

@@ -1,7 +1,7 @@
 // What a node keeps for its own backups, and for those of peers that lack a replica which this node
-// has. docs/internals/backups.md explains the terms: the place is the directory or bucket of a
-// continuous backup, the memory is what the cluster knows of that backup, and a `Mark` identifies
-// the last record in a place.
+// has. docs/internals/backups.md explains the terms: the destination is the directory or bucket of
+// a continuous backup, the memory is what the cluster knows of that backup, and a `Mark` identifies
+// the last record in a destination.
 
 import type * as code from '../../../backup/loaded.ts';
 import type { KeptCut, Mark, Stamp, Summary } from '../../../backup/memory.ts';
@@ -110,9 +110,11 @@ export interface Remembered {
 export interface Watch {
   /** Aborted when the node closes. */
   readonly ended: AbortController;
-  /** When the place is checked next; infinite while a check is under way. */
+  /** When the destination is checked next; infinite while a check is under way. */
   dueMs: number;
-  /** When the place last had the cluster's last record, unless it was seen to differ since. */
+  /**
+   * When the destination last had the cluster's last record, unless it was seen to differ since.
+   */
   agreedMs: number | undefined;
   /** The mark of that record, unless a later check has failed. */
   seen: Mark | undefined;
@@ -137,7 +139,7 @@ export interface Continuous extends LoadedBackup {
    */
   written: Remembered;
   readonly watch: Watch;
-  /** The peers that have told the shipper that their place does not have the backup. */
+  /** The peers that have told the shipper that their destination does not have the backup. */
   readonly differences: Map<NodeId, { readonly reason: string; readonly heardMs: number }>;
   /** When this node has started. Like `currentMs`, it is on the monotonic clock. */
   readonly startMs: number;

@@ -10,7 +10,7 @@ import type { Control } from '../state/context.ts';
 
 /**
  * Judges by this node's option `stateMachine`. For a target that does not exist yet, the option is
- * called on trial.
+ * called in a dry run.
  * @throws PARTITION_REFUSED
  */
 export function checkSameMachine(

@@ -1,5 +1,5 @@
 // Tries a migration on a copy of a replica's state before the partition switches. A migration that
-// throws in the switch itself would stop all replicas at once. Every replica makes the trial,
+// throws in the switch itself would stop all replicas at once. Every replica makes the dry run,
 // because nodes may have different builds of one version while a correction is being deployed.
 
 import { flag, record, whole } from '../../../base/codec.ts';
@@ -17,71 +17,71 @@ import type { DryRun, Versioning } from '../state/service-steps.ts';
 import { codeIdAt, holdsWrites, reviewVersion } from '../versions/own-version.ts';
 import { inTurn, migrationKindOf } from './migration-cost.ts';
 
-export interface TrialRequest {
+export interface DryRunRequest {
   readonly partitionId: PartitionId;
   readonly version: number;
 }
 
 /**
- * A failed trial stays valid for this many times the sum of its duration and an election timeout.
+ * A failed dry run stays valid for this many times the sum of its duration and an election timeout.
  */
 const failedFactor = 30;
 /**
- * A passed trial stays valid for this many times as long as the trials of all partitions take on
- * this node.
+ * A passed dry run stays valid for this many times as long as the dry runs of all partitions take
+ * on this node.
  */
 const passedFactor = 10;
-/** Election timeouts that a trial waits for the applier. */
+/** Election timeouts that a dry run waits for the applier. */
 const pauseElectionsMax = 10;
 const failureLengthMax = 500;
 
 /** Answers whether the migration has passed. A caller whose time runs out asks again. */
-export const trialTopic: Topic<TrialRequest, boolean, Replicas> = {
+export const dryRunTopic: Topic<DryRunRequest, boolean, Replicas> = {
   name: 'versions.try',
   room: 'upkeep',
   isReadOnly: true,
-  request: record<TrialRequest>({ partitionId: whole, version: whole }),
+  request: record<DryRunRequest>({ partitionId: whole, version: whole }),
   response: flag,
   async answer(replicas, { partitionId, version }) {
     const partition = replicas.partitions.get(partitionId);
     if (partition === undefined) return false;
-    const isTried = (): boolean => validTrial(replicas, partition)?.version === version;
+    const isTried = (): boolean => validDryRun(replicas, partition)?.version === version;
     if (!isTried()) await tryMigration(replicas, partition, version);
-    return isTried() && partition.versioning?.trial?.failure === undefined;
+    return isTried() && partition.versioning?.dryRun?.failure === undefined;
   },
 };
 
 /**
- * The most recent trial, unless it has expired: the state changes, so no trial is valid for ever. A
- * passed trial must stay valid until all other replicas of all partitions have made their trials,
- * which run one at a time and each after a call from the leader.
+ * The most recent dry run, unless it has expired: the state changes, so no dry run is valid for
+ * ever. A passed dry run must stay valid until all other replicas of all partitions have made their
+ * dry runs, which run one at a time and each after a call from the leader.
  */
-export function validTrial(replicas: Replicas, partition: Partition): DryRun | undefined {
+export function validDryRun(replicas: Replicas, partition: Partition): DryRun | undefined {
   const { serviceSteps, partitions, settings } = replicas;
-  const trial = lastTrialOf(partition);
-  if (trial === undefined) return undefined;
-  if (trial.failure !== undefined) return isLongAgo(replicas, trial) ? undefined : trial;
-  if (trial.index < partition.ranging.sinceIndex) return undefined;
-  const roundMs = serviceSteps.trialsMs + partitions.size * settings.tickMs;
-  const staleAtMs = trial.endedMs + 2 * settings.electionMs + passedFactor * roundMs;
-  return nowMs(replicas) < staleAtMs ? trial : undefined;
+  const dryRun = lastDryRunOf(partition);
+  if (dryRun === undefined) return undefined;
+  if (dryRun.failure !== undefined) return isLongAgo(replicas, dryRun) ? undefined : dryRun;
+  if (dryRun.index < partition.ranging.sinceIndex) return undefined;
+  const roundMs = serviceSteps.dryRunsMs + partitions.size * settings.tickMs;
+  const staleAtMs = dryRun.endedMs + 2 * settings.electionMs + passedFactor * roundMs;
+  return nowMs(replicas) < staleAtMs ? dryRun : undefined;
 }
 
-/** The most recent trial, unless its version has come to mean other code. */
-export function lastTrialOf({ versioning }: Partition): DryRun | undefined {
-  const { trial, facts } = versioning ?? {};
-  return trial && facts && trial.id === codeIdAt(facts, trial.version) ? trial : undefined;
+/** The most recent dry run, unless its version has come to mean other code. */
+export function lastDryRunOf({ versioning }: Partition): DryRun | undefined {
+  const { dryRun, facts } = versioning ?? {};
+  return dryRun && facts && dryRun.id === codeIdAt(facts, dryRun.version) ? dryRun : undefined;
 }
 
-/** Whether a trial can be repeated without taking much of the node's time. */
+/** Whether a dry run can be repeated without taking much of the node's time. */
 export function isLongAgo(replicas: Replicas, { endedMs, durationMs }: DryRun): boolean {
   return nowMs(replicas) >= endedMs + failedFactor * (replicas.settings.electionMs + durationMs);
 }
 
 /**
- * Makes a trial, or waits for the one that is under way, whatever its version. Never rejects.
+ * Makes a dry run, or waits for the one that is under way, whatever its version. Never rejects.
  *
- * @param onTurn is called just before the trial, unless this call only waits for one under way
+ * @param onTurn is called just before the dry run, unless this call only waits for one under way
  */
 export function tryMigration(
   replicas: Replicas,
@@ -93,26 +93,26 @@ export function tryMigration(
   const { versioning } = partition;
   if (versioning === undefined) return Promise.resolve();
   if (versioning.trying !== undefined) return versioning.trying;
-  const trial = (): Promise<void> => {
+  const dryRun = (): Promise<void> => {
     onTurn?.();
     return tryFromPause(replicas, partition, versioning, version);
   };
-  // Such a trial disturbs nobody, and must not wait for the long one of another service.
+  // Such a dry run disturbs nobody, and must not wait for the long one of another service.
   const isLight = versioning.facts.isBuiltIn || migrationKindOf(partition, version) === 'none';
   const trying = isLight
-    ? trial()
-    : serviceSteps.lastTrial.then(() => inTurn(replicas, { partition, version }, trial));
+    ? dryRun()
+    : serviceSteps.lastDryRun.then(() => inTurn(replicas, { partition, version }, dryRun));
   versioning.trying = trying.then(() => {
     versioning.trying = undefined;
   });
-  if (!isLight) serviceSteps.lastTrial = versioning.trying;
+  if (!isLight) serviceSteps.lastDryRun = versioning.trying;
   return versioning.trying;
 }
 
 /**
- * Begins the trial in a pause of the applier, which lasts for the whole trial only if the migration
- * is `blocking`. Never rejects. It leaves no result if no pause comes, or if the state is replaced
- * meanwhile.
+ * Begins the dry run in a pause of the applier, which lasts for the whole dry run only if the
+ * migration is `blocking`. Never rejects. It leaves no result if no pause comes, or if the state is
+ * replaced meanwhile.
  */
 function tryFromPause(
   replicas: Replicas,
@@ -126,9 +126,10 @@ function tryFromPause(
   const triedIndex = (): LogIndex =>
     Math.max(partition.applying.lastApplied, partition.ranging.sinceIndex);
   const note = (found: Pick<DryRun, 'failure' | 'index' | 'durationMs'>): void => {
-    const trial = { ...found, version, id, endedMs: nowMs(replicas) };
-    replicas.serviceSteps.trialsMs += costMs(replicas, trial) - costMs(replicas, versioning.trial);
-    versioning.trial = trial;
+    const dryRun = { ...found, version, id, endedMs: nowMs(replicas) };
+    replicas.serviceSteps.dryRunsMs +=
+      costMs(replicas, dryRun) - costMs(replicas, versioning.dryRun);
+    versioning.dryRun = dryRun;
   };
   // Such a replica has no state to try, and will meet the switch later, or get a snapshot.
   if (partition.stopped !== undefined || partition.ranging.applied.isEmptied) {
@@ -164,11 +165,11 @@ function tryFromPause(
 }
 
 /**
- * The time that a trial adds to a series of trials. After one that outlasts a tick, the leader may
- * need an election timeout to ask for the next.
+ * The time that a dry run adds to a series of dry runs. After one that outlasts a tick, the leader
+ * may need an election timeout to ask for the next.
  */
-function costMs({ settings }: Replicas, trial: DryRun | undefined): number {
-  const durationMs = trial?.durationMs ?? 0;
+function costMs({ settings }: Replicas, dryRun: DryRun | undefined): number {
+  const durationMs = dryRun?.durationMs ?? 0;
   return durationMs > settings.tickMs ? durationMs + settings.electionMs : durationMs;
 }
 
@@ -177,15 +178,15 @@ const adviceForBuilds =
 const adviceByHand =
   'The earlier version goes on answering. Correct the data, and the dry run is repeated by itself; or correct migrate.';
 
-/** Undefined if the trial was cut short, and says nothing about the migration. */
+/** Undefined if the dry run was cut short, and says nothing about the migration. */
 async function verdictOf(
   replicas: Replicas,
   partition: Partition,
   version: number,
 ): Promise<Pick<DryRun, 'failure'> | undefined> {
   const { id: partitionId, machine } = partition;
-  // This switch has stopped replicas although it had passed its trial. Another trial would prove
-  // nothing, and might hang as the switch did.
+  // This switch has stopped replicas although it had passed its dry run. Another dry run would
+  // prove nothing, and might hang as the switch did.
   if (replicas.skips.decided.get(partitionId)?.entries.some((each) => each.switchTo === version))
     return {
       failure: `an operator has skipped the switch to this version; correct its migration, and deploy it ${partition.versioning?.facts._build ? 'as another build' : 'with a further version'}`,
@@ -195,7 +196,7 @@ async function verdictOf(
     if (!isUnusable(partition)) await machine?.tryVersion?.(version, holdsWrites(partition));
     return passed;
   } catch (error) {
-    // The replica will get the state of a peer, which makes a trial of its own.
+    // The replica will get the state of a peer, which makes a dry run of its own.
     if (isUnusable(partition)) return passed;
     if (isKommanderError(error, 'PARTITION_BUSY') || isKommanderError(error, 'NODE_CLOSED'))
       return undefined;

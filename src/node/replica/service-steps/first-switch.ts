@@ -1,11 +1,11 @@
 // Decides when the first partition of a machine may switch. That switch rules out a return to the
-// earlier code for the whole machine, so it waits until the migration has passed its trial on all
+// earlier code for the whole machine, so it waits until the migration has passed its dry run on all
 // of the machine's partitions. These rules are pure, like those of `versions/switch-plan.ts`.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { VersionObstacle } from '../../shared/index.ts';
-import { failedTrial, planSwitch, type Survey } from '../versions/switch-plan.ts';
+import { failedDryRun, planSwitch, type Survey } from '../versions/switch-plan.ts';
 
 /** A survey of all partitions of one machine. */
 export interface MachineSurvey extends Survey {
@@ -16,27 +16,27 @@ export interface MachineSurvey extends Survey {
   readonly isOutdated: boolean;
 }
 
-export interface DueTrial {
+export interface DueDryRun {
   readonly partitionId: PartitionId;
   readonly nodeId: NodeId;
-  /** Whether the last trial there has failed. */
+  /** Whether the last dry run there has failed. */
   readonly hasFailed: boolean;
 }
 
 export interface FirstSwitch {
   readonly isAllowed: boolean;
-  readonly due: readonly DueTrial[];
-  /** The failed trials, and the members without which a partition cannot be tried. */
+  readonly due: readonly DueDryRun[];
+  /** The failed dry runs, and the members without which a partition cannot be tried. */
   readonly obstacles: readonly VersionObstacle[];
 }
 
 /**
  * What the partitions of a machine need before any of them may have `version`. A replica that is
  * down holds back only the switch of its own partition, provided that another replica can make the
- * trial.
+ * dry run.
  */
 export function planFirstSwitch(survey: MachineSurvey, version: number): FirstSwitch {
-  const due: DueTrial[] = [];
+  const due: DueDryRun[] = [];
   const obstacles: VersionObstacle[] = [];
   let isKnown = !survey.isOutdated;
   const plans = survey.partitionIds.map((id) => [id, planSwitch(survey, id)] as const);
@@ -65,7 +65,7 @@ export function planFirstSwitch(survey: MachineSurvey, version: number): FirstSw
       if (triedVersion === version && failure === undefined) continue;
       const hasFailed = triedVersion === version && failure !== undefined;
       due.push({ partitionId, nodeId, hasFailed });
-      if (hasFailed) obstacles.push(failedTrial({ partitionId, nodeId, version }, failure));
+      if (hasFailed) obstacles.push(failedDryRun({ partitionId, nodeId, version }, failure));
     }
   }
   return { isAllowed: isKnown && due.length === 0, due, obstacles };

@@ -9,7 +9,7 @@ import { callPeer, poll } from '../../peers/index.ts';
 import type { WaitLimits } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import { lackText, planSwitch, type Survey } from '../versions/switch-plan.ts';
-import { trialTopic } from './dry-runs.ts';
+import { dryRunTopic } from './dry-runs.ts';
 import { survey } from './survey.ts';
 
 /** Why one of these nodes must get no replica or vote in a partition, if it has said so. */
@@ -75,7 +75,7 @@ export async function checkMergeVersions(
     if (from === 0) return true;
     const partitionId = from === ofTarget ? targetId : sourceId;
     for (const nodeId of holders(partitionId)) {
-      const call = { topic: trialTopic, request: { partitionId, version: to }, limits };
+      const call = { topic: dryRunTopic, request: { partitionId, version: to }, limits };
       if (await callPeer(replicas.peers, nodeId, call).catch(unanswered)) continue;
       const facts = found.members.find((each) => each.nodeId === nodeId)?.facts?.get(partitionId);
       const { triedVersion, failure } = facts?.replica ?? {};

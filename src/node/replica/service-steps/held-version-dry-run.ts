@@ -6,7 +6,7 @@ import { termAt } from '../../../raft/log.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
 import { heldVersionOf } from '../versions/own-version.ts';
-import { isLongAgo, lastTrialOf, tryMigration } from './dry-runs.ts';
+import { isLongAgo, lastDryRunOf, tryMigration } from './dry-runs.ts';
 
 /** Called at every tick. */
 export function tickHolds(replicas: Replicas): void {
@@ -28,17 +28,17 @@ function isDue(replicas: Replicas, partition: Partition): boolean {
   const { versioning, raft, applying, stopped } = partition;
   if (versioning === undefined || stopped !== undefined || !hasReplica(partition)) return false;
   const { facts } = versioning;
-  const trial = lastTrialOf(partition);
+  const dryRun = lastDryRunOf(partition);
   if (facts.isBuiltIn || facts.version === facts.newestVersion) return false;
   if (facts.version < (heldVersionOf(replicas, partition) ?? Infinity)) return false;
   // After a start, only a leader can tell that the state lacks no entries.
   if (raft.leader === undefined || termAt(raft.log, raft.log.commitIndex) !== raft.currentTerm)
     return false;
-  if (trial?.version !== facts.newestVersion) return true;
-  if (!isLongAgo(replicas, trial)) return false;
-  // `holdVersions` may stay set for days, and a trial blocks the application. So a trial that has
-  // passed is repeated only if it is too quick to be noticed. The switch makes its own trial
+  if (dryRun?.version !== facts.newestVersion) return true;
+  if (!isLongAgo(replicas, dryRun)) return false;
+  // `holdVersions` may stay set for days, and a dry run blocks the application. So a dry run that
+  // has passed is repeated only if it is too quick to be noticed. The switch makes its own dry run
   // anyway.
-  const isQuick = trial.durationMs <= replicas.settings.tickMs;
-  return trial.failure !== undefined || (isQuick && trial.index < applying.lastApplied);
+  const isQuick = dryRun.durationMs <= replicas.settings.tickMs;
+  return dryRun.failure !== undefined || (isQuick && dryRun.index < applying.lastApplied);
 }

@@ -1,19 +1,23 @@
-// A write after the trials may add a row at which the migration fails, and a failure in the switch
-// stops all replicas. So the leader makes one more trial, the last trial, and appends nothing from
-// its start until the switch. The switch therefore migrates exactly the state that has passed. The
-// log shows none of this.
+// A write after the dry runs may add a row at which the migration fails, and a failure in the
+// switch stops all replicas. So the leader makes one more dry run, the last dry run, and appends
+// nothing from its start until the switch. The switch therefore migrates exactly the state that has
+// passed. The log shows none of this.
 
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { markDirty } from '../turns.ts';
-import { lastTrialOf, tryMigration } from './dry-runs.ts';
+import { lastDryRunOf, tryMigration } from './dry-runs.ts';
 import { mayFallSilent } from './migration-cost.ts';
 
 /**
- * Whether the outcome of the migration may depend on the state. A trial that takes the leadership
+ * Whether the outcome of the migration may depend on the state. A dry run that takes the leadership
  * away cannot be the last, because every successor would have to repeat it.
  */
-export function needsLastTrial(replicas: Replicas, partition: Partition, version: number): boolean {
+export function needsLastDryRun(
+  replicas: Replicas,
+  partition: Partition,
+  version: number,
+): boolean {
   const { version: from = 0, isBuiltIn, _migrations } = partition.versioning?.facts ?? {};
   const canFail = _migrations?.canFail?.slice(0, version - from).includes(true) === true;
   return canFail && !isBuiltIn && !mayFallSilent(replicas, partition, version);
@@ -21,11 +25,11 @@ export function needsLastTrial(replicas: Replicas, partition: Partition, version
 
 /**
  * Holds the partition's writes until `releaseWrites`, and tries the state that its log leads to.
- * The writes are not held while the trial waits for its turn. Never rejects.
+ * The writes are not held while the dry run waits for its turn. Never rejects.
  *
- * @returns false if there was no trial, or if it has failed
+ * @returns false if there was no dry run, or if it has failed
  */
-export async function passesLastTrial(
+export async function passesLastDryRun(
   replicas: Replicas,
   partition: Partition,
   version: number,
@@ -36,9 +40,9 @@ export async function passesLastTrial(
     versioning.heldInTerm = raft.currentTerm;
   };
   const isTried = (): boolean => {
-    const trial = lastTrialOf(partition);
-    const hasPassed = trial?.version === version && trial.failure === undefined;
-    return hasPassed && trial.index >= raft.log.lastIndex;
+    const dryRun = lastDryRunOf(partition);
+    const hasPassed = dryRun?.version === version && dryRun.failure === undefined;
+    return hasPassed && dryRun.index >= raft.log.lastIndex;
   };
   if (isTried()) hold();
   else await tryMigration(replicas, partition, version, hold);

@@ -1,5 +1,5 @@
 // Judges what a migration will cost this node, and prepares the cluster for that. One node at a
-// time is in a trial. If the trial may block its event loop for long, the node first hands its
+// time is in a dry run. If the dry run may block its event loop for long, the node first hands its
 // leaderships over.
 
 import type { MigrationKind } from '../../../ports/service-steps.ts';
@@ -22,13 +22,13 @@ import {
 } from './running-migrations.ts';
 
 /**
- * For how many election timeouts a trial waits for its turn. After that, whoever needs the trial
- * asks again.
+ * For how many election timeouts a dry run waits for its turn. After that, whoever needs the dry
+ * run asks again.
  */
 const turnElectionsMax = 10;
-/** Election timeouts for which a trial waits for a silent voter that may be about to return. */
+/** Election timeouts for which a dry run waits for a silent voter that may be about to return. */
 const returnElectionsMax = 30;
-/** A node may be silent for this many times the longest trial so far. */
+/** A node may be silent for this many times the longest dry run so far. */
 const silenceFactor = 10;
 
 /** The worst kind among the migrations from the replica's version to this one. */
@@ -45,8 +45,8 @@ export function mayFallSilent(replicas: Replicas, partition: Partition, version:
 }
 
 /**
- * For how long the migration may keep this node from answering; 0 if it does not. Until a trial has
- * measured the migration, it counts as long, unless the clock is that of a test.
+ * For how long the migration may keep this node from answering; 0 if it does not. Until a dry run
+ * has measured the migration, it counts as long, unless the clock is that of a test.
  */
 function silentMsMaxOf(replicas: Replicas, partition: Partition, version: number): number {
   const { electionMs, storeHome } = replicas.settings;
@@ -72,13 +72,13 @@ function subjectOf(replicas: Replicas, partition: Partition, version: number): s
 }
 
 /**
- * Runs `trial` when no other node is in one. Never rejects, and does nothing if the turn does not
+ * Runs `dryRun` when no other node is in one. Never rejects, and does nothing if the turn does not
  * come in time.
  */
 export async function inTurn(
   replicas: Replicas,
   { partition, version }: { readonly partition: Partition; readonly version: number },
-  trial: () => Promise<void>,
+  dryRun: () => Promise<void>,
 ): Promise<void> {
   const limits = limitsIn(replicas, turnElectionsMax * replicas.settings.electionMs);
   const taking = poll(replicas.peers, limits, () => tryTakeTurn(replicas, partition, version));
@@ -87,9 +87,9 @@ export async function inTurn(
   if (migration === undefined) return;
   if (migration.silentMsMax > 0)
     await handLeadershipOver(replicas, [...replicas.partitions.values()]);
-  const before = partition.versioning?.trial;
-  await trial();
-  const { trial: made } = partition.versioning ?? {};
+  const before = partition.versioning?.dryRun;
+  await dryRun();
+  const { dryRun: made } = partition.versioning ?? {};
   // A quick failure does not tell how long the whole migration takes.
   const showsDuration =
     made?.failure === undefined || made.durationMs >= replicas.settings.electionMs;
@@ -105,7 +105,7 @@ async function tryTakeTurn(
 ): Promise<Migration | undefined> {
   const silentMsMax = silentMsMaxOf(replicas, partition, version);
   const mustWait = (): boolean =>
-    isPeerInTrial(replicas) || (silentMsMax > 0 && awaitsVoter(replicas, partition));
+    isPeerInDryRun(replicas) || (silentMsMax > 0 && awaitsVoter(replicas, partition));
   if (mustWait()) return undefined;
   const stage = 'trial';
   const migration = beginMigration(replicas, {
@@ -122,7 +122,7 @@ async function tryTakeTurn(
   return undefined;
 }
 
-function isPeerInTrial({ serviceSteps }: Replicas): boolean {
+function isPeerInDryRun({ serviceSteps }: Replicas): boolean {
   return [...serviceSteps.ofPeers.values()].some(({ migrations }) =>
     migrations.some(({ stage }) => stage === 'trial'),
   );
@@ -173,13 +173,13 @@ export function announcingSwitch(
   }
 }
 
-/** Waits for the answer of a node that was asked for a trial. */
-export async function notingTrial(
+/** Waits for the answer of a node that was asked for a dry run. */
+export async function notingDryRun(
   replicas: Replicas,
-  { nodeId, ...trial }: Pick<Migration, 'partitionId' | 'version'> & { readonly nodeId: NodeId },
+  { nodeId, ...dryRun }: Pick<Migration, 'partitionId' | 'version'> & { readonly nodeId: NodeId },
   asking: Promise<boolean>,
 ): Promise<boolean> {
-  const isPresumed = presumeBusy(replicas, nodeId, { ...trial, stage: 'trial' });
+  const isPresumed = presumeBusy(replicas, nodeId, { ...dryRun, stage: 'trial' });
   const hasPassed = await asking;
   if (isPresumed) notePeerMigrations(replicas, nodeId, []);
   return hasPassed;

@@ -1,5 +1,5 @@
-// Every node tells the others which trials and switches it is running. From that they know whose
-// turn it is, how long a trial takes, and that a node which falls silent is busy and not down.
+// Every node tells the others which dry runs and switches it is running. From that they know whose
+// turn it is, how long a dry run takes, and that a node which falls silent is busy and not down.
 
 import { choice, list, optional, record, text, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -13,9 +13,9 @@ import type { Replicas } from '../state/context.ts';
 import type { Migration } from '../state/service-steps.ts';
 
 export const underWayLimits = {
-  /** How many migrations a node reports. Its trial comes first. */
+  /** How many migrations a node reports. Its dry run comes first. */
   toldMax: 16,
-  /** How many durations of trials a node keeps. The oldest makes room. */
+  /** How many durations of dry runs a node keeps. The oldest makes room. */
   durationsMax: 64,
   /**
    * A peer's report expires if the peer is in contact for this many election timeouts without
@@ -182,18 +182,18 @@ export function busyText(replicas: Replicas, peer: NodeId): string | undefined {
 }
 
 /**
- * Whether a trial on any node has stayed at one step of its migration for half an election timeout.
- * The trial's total time would mislead: on a busy host, starting its process can take that
- * long.
+ * Whether a dry run on any node has stayed at one step of its migration for half an election
+ * timeout. The dry run's total time would mislead: on a busy host, starting its process can take
+ * that long.
  */
-export function isTrialLong({ serviceSteps }: Replicas): boolean {
+export function isDryRunLong({ serviceSteps }: Replicas): boolean {
   const { migrations, ofPeers } = serviceSteps;
   return [...migrations, ...[...ofPeers.values()].flatMap((each) => each.migrations)].some(
     ({ stage, stayCount }) => stage === 'trial' && stayCount >= reviewsPerElection / 2,
   );
 }
 
-/** Keeps the longest duration of the trials of one machine's migration to one version. */
+/** Keeps the longest duration of the dry runs of one machine's migration to one version. */
 export function noteDuration(
   { serviceSteps }: Replicas,
   subject: string,

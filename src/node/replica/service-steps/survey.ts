@@ -24,7 +24,7 @@ import { hasReplica, type Partition } from '../state/partition.ts';
 import type { Offer } from '../versions/build-rules.ts';
 import { heldVersionOf, machineNameOf, neededVersionOf } from '../versions/own-version.ts';
 import type { CodeFacts, Facts, Member, ReplicaFacts, Survey } from '../versions/switch-plan.ts';
-import { lastTrialOf, validTrial } from './dry-runs.ts';
+import { lastDryRunOf, validDryRun } from './dry-runs.ts';
 import type { MachineSurvey } from './first-switch.ts';
 import { busyText } from './running-migrations.ts';
 
@@ -129,15 +129,15 @@ function factsOf(replicas: Replicas, partition: Partition): Facts | undefined {
   const { id: partitionId, machine, versioning, raft } = partition;
   if (versioning === undefined && machine?.agenda !== undefined) return undefined;
   const { version = 0, oldestVersion = 0, newestVersion = 0 } = versioning?.facts ?? {};
-  const trial = lastTrialOf(partition);
-  // A failure counts until another trial has passed.
-  const isValid = trial?.failure !== undefined || validTrial(replicas, partition) !== undefined;
+  const dryRun = lastDryRunOf(partition);
+  // A failure counts until another dry run has passed.
+  const isValid = dryRun?.failure !== undefined || validDryRun(replicas, partition) !== undefined;
   const replica = {
     version,
     confIndex: raft.confIndex,
     replicaIds: [...raft.progress.keys()],
-    triedVersion: isValid ? (trial?.version ?? 0) : 0,
-    failure: trial?.failure,
+    triedVersion: isValid ? (dryRun?.version ?? 0) : 0,
+    failure: dryRun?.failure,
   };
   return {
     partitionId,

@@ -10,7 +10,7 @@ import type { Replicas } from '../state/context.ts';
 import { planSwitch, type SwitchPlan } from '../versions/switch-plan.ts';
 import { demandVersion, gateRefusal, isGated } from './demands.ts';
 import { planFirstSwitch } from './first-switch.ts';
-import { isTrialLong } from './running-migrations.ts';
+import { isDryRunLong } from './running-migrations.ts';
 import { sharedMachineSurvey, sharedSurvey, survey } from './survey.ts';
 
 /** A call that the version of its partition does not take. */
@@ -53,7 +53,7 @@ export async function awaitSwitch(
     if (plan === undefined || plan.version > version) return plan !== undefined;
     obstacles =
       plan.nextVersion > version
-        ? await obstaclesOnTrial(replicas, { partitionId, plan }, limits)
+        ? await obstaclesInDryRun(replicas, { partitionId, plan }, limits)
         : plan.obstacles;
     const isBlocked = obstacles.some(
       ({ reason }) =>
@@ -72,7 +72,7 @@ const optionalElectionsMax = 5;
 /**
  * Resolves once the partition has left the version, or something blocks that. Writes wait for this,
  * so a member that is silent for a quarter of an election timeout already counts as an obstacle,
- * and so does a long trial.
+ * and so does a long dry run.
  *
  * @throws NODE_CLOSED
  */
@@ -85,14 +85,14 @@ async function awaitUnblocked(replicas: Replicas, call: EarlyCall): Promise<void
     if (!replicas.cluster.map.entries.has(partitionId)) return true;
     const own = replicas.partitions.get(partitionId)?.versioning?.facts;
     if (own !== undefined && own.version > version) return true;
-    if (isTrialLong(replicas)) return true;
+    if (isDryRunLong(replicas)) return true;
     const deadlineMs = nowMs(replicas) + electionMs / 4;
     const found = await survey(replicas, [partitionId], { deadlineMs });
     const plan = planSwitch(found, partitionId);
     if (plan.version > version) return true;
     const isOpen = plan.version > 0 && plan.nextVersion > plan.version;
     const obstacles = isOpen
-      ? await obstaclesOnTrial(replicas, { partitionId, plan }, { deadlineMs, signal: undefined })
+      ? await obstaclesInDryRun(replicas, { partitionId, plan }, { deadlineMs, signal: undefined })
       : plan.obstacles;
     if (obstacles.some(({ reason }) => reason !== 'down' && reason !== 'unanswered')) return true;
     const isSilent = obstacles.some(({ nodeId }) => nodeId !== ownId);
@@ -101,8 +101,8 @@ async function awaitUnblocked(replicas: Replicas, call: EarlyCall): Promise<void
   });
 }
 
-/** What blocks a switch that the members can run: a trial, here or in another partition. */
-async function obstaclesOnTrial(
+/** What blocks a switch that the members can run: a dry run, here or in another partition. */
+async function obstaclesInDryRun(
   replicas: Replicas,
   { partitionId, plan }: { readonly partitionId: PartitionId; readonly plan: SwitchPlan },
   limits: WaitLimits,

@@ -1,6 +1,6 @@
 // The leader gives its partition a first version, and switches it to a later one when the members
-// can run it (`../versions`) and the migration has passed its trials (`dry-runs.ts`). The first
-// switch of a machine waits for the trials on all its partitions (`first-switch.ts`).
+// can run it (`../versions`) and the migration has passed its dry runs (`dry-runs.ts`). The first
+// switch of a machine waits for the dry runs on all its partitions (`first-switch.ts`).
 
 import { must } from '../../../base/assert.ts';
 import { changeOf } from '../../../cluster/partition-map.ts';
@@ -18,10 +18,10 @@ import { heldVersionOf, holdsWrites, machineNameOf } from '../versions/own-versi
 import { planSwitch } from '../versions/switch-plan.ts';
 import { prepareNumber } from './build-numbers.ts';
 import { wantedVersionOf } from './demands.ts';
-import { type TrialRequest, trialTopic, tryMigration } from './dry-runs.ts';
+import { type DryRunRequest, dryRunTopic, tryMigration } from './dry-runs.ts';
 import { planFirstSwitch, versionToBegin } from './first-switch.ts';
-import { needsLastTrial, passesLastTrial, releaseWrites } from './last-dry-run.ts';
-import { mayFallSilent, notingTrial } from './migration-cost.ts';
+import { needsLastDryRun, passesLastDryRun, releaseWrites } from './last-dry-run.ts';
+import { mayFallSilent, notingDryRun } from './migration-cost.ts';
 import { isLed, noteStepFailed, submitStep } from './steps.ts';
 import { survey, surveyMachine } from './survey.ts';
 
@@ -168,8 +168,8 @@ async function switchGroup(replicas: Replicas, group: Group): Promise<void> {
 }
 
 /**
- * Makes the trials that the first switch of a machine waits for. All leaders ask in the same order,
- * so they wait for the same trial, and none depends on another leader.
+ * Makes the dry runs that the first switch of a machine waits for. All leaders ask in the same
+ * order, so they wait for the same dry run, and none depends on another leader.
  *
  * @returns whether the partitions may switch
  */
@@ -179,16 +179,16 @@ async function tryEverywhere(replicas: Replicas, group: Group): Promise<boolean>
   if (isAllowed) return true;
   const failed = due.filter(({ hasFailed }) => hasFailed);
   for (const { partitionId, nodeId } of failed) {
-    if (await askForTrial(replicas, nodeId, { partitionId, version })) continue;
-    // While one trial fails, the other partitions are tried once, so that the operator learns of
+    if (await askForDryRun(replicas, nodeId, { partitionId, version })) continue;
+    // While one dry run fails, the other partitions are tried once, so that the operator learns of
     // all failures.
     for (const partition of partitions)
-      if (partition.versioning?.trial?.version !== version && isBehind(replicas, partition))
+      if (partition.versioning?.dryRun?.version !== version && isBehind(replicas, partition))
         await tryMigration(replicas, partition, version);
     return false;
   }
-  for (const [partitionId, trials] of Map.groupBy(due, (each) => each.partitionId)) {
-    const nodeIds = trials.map(({ nodeId }) => nodeId);
+  for (const [partitionId, dryRuns] of Map.groupBy(due, (each) => each.partitionId)) {
+    const nodeIds = dryRuns.map(({ nodeId }) => nodeId);
     if (!partitions.some((each) => isBehind(replicas, each))) return false;
     if (!(await tryOn(replicas, nodeIds, { partitionId, version }))) return false;
   }
@@ -211,17 +211,17 @@ async function trySwitch(replicas: Replicas, partition: Partition, version: numb
     partition.versioning?.facts._build && (await prepareNumber(replicas, partition, version));
   const untried = await untriedNow();
   if (untried === undefined || !(await tryOn(replicas, untried, { partitionId, version }))) return;
-  const isLast = needsLastTrial(replicas, partition, version);
+  const isLast = needsLastDryRun(replicas, partition, version);
   const isRepeated = isLast || isWorthRepeating(replicas, partition, version);
-  // No switch during a merge, which would then migrate the other partition without a trial.
+  // No switch during a merge, which would then migrate the other partition without a dry run.
   const isMerging = (): boolean => changeOf(replicas.cluster.map, partitionId)?.kind === 'merge';
   if (isMerging()) return;
   let switching: Promise<LogIndex>;
   try {
-    const repeat = isLast ? passesLastTrial : isTriedAgain;
+    const repeat = isLast ? passesLastDryRun : isTriedAgain;
     if (isRepeated && !(await repeat(replicas, partition, version))) return;
-    // The passed trials of other replicas may have expired during the last trial. They are renewed
-    // now, because they would expire again during another last trial.
+    // The passed dry runs of other replicas may have expired during the last dry run. They are
+    // renewed now, because they would expire again during another last dry run.
     const stale = isLast ? await untriedNow() : [];
     if (stale === undefined || !(await tryOn(replicas, stale, { partitionId, version }))) return;
     if (isRepeated || untried.length > 0) {
@@ -246,19 +246,19 @@ async function isTriedAgain(
   partition: Partition,
   version: number,
 ): Promise<boolean> {
-  const before = partition.versioning?.trial;
+  const before = partition.versioning?.dryRun;
   await tryMigration(replicas, partition, version);
-  return partition.versioning?.trial !== before;
+  return partition.versioning?.dryRun !== before;
 }
 
 /**
- * Whether the leader should repeat its trial, if it makes no last trial (`last-dry-run.ts`). The
- * writes since its trial may have added a timer that the new version does not take. A recent trial
- * is not repeated, since the next one would miss as many writes. Nor is one that takes the
+ * Whether the leader should repeat its dry run, if it makes no last dry run (`last-dry-run.ts`).
+ * The writes since its dry run may have added a timer that the new version does not take. A recent
+ * dry run is not repeated, since the next one would miss as many writes. Nor is one that takes the
  * leadership away, since every successor would repeat it.
  */
 function isWorthRepeating(replicas: Replicas, partition: Partition, version: number): boolean {
-  const { index = 0, endedMs = 0, durationMs = 0 } = partition.versioning?.trial ?? {};
+  const { index = 0, endedMs = 0, durationMs = 0 } = partition.versioning?.dryRun ?? {};
   const isOld = nowMs(replicas) > endedMs + replicas.settings.electionMs + 2 * durationMs;
   const isChanged = isOld && index < partition.applying.lastApplied;
   return isChanged && !mayFallSilent(replicas, partition, version);
@@ -284,24 +284,28 @@ async function switched(
 
 /**
  * One replica tries at a time. The leader comes last, because it may have to hand its leadership
- * over for the trial.
+ * over for the dry run.
  */
 async function tryOn(
   replicas: Replicas,
   nodeIds: readonly NodeId[],
-  request: TrialRequest,
+  request: DryRunRequest,
 ): Promise<boolean> {
   const partition = replicas.partitions.get(request.partitionId);
   const leader = partition && leaderNode(replicas, partition);
   const rank = (nodeId: NodeId): number => Number(nodeId === leader);
   for (const nodeId of nodeIds.toSorted((one, other) => rank(one) - rank(other)))
-    if (!(await askForTrial(replicas, nodeId, request))) return false;
+    if (!(await askForDryRun(replicas, nodeId, request))) return false;
   return true;
 }
 
-/** @throws PEER_UNAVAILABLE the trial takes longer than an election timeout, and goes on */
-function askForTrial(replicas: Replicas, nodeId: NodeId, request: TrialRequest): Promise<boolean> {
+/** @throws PEER_UNAVAILABLE the dry run takes longer than an election timeout, and goes on */
+function askForDryRun(
+  replicas: Replicas,
+  nodeId: NodeId,
+  request: DryRunRequest,
+): Promise<boolean> {
   const limits = limitsIn(replicas, replicas.settings.electionMs);
-  const asking = callPeer(replicas.peers, nodeId, { topic: trialTopic, request, limits });
-  return notingTrial(replicas, { nodeId, ...request }, asking);
+  const asking = callPeer(replicas.peers, nodeId, { topic: dryRunTopic, request, limits });
+  return notingDryRun(replicas, { nodeId, ...request }, asking);
 }

@@ -21,7 +21,7 @@ import {
   writeIdCodec,
 } from '../../shared/index.ts';
 import {
-  type EntryPlace,
+  type EntryLocation,
   type Ledger,
   newLedger,
   type Receipt,
@@ -58,7 +58,7 @@ type Decoding<Result> = Generator<Ledger, Result, Uint8Array | undefined>;
 export const tableSizeMax = 16_777_216;
 
 export const receiptCodec: Codec<Receipt> = record<Receipt>({
-  place: record<EntryPlace>({ partitionId: whole, index: whole, term: whole, timestamp: whole }),
+  place: record<EntryLocation>({ partitionId: whole, index: whole, term: whole, timestamp: whole }),
   sinceIndex: whole,
   id: optional(writeIdCodec),
   ticket: optional(text),

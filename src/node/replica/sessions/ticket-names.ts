@@ -4,14 +4,14 @@
 import { hashEnd, spaceCountMax } from '../../../cluster/hash-ranges.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { badArgument } from '../../shared/index.ts';
-import type { EntryPlace } from '../state/sessions.ts';
+import type { EntryLocation } from '../state/sessions.ts';
 
 /**
  * The timestamp sets the name apart from that of a ticket with the same index in a cluster that was
  * restored from a backup.
  */
 export function ticketName(
-  { partitionId, index, timestamp }: EntryPlace,
+  { partitionId, index, timestamp }: EntryLocation,
   hash: number | undefined,
 ): string {
   return `t${partitionId}-${index}-${timestamp.toString(36)}${hash === undefined ? '' : `-${hash}`}`;

@@ -25,7 +25,7 @@ import {
   nowMs,
   pieceBytesMax,
   receivedName,
-  receivedPlace,
+  receivedPosition,
   retryAtMs,
 } from '../../shared/index.ts';
 import { stopPartition } from '../failure.ts';
@@ -415,7 +415,7 @@ export function endSnapshotReceive(partition: Partition): void {
 export function dropPassedDraft(replicas: Replicas, partition: Partition): void {
   const { draft: name, receive } = partition.snapshots;
   const { baseIndex } = partition.storage;
-  const place = name === undefined ? undefined : receivedPlace(name);
+  const place = name === undefined ? undefined : receivedPosition(name);
   if (name === undefined || place === undefined || place.index > baseIndex) return;
   if (receive !== undefined && receive.identity.index <= baseIndex) endSnapshotReceive(partition);
   partition.snapshots.draft = undefined;

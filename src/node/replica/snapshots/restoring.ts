@@ -11,7 +11,7 @@ import {
   machinePart,
   originalIndex,
   partOf,
-  receivedPlace,
+  receivedPosition,
   storedData,
   storedName,
 } from '../../shared/index.ts';
@@ -162,7 +162,7 @@ export async function restoreBase(
   // store keeps its index when it is emptied because its replica moved away, and the index of a
   // rebuilt store does not tell the old state from the new one.
   const name = descriptor?.stored?.name ?? '';
-  const mayBeEmpty = receivedPlace(name) !== undefined && machine?.restoreRange !== undefined;
+  const mayBeEmpty = receivedPosition(name) !== undefined && machine?.restoreRange !== undefined;
   const isDoubted = (mayBeEmpty || isRebuiltName(name)) && durableIndex === neededIndex;
   if (durableIndex !== undefined && durableIndex >= neededIndex && !isDoubted) {
     noteMachineAt(partition, durableIndex);

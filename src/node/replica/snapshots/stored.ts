@@ -9,7 +9,13 @@ import type { SnapshotReader } from '../../../ports/snapshot-store.ts';
 import type { LogBase, PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import type { NamedSnapshot, SnapshotDescriptor } from '../../shared/index.ts';
-import { descriptorOf, ledgerPart, partOf, receivedPlace, storedName } from '../../shared/index.ts';
+import {
+  descriptorOf,
+  ledgerPart,
+  partOf,
+  receivedPosition,
+  storedName,
+} from '../../shared/index.ts';
 import { stopPartition } from '../failure.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
@@ -168,7 +174,7 @@ async function checkBase(replicas: Replicas, partition: Partition): Promise<void
 }
 
 function canResume(replicas: Replicas, name: string): boolean {
-  const place = receivedPlace(name);
+  const place = receivedPosition(name);
   const partition = place === undefined ? undefined : replicas.partitions.get(place.partitionId);
   if (place === undefined || partition === undefined) return false;
   // One unfinished transfer per partition can be resumed.

@@ -22,15 +22,15 @@ export interface ServiceSteps<Partition> {
   readonly switching: Set<string>;
   /** Whether the migrations that `holdVersions` holds back are being tried. */
   isTryingHeld: boolean;
-  /** The time that the most recent trials of all replicas on this node have cost together. */
-  trialsMs: number;
+  /** The time that the most recent dry runs of all replicas on this node have cost together. */
+  dryRunsMs: number;
   /**
-   * Resolves when the most recently queued trial on this node has ended. They run one at a time.
+   * Resolves when the most recently queued dry run on this node has ended. They run one at a time.
    */
-  lastTrial: Promise<unknown>;
+  lastDryRun: Promise<unknown>;
   /** The surveys of a partition or a machine that are under way, which all who need one share. */
   readonly surveys: Map<PartitionId | string, Promise<unknown>>;
-  /** The trial and the switches that this node is running. */
+  /** The dry run and the switches that this node is running. */
   readonly migrations: Set<Migration>;
   /** The migrations whose machine is being asked for its current step. */
   readonly askedForStep: Set<Migration>;
@@ -38,7 +38,7 @@ export interface ServiceSteps<Partition> {
   readonly informed: Set<NodeId>;
   /** The last report of each peer that is running a migration. */
   readonly ofPeers: Map<NodeId, PeerMigrations>;
-  /** The longest trial on any node, in milliseconds, by version and machine. */
+  /** The longest dry run on any node, in milliseconds, by version and machine. */
   readonly durations: Map<string, number>;
   /** How many numbers of builds each member has said to have stored, under which replica id. */
   readonly storedNumbers: Map<NodeId, { readonly replicaId: ReplicaId; readonly count: number }>;
@@ -52,7 +52,7 @@ export interface ServiceSteps<Partition> {
   >;
 }
 
-/** A trial or a switch that a replica is running. */
+/** A dry run or a switch that a replica is running. */
 export interface Migration {
   readonly partitionId: PartitionId;
   readonly version: number;
@@ -84,8 +84,8 @@ export function newServiceSteps<Partition>(): ServiceSteps<Partition> {
     isSurveying: false,
     switching: new Set(),
     isTryingHeld: false,
-    trialsMs: 0,
-    lastTrial: Promise.resolve(),
+    dryRunsMs: 0,
+    lastDryRun: Promise.resolve(),
     surveys: new Map(),
     migrations: new Set(),
     askedForStep: new Set(),
@@ -105,12 +105,12 @@ export interface Versioning {
   facts: Omit<Agenda, 'dueMs' | 'correctedBeforeMs'>;
   /** The last switch that was applied since the start, or 0. @owner replica/versions */
   switchIndex: LogIndex;
-  /** The most recent trial that has ended. */
-  trial: DryRun | undefined;
-  /** The trial that is under way. */
+  /** The most recent dry run that has ended. */
+  dryRun: DryRun | undefined;
+  /** The dry run that is under way. */
   trying: Promise<void> | undefined;
   /**
-   * The term in which this leader appends nothing, from the start of its last trial
+   * The term in which this leader appends nothing, from the start of its last dry run
    * (`last-dry-run.ts`) until the switch.
    */
   heldInTerm?: Term | undefined;

@@ -12,7 +12,7 @@ import type { Commands, Decision, KeptResult, TicketTerms, WriteId } from '../..
 import type { Applying } from './apply.ts';
 
 /** The position of an entry. After a split or merge, it may be in the log of another partition. */
-export interface EntryPlace {
+export interface EntryLocation {
   readonly partitionId: PartitionId;
   readonly index: LogIndex;
   readonly term: Term;
@@ -21,7 +21,7 @@ export interface EntryPlace {
 
 /** The outcome of a request, with which a repetition of the request is answered. */
 export interface Receipt {
-  readonly place: EntryPlace;
+  readonly place: EntryLocation;
   /** The index in this partition's log since which the receipt is kept. */
   readonly sinceIndex: LogIndex;
   /** Undefined for a decision. */

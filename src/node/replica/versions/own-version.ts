@@ -69,7 +69,7 @@ export function noteVersion(replicas: Replicas, partition: Partition, agenda: Ag
   partition.versioning ??= {
     facts: agenda,
     switchIndex: 0,
-    trial: undefined,
+    dryRun: undefined,
     trying: undefined,
     isBeginning: false,
     awaitedUntilTick: 0,
@@ -110,7 +110,9 @@ export function awaitsVersion(
   return true;
 }
 
-/** Whether writes wait for a last trial. That ends with the term, as another leader may append. */
+/**
+ * Whether writes wait for a last dry run. That ends with the term, as another leader may append.
+ */
 export function holdsWrites({ versioning, raft }: Partition): boolean {
   return versioning?.heldInTerm === raft.currentTerm;
 }

@@ -32,7 +32,7 @@ export interface ReplicaFacts {
   readonly confIndex: LogIndex;
   /** Voters and learners. */
   readonly replicaIds: readonly ReplicaId[];
-  /** The version that a migration on trial has aimed at, or 0, and why it has failed. */
+  /** The version that a migration in a dry run has aimed at, or 0, and why it has failed. */
   readonly triedVersion: number;
   readonly failure: string | undefined;
 }
@@ -74,7 +74,7 @@ export interface SwitchPlan {
   readonly nextVersion: number;
   /** Empty if and only if the partition has `newestVersion`, or may switch to it. */
   readonly obstacles: readonly VersionObstacle[];
-  /** The replicas on which the migration to `nextVersion` has yet to pass its trial. */
+  /** The replicas on which the migration to `nextVersion` has yet to pass its dry run. */
   readonly untried: readonly NodeId[];
 }
 
@@ -131,16 +131,16 @@ export function planSwitch(
     // A node that holds the version tries a later one by itself.
     const counts = isOpen ? triedVersion === nextVersion : triedVersion > version;
     if (counts && failure !== undefined)
-      failures.push(failedTrial({ partitionId, nodeId, version: triedVersion }, failure));
+      failures.push(failedDryRun({ partitionId, nodeId, version: triedVersion }, failure));
   }
   return { version, newestVersion, nextVersion, obstacles: [...failures, ...obstacles], untried };
 }
 
-export function failedTrial(
-  trial: { readonly partitionId: PartitionId; readonly nodeId: NodeId; readonly version: number },
+export function failedDryRun(
+  dryRun: { readonly partitionId: PartitionId; readonly nodeId: NodeId; readonly version: number },
   failure: string,
 ): VersionObstacle {
-  const { partitionId, nodeId, version } = trial;
+  const { partitionId, nodeId, version } = dryRun;
   const message = `the migration of partition ${partitionId} to version ${version} has failed in a dry run on "${nodeId}": ${failure}; correct the data, or correct the definition and deploy it again`;
   return { nodeId, reason: 'migration', message };
 }
@@ -161,7 +161,7 @@ function partiesOf(survey: Survey, partitionId: PartitionId): Party[] {
     buildGate: buildGate.find((each) => each.nodeId === nodeId)?.reason,
   }));
   if (!isBuiltIn) return parties;
-  // A silent member makes no trial, but its release may still limit the version.
+  // A silent member makes no dry run, but its release may still limit the version.
   return parties.flatMap((each) => {
     if (each.facts ?? each.gate) return each;
     return each.laterGate ? { ...each, hasReplica: false } : [];

@@ -26,7 +26,7 @@ import { type Gaps, gapsMax } from './gaps.ts';
 import type { SnapshotPart } from './snapshot-descriptor.ts';
 
 /** The copy of one partition: its position in the log, and the file that contains it. */
-interface BackupPlace {
+interface BackupPosition {
   readonly partition: PartitionId;
   /** The name of a file in the same directory as the manifest. */
   readonly file: string;
@@ -49,7 +49,7 @@ interface BackupPlace {
 export const entriesPart = 'entries';
 
 /** A file with a state, as the state machine's `snapshot()` produced it. */
-export interface BackupState extends BackupPlace {
+export interface BackupState extends BackupPosition {
   readonly kind: 'state';
   /** The last entry in the state that was applied to the state machine. */
   readonly machineIndex: LogIndex;
@@ -60,7 +60,7 @@ export interface BackupState extends BackupPlace {
 }
 
 /** A file with the committed entries `baseIndex + 1 … index`, as runs. */
-export interface BackupLog extends BackupPlace {
+export interface BackupLog extends BackupPosition {
   readonly kind: 'log';
   readonly baseIndex: LogIndex;
   readonly baseTerm: Term;

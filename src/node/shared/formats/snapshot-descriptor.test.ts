@@ -9,7 +9,7 @@ import {
   encodeDescriptor,
   ownName,
   receivedName,
-  receivedPlace,
+  receivedPosition,
   type SnapshotDescriptor,
 } from './snapshot-descriptor.ts';
 
@@ -74,7 +74,7 @@ test('a newer version or an unknown part is not reported as corruption', () => {
 test('the name of a received snapshot identifies its bytes', () => {
   const identity = { index: 100, byteLength: 5, checksum: 0xabc };
   assert.equal(receivedName(3, identity), 'p3-i100-b5-cabc');
-  assert.deepEqual(receivedPlace('p3-i100-b5-cabc'), { partitionId: 3, index: 100 });
+  assert.deepEqual(receivedPosition('p3-i100-b5-cabc'), { partitionId: 3, index: 100 });
   assert.equal(ownName(3, { index: 100, term: 2 }), 'p3-i100-t2-own');
-  assert.equal(receivedPlace('p3-i100-t2-own'), undefined);
+  assert.equal(receivedPosition('p3-i100-t2-own'), undefined);
 });

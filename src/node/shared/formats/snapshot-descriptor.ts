@@ -182,7 +182,7 @@ export function receivedName(
 }
 
 /** Parses the name of a received snapshot; undefined for names that `ownName` made. */
-export function receivedPlace(
+export function receivedPosition(
   name: string,
 ): { readonly partitionId: PartitionId; readonly index: LogIndex } | undefined {
   const match = /^p(\d+)-i(\d+)-b\d+-c[0-9a-f]+$/.exec(name);

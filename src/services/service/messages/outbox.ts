@@ -6,7 +6,7 @@ import { isWhole } from '../../../base/hash-spans.ts';
 import { systemClock } from '../../../time/system-clock.ts';
 import type { AnyDefinition } from '../../definition.ts';
 import type { Instance } from '../../instance.ts';
-import { type RecordPlace, recordAt } from '../deliveries.ts';
+import { type RecordPosition, recordAt } from '../deliveries.ts';
 import { isKey } from '../formats.ts';
 import { isListOf } from '../journal-watermarks.ts';
 import { type Message, messageLimits, type Parsed } from '../message-formats.ts';
@@ -22,12 +22,12 @@ const pageLengthMax = 1_048_576;
 export interface OutboxRequest {
   readonly after: number;
   /** Asks which of these messages are gone. */
-  readonly watched: readonly RecordPlace[];
+  readonly watched: readonly RecordPosition[];
 }
 
 /** Waits for the asynchronous schemas of one message. */
 export interface PendingRequest {
-  readonly pending: RecordPlace;
+  readonly pending: RecordPosition;
 }
 
 /** A service as this node knows it. */
@@ -78,7 +78,7 @@ export async function outboxOf(source: OutboxSource, given: unknown): Promise<st
   throw new TypeError('the request for messages is not valid');
 }
 
-function isPlace(place: RecordPlace): boolean {
+function isPlace(place: RecordPosition): boolean {
   return isWhole(place?.position) && isKey(place.key);
 }
 
@@ -120,7 +120,7 @@ function messagesIn(
   });
 }
 
-async function pendingAt(source: OutboxSource, place: RecordPlace): Promise<Parsed | undefined> {
+async function pendingAt(source: OutboxSource, place: RecordPosition): Promise<Parsed | undefined> {
   const { store, schemas, instance } = source;
   const record = recordAt(store, place);
   if (record?.kind !== 'message') return undefined;

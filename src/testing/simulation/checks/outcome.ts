@@ -150,7 +150,7 @@ export async function checkEqualStates(world: World): Promise<void> {
     const end = lastPlace(partitionRecord(world.safety, partitionId).order);
     for (const nodeProcess of membersOfPartition(world, partitionId)) {
       const watched = nodeProcess.machines.get(partitionId);
-      checkPlace(nodeProcess, (watched ?? nodeProcess.logs.get(partitionId))?.place, {
+      checkDestination(nodeProcess, (watched ?? nodeProcess.logs.get(partitionId))?.place, {
         partitionId,
         end,
       });
@@ -169,7 +169,7 @@ export async function checkEqualStates(world: World): Promise<void> {
 }
 
 /** Checks that a state machine was really given every entry, whatever its replica reports. */
-function checkPlace(
+function checkDestination(
   nodeProcess: NodeProcess,
   place: AppliedPlace | undefined,
   expected: { readonly partitionId: PartitionId; readonly end: AppliedPlace },

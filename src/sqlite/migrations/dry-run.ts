@@ -1,6 +1,6 @@
-// Tries a migration in a process. A trial usually runs on a copy of the database, while entries go
-// on being applied. It runs on the database itself if there is no room for a copy. So does the last
-// trial before the switch, for which the writes wait anyway.
+// Tries a migration in a process. A dry run usually runs on a copy of the database, while entries
+// go on being applied. It runs on the database itself if there is no room for a copy. So does the
+// last dry run before the switch, for which the writes wait anyway.
 
 import { removeFile } from '../files.ts';
 import { isFull } from '../health.ts';
@@ -18,7 +18,7 @@ export async function tryRemotely(job: Job, isLast: boolean): Promise<void> {
   if (!isLast && database.log.hasRoomForCopies() && (await tryOnCopy(job, moment))) return;
   await database.log.lending((dropUncommitted) =>
     inPlace(job, { moment, dropUncommitted }, (remote) =>
-      remote.runStages(trialStages(database, job), job.onStep),
+      remote.runStages(dryRunStages(database, job), job.onStep),
     ),
   );
 }
@@ -46,7 +46,7 @@ async function tryOnCopy(job: Job, moment: MigrationSeed): Promise<boolean> {
           'BEGIN',
           ownStatements.resetCounters,
         ]);
-        await remote.runStages(trialStages(database, job), onStep);
+        await remote.runStages(dryRunStages(database, job), onStep);
         await remote.close();
       } catch (error) {
         hasRoom = !isFull(error, files);
@@ -68,6 +68,6 @@ async function tryOnCopy(job: Job, moment: MigrationSeed): Promise<boolean> {
   return hasRoom;
 }
 
-function trialStages({ versions }: OpenDatabase, { span }: Job): ReturnType<typeof stagesOf> {
-  return stagesOf(versions, { ...span, isTrial: true });
+function dryRunStages({ versions }: OpenDatabase, { span }: Job): ReturnType<typeof stagesOf> {
+  return stagesOf(versions, { ...span, isDryRun: true });
 }
