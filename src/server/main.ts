@@ -39,7 +39,8 @@ if (!isSupported(process.versions.node)) {
   );
   process.exitCode = 1;
 } else if (!(await tryHandOver())) {
-  const { runCommandLine } = await import('../cli/command-line.ts');
+  const { importOwn } = await import('./own-modules.ts');
+  const { runCommandLine } = await importOwn(() => import('../cli/command-line.ts'));
   await runCommandLine(process.argv, import.meta.filename);
   // `freeze` and `serve --check` have loaded modules of the application, whose timers would keep
   // the process alive.

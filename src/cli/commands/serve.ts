@@ -5,6 +5,7 @@ import type { Command } from 'commander';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { readServeOptions, type ServeOptions } from '../../server/options/serve.ts';
 import { configOption, serveOptionTable } from '../../server/options/serve-table.ts';
+import { importOwn } from '../../server/own-modules.ts';
 import { backupOf } from '../../server/serve/backup.ts';
 import { ownPosition } from '../../supervisor/index.ts';
 import { systemClock } from '../../time/system-clock.ts';
@@ -82,7 +83,7 @@ export function addServeCommand(program: Command, entryFile: string): void {
       const say = (line: string): void => note(command, line);
       if (!isWatched(process.env)) process.exit(await runWatched(entryFile, say));
     }
-    const { runServe } = await import('../../server/serve/serve.ts');
+    const { runServe } = await importOwn(() => import('../../server/serve/serve.ts'));
     // The server's listeners (signals, standard input) must not keep a failed process alive.
     process.exit(
       await runServe(options, sources, isJson(command)).catch((error: unknown) =>
