@@ -5,7 +5,7 @@
 import { isKommanderError } from '../../../base/errors.ts';
 import { callType } from '../../../services/service/formats.ts';
 import { whenMisrouted } from '../../peers/index.ts';
-import type { DirectQuery } from '../../replica/index.ts';
+import type { DirectQuery, QueryCaller, Read } from '../../replica/index.ts';
 import {
   checkedRead,
   checkRoom,
@@ -32,16 +32,23 @@ export interface Direct {
     options: HandleOptions | undefined,
     ending: ResultHandler | undefined,
   ): Promise<unknown>;
-  /**
-   * @param send sends the query the ordinary way, if this node's replica cannot answer it
-   * @throws INVALID_ARGUMENT, NODE_CLOSED
-   */
-  read(
-    to: Destination,
-    query: DirectQuery,
-    options: ReadOptions,
-    send: (rest: ReadOptions) => Promise<unknown>,
-  ): Promise<unknown>;
+  /** @throws INVALID_ARGUMENT, NODE_CLOSED */
+  read(to: Destination, query: DirectRead): void;
+}
+
+/** Takes the outcome of a query. One of its methods is called, once. */
+export interface Reply {
+  resolve(answer: unknown): void;
+  reject(error: unknown): void;
+  /** Takes the outcome of a promise. */
+  follow(reading: Promise<unknown>): void;
+}
+
+interface DirectRead extends DirectQuery {
+  readonly options: ReadOptions;
+  readonly reply: Reply;
+  /** Sends the query the ordinary way, if this node's replica cannot answer it. */
+  readonly send: (rest: ReadOptions) => Promise<unknown>;
 }
 
 export function directOf(api: Api): Direct {
@@ -59,28 +66,42 @@ export function directOf(api: Api): Direct {
         throw error;
       }
     },
-    read({ partitionId }, query, options, send) {
+    read({ partitionId }, query) {
+      const { options, reply, send } = query;
       const partition = partitionOf(replicas, partitionId);
       if (options.forward === false || !takesDirectQueries(replicas, partition))
-        return send(options);
+        return reply.follow(send(options));
       const read = checkedRead(replicas, options);
-      return new Promise((resolve, reject) => {
-        const fail = (error?: Error): void => {
-          const isMisrouted = isKommanderError(error) && whenMisrouted.mayRetry(error, false);
-          const isInTime = nowMs(api) < read.deadlineMs;
-          // A slow query without a time limit has not used up the time for waiting.
-          if (
-            !isInTime &&
-            read.work?.timeoutMs === Infinity &&
-            (error === undefined || isMisrouted)
-          )
-            resolve(send(options));
-          else if (error === undefined || (isMisrouted && isInTime))
-            resolve(send({ ...options, timeoutMs: restMs(api, read) }));
-          else reject(error);
-        };
-        submitQuery(replicas, partition, read, { query, resolve, fail });
-      });
+      submitQuery(replicas, partition, read, new DirectCaller(api, query, read));
     },
   };
+}
+
+class DirectCaller implements QueryCaller {
+  declare readonly query: DirectRead;
+  declare private readonly api: Api;
+  declare private readonly read: Read;
+
+  constructor(api: Api, query: DirectRead, read: Read) {
+    this.query = query;
+    this.api = api;
+    this.read = read;
+  }
+
+  resolve(answer: unknown): void {
+    this.query.reply.resolve(answer);
+  }
+
+  fail(error?: Error): void {
+    const { api, read } = this;
+    const { options, reply, send } = this.query;
+    const isMisrouted = isKommanderError(error) && whenMisrouted.mayRetry(error, false);
+    const isInTime = nowMs(api) < read.deadlineMs;
+    // A slow query without a time limit has not used up the time for waiting.
+    if (!isInTime && read.work?.timeoutMs === Infinity && (error === undefined || isMisrouted))
+      reply.follow(send(options));
+    else if (error === undefined || (isMisrouted && isInTime))
+      reply.follow(send({ ...options, timeoutMs: restMs(api, read) }));
+    else reply.reject(error);
+  }
 }

@@ -9,9 +9,16 @@ import type { Call } from '../../../services/call.ts';
 import type { Parsed } from '../../../services/commands/schema.ts';
 import { versionFailure } from '../../../services/service/apply-entry.ts';
 import { decodeCall, encodeBinaryCall, encodeCall } from '../../../services/service/formats.ts';
-import type { CallOptions, ReadOptions, Route, WaitOptions } from '../../shared/index.ts';
+import type {
+  CallCounter,
+  CallOptions,
+  ReadOptions,
+  Route,
+  WaitOptions,
+} from '../../shared/index.ts';
 import { checkedOptions } from '../../shared/index.ts';
 import { CallTime, withWorkTime } from './call-time.ts';
+import type { Reply } from './direct.ts';
 import { ask } from './encoded-queries.ts';
 import { mixedCall, type Pending } from './mixed-calls.ts';
 import {
@@ -27,50 +34,98 @@ import {
   validKey,
 } from './service-access.ts';
 
-/** As `read`, with the options of a handle. */
-export function queryAsCaller(
+/** As `read`, with the options of a handle. The query's meter counts the call. */
+export function countedQuery(
   method: Method,
   given: unknown,
   options: (ReadOptions & Pick<CallOptions, 'caller'>) | undefined,
 ): Promise<unknown> {
-  if (options?.caller === undefined) return read(method, given, options);
+  const reply = new QueryReply(method.counter);
   try {
-    // A spread alone would miss the getters of a class.
-    const { caller, timeoutMs, signal, consistency, maxStalenessMs, ...others } = options;
-    const rest = { ...others, timeoutMs, signal, consistency, maxStalenessMs } as ReadOptions;
-    return read(asCaller(method, caller), given, rest);
+    if (options?.caller === undefined) begin(reply, method, given, options);
+    else {
+      // A spread alone would miss the getters of a class.
+      const { caller, timeoutMs, signal, consistency, maxStalenessMs, ...others } = options;
+      const rest = { ...others, timeoutMs, signal, consistency, maxStalenessMs } as ReadOptions;
+      begin(reply, asCaller(method, caller), given, rest);
+    }
   } catch (error) {
-    return Promise.reject(asError(error));
+    reply.reject(asError(error));
   }
+  return reply.promise;
 }
 
 /** @param checked the input, if the schema has been run already */
 export function read(
   method: Method,
   given: unknown,
-  readOptions: ReadOptions | undefined,
+  options: ReadOptions | undefined,
   checked?: Parsed,
 ): Promise<unknown> {
-  const { access, operation } = method;
+  const reply = new QueryReply(undefined);
   try {
-    const options = access.hasStorage ? withWorkTime(readOptions) : checkedOptions(readOptions);
-    const parsing = checked ?? parsedInput(operation, given);
-    if (isThenable(parsing)) return readOnceParsed(method, given, parsing, options);
-    const input = parsing.value;
-    const key = validKey(operation, input);
-    const { direct } = access.owner;
-    const isWhole = operation.options?.combine === undefined;
-    const to = direct && isWhole ? directDestination(method, key) : undefined;
-    if (direct === undefined || to === undefined)
-      return readRouted(method, { given, input, key, options });
-    const call = detachedCall(sameCall(method, key, input));
-    const query = { call, timeMs: access.owner.timeMs() };
-    return direct.read(to, query, options, (rest) =>
-      readRouted(method, { given, input: call.inputs[0], key, options: rest }),
-    );
+    begin(reply, method, given, options, checked);
   } catch (error) {
-    return Promise.reject(asError(error));
+    reply.reject(asError(error));
   }
+  return reply.promise;
+}
+
+/** Settles the caller's promise and counts the outcome, so that counting needs no second promise. */
+class QueryReply implements Reply {
+  declare readonly promise: Promise<unknown>;
+  declare private readonly counter: CallCounter | undefined;
+  declare private readonly startMs: number | undefined;
+  declare private readonly ends: PromiseWithResolvers<unknown>;
+
+  constructor(counter: CallCounter | undefined) {
+    this.counter = counter;
+    this.startMs = counter?.begin();
+    this.ends = Promise.withResolvers();
+    this.promise = this.ends.promise;
+  }
+
+  resolve(answer: unknown): void {
+    this.counter?.end(this.startMs);
+    this.ends.resolve(answer);
+  }
+
+  reject(error: unknown): void {
+    this.counter?.noteFailure(error, this.startMs);
+    this.ends.reject(error);
+  }
+
+  follow(reading: Promise<unknown>): void {
+    reading.then(
+      (answer) => this.resolve(answer),
+      (error: unknown) => this.reject(error),
+    );
+  }
+}
+
+/** @throws INVALID_ARGUMENT, NODE_CLOSED; `reply` is then left to the caller */
+function begin(
+  reply: Reply,
+  method: Method,
+  given: unknown,
+  readOptions: ReadOptions | undefined,
+  checked?: Parsed,
+): void {
+  const { access, operation } = method;
+  const options = access.hasStorage ? withWorkTime(readOptions) : checkedOptions(readOptions);
+  const parsing = checked ?? parsedInput(operation, given);
+  if (isThenable(parsing)) return reply.follow(readOnceParsed(method, given, parsing, options));
+  const input = parsing.value;
+  const key = validKey(operation, input);
+  const { direct } = access.owner;
+  const isWhole = operation.options?.combine === undefined;
+  const to = direct && isWhole ? directDestination(method, key) : undefined;
+  if (direct === undefined || to === undefined)
+    return reply.follow(readRouted(method, { given, input, key, options }));
+  const call = detachedCall(sameCall(method, key, input));
+  const send = (rest: ReadOptions): Promise<unknown> =>
+    readRouted(method, { given, input: call.inputs[0], key, options: rest });
+  direct.read(to, { call, timeMs: access.owner.timeMs(), options, reply, send });
 }
 
 /**

@@ -4,7 +4,7 @@ import { must } from '../../../base/assert.ts';
 import { attempted } from '../../../base/attempted.ts';
 import type { ReadOptions } from '../../shared/index.ts';
 import { commandCaller } from './commands.ts';
-import { queryAsCaller } from './queries.ts';
+import { countedQuery } from './queries.ts';
 import { accessTo, type Method, methodsOf, type ServiceAccess } from './service-access.ts';
 import type { Owner } from './typed-handles.ts';
 
@@ -35,7 +35,7 @@ function newHandle(access: ServiceAccess, liveOf: LiveOf): object {
   });
   const queries = methodsOf(access, 'queries').map((method) => {
     const call = (given: unknown, options?: ReadOptions): Promise<unknown> =>
-      method.counter.counted(method.counter.begin(), queryAsCaller(method, given, options));
+      countedQuery(method, given, options);
     const attempt: typeof call = (given, options) => attempted(call(given, options));
     return [method.name, Object.assign(call, { attempt, live: liveOf(method) })];
   });

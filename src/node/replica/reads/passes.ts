@@ -94,11 +94,12 @@ function awaitAnswer(
 ): void {
   const { caller } = query;
   const { applied } = partition.ranging;
-  const wait = new Wait<() => void>((give) => give(), caller.fail, limits);
+  const fail = (error?: Error): void => caller.fail(error);
+  const wait = new Wait<() => void>((give) => give(), fail, limits);
   const settle = (give: () => void): void => {
     if (partition.ranging.applied !== applied || hasMoved(replicas, partition, query))
       wait.fail(partitionMoved(partition.id));
-    else wait.succeed(isInDoubt(partition) ? caller.fail : give);
+    else wait.succeed(isInDoubt(partition) ? fail : give);
   };
   answer.then(
     (given) => settle(() => giveAnswer(partition, caller, given)),

@@ -58,27 +58,13 @@ export class CallCounter {
     this.#metering.telemetry.instruments?.record('call', durationMs, { machine, name });
   }
 
-  /** Counts a call by its promise. The calls that are not timed share their two functions. */
-  counted<Result>(startMs: number | undefined, call: Promise<Result>): Promise<Result> {
-    if (startMs === undefined) return call.then(this.#succeed, this.fail);
-    return call.then(
-      (result) => this.#succeed(result, startMs),
-      (error: unknown) => this.fail(error, startMs),
-    );
-  }
-
-  readonly #succeed = <Result>(result: Result, startMs?: number): Result => {
-    this.end(startMs);
-    return result;
-  };
-
   noteFailure(error: unknown, startMs?: number): void {
     this.end(startMs, isKommanderError(error) ? error : { code: 'INTERNAL_ERROR', details: {} });
   }
 
   /** Counts an error, and throws it. */
-  readonly fail = (error: unknown, startMs?: number): never => {
-    this.noteFailure(error, startMs);
+  readonly fail = (error: unknown): never => {
+    this.noteFailure(error);
     throw error;
   };
 }
