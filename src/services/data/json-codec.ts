@@ -32,12 +32,16 @@ let slab = new ArrayBuffer(0);
 let slabWriter = Buffer.from(slab);
 let slabUsed = 0;
 
-/**
- * The JSON of a value that it keeps. Short results share their buffer with others, because a buffer
- * of their own would cost more than the encoding.
- */
+/** The JSON of a value that it keeps. */
 export function jsonBytes(value: unknown): Uint8Array {
-  const text = JSON.stringify(value);
+  return textBytes(JSON.stringify(value));
+}
+
+/**
+ * UTF-8. Short results share their buffer with others, because a buffer of their own would cost
+ * more than the encoding.
+ */
+export function textBytes(text: string): Uint8Array {
   if (text.length > slabBytes / 16) return utf8Bytes(text);
   // A character takes up to three bytes.
   if (slabUsed + 3 * text.length > slabWriter.length) {

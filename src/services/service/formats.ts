@@ -7,7 +7,7 @@ import { isCallerId } from '../../base/caller-id.ts';
 import { isJson } from '../../base/json-flaws.ts';
 import type { Call } from '../call.ts';
 import { binaryTag, decodeBinary, encodeBinary } from '../data/binary-json.ts';
-import { jsonBytes, jsonIn } from '../data/json-codec.ts';
+import { jsonIn, textBytes } from '../data/json-codec.ts';
 import { dataCodec } from '../table/data-codec.ts';
 
 /** The entry of a command by name. */
@@ -17,10 +17,14 @@ export const commandType = 'command';
 
 /** @throws NotDataError */
 export function encodeCall(call: Call): Uint8Array {
+  const json = callAsJson(call);
+  return json === undefined ? dataCodec.encode(fieldsOf(call)) : textBytes(json);
+}
+
+/** The text of `encodeCall`, if JSON keeps the inputs. */
+export function callAsJson(call: Call): string | undefined {
   const fields = fieldsOf(call);
-  return fields.length === 4 || call.inputs.every(isJson)
-    ? jsonBytes(fields)
-    : dataCodec.encode(fields);
+  return fields.length === 4 || call.inputs.every(isJson) ? JSON.stringify(fields) : undefined;
 }
 
 /** A form that is quicker to write and to read; undefined if the call is too long or no JSON. */

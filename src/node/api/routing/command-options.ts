@@ -1,7 +1,7 @@
 // Turns the options of a command's call into those of its write.
 
 import type { Call } from '../../../services/call.ts';
-import { encodeCall } from '../../../services/service/formats.ts';
+import { callAsJson, encodeCall } from '../../../services/service/formats.ts';
 import type { CallOptions, HandleOptions } from '../../shared/index.ts';
 import { copyUnknownOptions } from '../../shared/index.ts';
 
@@ -48,10 +48,10 @@ export function writeOptionsOf(call: Call, inputs: Inputs, options: HandleOption
  * A repetition may reach a node with another version, or get other defaults from its schema. So
  * two calls are compared by what the caller has given.
  */
-function fingerprintOf({ name, caller }: Call, { given, input }: Inputs): Uint8Array {
+function fingerprintOf({ name, caller }: Call, { given, input }: Inputs): Uint8Array | string {
   const call = { name, key: '', firstVersion: 1, lastVersion: 1, inputs: [given], caller };
   try {
-    return encodeCall(call);
+    return callAsJson(call) ?? encodeCall(call);
   } catch {
     // What the caller has given cannot be encoded, but the schema's output can.
     return encodeCall({ ...call, inputs: [input] });

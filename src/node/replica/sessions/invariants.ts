@@ -18,8 +18,7 @@ export function checkLedgerInvariants(ledger: Ledger): void {
 }
 
 function checkReceipts(ledger: Ledger): void {
-  for (const [session, { id }] of ledger.writes)
-    assert(id?.session === session, 'Invariant: a receipt is kept under its session');
+  ledger.writes.checkInvariants();
   let bytes = 0;
   for (const receipt of receiptsOf(ledger)) {
     assert(receipt.sinceIndex <= ledger.index, 'Invariant: the ledger includes its receipts');
@@ -47,7 +46,8 @@ function checkClaims({ writes, claimed, arriving, opening, sessionCounts }: Ledg
   for (const session of [...arriving, ...opening.keys()])
     assert(claimed.has(session), 'Invariant: a write that is not applied yet claims its session');
   const counts = new Map<string, number>();
-  for (const session of [...writes.keys(), ...arriving])
+  const kept = Array.from(writes.values(), ({ id }) => id?.session ?? '');
+  for (const session of [...kept, ...arriving])
     counts.set(ownerOf(session), (counts.get(ownerOf(session)) ?? 0) + 1);
   const isCounted =
     counts.size === sessionCounts.size &&

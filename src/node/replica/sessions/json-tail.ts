@@ -28,8 +28,10 @@ interface Level {
 /**
  * Undefined if the data does not end with JSON. The data is read backwards, so what comes before
  * the JSON does not matter.
+ *
+ * @param isValid the data is known to be JSON
  */
-export function jsonTail(data: Uint8Array): JsonTail | undefined {
+export function jsonTail(data: Uint8Array, isValid = false): JsonTail | undefined {
   const levels: Level[] = [];
   let hash = seed;
   let isInString = false;
@@ -49,7 +51,7 @@ export function jsonTail(data: Uint8Array): JsonTail | undefined {
       levels.pop();
       hash = folded(folded(level.outerHash, byte), level.sum + hash);
       if (levels.length === 0)
-        return isJson(data.subarray(at)) ? { start: at, hash: hash >>> 0 } : undefined;
+        return isValid || isJson(data.subarray(at)) ? { start: at, hash: hash >>> 0 } : undefined;
     } else if (!isInString && byte === comma && level.isObject) {
       level.sum = (level.sum + hash) | 0;
       hash = seed;

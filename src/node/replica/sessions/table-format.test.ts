@@ -75,7 +75,7 @@ test('a ledger comes back equal wherever its pieces end', () => {
   for (let pieceBytes = 1; pieceBytes <= bytes.length; pieceBytes++) {
     const { ledger } = decoded(bytes, pieceBytes);
     assert.deepEqual([...ledger.open], [...original.open]);
-    assert.deepEqual(receiptsOf(ledger), receiptsOf(original));
+    assert.deepEqual([...receiptsOf(ledger)], [...receiptsOf(original)]);
     assert.deepEqual(bytesOf(ledger), bytes);
   }
 });

@@ -20,13 +20,8 @@ import {
   packedResult,
   writeIdCodec,
 } from '../../shared/index.ts';
-import {
-  type EntryLocation,
-  type Ledger,
-  newLedger,
-  type Receipt,
-  type Ticket,
-} from '../state/sessions.ts';
+import type { EntryLocation, Receipt } from '../state/cached-responses.ts';
+import { type Ledger, newLedger, type Ticket } from '../state/sessions.ts';
 import { keep, receiptsOf } from './table-updates.ts';
 
 /** The head of the part. The tickets follow, and then the receipts, up to the end of the part. */
@@ -140,7 +135,7 @@ export function* decodeLedger(
 function* slicesOf<Value>(
   writer: ByteWriter,
   codec: Codec<Value>,
-  values: readonly Value[],
+  values: Iterable<Value>,
 ): Generator<Uint8Array, void> {
   for (const value of values) {
     if (writer.length >= sliceBytesMin) yield writer.finish();

@@ -4,7 +4,7 @@
 import { hashEnd, spaceCountMax } from '../../../cluster/hash-ranges.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { badArgument } from '../../shared/index.ts';
-import type { EntryLocation } from '../state/sessions.ts';
+import type { EntryLocation } from '../state/cached-responses.ts';
 
 /**
  * The timestamp sets the name apart from that of a ticket with the same index in a cluster that was

@@ -8,34 +8,9 @@ import { LazyMap, LazySet } from '../../../base/lazy-collections.ts';
 import type { Timestamp } from '../../../ports/clock.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex, Term } from '../../../raft/types.ts';
-import type { Commands, Decision, KeptResult, TicketTerms, WriteId } from '../../shared/index.ts';
+import type { Commands, TicketTerms, WriteId } from '../../shared/index.ts';
 import type { Applying } from './apply.ts';
-
-/** The position of an entry. After a split or merge, it may be in the log of another partition. */
-export interface EntryLocation {
-  readonly partitionId: PartitionId;
-  readonly index: LogIndex;
-  readonly term: Term;
-  readonly timestamp: Timestamp;
-}
-
-/** The outcome of a request, with which a repetition of the request is answered. */
-export interface Receipt {
-  readonly place: EntryLocation;
-  /** The index in this partition's log since which the receipt is kept. */
-  readonly sinceIndex: LogIndex;
-  /** Undefined for a decision. */
-  readonly id: WriteId | undefined;
-  /** The ticket that was opened or decided. */
-  readonly ticket: string | undefined;
-  readonly decision: Decision | undefined;
-  readonly isBatch: boolean;
-  /**
-   * One result per command that took effect. Undefined if this replica does not have the results;
-   * no decision depends on that.
-   */
-  readonly results: readonly KeptResult[] | undefined;
-}
+import { CachedResponses, type Receipt } from './cached-responses.ts';
 
 export interface Ticket extends Commands, Omit<TicketTerms, 'ticketMs'> {
   readonly ticket: string;
@@ -83,7 +58,7 @@ export interface Ledger {
   /** The last run of placeholders. */
   placeholders: IndexRun;
   /** By session. */
-  readonly writes: Map<string, Receipt>;
+  readonly writes: CachedResponses;
   /** By ticket, oldest first. */
   readonly decided: LazyMap<string, Receipt>;
   readonly open: LazyMap<string, Ticket>;
@@ -120,7 +95,7 @@ export function newLedger(): Ledger {
     index: 0,
     forgottenStamp: 0,
     placeholders: { fromIndex: 1, throughIndex: 0 },
-    writes: new Map(),
+    writes: new CachedResponses(),
     decided: new LazyMap(),
     open: new LazyMap(),
     resultBytes: 0,

@@ -37,7 +37,8 @@ export function checkLedger(world: World, { host }: NodeProcess, partition: Part
   const { sessionsMax = Infinity } = world.settings.nodeSettings;
   // A merge unites two ledgers, which together may exceed the limit.
   if (ledger.writes.size <= sessionsMax || world.ranges !== undefined) return;
-  const keyCount = [...ledger.writes.keys()].filter((name) => name.startsWith(keyPrefix)).length;
+  const receipts = [...ledger.writes.values()];
+  const keyCount = receipts.filter(({ id }) => id?.session.startsWith(keyPrefix)).length;
   if (keyCount > sessionsMax)
     throw new ViolationError(
       'A partition remembers at most sessionsMax keys',
@@ -58,5 +59,6 @@ function checksumOf(ledger: Ledger): number {
 export function awaitsExpiry({ settings }: World, partition: Partition | undefined): boolean {
   const { sessionMs = Infinity } = settings.nodeSettings;
   const ledger = partition?.ledger;
-  return sessionMs <= awaitedSessionMsMax && ledger !== undefined && receiptsOf(ledger).length > 0;
+  const count = ledger === undefined ? 0 : ledger.writes.size + ledger.decided.size;
+  return sessionMs <= awaitedSessionMsMax && count > 0;
 }
