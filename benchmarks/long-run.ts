@@ -39,7 +39,7 @@ const columns: Readonly<Record<string, (sample: Sample) => number>> = {
   failed: (sample) => sum(Object.values(sample.failures)),
 };
 const nodeIds = ['a', 'b', 'c'];
-/** A forced collection also shrinks the heap, so one node is left as an application would run it. */
+/** Forced collections change how V8 sizes the heap, so one node is left alone. */
 const undisturbedId = 'c';
 
 async function run(root: string): Promise<void> {

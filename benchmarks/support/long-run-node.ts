@@ -3,7 +3,12 @@
 
 import { randomInt, randomUUID } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
-import { constants, type NodeGCPerformanceDetail, PerformanceObserver } from 'node:perf_hooks';
+import {
+  constants,
+  type NodeGCPerformanceDetail,
+  type PerformanceEntry,
+  PerformanceObserver,
+} from 'node:perf_hooks';
 import process from 'node:process';
 import { setTimeout as pause } from 'node:timers/promises';
 import { getHeapSpaceStatistics } from 'node:v8';
@@ -80,10 +85,9 @@ let callCount = 0;
 let heapUsedBytes = 0;
 
 new PerformanceObserver((list) => {
-  const details = list.getEntries().map((entry) => entry.toJSON().detail);
-  const isFull = ({ kind }: NodeGCPerformanceDetail): boolean =>
-    kind === constants.NODE_PERFORMANCE_GC_MAJOR;
-  if (details.some(isFull)) heapUsedBytes = process.memoryUsage().heapUsed;
+  const isFull = (entry: PerformanceEntry & { detail?: NodeGCPerformanceDetail }): boolean =>
+    entry.detail?.kind === constants.NODE_PERFORMANCE_GC_MAJOR;
+  if (list.getEntries().some(isFull)) heapUsedBytes = process.memoryUsage().heapUsed;
 }).observe({ type: 'gc' });
 
 answerParent<LongRunRequests>({

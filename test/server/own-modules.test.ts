@@ -12,20 +12,22 @@ test('only own files are taken for ES modules, and only during the import', (t) 
   const directory = temporaryDirectory(t);
   const tell = (name: string): string =>
     `console.log('${name}', typeof require === 'function' ? 'examined' : 'taken');`;
+  const importsPart = `import ${JSON.stringify('./part.js')};`;
   const files = {
     'package.json': '{ "type": "commonjs" }',
     'dist/own.js': tell('own'),
     'dist/later.js': tell('later'),
-    'dist/node_modules/dependency/index.mjs': "import './part.js';",
+    'dist/node_modules/dependency/index.mjs': importsPart,
     'dist/node_modules/dependency/part.js': tell('dependency'),
-    'application.mjs': "import './part.js';",
+    'application.mjs': importsPart,
     'part.js': tell('application'),
-    'dist/main.mjs': `import { importOwn } from './server/own-modules.mjs';
+    'dist/main.mjs': `const load = (name) => import(name);
+      const { importOwn } = await load('./server/own-modules.mjs');
       await importOwn(async () => {
         for (const name of ['./own.js', 'dependency/index.mjs', '../application.mjs'])
-          await import(name);
+          await load(name);
       });
-      await import('./later.js');`,
+      await load('./later.js');`,
   };
   for (const [name, text] of Object.entries(files)) {
     mkdirSync(dirname(join(directory, name)), { recursive: true });

@@ -11,7 +11,7 @@ export const jsonCodec: Codec<unknown> = {
   encode(value) {
     const flaw = flawIn(value, 0);
     if (flaw !== undefined) throw new TypeError(`JSON cannot keep ${flaw.what} at $${flaw.path}`);
-    return jsonBytes(value);
+    return textBytes(JSON.stringify(value));
   },
   decode(bytes) {
     const value = jsonIn(bytes);
@@ -31,11 +31,6 @@ const slabBytes = 16_384;
 let slab = new ArrayBuffer(0);
 let slabWriter = Buffer.from(slab);
 let slabUsed = 0;
-
-/** The JSON of a value that it keeps. */
-export function jsonBytes(value: unknown): Uint8Array {
-  return textBytes(JSON.stringify(value));
-}
 
 /**
  * UTF-8. Short results share their buffer with others, because a buffer of their own would cost

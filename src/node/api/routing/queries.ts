@@ -71,7 +71,7 @@ export function read(
   return reply.promise;
 }
 
-/** Settles the caller's promise and counts the outcome, so that counting needs no second promise. */
+/** Settles the caller's promise, and counts the outcome without a second promise. */
 class QueryReply implements Reply {
   declare readonly promise: Promise<unknown>;
   declare private readonly counter: CallCounter | undefined;

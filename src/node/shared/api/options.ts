@@ -189,9 +189,9 @@ export interface NodeOptions {
    */
   readonly sessionMs?: number;
   /**
-   * Idempotency keys in a partition, each about 550 bytes of heap on every replica. `retry: true`
-   * has [room of its own](docs/internals/sessions-and-feeds.md#room). Range: 1 to 1,000,000.
-   * Default: 1,000,000.
+   * Idempotency keys in a partition, each about 170 bytes of memory on every replica, besides its
+   * result. `retry: true` has [room of its own](docs/internals/sessions-and-feeds.md#room). Range:
+   * 1 to 1,000,000. Default: 1,000,000.
    */
   readonly sessionsMax?: number;
   /**
