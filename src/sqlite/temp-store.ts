@@ -13,6 +13,8 @@ export const tempStoreLimits = {
   /** The undo data of a command with fewer pages stays in SQLite's buffer of 64 KiB anyway. */
   commandPagesMin: 12,
   commandPagesMax: 4_096,
+  /** Memory is used after a transaction with so many commands of at least `commandPagesMin`. */
+  commandCountMin: 4,
   /** The new statements that one transaction may examine, each at the cost of two preparations. */
   examinedCountMax: 256,
   /** The transactions that use files after large work. It doubles with each exit from memory. */
@@ -30,17 +32,18 @@ export class TempStore {
   isInMemory = false;
   #commandPageCount = 0;
   #examinedCount = 0;
-  /** Whether a command since the last choice would have gained from memory. */
-  #isMemoryUseful = false;
+  /** The commands since the last choice that would have gained from memory. */
+  #commandCount = 0;
   /** The transactions that must still use files. */
   #fileCount: number = tempStoreLimits.fileCountMin;
   #exitCount = 0;
 
   /** Called before each transaction of entries. @returns whether it should use memory */
-  choose(isBusy: boolean): boolean {
-    const isWanted = this.#fileCount === 0 && (this.isInMemory || (isBusy && this.#isMemoryUseful));
+  choose(): boolean {
+    const isUseful = this.isInMemory || this.#commandCount >= tempStoreLimits.commandCountMin;
+    const isWanted = isUseful && this.#fileCount === 0;
     this.#fileCount = Math.max(0, this.#fileCount - 1);
-    this.#isMemoryUseful = false;
+    this.#commandCount = 0;
     this.#examinedCount = 0;
     return isWanted;
   }
@@ -51,9 +54,11 @@ export class TempStore {
 
   /** Counts the pages that the command has changed. @returns whether it is still small */
   tryAdd(pageCount: number): boolean {
+    const { commandPagesMin, commandPagesMax } = tempStoreLimits;
+    const wasBelow = this.#commandPageCount < commandPagesMin;
     this.#commandPageCount += pageCount;
-    this.#isMemoryUseful ||= this.#commandPageCount >= tempStoreLimits.commandPagesMin;
-    return this.#commandPageCount <= tempStoreLimits.commandPagesMax;
+    if (wasBelow && this.#commandPageCount >= commandPagesMin) this.#commandCount += 1;
+    return this.#commandPageCount <= commandPagesMax;
   }
 
   /** Keeps the next transactions in files, for longer each time that memory has to be given up. */

@@ -71,8 +71,6 @@ export class Transaction {
   /** The entries in which ranked searches fail without being run. */
   readonly #searching = new Set<LogIndex>();
   #isApplying = false;
-  /** Whether the last transaction has had several batches, by the clock of a real node. */
-  #wasBusy = false;
   /**
    * Remembers a failure that was not due to a full disk. If the disk fills up later, the same error
    * would be mistaken for a lack of room.
@@ -106,9 +104,7 @@ export class Transaction {
     this.#run = run;
     this.#isApplying = true;
     try {
-      if (answeredCount === 0)
-        open.beginWith(database, connection.tempStore.choose(this.#wasBusy) ? 'MEMORY' : 'FILE');
-      this.#wasBusy = answeredCount > 0 && this.#host.instance.home?.isRealTime === true;
+      if (answeredCount === 0) this.#begin();
       for (const entry of entries) {
         outcomes.push(this.#outlastingRollback(entry));
         this.#entries.push(entry);
@@ -215,6 +211,13 @@ export class Transaction {
         this.#runAgain();
       }
     }
+  }
+
+  /** Under the clock of a test, no query has a time limit, so memory would be given up at each. */
+  #begin(): void {
+    const { tempStore } = this.#database.connection;
+    const usesMemory = this.#host.instance.home?.isRealTime === true && tempStore.choose();
+    open.beginWith(this.#database, usesMemory ? 'MEMORY' : 'FILE');
   }
 
   #runOne(entry: CommittedEntry, isRepeated: boolean): unknown {

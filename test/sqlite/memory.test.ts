@@ -53,7 +53,8 @@ async function opened(t: TestContext, service: typeof machine = machine) {
     let count = 0;
     for (; count < 20 && !isInMemory(); count++) {
       transaction.commit();
-      for (const _ of [1, 2]) await replica.write(adding(rowCount));
+      for (let at = 0; at < tempStoreLimits.commandCountMin; at++)
+        await replica.write(adding(rowCount));
     }
     return count;
   }
@@ -66,7 +67,8 @@ test('only a busy state whose commands change many rows keeps temporary data in 
   assert.equal(isInMemory(), false);
   for (let count = 0; count < 10; count++) {
     transaction.commit();
-    await write(adding(tempStoreLimits.commandPagesMin));
+    for (let at = 1; at < tempStoreLimits.commandCountMin; at++)
+      await write(adding(2 * tempStoreLimits.commandPagesMin));
   }
   assert.equal(isInMemory(), false);
   await makeBusy();
@@ -97,7 +99,8 @@ test('a large command begins again with files, and the replica equals one that n
   const rowCount = tempStoreLimits.commandPagesMin;
   lowerLimits(t, tempStoreLimits, { commandPagesMin: Number.POSITIVE_INFINITY });
   await other.switchTo(1);
-  for (let at = 0; at < 2 * transactionCount; at++) await other.write(adding(rowCount));
+  for (let at = 0; at < tempStoreLimits.commandCountMin * transactionCount; at++)
+    await other.write(adding(rowCount));
   assert.deepEqual(await other.write(large), result);
   assert.equal(await other.digest(), await replica.digest());
   assert.deepEqual(sumsOf(other), sumsOf(replica));
