@@ -101,6 +101,16 @@ test('a sound file keeps its rows, and loses the remains of deleted ones', async
   }
 });
 
+test('the remains in a fragment, and after the end of a chain, are erased too', async () => {
+  const before = fileOf(`CREATE TABLE t (a);
+    INSERT INTO t VALUES ('keptOLD'), ('other'), (zeroblob(4300));
+    UPDATE t SET a = 'kept' WHERE rowid = 1`);
+  before.write('gone', before.byteLength - 4);
+  const after = await passed(before);
+  const remainsIn = (bytes: Buffer): boolean[] => [bytes.includes('OLD'), bytes.includes('gone')];
+  assert.deepEqual([...remainsIn(before), ...remainsIn(after)], [true, true, false, false]);
+});
+
 test('a payload of any size near the limits of a cell is understood', async () => {
   const sizes = [489, 1_002, 4_061, 4_092 + 489, 4_092 + 1_002, 4_092 + 4_061, 2 * 4_092 + 489];
   const rows = sizes.flatMap((size) =>
