@@ -125,6 +125,7 @@ async function measure(
   work: () => Promise<unknown>,
 ): Promise<void> {
   const members = follower === undefined ? [leader] : [leader, follower];
+  await leader.ask('lead');
   await leader.ask('incidents');
   const { term } = await leader.ask('position');
   await leader.ask('startLoad', { perSecond });
@@ -157,6 +158,10 @@ function useCell(use: ResourceUse | undefined): string {
   ].join(', ');
 }
 
-await withStoreRoot('large-state', (root) =>
-  main(root).finally(() => Promise.all(started.map((member) => member.kill()))),
-).catch(reportUsage);
+await withStoreRoot('large-state', async (root) => {
+  try {
+    await main(root);
+  } finally {
+    await Promise.all(started.map((member) => member.kill()));
+  }
+}).catch(reportUsage);

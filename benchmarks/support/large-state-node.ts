@@ -42,7 +42,8 @@ export interface LargeStateRequests {
   incidents: Request<undefined, Incidents>;
   /** The outcome of a comparison of the replicas. */
   verify: Request<undefined, string>;
-  close: Request<undefined>;
+  /** Takes the leadership back, if it has moved. */
+  lead: Request<undefined>;
 }
 
 const pageBytes = 4_096;
@@ -107,7 +108,9 @@ answerParent<LargeStateRequests>({
   startLoad({ perSecond }) {
     load = new OpenLoop(record, perSecond, () => node.service(accounts).add(randomRow()));
   },
-  stopLoad: async () => void (await load?.stop()),
+  async stopLoad() {
+    await load?.stop();
+  },
   async backup() {
     for await (const _ of node.backup());
   },
@@ -121,7 +124,9 @@ answerParent<LargeStateRequests>({
     return incidents;
   },
   verify: async () => (await node.verify(1, patient)).outcome,
-  close: async () => void (await node.close()),
+  async lead() {
+    if (!node.isLeader(1)) await node.transferLeadership(1, node.status().nodeId, patient);
+  },
 });
 
 function randomRow(): number {
