@@ -162,7 +162,7 @@ export function nodeOf(layers: Layers): KommanderNode {
           );
         }
         const hash =
-          write.key === undefined ? undefined : hashBeside(layers, partitionId, write.key);
+          write.key === undefined ? undefined : hashInSpaceOf(layers, partitionId, write.key);
         return writeOnce(layers.api, write, { partitionId, hash }, probe);
       } catch (error) {
         probe.fail(error);
@@ -170,7 +170,7 @@ export function nodeOf(layers: Layers): KommanderNode {
       }
     }) as KommanderNode['replicate'],
     checkpoint: (partitionId, options) =>
-      waiting<CommitResult>(layers, partitionId, options, (partition, wait, checked) => {
+      waitOnReplica<CommitResult>(layers, partitionId, options, (partition, wait, checked) => {
         warnOfCheckpointOptions(layers, checked);
         sendGathered(layers.api, partitionId);
         submitProposal(
@@ -198,7 +198,7 @@ export function nodeOf(layers: Layers): KommanderNode {
       return found ?? leaderNode(layers.replicas, partition);
     },
     waitForLeader: (partitionId, options) =>
-      waiting(layers, partitionId, options, (partition, wait) =>
+      waitOnReplica(layers, partitionId, options, (partition, wait) =>
         submitLeaderWait(layers.replicas, partition, wait),
       ),
     read: (partitionId, options) =>
@@ -238,7 +238,7 @@ export function nodeOf(layers: Layers): KommanderNode {
     _lacksQuorum: (partitionId) => lacksQuorum(layers.replicas, partitionId),
     // oxlint-disable-next-line typescript/no-deprecated -- This implements it.
     changeMembership: (partitionId, changes, options) =>
-      waiting<MembershipResult>(
+      waitOnReplica<MembershipResult>(
         layers,
         partitionId,
         options,
@@ -349,7 +349,7 @@ async function readmit(
   const readmission = readmissionOf(layers.control, nodeId);
   if (readmission !== undefined) {
     const payloads = [readmissionPayload(readmission)];
-    await waiting<CommitResult>(layers, 0, options, (system, wait) => {
+    await waitOnReplica<CommitResult>(layers, 0, options, (system, wait) => {
       const origin = new LocalOrigin(wait);
       submitProposal(
         layers.replicas,
@@ -362,7 +362,7 @@ async function readmit(
 }
 
 /** Checks a call for one of this node's replicas, and settles with the wait passed to `begin`. */
-function waiting<Result>(
+function waitOnReplica<Result>(
   layers: Layers,
   partitionId: PartitionId,
   given: ReplicateOptions | undefined,
@@ -403,14 +403,14 @@ function namedPartition(
   if (map.machines.length > 0) partitionOf(layers.replicas, partitionId);
   if (
     key !== undefined &&
-    partitionOfHash(map.ranges, hashBeside(layers, partitionId, key)) !== partitionId
+    partitionOfHash(map.ranges, hashInSpaceOf(layers, partitionId, key)) !== partitionId
   )
     throw partitionMoved(partitionId);
   return partitionOf(layers.replicas, partitionId);
 }
 
 /** The hash of a key in the hash space of a partition. @throws INVALID_ARGUMENT */
-function hashBeside(layers: Layers, partitionId: PartitionId, key: string | Uint8Array): number {
+function hashInSpaceOf(layers: Layers, partitionId: PartitionId, key: string | Uint8Array): number {
   const space = spaceHere(layers.replicas, partitionId) ?? 0;
   return space * hashEnd + hashOfKey(checkedKey(key), layers.cluster.map.keyRouting);
 }

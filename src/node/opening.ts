@@ -38,12 +38,12 @@ import { startTimer } from './ticker.ts';
 export type { CoreTrace };
 
 /**
- * @param faceOf makes the public interface, which handles calls from client programs
+ * @param publicNodeOf makes the public interface, which handles calls from client programs
  * @param onBuilt is called before anything is restored
  */
 export async function openLayers(
   given: NodeOptions,
-  faceOf: (layers: Layers) => KommanderNode,
+  publicNodeOf: (layers: Layers) => KommanderNode,
   trace?: CoreTrace,
   onBuilt?: (layers: Layers) => void,
 ): Promise<Layers> {
@@ -90,7 +90,7 @@ export async function openLayers(
     checkOwnStores(layers);
     measureMemory(layers.replicas, true);
     opened.add(options.transport);
-    const calls = nodeCalls(layers, faceOf(layers));
+    const calls = nodeCalls(layers, publicNodeOf(layers));
     await attachLayers(presence, layers, { calls, endpoints: first.endpoints });
     // Peers may have completed this node's admission while it was opening.
     if (layers.cluster.genesis.isComplete && layers.node.state === 'forming')
@@ -130,7 +130,10 @@ async function closeAll(opened: readonly Closable[]): Promise<void> {
   await Promise.allSettled(opened.map(async (part) => part.close()));
 }
 
-/** Room in a frame for all but the data: types, timestamps, lengths and the frame's own fields. */
+/**
+ * Space in a frame for everything but the data: types, timestamps, lengths and the frame's own
+ * fields.
+ */
 const frameOverheadBytes = 65_536;
 
 /** Checks that an append fits into a frame. Otherwise it would be dropped on every attempt. */
@@ -138,7 +141,7 @@ function checkFrames(settings: NodeSettings, frameBytesMax: number | undefined):
   if (frameBytesMax === undefined) return;
   for (const option of ['entryBytesMax', 'appendBytesMax'] as const) {
     if (settings[option] + frameOverheadBytes <= frameBytesMax) continue;
-    const most = frameBytesMax - frameOverheadBytes;
-    throw invalidOption(option, `is ${settings[option]}; the limit of this transport is ${most}`);
+    const limitBytes = frameBytesMax - frameOverheadBytes;
+    throw invalidOption(option, `is ${settings[option]}; the limit of this transport is ${limitBytes}`);
   }
 }

@@ -29,11 +29,11 @@ export function checkOwnStores(layers: Layers): void {
       storedIndex(gaps, index) !== undefined
     )
       continue;
-    // After the gap, a recovery writes an empty entry for each entry that it has left out. The
-    // state machine's store may have passed those entries.
+    // After the gap (the log indexes that it skips), a recovery writes an empty entry for each
+    // entry that it has left out. The state machine's store may have passed those entries.
     const { afterIndex = 0, throughIndex = 0 } = gaps.at(-1) ?? {};
-    const place = storedIndex(gaps, index) ?? index - afterIndex + throughIndex;
-    if (place <= raft.log.lastIndex || index <= (storage.durableBase?.machineIndex ?? 0)) continue;
+    const logIndex = storedIndex(gaps, index) ?? index - afterIndex + throughIndex;
+    if (logIndex <= raft.log.lastIndex || index <= (storage.durableBase?.machineIndex ?? 0)) continue;
     throw new KommanderError(
       `the store of the state machine of partition ${partitionId} ends at entry ${index}, which the restored or recovered log does not have. Give it an empty store, or the one that the recovery plan names`,
       { code: 'APPLY_FAILED', details: { partitionId, index } },
@@ -46,9 +46,9 @@ export function checkOwnStores(layers: Layers): void {
  */
 export function noteLogIds(layers: Layers): void {
   const { genesis } = layers.cluster;
-  const own = genesis.admissions.get(layers.settings.nodeId)?.nonce ?? '';
+  const ownNonce = genesis.admissions.get(layers.settings.nodeId)?.nonce ?? '';
   layers.settings.storeHome.logIds.push(
-    own,
+    ownNonce,
     ...(isFirstMember(layers) ? replacedNonces(genesis) : []),
   );
 }

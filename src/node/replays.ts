@@ -1,7 +1,8 @@
-// Avoids replays, because another Node.js or SQLite may compute another state from the same
-// commands. A node that stops in good order stores the states of its typed machines. A node that
-// does replay commands under another runtime than before logs a warning. Untyped machines can tell
-// a replay from a restore and may rely on that, so they are always replayed.
+// Avoids replaying the log at a restart, because another Node.js or SQLite may compute another
+// state from the same commands. A node that shuts down gracefully stores the states of its typed
+// machines. A node that does replay commands under another runtime than before logs a warning.
+// Untyped machines can tell a replay from a restore and may rely on that, so they are always
+// replayed.
 
 import process from 'node:process';
 import { utf8Bytes, utf8Text } from '../base/bytes.ts';
@@ -40,7 +41,7 @@ const namedMax = 32;
  */
 const runtimeChars = 96;
 
-/** What a replay would have rebuilt, beside the state in the snapshot of a stop. */
+/** What a replay would have rebuilt, besides the state in the snapshot taken at shutdown. */
 export interface StopNote {
   readonly snapshotName: string;
   readonly progress: CheckpointProgress;
@@ -149,8 +150,8 @@ function isReplayed(partition: Partition, restoredIndex: LogIndex): boolean {
 }
 
 /**
- * Takes the snapshots of a stop, those of the busiest partitions first. The caller limits its wait,
- * and what is not stored by then is replayed.
+ * Takes the snapshots at shutdown, those of the busiest partitions first. The caller limits its
+ * wait, and what is not stored by then is replayed.
  *
  * @param drained resolves when the node applies no more entries
  */
@@ -159,7 +160,7 @@ export async function storeMachines(
   drained: Promise<void>,
 ): Promise<void> {
   const partitions = [...replicas.partitions.values()];
-  const waiting = partitions
+  const pendingPartitions = partitions
     .filter(({ machine, versioning }) => instanceOf(machine) && !versioning?.facts.isBuiltIn)
     .filter((partition) => needsSnapshotAtStop(replicas, partition))
     .sort((one, other) => one.checkpoints.entries - other.checkpoints.entries);
@@ -171,11 +172,11 @@ export async function storeMachines(
   let refusedCount = [...notes.values()].reduce((sum, note) => sum + refusedIn(note), 0);
   let isChanged = false;
   const storeNext = async (): Promise<void> => {
-    for (let next = waiting.pop(); next && !replicas.node.isDrained; next = waiting.pop()) {
+    for (let next = pendingPartitions.pop(); next && !replicas.node.isDrained; next = pendingPartitions.pop()) {
       const earlierCount = refusedIn(notes.get(next));
-      const known = await outcomesOf(replicas, next);
-      if (!known || refusedCount - earlierCount + known.refused.length > refusedCountMax) continue;
-      refusedCount += known.refused.length - earlierCount;
+      const currentOutcomes = await outcomesOf(replicas, next);
+      if (!currentOutcomes || refusedCount - earlierCount + currentOutcomes.refused.length > refusedCountMax) continue;
+      refusedCount += currentOutcomes.refused.length - earlierCount;
       const snapshotName = await snapshotAtStop(replicas, next, drained);
       const outcomes = snapshotName && (await outcomesOf(replicas, next));
       if (!snapshotName || !outcomes) continue;

@@ -29,7 +29,7 @@ export function statusOf(layers: Layers, page?: StatusOptions): NodeStatus {
     if (!Number.isSafeInteger(value) || value < 0) throw badArgument(name, value);
   const ids = partitionIdsOf(layers.cluster.map).filter((id) => id >= fromPartition);
   const partitions = ids.slice(0, limit).map((id) => partitionOf(layers.replicas, id));
-  const informed = partitions.filter((partition) => knowsMembers(layers, partition));
+  const partitionsWithMembers = partitions.filter((partition) => knowsMembers(layers, partition));
   const { nodeId } = layers.settings;
   const backup = backupStatus(layers.api);
   return {
@@ -56,7 +56,7 @@ export function statusOf(layers: Layers, page?: StatusOptions): NodeStatus {
         member.nodeId === nodeId
           ? layers.node.state === 'refused'
           : otherDirectoryOf(layers.peers, member.nodeId) !== undefined,
-      ...partsOf(layers.control, member.nodeId, informed),
+      ...partsOf(layers.control, member.nodeId, partitionsWithMembers),
     })),
     partitions: partitions.map((partition) => partitionStatus(layers, partition)),
     partitionCount,

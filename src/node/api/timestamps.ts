@@ -26,13 +26,13 @@ const readingsMax = 64;
 
 export function timeMethods(peers: Peers): TimeMethods {
   return {
-    timestamp: () => draw(peers),
+    timestamp: () => nextTimestamp(peers),
     async mergeTimestamp(timestamp, options) {
       const { signal } = checkedOptions(options);
       if (!isTimestamp(timestamp)) throw badArgument('timestamp', timestamp);
       const endMs = nowMs(peers) + aheadMsMax;
       const { hybrid, steady } = peers.time;
-      while (draw(peers) < timestamp) {
+      while (nextTimestamp(peers) < timestamp) {
         const aheadMs = timestampWallMs(timestamp) - steady.wallMs();
         // The time may be set back during the wait, so the deadline counts too.
         if (aheadMs > Math.max(1, Math.ceil(endMs - nowMs(peers)))) throw tooFarAhead(aheadMs);
@@ -40,7 +40,7 @@ export function timeMethods(peers: Peers): TimeMethods {
         else if (peers.sleepers.size >= peers.settings.queuedEntriesMax) throw tooManyWaits();
         else await pauseFor(peers, { deadlineMs: Infinity, signal }, aheadMs, peers.sleepers);
       }
-      return draw(peers);
+      return nextTimestamp(peers);
     },
   };
 }
@@ -49,7 +49,7 @@ export function timeMethods(peers: Peers): TimeMethods {
  * A tight loop could use up the counter of a millisecond, which then carries over into the next
  * one. So the second half of the counter is given out slowly.
  */
-function draw(peers: Peers): Timestamp {
+function nextTimestamp(peers: Peers): Timestamp {
   checkOpen(peers);
   const { steady } = peers.time;
   const timestamp = risingTimestamp(peers.time);

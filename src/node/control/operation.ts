@@ -59,7 +59,7 @@ function within(
 }
 
 /**
- * The message of an error that another attempt may not meet. That includes UNKNOWN_NODE: a leader
+ * The message of an error that a retry may not hit. That includes UNKNOWN_NODE: a leader
  * may not have heard of a new node yet.
  *
  * @throws any other error
@@ -74,8 +74,8 @@ export function transientReason(error: unknown): string {
  * Waits a tenth of an election timeout before the operation's next step. Unlike `backOff`, the
  * pause neither grows nor ends at a new map.
  *
- * @param reason what is missing, for the error when the time is over
- * @throws MEMBERSHIP_TIMEOUT, NO_LEADER the time is over
+ * @param reason what is missing, for the timeout error
+ * @throws MEMBERSHIP_TIMEOUT, NO_LEADER the operation has timed out
  * @throws ABORTED, NODE_CLOSED
  */
 export async function pause(

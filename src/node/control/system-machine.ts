@@ -1,6 +1,6 @@
-// The state machine of partition 0: applies the entries that change the roster and the partition
-// map. The first leader of partition 0 proposes the bootstrap record, which makes both tables
-// replicated state.
+// The state machine of partition 0: applies the entries that change the roster (the membership) and
+// the partition map. The first leader of partition 0 proposes the bootstrap record (`genesis`),
+// which makes both tables replicated state.
 
 import { decode } from '../../base/codec.ts';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';

@@ -1,5 +1,5 @@
-// Where the peers are called. Every node announces its endpoint with the time of its start, and
-// passes on the announcements of the others; the newest announcement counts.
+// Tracks the endpoints at which peers are reached. Every node announces its endpoint with the time
+// of its start, and passes on the announcements of the others; the newest announcement counts.
 //
 // Any fixed order of the sources of an address would sometimes prefer an outdated one.
 
@@ -31,8 +31,8 @@ export function connectPeer(
 }
 
 /**
- * Takes an endpoint that another node or the discovery has named. A malformed one is logged, since
- * no caller could correct it.
+ * Records an endpoint that another node or the discovery has named. A malformed one is logged,
+ * since no caller could correct it.
  */
 export function noteEndpoint(peers: Addressing, peer: NodeId, endpoint: Endpoint): void {
   if (peers.table.get(peer)?.endpoint === endpoint) return;
@@ -45,7 +45,7 @@ export function noteEndpoint(peers: Addressing, peer: NodeId, endpoint: Endpoint
 }
 
 /**
- * Takes an announcement, first-hand or passed on. What a peer says of itself counts whatever its
+ * Records an announcement, first-hand or passed on. What a peer says of itself counts whatever its
  * time: the clock of a readmitted node may be behind that of its lost directory.
  *
  * @param from the sender; undefined for an announcement in the roster
@@ -55,10 +55,10 @@ export function noteAddress(peers: Addressing, address: MemberAddress, from?: No
   const { nodeId, endpoint } = address;
   const peer = peers.table.get(nodeId);
   if (peer === undefined) return false;
-  const known = peer.address;
-  const isOwnMove = nodeId === from && known !== undefined && endpoint !== known.endpoint;
-  const startedAt = Math.max(address.startedAt, isOwnMove ? known.startedAt + 1 : 0);
-  if (startedAt <= (known?.startedAt ?? 0)) return false;
+  const knownAddress = peer.address;
+  const isOwnMove = nodeId === from && knownAddress !== undefined && endpoint !== knownAddress.endpoint;
+  const startedAt = Math.max(address.startedAt, isOwnMove ? knownAddress.startedAt + 1 : 0);
+  if (startedAt <= (knownAddress?.startedAt ?? 0)) return false;
   peer.address = { nodeId, endpoint, startedAt };
   const hasMoved = peer.endpoint !== endpoint;
   noteEndpoint(peers, nodeId, endpoint);

@@ -7,7 +7,7 @@ import { unavailable, unknownCallReason } from './calls.ts';
 import type { Peers } from './context.ts';
 
 /** Errors that are not passed on, because the caller would think that its own node has stopped. */
-const ownErrors: ReadonlySet<ErrorCode> = new Set([
+const localStopErrors: ReadonlySet<ErrorCode> = new Set([
   'NODE_CLOSED',
   'NODE_REMOVED',
   'NODE_REPLACED',
@@ -51,7 +51,7 @@ export async function handleCall(peers: Peers, from: NodeId, item: CallItem): Pr
   peers.scheduleFlush();
 }
 
-/** Room in a frame for the other fields of a response. */
+/** Space in a frame for the other fields of a response. */
 const overheadBytes = 1_024;
 
 /**
@@ -72,6 +72,6 @@ function forCaller(nodeId: NodeId, error: unknown): KommanderError {
   if (!isKommanderError(error)) return unavailable(nodeId, 'it met an error, see its log', true);
   if (error.code === 'ABORTED')
     return unavailable(nodeId, 'its work was ended', error.mayHaveCommitted);
-  if (!ownErrors.has(error.code)) return error;
+  if (!localStopErrors.has(error.code)) return error;
   return unavailable(nodeId, `it has stopped (${error.code})`, error.mayHaveCommitted);
 }

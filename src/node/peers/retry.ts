@@ -1,6 +1,6 @@
-// The one way to try again until a deadline. `retry` repeats an attempt that has failed, as the
-// caller's policy allows, and `poll` repeats a look until it finds something. Both pause with
-// `backOff`, which loops with another bound than a deadline use directly.
+// Retries with exponential backoff until a deadline. `retry` repeats a failed attempt as the
+// caller's policy allows, and `poll` repeats a check until it finds something. Both pause with
+// `backOff`. Loops that are bounded by something other than a deadline call `backOff` directly.
 
 import { doubled } from '../../base/backoff.ts';
 import {
@@ -102,7 +102,7 @@ export function throwWithoutEffect(error: unknown): never {
  * Repeats `look` until it returns something, and resolves with that, or with undefined at the
  * deadline.
  *
- * @param growth how often the pause doubles with each look
+ * @param growth how often the pause doubles with each check
  * @throws ABORTED, NODE_CLOSED, and what `look` throws
  */
 export async function poll<Result>(

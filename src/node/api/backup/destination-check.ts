@@ -1,7 +1,7 @@
-// Checks that the place of the backup (its directory or bucket), as this node sees it, has the
-// record that the cluster has written last. Only then does the node believe the shipper: each node
-// may have a directory of its own under the same path, and a volume may go away while nothing is
-// written.
+// Checks that the destination of a continuous backup (its directory or bucket), as this node sees
+// it, has the record that the cluster has written last. Only then does the node trust the progress
+// that the shipper (the node that writes the backup) reports: each node may have a directory of its
+// own under the same path, and a volume may go away while nothing is written.
 
 import type { Mark } from '../../../backup/memory.ts';
 import type { Objects } from '../../../backup/objects.ts';
@@ -19,22 +19,23 @@ const pausesMs = { agreed: 10_000, failed: 1_000, refused: 3_000 } as const;
 const trustMs = 2 * pausesMs.agreed;
 
 /**
- * Begins a check if one is due. The caller has just heard from the shipper, so the mark that
- * identifies the last record is up to date.
+ * Begins a check if one is due. The caller has just heard from the shipper, so the mark (the
+ * fingerprint of the backup's last record) is up to date.
  *
- * @param toldSequence the number of the newest record, from a shipper whose release makes no marks
+ * @param reportedSequence the number of the newest record, from a shipper whose release makes no
+ *   marks
  */
-export function reviewWatch(api: Api, continuous: Continuous, toldSequence?: number): void {
+export function reviewWatch(api: Api, continuous: Continuous, reportedSequence?: number): void {
   const { watch, remembered } = continuous;
   const [mark] = remembered.summary.marks;
-  const wanted = toldSequence ?? mark;
-  if (wanted === undefined || nowMs(api) < watch.dueMs) return;
+  const expected = reportedSequence ?? mark;
+  if (expected === undefined || nowMs(api) < watch.dueMs) return;
   watch.dueMs = Infinity;
-  void look(api, continuous, wanted);
+  void checkDestination(api, continuous, expected);
 }
 
 /** Never rejects. */
-async function look(api: Api, continuous: Continuous, wanted: Mark | number): Promise<void> {
+async function checkDestination(api: Api, continuous: Continuous, expected: Mark | number): Promise<void> {
   const { watch, settings, code } = continuous;
   const startMs = nowMs(api);
   const { clock } = api.settings;
@@ -45,9 +46,9 @@ async function look(api: Api, continuous: Continuous, wanted: Mark | number): Pr
     mayRepeat: () => false,
   };
   try {
-    if (typeof wanted !== 'number') await code.checkMark(objects, wanted, watch.seen);
+    if (typeof expected !== 'number') await code.checkMark(objects, expected, watch.seen);
     const mark =
-      typeof wanted === 'number' ? await adopt(api, continuous, objects, wanted) : wanted;
+      typeof expected === 'number' ? await adopt(api, continuous, objects, expected) : expected;
     noteAgreed(watch, mark, startMs);
   } catch (error) {
     // The failure is outdated if this node has written a record meanwhile, or is closing.
@@ -55,7 +56,7 @@ async function look(api: Api, continuous: Continuous, wanted: Mark | number): Pr
     const isRefused = code.isRefusal(error);
     if (isRefused && !watch.isRefused)
       api.observe({ level: 'error', name: 'backup-not-seen', fields: { error } });
-    // A store that is away, or denies access, is assumed to keep its records, so the last
+    // A store that is unavailable, or denies access, is assumed to keep its records, so the last
     // successful check still counts.
     if (!isKommanderError(error, 'BACKUP_STORE_FAILED')) watch.agreedMs = undefined;
     watch.seen = undefined;
@@ -65,7 +66,9 @@ async function look(api: Api, continuous: Continuous, wanted: Mark | number): Pr
   }
 }
 
-/** Remembers a record that a shipper of an earlier release wrote, so that this node can go on. */
+/**
+ * Remembers a record that a shipper of an earlier release wrote, so that this node can continue.
+ */
 async function adopt(
   api: Api,
   continuous: Continuous,

@@ -1,5 +1,5 @@
-// Reads the committed entries that lead from a copy to a cut, as a feed does: from this node's log,
-// or else from that of any peer.
+// Reads, for a backup, the committed entries between a partition's copy and the backup's cut (its
+// recovery point). Like a feed, it reads from this node's log, or else from that of any peer.
 
 import type { EntryRange } from '../../../backup/origin.ts';
 import { isKommanderError } from '../../../base/errors.ts';

@@ -1,6 +1,7 @@
-// Holds a replica's state, or its log if it takes no snapshots, for a backup of this node or of a
-// peer. A state is written to this node's disk first, so a slow receiver blocks neither the state
-// machine nor the application of entries.
+// Makes a copy of a local replica for a backup that this node or a peer takes: a snapshot of its
+// state, or its log if the state machine takes no snapshots. A "held" copy is pinned against
+// deletion and compaction until it is freed. A state is written to this node's disk first, so a
+// slow receiver blocks neither the state machine nor the application of entries.
 
 import { must } from '../../../base/assert.ts';
 import { isKommanderError, KommanderError, withoutEffect } from '../../../base/errors.ts';
@@ -73,7 +74,7 @@ export function stepLimits({ api, signal }: BackupWork): WaitLimits {
 
 /**
  * Waits until this node's replica has applied everything acknowledged so far.
- * @throws PARTITION_BUSY the replica is in doubt (`isInDoubt`); and as a read
+ * @throws PARTITION_BUSY the replica may have diverged (`isInDoubt`); and as a read
  */
 export async function catchUpHere(
   work: BackupWork,
@@ -96,7 +97,9 @@ export function isCopiedAsLog({ machine }: Partition): boolean {
   return machine?.snapshot === undefined;
 }
 
-/** @throws PARTITION_MOVED, UNKNOWN_PARTITION the replica does not have what is wanted any more */
+/**
+ * @throws PARTITION_MOVED, UNKNOWN_PARTITION the replica no longer has the requested range or index
+ */
 export async function holdHere(work: BackupWork, wanted: WantedCopy): Promise<HeldCopy> {
   const partition = partitionOf(work.api.replicas, wanted.partitionId);
   if (isCopiedAsLog(partition)) return holdEntries(work, partition, wanted);
@@ -127,7 +130,7 @@ export function holdLogAfter(
   return holdLog(api.replicas, partition, { fromIndex, owner });
 }
 
-function checkHas(api: Api, partition: Partition, { rangeVersion, index }: WantedCopy): void {
+function checkCanCopy(api: Api, partition: Partition, { rangeVersion, index }: WantedCopy): void {
   if (partition.stopped !== undefined) throw withoutEffect(partition.stopped);
   checkOpen(api);
   if (isDamaged(partition)) throw damageOf(partition);
@@ -146,7 +149,7 @@ async function holdState(
   // The backup of another node goes first.
   for (let attempt = 0; partition.snapshots.wait?.wait.isSettled === false; attempt++)
     await backOff(api.peers, limits, attempt);
-  checkHas(api, partition, wanted);
+  checkCanCopy(api, partition, wanted);
   const { index, term, data } = await waited<Snapshot>(limits, (wait) =>
     submitSnapshotWait(api.replicas, partition, { wait, index: earliestIndex(partition, wanted) }),
   );
@@ -227,7 +230,7 @@ async function holdEntries(
   // A snapshot from the leader has replaced the log but is not restored yet: wait for the state
   // machine.
   while (applying.lastApplied < raft.log.compactedIndex) await catchUpHere(work, wanted);
-  checkHas(api, partition, wanted);
+  checkCanCopy(api, partition, wanted);
   const { lastApplied: index } = applying;
   const { compactedIndex: baseIndex, compactedTerm: baseTerm } = raft.log;
   const term = must(termAt(raft.log, index), 'the log knows the term of an applied entry');

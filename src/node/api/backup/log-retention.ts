@@ -1,6 +1,7 @@
-// Holds this node's logs from where the continuous backup ends, so that any node can continue the
-// backup. A hold keeps entries from being compacted. The held entries have a bound. Beyond it, or
-// on a full disk, they are given up, and the backup continues with new snapshots after a gap.
+// Retains the log entries that the continuous backup has not shipped yet, so that any node can
+// continue the backup. A hold pins entries against compaction. The retained bytes are limited.
+// Beyond the limit, or on a full disk, the entries are released, and the backup continues with new
+// snapshots after a gap (a period to which it cannot be restored).
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { isRetired } from '../../../cluster/partition-map.ts';
@@ -19,7 +20,7 @@ import { holdLogAfter } from './local-copies.ts';
  * The most samples of the log's size (marks) for one hold. With fewer, the held bytes would be
  * overestimated.
  */
-const marksMax = 64;
+const samplesMax = 64;
 
 /** Holds the whole log of every partition that has no hold yet. */
 export function holdAll(api: Api, continuous: Continuous): void {
@@ -30,7 +31,7 @@ export function holdAll(api: Api, continuous: Continuous): void {
     // members may not have been applied yet.
     const isMember = hasReplica(partition) || api.node.tickCount === 0;
     if (!isMember || raft.log.lastIndex === 0 || isRetired(api.cluster.map, id)) continue;
-    const hold = { held: undefined, index: 0, marks: [markOf(partition)] };
+    const hold = { held: undefined, index: 0, marks: [sampleOf(partition)] };
     continuous.holds.set(partition, hold);
     moveHold(api, partition, hold, raft.log.compactedIndex);
   }
@@ -38,12 +39,12 @@ export function holdAll(api: Api, continuous: Continuous): void {
 
 export function reviewHolds(api: Api, continuous: Continuous): void {
   const { holds, logs, settings } = continuous;
-  const needless = new Map(logs?.needless.map(({ partitionId, index }) => [partitionId, index]));
+  const shippedIndexes = new Map(logs?.needless.map(({ partitionId, index }) => [partitionId, index]));
   const weights: { partition: Partition; hold: BackupHold; bytes: number }[] = [];
   holdAll(api, continuous);
   for (const [partition, hold] of holds) {
     const { id } = partition;
-    const index = needless.get(id);
+    const index = shippedIndexes.get(id);
     // The backup has got past the merge or removal of this partition.
     const isPassed = index === undefined && id < (logs?.nextPartitionId ?? 0);
     if (isRetired(api.cluster.map, id) ? isPassed : !hasReplica(partition)) {
@@ -81,20 +82,20 @@ function moveHold(api: Api, partition: Partition, hold: BackupHold, index: LogIn
   former?.release();
 }
 
-function markOf({ applying, retention }: Partition): BackupHold['marks'][number] {
+function sampleOf({ applying, retention }: Partition): BackupHold['marks'][number] {
   return { index: applying.lastApplied, bytes: retention.appliedBytes };
 }
 
 /** Notes the present size of the log, and estimates the size of its held entries. */
 function heldBytesOf(partition: Partition, { marks, index }: BackupHold): number {
-  const now = markOf(partition);
-  if (marks.length === marksMax) marks.pop();
+  const now = sampleOf(partition);
+  if (marks.length === samplesMax) marks.pop();
   if (now.index > (marks.at(-1)?.index ?? 0)) marks.push(now);
   while ((marks[1]?.index ?? Infinity) <= index) marks.shift();
   const [first = now] = marks;
   const bytes = now.bytes - first.bytes;
   // The size of entries from before this node's start is unknown, so they are assumed to be as
   // large as the later ones.
-  const unweighedCount = Math.max(0, first.index - index);
-  return Math.round(bytes * (1 + unweighedCount / Math.max(1, now.index - first.index)));
+  const unmeasuredCount = Math.max(0, first.index - index);
+  return Math.round(bytes * (1 + unmeasuredCount / Math.max(1, now.index - first.index)));
 }

@@ -1,4 +1,5 @@
-// How the memory of a continuous backup (`memory.ts`) is sent to peers, and kept in the metadata of
+// Encodes what nodes remember of a continuous backup (`memory.ts`): a summary, and the cuts
+// (recovery points) that are not uploaded yet. Both are sent to peers and stored in the metadata of
 // the log store. A cut names its map by version, because many cuts share one map. Earlier releases
 // ignore these keys of the metadata.
 
@@ -36,7 +37,7 @@ export interface PackedCut {
 
 /** Cuts are stored in pages, so that a new cut rewrites only the last page. */
 export const cutsPerPage = 32;
-const any = Number.MAX_SAFE_INTEGER;
+const unlimited = Number.MAX_SAFE_INTEGER;
 
 export const stampCodec: Codec<Stamp> = record<Stamp>({ term: whole, count: whole });
 
@@ -58,10 +59,10 @@ export const cutsCodec: Codec<readonly PackedCut[]> = list(
     mapVersion: whole,
     indexes: list(whole, partitionCountMax),
   }),
-  any,
+  unlimited,
 );
 
-export const mapsCodec: Codec<readonly PartitionMap[]> = list(mapCodec, any);
+export const mapsCodec: Codec<readonly PartitionMap[]> = list(mapCodec, unlimited);
 
 const stored = {
   summary: versioned(1, summaryCodec),

@@ -1,7 +1,9 @@
 // Keeps this node's copy of what the cluster remembers of its continuous backup: a summary, and the
-// cuts that are not in the backup's store yet. Only shippers add to this memory, so two copies are
-// merged by keeping the later summary and the cuts of both. The memory is not kept in a Raft log: a
-// write there would wake a partition, and earlier releases could not read the entry.
+// cuts (recovery points) that are not in the backup's store yet. Only the shipper (the node that
+// writes the backup) adds to this memory, and orders its changes by a stamp (term and counter). So
+// two copies are merged by keeping the later summary and the cuts of both. The memory is not kept
+// in a Raft log: a write there would wake a partition, and earlier releases could not read the
+// entry.
 
 import type { Cut, KeptCut, Stamp, Summary } from '../../../backup/memory.ts';
 import { assert } from '../../../base/assert.ts';
@@ -14,8 +16,9 @@ import type { Api } from '../state/context.ts';
 import { changedMeta, cutsPerPage } from './memory-format.ts';
 
 /**
- * Limits of the remembered cuts. Their weight is one for each index, and more for each entry of a
- * map. Beyond a limit the cuts are thinned: a day's outage leaves one cut every four seconds.
+ * Limits of the remembered cuts. Their weight estimates their size: each index counts 1, and each
+ * map entry `weightOfMapEntry`. Beyond a limit the cuts are thinned: a day's outage leaves one cut
+ * every four seconds.
  */
 export const memoryLimits = { cutsMax: 28_800, weightMax: 1_000_000 } as const;
 const weightOfMapEntry = 8;
@@ -60,21 +63,21 @@ export function mergeMemory(
   continuous: Continuous,
   heard: { readonly summary: StampedSummary; readonly cuts: readonly KeptCut[] },
 ): void {
-  const own = continuous.remembered;
-  const isLater = compareStamps(heard.summary.stamp, own.summary.stamp) > 0;
+  const local = continuous.remembered;
+  const isLater = compareStamps(heard.summary.stamp, local.summary.stamp) > 0;
   if (!isLater && heard.cuts.length === 0) return;
   // The sort is stable, so of two equal cuts this node's stays.
-  const cuts = [...own.cuts, ...heard.cuts]
+  const cuts = [...local.cuts, ...heard.cuts]
     .sort((a, b) => compareStamps(a.stamp, b.stamp))
     .filter((cut, at, all) => at === 0 || compareStamps((all[at - 1] ?? cut).stamp, cut.stamp) < 0);
-  remember(api, continuous, { summary: isLater ? heard.summary : own.summary, cuts });
+  remember(api, continuous, { summary: isLater ? heard.summary : local.summary, cuts });
 }
 
-function remember(api: Api, continuous: Continuous, given: Omit<Remembered, 'maps'>): void {
+function remember(api: Api, continuous: Continuous, next: Omit<Remembered, 'maps'>): void {
   const { remembered, written } = continuous;
-  const { summary } = given;
+  const { summary } = next;
   assert(compareStamps(summary.stamp, remembered.summary.stamp) >= 0, 'a summary never goes back');
-  const cuts = bounded(unstoredCuts(given));
+  const cuts = thinToLimits(unstoredCuts(next));
   continuous.remembered = withMaps({ summary, cuts }, remembered);
   // On a full disk, only the summary is written: the cuts would use up the log's reserve.
   continuous.written = isDiskFull(api.replicas)
@@ -113,11 +116,11 @@ export function mapsOf(cuts: readonly KeptCut[]): PartitionMap[] {
 }
 
 /** Thins the cuts evenly, and to well below the limits, because each thinning rewrites them all. */
-function bounded(cuts: readonly KeptCut[]): readonly KeptCut[] {
+function thinToLimits(cuts: readonly KeptCut[]): readonly KeptCut[] {
   if (loadOf(cuts) <= 1) return cuts;
   let thinned = cuts;
   for (let spacingMs = 2_000; loadOf(thinned) > 0.75 && thinned.length > 2; spacingMs *= 2)
-    thinned = spaced(thinned, spacingMs);
+    thinned = thinToSpacing(thinned, spacingMs);
   return thinned;
 }
 
@@ -133,7 +136,7 @@ function loadOf(cuts: readonly KeptCut[]): number {
  * Leaves out each cut without which its neighbours are at most `spacingMs` apart, give or take the
  * time that a cut takes. The first and the last stay.
  */
-function spaced(cuts: readonly KeptCut[], spacingMs: number): KeptCut[] {
+function thinToSpacing(cuts: readonly KeptCut[], spacingMs: number): KeptCut[] {
   let keptMs = 0;
   return cuts.filter((cut, at) => {
     const next = cuts[at + 1];

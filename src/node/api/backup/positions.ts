@@ -1,6 +1,7 @@
-// Asks all nodes where the logs of their replicas stand, in one call to each. No Raft core gets a
-// message, so no partition wakes. A leader's answer counts once a quorum of its voters has named
-// the same term, as with a read index (Raft dissertation, section 6.4).
+// Collects the log positions of all partition leaders for a consistent cut (`cut.ts`), with one
+// call to each node. No Raft core gets a message, so no partition wakes. A leader's answer counts
+// once a quorum of its voters has named the same term, as with a read index (Raft dissertation,
+// section 6.4).
 
 import { list, optional, record, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -53,12 +54,12 @@ export function findLeads(
   const { control, peers, settings } = work.api;
   // Not with the caller's signal: the call that ends a pause must be sent in any case.
   const limits = roundTripLimits({ control, limits: stepLimits({ ...work, signal: undefined }) });
-  const heard = new Map(ids.map((id): [PartitionId, Position[]] => [id, []]));
+  const positionsByPartition = new Map(ids.map((id): [PartitionId, Position[]] => [id, []]));
   const leads = new Map<PartitionId, Lead>();
   const { promise, resolve, reject } = Promise.withResolvers<Leads>();
-  const take = (positions: readonly Position[]): void => {
+  const addPositions = (positions: readonly Position[]): void => {
     for (const position of positions) {
-      const known = heard.get(position.partitionId);
+      const known = positionsByPartition.get(position.partitionId);
       if (known === undefined || leads.has(position.partitionId)) continue;
       known.push(position);
       const lead = known.find((each) => each.lead && isConfirmed(each.lead, known))?.lead;
@@ -68,7 +69,7 @@ export function findLeads(
   };
   const calls = [...connectedIds(peers), settings.nodeId].map((nodeId) =>
     callPeer(peers, nodeId, { topic: positionsTopic, request: pauseMs, limits }).then(
-      take,
+      addPositions,
       (error: unknown) => {
         // A node that does not answer confirms nothing.
         if (!isKommanderError(error)) throw error;
@@ -132,8 +133,8 @@ function leadOf(api: Api, partition: Partition): Lead | undefined {
   const { commitIndex, lastIndex } = raft.log;
   const { voters, votersOutgoing } = raft.confState;
   const version = committedVersion(api, partition);
-  const place = { term: raft.currentTerm, commitIndex, lastIndex };
-  return { ...place, version, voters, votersOutgoing };
+  const logPosition = { term: raft.currentTerm, commitIndex, lastIndex };
+  return { ...logPosition, version, voters, votersOutgoing };
 }
 
 function committedVersion({ cluster, replicas }: Api, partition: Partition): number | undefined {

@@ -1,6 +1,6 @@
-// Copies the partitions of which the node that makes a backup has no usable replica. A peer, as a
-// rule the leader, holds a copy for that node, and sends the copy piece by piece. Every call may be
-// repeated. A hold that is not renewed ends by itself.
+// Fetches partition copies from peers, when the node that takes a backup has no usable replica. A
+// peer, usually the leader, pins ("holds") a copy for that node and sends it in chunks ("pieces").
+// Every call is safe to retry. A hold is a lease: it expires unless it is renewed.
 
 import { must } from '../../../base/assert.ts';
 import {
@@ -104,7 +104,7 @@ export function versionOn(
 /** @returns the function that ends the hold */
 function keepRenewing(api: Api, peer: NodeId, request: HoldName): () => void {
   const { clock, electionMs } = api.settings;
-  const tell = (topic: Topic<HoldName, void>): void => {
+  const notifyPeer = (topic: Topic<HoldName, void>): void => {
     const limits = limitsOf(api, {});
     callPeer(api.peers, peer, { topic, request, limits }).catch((error: unknown) => {
       api.observe({ level: 'debug', name: 'backup-call-failed', fields: { peer, error } });
@@ -113,13 +113,13 @@ function keepRenewing(api: Api, peer: NodeId, request: HoldName): () => void {
   const pauseMs = renewalElections * electionMs;
   const renew = (): void => {
     if (api.node.state !== 'running') return;
-    tell(renewTopic);
+    notifyPeer(renewTopic);
     timer = clock.setTimer(pauseMs, renew);
   };
   let timer = clock.setTimer(pauseMs, renew);
   return () => {
     timer.cancel();
-    tell(freeTopic);
+    notifyPeer(freeTopic);
   };
 }
 
@@ -150,7 +150,7 @@ function ask<Request, Response>(
 }
 
 const holdName = { partitionId: whole, holdId: whole };
-const place = { index: whole, term: whole, timestamp: whole };
+const positionFields = { index: whole, term: whole, timestamp: whole };
 const parts = list(record<SnapshotPart>({ name: text, byteLength: whole }), 64);
 
 const catchUpTopic: Topic<VersionedRange, CaughtUp, Api> = {
@@ -182,8 +182,8 @@ const holdTopic: Topic<HoldName & WantedCopy, CopyFacts | undefined, Api> = {
   }),
   response: optional(
     variant<CopyFacts>({
-      state: { ...place, machineIndex: whole, parts },
-      log: { ...place, baseIndex: whole, baseTerm: whole },
+      state: { ...positionFields, machineIndex: whole, parts },
+      log: { ...positionFields, baseIndex: whole, baseTerm: whole },
     }),
   ),
   answer(api, request, from) {

@@ -1,6 +1,6 @@
 // The versions of services in a continuous backup: tells the shipper which versions the partitions
-// have, and adds to the status of an upgrade which versions the cuts need
-// (`src/backup/versions.ts`).
+// have, and adds to the status of an upgrade which versions the backup's recovery points (cuts)
+// need (`src/backup/versions.ts`).
 
 import type { ServiceVersion } from '../../../backup/origin.ts';
 import { machineField } from '../../../cluster/partition-map.ts';
@@ -14,16 +14,16 @@ export async function serviceVersions(
   { replicas, cluster: { map } }: Api,
   signal: AbortSignal,
 ): Promise<Map<PartitionId, ServiceVersion>> {
-  const typed = [...replicas.partitions.values()].filter(
+  const servicePartitions = [...replicas.partitions.values()].filter(
     ({ id, versioning }) => versioning !== undefined && map.entries.has(id),
   );
-  const remoteIds = new Set(typed.filter((each) => !hasReplica(each)).map(({ id }) => id));
-  const found = remoteIds.size > 0 ? await survey(replicas, [...remoteIds], { signal }) : undefined;
+  const remoteIds = new Set(servicePartitions.filter((each) => !hasReplica(each)).map(({ id }) => id));
+  const memberVersions = remoteIds.size > 0 ? await survey(replicas, [...remoteIds], { signal }) : undefined;
   const versions = new Map<PartitionId, ServiceVersion>();
-  for (const partition of typed) {
+  for (const partition of servicePartitions) {
     const { id, versioning } = partition;
     const { version = 0 } =
-      (found && remoteIds.has(id) ? planSwitch(found, id) : versioning?.facts) ?? {};
+      (memberVersions && remoteIds.has(id) ? planSwitch(memberVersions, id) : versioning?.facts) ?? {};
     const machine = machineField(map, id).machine ?? machineNameOf(replicas, partition);
     if (version > 0) versions.set(id, { machine, version });
   }

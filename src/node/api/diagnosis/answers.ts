@@ -1,5 +1,5 @@
 // Explains one partition, whether or not something is wrong: who leads it, what its writes wait
-// for, and what keeps its log.
+// for, and what prevents the compaction of its log.
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText, entriesText, listed } from '../../../base/wording.ts';

@@ -1,5 +1,5 @@
-// Logs and counts the bugs that a typed machine's `apply` has shown, and remembers the last one of
-// each partition.
+// Logs and counts the bugs (unexpected errors) in a typed state machine's `apply`, and remembers
+// the last one of each partition.
 
 import type { ApplyBug } from '../../../services/instance.ts';
 import { observeMassEvent } from '../../replica/index.ts';
@@ -7,7 +7,7 @@ import { messageText, nowMs } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 
 /**
- * Every command may meet the same bug. So in one period, a partition logs at most `messagesMax`
+ * Every command may hit the same bug. So in one period, a partition logs at most `messagesMax`
  * different bugs, each once.
  */
 export const bugLogLimits = { periodMs: 10_000, messagesMax: 8 } as const;

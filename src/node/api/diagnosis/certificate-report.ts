@@ -1,6 +1,6 @@
-// The facts about the certificates of a node's two ports. A node cannot know whom its peers trust,
-// so each node fetches the certificates that its peers would show next, and judges them by its own
-// files.
+// Collects, for diagnosis, the state of the TLS certificates of a node's peer port and HTTP port. A
+// node cannot know whom its peers trust, so each node fetches the certificates that its peers would
+// present next, and validates them against its own files.
 
 import { choice, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
 import { memberCountMax } from '../../../base/node-limits.ts';
@@ -24,7 +24,7 @@ import type { CertificateReport } from './facts.ts';
 const pause = { msMin: 2_000, msPerPeer: 200 } as const;
 const problemsMax = 16;
 
-const end = optional(
+const expiryCodec = optional(
   record<CertificateEnd>({
     role: choice(['own', 'intermediate', 'authority']),
     subject: text,
@@ -34,7 +34,7 @@ const end = optional(
 );
 const problem = record<CertificateProblem>({ kind: choice(certificateFaults), text });
 const state = optional(
-  record<CertificateState>({ end, othersEnd: end, problems: list(problem, problemsMax) }),
+  record<CertificateState>({ end: expiryCodec, othersEnd: expiryCodec, problems: list(problem, problemsMax) }),
 );
 
 export const certificatesTopic: Topic<void, CertificateReport, Api> = {
@@ -60,10 +60,10 @@ export const chainTopic: Topic<void, string | undefined, Api> = {
 
 export function certificateReport(api: Api): CertificateReport {
   const { http, verdicts } = api.certificates;
-  const own = api.peers.transport._certificates?.()?.state();
+  const localCertificates = api.peers.transport._certificates?.()?.state();
   const peerEnds = [...verdicts.values()].map((verdict) => verdict.end);
   return {
-    nodes: own && { ...own, othersEnd: firstEnd([own.othersEnd, ...peerEnds]) },
+    nodes: localCertificates && { ...localCertificates, othersEnd: firstEnd([localCertificates.othersEnd, ...peerEnds]) },
     http,
     refusals: [...verdicts].flatMap(([peer, { problem }]) => (problem ? { peer, problem } : [])),
   };
@@ -77,12 +77,12 @@ export function noteHttpCertificates({ certificates }: Api, http: CertificateSta
 /** Called once per election timeout. */
 export function watchPeerCertificates(api: Api): void {
   if (nowMs(api) < api.certificates.dueMs) return;
-  const own = api.peers.transport._certificates?.();
-  if (own !== undefined) void judgePeers(api, own);
+  const localCertificates = api.peers.transport._certificates?.();
+  if (localCertificates !== undefined) void validatePeers(api, localCertificates);
 }
 
 /** Rejects only on a bug. */
-async function judgePeers(api: Api, own: PeerCertificates): Promise<void> {
+async function validatePeers(api: Api, localCertificates: PeerCertificates): Promise<void> {
   const { certificates } = api;
   const peers = otherMembers(api.peers);
   const verdicts = new Map<NodeId, CertificateVerdict>();
@@ -92,7 +92,7 @@ async function judgePeers(api: Api, own: PeerCertificates): Promise<void> {
       const chain = await tryInquire(api.peers, peer, { topic: chainTopic, request: undefined });
       // A peer without a connection is skipped: the failed attempts to connect tell what is wrong.
       if (chain === undefined) return;
-      const verdict = own.judgePeer(peer, chain);
+      const verdict = localCertificates.judgePeer(peer, chain);
       verdicts.set(peer, verdict);
       const message = verdict.problem?.text;
       if (message !== undefined && message !== certificates.verdicts.get(peer)?.problem?.text)

@@ -26,7 +26,7 @@ const callerStep =
   'Put the CA or pin back until that node or client has a new certificate, and has connected with it.';
 const onPurpose = 'If all clients are ready for the change, this ends by itself after a day.';
 
-const steps: Readonly<Record<Port, Record<CertificateProblem['kind'], string>>> = {
+const nextSteps: Readonly<Record<Port, Record<CertificateProblem['kind'], string>>> = {
   nodes: {
     unread: unreadStep,
     untrusted:
@@ -75,10 +75,10 @@ function expiryFindings(report: NodeReport, known: CertificateReport | undefined
   return ends.flatMap(({ end, ...use }, at) => {
     // Both ports may have the same files, and one CA may sign for this node and for others.
     // Each certificate is reported once.
-    const isRepeated = ends.slice(0, at).some((earlier) => isSameEnd(earlier.end, end));
+    const isRepeated = ends.slice(0, at).some((earlier) => isSameExpiry(earlier.end, end));
     if (end === undefined || isRepeated) return [];
     const isNear = end.endsAtMs - report.wallMs <= thresholds.certificateRestMs;
-    return isNear ? endFinding(report, { ...use, end }) : [];
+    return isNear ? expiryFinding(report, { ...use, end }) : [];
   });
 }
 
@@ -94,11 +94,11 @@ function problemFindings(certificates: ReadonlyMap<NodeId, CertificateReport>): 
   return [...nodeIds].flatMap((nodeId) => {
     const { nodes, http } = certificates.get(nodeId) ?? {};
     const refused = refusals.flatMap(({ peer, problem }) => (peer === nodeId ? problem : []));
-    const own = nodes?.problems ?? [];
-    const ofHttp = http?.problems.filter(({ text }) => !own.some((each) => each.text === text));
+    const peerPortProblems = nodes?.problems ?? [];
+    const httpProblems = http?.problems.filter(({ text }) => !peerPortProblems.some((each) => each.text === text));
     return [
-      ...unusableFinding(nodeId, 'nodes', [...own, ...refused]),
-      ...unusableFinding(nodeId, 'http', ofHttp ?? []),
+      ...unusableFinding(nodeId, 'nodes', [...peerPortProblems, ...refused]),
+      ...unusableFinding(nodeId, 'http', httpProblems ?? []),
     ];
   });
 }
@@ -114,7 +114,7 @@ function unusableFinding(
   const summary = kinds.every((kind) => kind === 'unread')
     ? `the certificate files of ${owner} cannot be used, so it would not start again`
     : `new connections with ${owner} will fail because of certificates; the open ones still work`;
-  const advice = kinds.map((kind) => steps[port][kind]);
+  const advice = kinds.map((kind) => nextSteps[port][kind]);
   if (port === 'nodes') advice.push('Restart no node until this finding is gone.');
   return [
     {
@@ -128,11 +128,11 @@ function unusableFinding(
   ];
 }
 
-function isSameEnd(a: CertificateEnd | undefined, b: CertificateEnd | undefined): boolean {
+function isSameExpiry(a: CertificateEnd | undefined, b: CertificateEnd | undefined): boolean {
   return a?.endsAtMs === b?.endsAtMs && a?.subject === b?.subject && a?.file === b?.file;
 }
 
-function endFinding(
+function expiryFinding(
   { nodeId, wallMs }: NodeReport,
   { port, end, isOwn }: { port: Port; end: CertificateEnd; isOwn: boolean },
 ): Finding {

@@ -1,6 +1,6 @@
-// The rules for nodes that have no contact: why, and which side is at fault. The reason of the last
-// attempt to connect tells the causes apart. If the asked node fails with all its peers in the same
-// way, the fault is taken to be its own.
+// Diagnosis rules for nodes that cannot reach each other: why, and which side is at fault. The
+// reason of the last attempt to connect tells the causes apart. If the asked node fails with all
+// its peers in the same way, the fault is assumed to be its own.
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText, emptiedFinding, few, listed } from '../../../base/wording.ts';
@@ -14,7 +14,7 @@ import { isExpired } from './node-rules.ts';
  * What tells the causes apart: our own codes (`error-catalogue.ts` and `connection-faults.ts`), and
  * the texts of the system and of OpenSSL. The first pattern that fits counts.
  */
-const signs = [
+const failurePatterns = [
   [/^NOT_AUTHENTICATED/, 'wrong-secret'],
   [
     /^(WRONG_CLUSTER|WRONG_NODE|PROTOCOL_VERSION)|NOT_A_NODE|wrong version number|Protocol error/,
@@ -30,7 +30,7 @@ const signs = [
 ] as const;
 
 type ContactCause =
-  | (typeof signs)[number][1]
+  | (typeof failurePatterns)[number][1]
   | 'directory-emptied'
   | 'directory-refused'
   | 'node-unreachable';
@@ -62,16 +62,16 @@ export function contactFindings(facts: Facts): Finding[] {
   const odd = oddOneFinding(facts.own, complaints);
   if (odd !== undefined) return [odd];
   const findings = busy.map(busyFinding);
-  const cuts: Complaint[] = [];
-  for (const [peer, about] of Map.groupBy(complaints, ({ peer }) => peer)) {
-    const { cause } = about.reduce((one, other) => (rank(other) < rank(one) ? other : one));
+  const brokenLinks: Complaint[] = [];
+  for (const [peer, peerComplaints] of Map.groupBy(complaints, ({ peer }) => peer)) {
+    const { cause } = peerComplaints.reduce((one, other) => (rank(other) < rank(one) ? other : one));
     const isSilence = cause === 'node-down' || cause === 'node-unreachable';
-    if (isSilence && isHeard(facts, peer)) cuts.push(...about.filter(({ isLasting }) => isLasting));
+    if (isSilence && isHeard(facts, peer)) brokenLinks.push(...peerComplaints.filter(({ isLasting }) => isLasting));
     else if (!isSilence && isMutual(cause))
-      findings.push(refusalFinding(facts.own, { peer, cause }, about));
-    else findings.push(peerFinding(peer, cause, about));
+      findings.push(refusalFinding(facts.own, { peer, cause }, peerComplaints));
+    else findings.push(peerFinding(peer, cause, peerComplaints));
   }
-  return cuts.length === 0 ? findings : [...findings, cutFinding(cuts)];
+  return brokenLinks.length === 0 ? findings : [...findings, brokenLinkFinding(brokenLinks)];
 }
 
 /** The leader is named, and not its followers: they have answered it, and their disks are quick. */
@@ -123,7 +123,7 @@ function complaintsOf({ nodeId: from, connections, electionMs }: NodeReport): Co
 function causeOf({ failure = '', directory }: ConnectionReport): ContactCause {
   // A node with another directory closes its port once it knows that it is refused.
   if (directory === 'other') return 'directory-refused';
-  const sign = signs.find(([pattern]) => pattern.test(failure))?.[1];
+  const sign = failurePatterns.find(([pattern]) => pattern.test(failure))?.[1];
   return sign ?? (directory === 'empty' ? 'directory-emptied' : 'node-unreachable');
 }
 
@@ -133,8 +133,8 @@ function reasonOf(connection: ConnectionReport, cause: ContactCause): string {
     return 'it showed a directory that the cluster does not know it with';
   if (endpoint === undefined) return 'its address is not known';
   // The rest of the message repeats the reason in the words of the other side, and gives advice.
-  const said = cause === 'wrong-secret' ? failure?.replace(/(?<=shared secret): .*/, '') : failure;
-  const reason = said ?? (isConnected ? 'the connection is open but silent' : 'not connected');
+  const failureText = cause === 'wrong-secret' ? failure?.replace(/(?<=shared secret): .*/, '') : failure;
+  const reason = failureText ?? (isConnected ? 'the connection is open but silent' : 'not connected');
   return reason.includes(endpoint) ? reason : `${reason} (${endpoint})`;
 }
 
@@ -158,7 +158,7 @@ function isHeard({ reports }: Facts, nodeId: NodeId): boolean {
 }
 
 /** What is said of a node, for the causes that look the same from both sides. */
-const mutual = {
+const mutualCauses = {
   'wrong-secret': {
     text: 'does not have the same secret as',
     nextStep:
@@ -186,8 +186,8 @@ const mutual = {
   },
 } as const;
 
-function isMutual(cause: ContactCause): cause is keyof typeof mutual {
-  return cause in mutual;
+function isMutual(cause: ContactCause): cause is keyof typeof mutualCauses {
+  return cause in mutualCauses;
 }
 
 /** Blames the asked node if it has the same complaint about all its peers, and has two or more. */
@@ -197,14 +197,14 @@ function oddOneFinding(own: NodeReport, complaints: readonly Complaint[]): Findi
   const alike = complaints.filter((each) => each.from === nodeId && each.cause === cause);
   if (cause === undefined || !isMutual(cause) || alike.length < Math.max(2, connections.length))
     return undefined;
-  const { text, nextStep } = mutual[cause];
+  const { text, nextStep } = mutualCauses[cause];
   const doubt = cause === 'node-unreachable' ? ', unless their hosts are all down' : '';
   const summary = `node ${nodeId} ${text} ${listed(alike.map(({ peer }) => peer))}${doubt}`;
   return { cause, severity: 'critical', nodeId, summary, evidence: evidenceOf(alike), nextStep };
 }
 
-function peerFinding(nodeId: NodeId, cause: ContactCause, about: readonly Complaint[]): Finding {
-  const evidence = evidenceOf(about);
+function peerFinding(nodeId: NodeId, cause: ContactCause, peerComplaints: readonly Complaint[]): Finding {
+  const evidence = evidenceOf(peerComplaints);
   const finding = { cause, severity: 'critical', nodeId, evidence } as const;
   const ifGone = `If its host is gone permanently and a quorum is left: \`kommander members remove ${nodeId}\`.`;
   switch (cause) {
@@ -231,24 +231,24 @@ function peerFinding(nodeId: NodeId, cause: ContactCause, about: readonly Compla
 
 function refusalFinding(
   own: NodeReport,
-  { peer, cause }: { readonly peer: NodeId; readonly cause: keyof typeof mutual },
-  about: readonly Complaint[],
+  { peer, cause }: { readonly peer: NodeId; readonly cause: keyof typeof mutualCauses },
+  peerComplaints: readonly Complaint[],
 ): Finding {
-  const { text, nextStep } = mutual[cause];
-  const others = listed(about.flatMap((each) => (each.cause === cause ? each.from : [])));
+  const { text, nextStep } = mutualCauses[cause];
+  const others = listed(peerComplaints.flatMap((each) => (each.cause === cause ? each.from : [])));
   const summary = `node ${peer} ${text} ${others}`;
   // Without a third node that is in contact, nothing tells which of the two is at fault.
   const blame = own.connections.some(({ silentMs }) => silentMs === 0) ? { nodeId: peer } : {};
-  return { cause, severity: 'critical', ...blame, summary, evidence: evidenceOf(about), nextStep };
+  return { cause, severity: 'critical', ...blame, summary, evidence: evidenceOf(peerComplaints), nextStep };
 }
 
-function cutFinding(cuts: readonly Complaint[]): Finding {
-  const pairs = new Set(cuts.map(({ from, peer }) => [from, peer].sort().join('–')));
+function brokenLinkFinding(brokenLinks: readonly Complaint[]): Finding {
+  const pairs = new Set(brokenLinks.map(({ from, peer }) => [from, peer].sort().join('–')));
   return {
     cause: 'link-cut',
     severity: 'warning',
     summary: `nodes that run do not reach each other: ${listed([...pairs])}`,
-    evidence: evidenceOf(cuts),
+    evidence: evidenceOf(brokenLinks),
     nextStep:
       'Check routes and firewalls in both directions, and the addresses in `kommander members`.',
   };

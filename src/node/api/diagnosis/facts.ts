@@ -1,5 +1,5 @@
-// What the rules get to see, and the conclusions that several of them draw. The rules are pure
-// functions of these facts.
+// The input of the diagnosis rules (`*-rules.ts`), and helpers that several of them share. The
+// rules are pure functions of these facts.
 
 import { thresholds } from '../../../base/thresholds.ts';
 import type { PartitionMap } from '../../../cluster/partition-map.ts';
@@ -33,7 +33,7 @@ export interface StoreReport {
   readonly failure: string | undefined;
 }
 
-/** What one replica of a service tells of its consumers and timers, as of an entry. */
+/** What one replica of a service reports about its consumers and timers, as of an entry. */
 export interface ServiceReport extends Troubles {
   readonly partitionId: PartitionId;
   readonly index: LogIndex;
@@ -54,7 +54,7 @@ export interface IncidentReport extends SlowStatement {
   readonly elapsedMs: number;
   readonly heldMs: number;
   readonly isRunning: boolean;
-  /** The bug, or why a slow query cannot move to a reader. */
+  /** The bug, or why a slow query cannot move to a reader (a child process). */
   readonly error: string | undefined;
 }
 
@@ -75,7 +75,7 @@ export interface Facts {
   readonly absences: ReadonlyMap<NodeId, Absence>;
   /**
    * The partitions that were asked about, each with the reports of its replicas. Followers that are
-   * well may be missing.
+   * healthy may be missing.
    */
   readonly partitions: ReadonlyMap<PartitionId, readonly ReplicaReport[]>;
   readonly stores?: ReadonlyMap<NodeId, readonly StoreReport[]>;
@@ -86,7 +86,7 @@ export interface Facts {
   readonly stateSizes?: ReadonlyMap<PartitionId, number>;
   /** The typed machines of these partitions, if the peers were asked. */
   readonly versions?: readonly MachineVersions[];
-  /** The peers whose event loop an announced migration holds, each with its `busyText`. */
+  /** The peers whose event loop an announced migration blocks, each with its `busyText`. */
   readonly busy?: ReadonlyMap<NodeId, string>;
   readonly backup?: BackupFacts | undefined;
   readonly services?: readonly ServiceReport[];

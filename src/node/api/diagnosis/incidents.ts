@@ -14,10 +14,10 @@ import { unmovableTexts } from './incident-rules.ts';
 
 export const incidentLimits = {
   /**
-   * Every call may be slow, or meet the same bug. So each name is logged at most once in this time.
+   * Every call may be slow, or hit the same bug. So each name is logged at most once in this time.
    */
   periodMs: 10_000,
-  /** The names that are remembered. The one that was reported longest ago makes room. */
+  /** The most names that are remembered. The least recently reported one is evicted. */
   namesMax: 64,
 } as const;
 
@@ -31,23 +31,23 @@ export function noteIncident(api: Api, incident: Incident): void {
   const before = incidents.get(key);
   const isRunning = kind !== 'query-bug' && incident.isRunning === true;
   const count = (before?.count ?? 0) + Number(!isRunning);
-  const isLogged = before === undefined || atMs - before.loggedAtMs >= incidentLimits.periodMs;
-  const loggedAtMs = isLogged ? atMs : before.loggedAtMs;
+  const shouldLog = before === undefined || atMs - before.loggedAtMs >= incidentLimits.periodMs;
+  const loggedAtMs = shouldLog ? atMs : before.loggedAtMs;
   incidents.delete(key);
   if (incidents.size >= incidentLimits.namesMax)
     incidents.delete(incidents.keys().next().value as string);
   incidents.set(key, { machine, last: incident, count, atMs, loggedAtMs });
-  if (!isLogged) return;
+  if (!shouldLog) return;
   const { observe } = api.replicas;
-  const place = { machine, partitionId, count: Math.max(1, count) };
+  const commonFields = { machine, partitionId, count: Math.max(1, count) };
   if (kind === 'query-bug') {
     const { error } = incident;
-    const fields = { query: name, ...place, error, stack: error.stack };
+    const fields = { query: name, ...commonFields, error, stack: error.stack };
     return observe({ level: 'error', name: 'query-bug', fields });
   }
   const { elapsedMs, heldMs, statement, plan, unmovable } = incident;
   const fields = {
-    ...place,
+    ...commonFields,
     elapsedMs: Math.round(elapsedMs),
     heldMs: Math.round(heldMs),
     ...(isRunning && { isRunning }),
@@ -90,12 +90,12 @@ export function incidentReports(api: Api): IncidentReport[] {
 
 /** The message, and the place in the application's code: a package is seldom at fault. */
 function errorText({ name, message, stack = '' }: Error): string {
-  const places = Array.from(stack.matchAll(/^ +at (.+)$/gm), ([, each = '']) => each);
+  const frames = Array.from(stack.matchAll(/^ +at (.+)$/gm), ([, each = '']) => each);
   const isOwn = (each: string): boolean =>
     /:\d+:\d+/.test(each) && !/node_modules|\bnode:/.test(each);
-  const place = places.find(isOwn) ?? places[0];
+  const frame = frames.find(isOwn) ?? frames[0];
   const what = messageText(`${name}: ${message}`);
-  return place === undefined ? what : `${what}, at ${messageText(place)}`;
+  return frame === undefined ? what : `${what}, at ${messageText(frame)}`;
 }
 
 /** A node of an earlier release refuses this call, so none of its incidents become findings. */

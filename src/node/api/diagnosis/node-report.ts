@@ -70,7 +70,7 @@ function recentSyncMs(api: Api): number | undefined {
 
 /**
  * For how long the present disk write has been running, without the time for which the event loop
- * stood still.
+ * was blocked.
  */
 function busyMs(api: Api): number {
   const { busySinceMs = Number.POSITIVE_INFINITY } = api.replicas.writer;

@@ -1,5 +1,5 @@
-// The rules for partitions. Each rule gives the symptoms of one partition. Symptoms with the same
-// cause and node become one finding, with the evidence of the first few.
+// Diagnosis rules for partitions. Each rule gives the symptoms of one partition. Symptoms with the
+// same cause and node become one finding, with the evidence of the first few.
 
 import { durationText, entriesText, listed } from '../../../base/wording.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -40,21 +40,21 @@ const causesOfIsolation: readonly FindingCause[] = [
 ];
 const causesOfDelay: readonly FindingCause[] = ['disk-slow', 'event-loop-blocked'];
 
-/** @param roots what was found on the nodes, in the order of the causes */
+/** @param roots the root causes that were found on the nodes, in the order of the causes */
 export function partitionFindings(facts: Facts, roots: readonly Finding[]): Finding[] {
   const faults = new Map<NodeId, FindingCause>();
-  const harmful = [...causesOfLoss, ...causesOfIsolation, ...causesOfDelay];
+  const faultCauses = [...causesOfLoss, ...causesOfIsolation, ...causesOfDelay];
   for (const { nodeId, cause } of roots.toReversed())
-    if (nodeId !== undefined && harmful.includes(cause)) faults.set(nodeId, cause);
-  const known = { ...facts, faults };
-  const suspects = [...facts.partitions].filter(([, replicas]) => !isPlainlyWell(replicas));
+    if (nodeId !== undefined && faultCauses.includes(cause)) faults.set(nodeId, cause);
+  const context = { ...facts, faults };
+  const suspects = [...facts.partitions].filter(([, replicas]) => !isObviouslyHealthy(replicas));
   const symptoms = suspects.flatMap(([partitionId, replicas]) => [
     ...(replicas.length === 0
-      ? unreportedSymptoms(known, partitionId)
-      : leaderlessSymptoms(known, replicas)),
+      ? unreportedSymptoms(context, partitionId)
+      : leaderlessSymptoms(context, replicas)),
     ...replicas.flatMap((replica) =>
       [stoppedSymptom, slowApplySymptom, uncommittedSymptom, laggingSymptoms].flatMap((rule) =>
-        rule(known, replica),
+        rule(context, replica),
       ),
     ),
     ...longLogSymptoms(replicas),
@@ -63,9 +63,10 @@ export function partitionFindings(facts: Facts, roots: readonly Finding[]): Find
 }
 
 /**
- * Spares the rules for the thousands of partitions of which only a sleeping leader has reported.
+ * A fast path that skips the rules for the thousands of partitions of which only a sleeping leader
+ * has reported.
  */
-function isPlainlyWell([only, other]: readonly ReplicaReport[]): boolean {
+function isObviouslyHealthy([only, other]: readonly ReplicaReport[]): boolean {
   if (only === undefined || other !== undefined || only.leader !== only.nodeId) return false;
   return only.isAsleep && only.applyDelayMs === 0 && !only.log.isLong;
 }
@@ -103,34 +104,34 @@ function hasFault(
 /**
  * Whether the asked node has no contact with `nodeId`, and a finding on one of the two says why.
  */
-function isHidden(known: FactsAndFaults, nodeId: NodeId): boolean {
-  const { own } = known;
+function isIsolated(context: FactsAndFaults, nodeId: NodeId): boolean {
+  const { own } = context;
   if (!own.connections.some(({ peer, silentMs }) => peer === nodeId && silentMs > 0)) return false;
   return (
-    hasFault(known, nodeId, causesOfIsolation) || hasFault(known, own.nodeId, causesOfIsolation)
+    hasFault(context, nodeId, causesOfIsolation) || hasFault(context, own.nodeId, causesOfIsolation)
   );
 }
 
-function leaderlessSymptoms(known: FactsAndFaults, replicas: readonly ReplicaReport[]): Symptom[] {
+function leaderlessSymptoms(context: FactsAndFaults, replicas: readonly ReplicaReport[]): Symptom[] {
   const best = bestReplica(replicas);
   if (best === undefined || best.leader === best.nodeId) return [];
   const leader = leaderAmong(replicas);
-  if (leader !== undefined && !hasFault(known, leader, ['node-down'])) return [];
+  if (leader !== undefined && !hasFault(context, leader, ['node-down'])) return [];
   const { partitionId } = best;
   const voters = votersOf(best);
   const running = replicas.filter((each) => each.stopped === undefined);
   const isStopped = (id: NodeId): boolean =>
     replicas.some((each) => each.nodeId === id && each.stopped !== undefined);
-  const lost = voters.filter((id) => hasFault(known, id, causesOfLoss) || isStopped(id));
-  const away = voters.filter((id) => lost.includes(id) || isHidden(known, id));
+  const lostVoters = voters.filter((id) => hasFault(context, id, causesOfLoss) || isStopped(id));
+  const unavailableVoters = voters.filter((id) => lostVoters.includes(id) || isIsolated(context, id));
   const evidence = (): string =>
-    `a majority of ${listed(voters)} is needed; missing: ${withFaults(known, away)}`;
-  if (blocksQuorum(best, lost)) return [{ ...quorumLost, partitionId, evidence }];
-  if (blocksQuorum(best, away)) return [{ ...quorumUnreachable(known), partitionId, evidence }];
+    `a majority of ${listed(voters)} is needed; missing: ${withFaults(context, unavailableVoters)}`;
+  if (blocksQuorum(best, lostVoters)) return [{ ...quorumLost, partitionId, evidence }];
+  if (blocksQuorum(best, unavailableVoters)) return [{ ...quorumUnreachable(context), partitionId, evidence }];
   const forMs = Math.min(...running.map(({ leaderlessMs }) => leaderlessMs));
-  if (running.length === 0 || !isLasting(known, forMs)) return [];
+  if (running.length === 0 || !isLasting(context, forMs)) return [];
   const stateOf = ({ nodeId, role, term }: ReplicaReport): string =>
-    `${withFaults(known, [nodeId])} is ${role} in term ${term}`;
+    `${withFaults(context, [nodeId])} is ${role} in term ${term}`;
   return [
     {
       cause: 'no-leader',
@@ -171,15 +172,15 @@ function quorumUnreachable({ own }: FactsAndFaults): Omit<Symptom, 'partitionId'
 }
 
 /** The symptom of a partition that nobody has reported, so that only absent nodes can have it. */
-function unreportedSymptoms(known: FactsAndFaults, partitionId: PartitionId): Symptom[] {
-  const absent = [...known.absences.keys()];
-  const isAway = (id: NodeId): boolean => hasFault(known, id, causesOfLoss) || isHidden(known, id);
-  const isNew = known.own.rangeChanges.some(({ targetId }) => targetId === partitionId);
-  if (absent.length === 0 || !absent.every(isAway) || isNew) return [];
+function unreportedSymptoms(context: FactsAndFaults, partitionId: PartitionId): Symptom[] {
+  const absent = [...context.absences.keys()];
+  const isUnavailable = (id: NodeId): boolean => hasFault(context, id, causesOfLoss) || isIsolated(context, id);
+  const isNew = context.own.rangeChanges.some(({ targetId }) => targetId === partitionId);
+  if (absent.length === 0 || !absent.every(isUnavailable) || isNew) return [];
   const evidence = (): string =>
-    `no node that answers has a replica; missing: ${withFaults(known, absent)}`;
-  const isLost = absent.every((id) => hasFault(known, id, causesOfLoss));
-  return [{ ...(isLost ? quorumLost : quorumUnreachable(known)), partitionId, evidence }];
+    `no node that answers has a replica; missing: ${withFaults(context, absent)}`;
+  const isLost = absent.every((id) => hasFault(context, id, causesOfLoss));
+  return [{ ...(isLost ? quorumLost : quorumUnreachable(context)), partitionId, evidence }];
 }
 
 function stoppedSymptom(
@@ -206,12 +207,12 @@ function stoppedStep(code: string, partitionId: PartitionId): string {
   return 'Stop the node and run `kommander wal verify DIR`. If the store is intact, start the node again and report the bug with its crash report.';
 }
 
-function slowApplySymptom(known: FactsAndFaults, replica: ReplicaReport): Symptom | [] {
+function slowApplySymptom(context: FactsAndFaults, replica: ReplicaReport): Symptom | [] {
   const { partitionId, nodeId, applyDelayMs, commitIndex, lastApplied } = replica;
   // Entries are applied once they are stored.
-  if (!isLasting(known, applyDelayMs) || hasFault(known, nodeId, ['disk-full', 'disk-slow']))
+  if (!isLasting(context, applyDelayMs) || hasFault(context, nodeId, ['disk-full', 'disk-slow']))
     return [];
-  const isMigrating = known.versions?.some(({ progress }) =>
+  const isMigrating = context.versions?.some(({ progress }) =>
     progress?.running.some((each) => each.partitionId === partitionId && each.stage === 'switch'),
   );
   return {
@@ -228,29 +229,29 @@ function slowApplySymptom(known: FactsAndFaults, replica: ReplicaReport): Sympto
   };
 }
 
-function uncommittedSymptom(known: FactsAndFaults, replica: ReplicaReport): Symptom | [] {
+function uncommittedSymptom(context: FactsAndFaults, replica: ReplicaReport): Symptom | [] {
   const { partitionId, nodeId, commitDelayMs, commitIndex, lastIndex } = replica;
-  if (!isLasting(known, commitDelayMs)) return [];
+  if (!isLasting(context, commitDelayMs)) return [];
   return {
     cause: 'writes-waiting',
     severity: 'critical',
     partitionId,
     summary: 'writes wait for a quorum to store them in',
     evidence: () =>
-      `leader ${nodeId} has waited ${durationText(commitDelayMs)} for ${withFaults(known, missingVoters(replica))}; not committed: ${entriesText(lastIndex - commitIndex)}`,
+      `leader ${nodeId} has waited ${durationText(commitDelayMs)} for ${withFaults(context, missingVoters(replica))}; not committed: ${entriesText(lastIndex - commitIndex)}`,
     nextStep: `Check the disks and the network of those nodes, or write less. \`kommander explain ${partitionId}\` shows how far each is.`,
   };
 }
 
-function laggingSymptoms(known: FactsAndFaults, leader: ReplicaReport): Symptom[] {
+function laggingSymptoms(context: FactsAndFaults, leader: ReplicaReport): Symptom[] {
   const { partitionId, commitIndex, learners } = leader;
   return leader.behind
     .filter(
-      ({ nodeId, delayMs }) => isLasting(known, delayMs) && !hasFault(known, nodeId, causesOfLoss),
+      ({ nodeId, delayMs }) => isLasting(context, delayMs) && !hasFault(context, nodeId, causesOfLoss),
     )
     .filter(
       ({ nodeId }) =>
-        !known.partitions.get(partitionId)?.some((each) => each.nodeId === nodeId && each.stopped),
+        !context.partitions.get(partitionId)?.some((each) => each.nodeId === nodeId && each.stopped),
     )
     .map(({ nodeId, matchIndex, delayMs, needsSnapshot }) => ({
       cause: 'replica-lagging',
@@ -260,7 +261,7 @@ function laggingSymptoms(known: FactsAndFaults, leader: ReplicaReport): Symptom[
       partitionId,
       summary: `${learners.includes(nodeId) ? 'learner' : 'node'} ${nodeId} is behind the leader in`,
       evidence: () =>
-        `${withFaults(known, [nodeId])} ${unconfirmedText(lagOf(commitIndex, matchIndex))}, with a delay of ${durationText(delayMs)}${needsSnapshot ? '; it is being sent a snapshot' : ''}`,
+        `${withFaults(context, [nodeId])} ${unconfirmedText(lagOf(commitIndex, matchIndex))}, with a delay of ${durationText(delayMs)}${needsSnapshot ? '; it is being sent a snapshot' : ''}`,
       nextStep: `Wait if \`kommander explain ${partitionId}\` shows that it advances. Otherwise check its disk and network.`,
     }));
 }

@@ -1,12 +1,12 @@
-// Findings advise commands of the command line, most of which reach a node only through its HTTP
-// port. A node without such a port adds a sentence that says so.
+// The next step of a finding often recommends CLI commands, most of which reach a node only through
+// its HTTP port. A node without such a port adds a sentence that says so.
 
 import type { Explanation, Finding, FindingCause, KommanderNode } from '../../shared/index.ts';
 
 /**
- * The causes whose next steps may name such a command. The advice goes by the cause, because every
- * release sends the cause of a machine's finding to its peers, and the other fields that could tell
- * are texts for people.
+ * The causes whose next steps may name such a command. The advice is chosen by cause, because every
+ * release sends the cause of a state machine's finding to its peers, and the other fields are free
+ * text.
  */
 const causesThatNeedPort: ReadonlySet<FindingCause> = new Set<FindingCause>([
   'node-failed',

@@ -1,4 +1,5 @@
-// The facts of one replica. Collecting them only reads, so a replica that sleeps stays asleep.
+// Collects the facts of one replica for diagnosis. Collecting them only reads, so a replica that
+// sleeps stays asleep.
 
 import type { KommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -55,8 +56,8 @@ export function errorReport({ code, message, cause }: KommanderError): {
   code: string;
   message: string;
 } {
-  const isUntold = cause instanceof Error && !message.includes(cause.message);
-  const text = isUntold ? `${message} (cause: ${cause.message})` : message;
+  const lacksCauseText = cause instanceof Error && !message.includes(cause.message);
+  const text = lacksCauseText ? `${message} (cause: ${cause.message})` : message;
   return { code, message: messageText(text) };
 }
 
@@ -100,14 +101,14 @@ function replicasBehind(api: Api, partition: Partition): ReplicaReport['behind']
 
 function logReport(api: Api, partition: Partition): ReplicaReport['log'] {
   const { log } = partition.raft;
-  const kept = logKeeper(api.replicas, partition);
-  const owner = 'owner' in kept ? kept.owner.toWellFormed() : undefined;
+  const retentionCause = logKeeper(api.replicas, partition);
+  const owner = 'owner' in retentionCause ? retentionCause.owner.toWellFormed() : undefined;
   return {
     entries: log.lastIndex - log.compactedIndex,
     bytesSinceCheckpoint: partition.checkpoints.bytes,
     isLong: isLogLong(api, partition),
-    keptBy: kept.reason,
-    keeper: 'nodeId' in kept ? kept.nodeId : owner,
+    keptBy: retentionCause.reason,
+    keeper: 'nodeId' in retentionCause ? retentionCause.nodeId : owner,
   };
 }
 

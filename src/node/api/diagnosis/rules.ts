@@ -1,5 +1,5 @@
-// Makes the findings from the facts: first the root causes on the nodes, then what follows from
-// them for the partitions.
+// Runs all diagnosis rules on the collected facts, and returns their findings: first the root
+// causes on the nodes, then what follows from them for the partitions.
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText } from '../../../base/wording.ts';

@@ -14,23 +14,23 @@ export function serviceRows({
   const byMachine = Map.groupBy(latestReports(services), ({ machine }) => machine);
   return versions
     .filter(({ isBuiltIn }) => !isBuiltIn)
-    .map((known) => {
-      const { machine, versions: groups, progress } = known;
-      const builds = buildRows(known);
+    .map((machineVersions) => {
+      const { machine, versions: groups, progress } = machineVersions;
+      const builds = buildRows(machineVersions);
       const reports = byMachine.get(machine) ?? [];
-      const begun = groups.filter(({ version }) => version > 0);
-      const begunCount = sum(begun, ({ partitionIds }) => partitionIds.length);
+      const startedGroups = groups.filter(({ version }) => version > 0);
+      const startedCount = sum(startedGroups, ({ partitionIds }) => partitionIds.length);
       const firstDueMs = reports.reduce(
         (first, { dueMs = Infinity }) => Math.min(first, dueMs),
         Infinity,
       );
       return {
         machine,
-        versions: begun.map(({ version }) => version),
+        versions: startedGroups.map(({ version }) => version),
         ...(builds.length > 0 && { builds }),
         ...(progress && { progress }),
         partitionCount: sum(groups, ({ partitionIds }) => partitionIds.length),
-        unreportedCount: Math.max(0, begunCount - reports.length),
+        unreportedCount: Math.max(0, startedCount - reports.length),
         stateBytes: sum(reports, ({ stateBytes = 0 }) => stateBytes),
         timers: {
           count: sum(reports, ({ timerCount }) => timerCount),

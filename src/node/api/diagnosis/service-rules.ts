@@ -1,5 +1,5 @@
-// The rules for services: consumers that do not keep up, events that have failed permanently, and
-// timers that have thrown.
+// Diagnosis rules for services: consumers that do not keep up, events that have failed permanently,
+// and timers that have thrown.
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText, few } from '../../../base/wording.ts';
@@ -11,6 +11,7 @@ import type { Facts, ServiceReport } from './facts.ts';
 import { healthFindings } from './health-rules.ts';
 import { about, partitionsText } from './partition-rules.ts';
 
+/** A consumer lags, makes the partition refuse commands, or has lost unread events. */
 type Stage = 'stuck' | 'blocking' | 'overtaken';
 
 /** One consumer in the partitions that were reported. */
@@ -87,17 +88,17 @@ const stages: Readonly<
 };
 
 function lagFindings({ machine, name, parts }: ConsumerFacts, wallMs: number): Finding[] {
-  return [...Map.groupBy(parts, (part) => stageOf(part, wallMs))].flatMap(([stage, own]) => {
+  return [...Map.groupBy(parts, (part) => stageOf(part, wallMs))].flatMap(([stage, affectedParts]) => {
     if (stage === undefined) return [];
     const { problem, ...finding } = stages[stage];
-    const lines = own.map((part) =>
+    const lines = affectedParts.map((part) =>
       part.isOvertaken
         ? `the journal of partition ${part.partitionId} has exceeded bytesMax, and dropped them`
         : `in partition ${part.partitionId}, its oldest event has waited for ${durationText(delayMsOf(part, wallMs))}, and ${Math.round(100 * part.fullness)} % of the journal is in use from there on`,
     );
     return {
       ...finding,
-      ...about(own.map(({ partitionId }) => partitionId)),
+      ...about(affectedParts.map(({ partitionId }) => partitionId)),
       summary: `the consumer "${name}" of ${machine} ${problem}`,
       evidence: few(lines),
     };
@@ -105,15 +106,15 @@ function lagFindings({ machine, name, parts }: ConsumerFacts, wallMs: number): F
 }
 
 function failedFindings({ machine, name, parts }: ConsumerFacts): Finding[] {
-  const own = parts.filter(({ failedCount }) => failedCount > 0);
-  if (own.length === 0) return [];
+  const affectedParts = parts.filter(({ failedCount }) => failedCount > 0);
+  if (affectedParts.length === 0) return [];
   return [
     {
       cause: 'events-failed',
       severity: 'warning',
-      ...about(own.map(({ partitionId }) => partitionId)),
+      ...about(affectedParts.map(({ partitionId }) => partitionId)),
       summary: `the consumer "${name}" of ${machine} has events that have failed permanently`,
-      evidence: few(own.map((part) => `${part.failedCount} in partition ${part.partitionId}`)),
+      evidence: few(affectedParts.map((part) => `${part.failedCount} in partition ${part.partitionId}`)),
       nextStep:
         'Read their errors with `node.failedEvents`, and then call `node.retryFailedEvent` or `node.removeFailedEvent` for each.',
     },

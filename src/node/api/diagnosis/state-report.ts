@@ -1,6 +1,6 @@
-// The facts about the states that a node holds: its memory, their sizes, what is wrong with them,
-// its clock and its zone. These facts travel in a call of their own, because a release has fixed
-// the format of the other facts.
+// Reports a node's memory use, the sizes and problems of its replicas' states, its clock jumps and
+// its zone, for diagnosis. These facts have a peer call of their own, because the wire format of
+// the other facts is frozen by an earlier release.
 
 import {
   type Codec,

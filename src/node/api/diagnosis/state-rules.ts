@@ -1,5 +1,5 @@
-// The rules for the states that nodes hold: memory that runs out, replicas that differ, and bugs of
-// the state machine.
+// Diagnosis rules for the states of replicas: memory that runs out, replicas that differ, and bugs
+// of the state machine.
 
 import { fullnessMarks } from '../../../base/thresholds.ts';
 import { durationText, few, listed, sizeText } from '../../../base/wording.ts';
@@ -14,7 +14,7 @@ import type { Facts } from './facts.ts';
 import { about, partitionsText } from './partition-rules.ts';
 
 /**
- * So many differences get a finding each, and all others share one: a single mistake in a state
+ * This many differences get a finding each, and all others share one: a single mistake in a state
  * machine shows in all its partitions.
  */
 export const differencesMax = 5;
@@ -123,16 +123,16 @@ function differenceFinding(verdict: Verdict, stores: Facts['stores']): Finding {
 }
 
 function likelyCauses(isEachAlone: boolean): string {
-  const chance = 'a command uses the clock, randomness or something else outside its arguments';
+  const nondeterminism = 'a command uses the clock, randomness or something else outside its arguments';
   const others =
     'the nodes run or ran different code for a command or for initial; a read or query changes the state';
-  const ofApplication = isEachAlone ? `${chance}; ${others}` : `${others}; ${chance}`;
+  const ofApplication = isEachAlone ? `${nondeterminism}; ${others}` : `${others}; ${nondeterminism}`;
   return `${ofApplication}; or, as on a server, a store that was changed by hand or faulty memory`;
 }
 
 function bugFindings({ reports }: Facts): Finding[] {
-  const bugs = reports.flatMap(({ nodeId, bugs: own = [] }) =>
-    own.map((bug) => ({ nodeId, ...bug })),
+  const bugs = reports.flatMap(({ nodeId, bugs: nodeBugs = [] }) =>
+    nodeBugs.map((bug) => ({ nodeId, ...bug })),
   );
   if (bugs.length === 0) return [];
   const byPartition = Map.groupBy(bugs, ({ partitionId }) => partitionId);

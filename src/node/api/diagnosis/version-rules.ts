@@ -6,7 +6,7 @@ import type { Facts } from './facts.ts';
 import { about } from './partition-rules.ts';
 
 /** These obstacles end by themselves in a deployment, or are the operator's choice. */
-const expected: ReadonlySet<VersionObstacle['reason']> = new Set([
+const expectedObstacles: ReadonlySet<VersionObstacle['reason']> = new Set([
   'olderCode',
   'holdVersions',
   'holdGeneration',
@@ -35,28 +35,28 @@ function refusedFindings({ machine, nodes, versions }: MachineVersions): Finding
     }));
 }
 
-function heldBackFinding(known: MachineVersions): Finding {
-  const { machine, nodes, versions, heldBackBy } = known;
+function heldBackFinding(status: MachineVersions): Finding {
+  const { machine, nodes, versions, heldBackBy } = status;
   const newest = Math.max(...nodes.map(({ newestVersion }) => newestVersion));
   const behind = versions.filter(({ version }) => version < newest);
   const { build } = nodes.find((each) => each.newestVersion === newest && each.build) ?? {};
   const target = build === undefined ? `version ${newest}` : `build ${build}`;
   return {
     cause: 'version-held-back',
-    severity: heldBackBy.every(({ reason }) => expected.has(reason)) ? 'info' : 'warning',
+    severity: heldBackBy.every(({ reason }) => expectedObstacles.has(reason)) ? 'info' : 'warning',
     ...about(behind.flatMap(({ partitionIds }) => partitionIds)),
     summary: `the machine "${machine}" cannot switch to ${target} yet, so the calls that need it are refused`,
     evidence: heldBackBy.map(({ message }) => message),
-    nextStep: build === undefined ? stepByHand(heldBackBy) : stepOfBuilds(known),
+    nextStep: build === undefined ? stepByHand(heldBackBy) : stepOfBuilds(status),
   };
 }
 
-const byThemselves = 'The partitions switch by themselves once none of this is left.';
+const automaticSwitchText = 'The partitions switch by themselves once none of this is left.';
 
 function stepByHand(obstacles: readonly VersionObstacle[]): string {
   return obstacles.some(({ reason }) => reason === 'migration')
     ? 'Correct the data with the commands of the present version, or correct `migrate`. The log event migration-failed has the stack. The dry run is repeated automatically.'
-    : byThemselves;
+    : automaticSwitchText;
 }
 
 function stepOfBuilds({ machine, nodes, heldBackBy }: MachineVersions): string {
@@ -66,7 +66,7 @@ function stepOfBuilds({ machine, nodes, heldBackBy }: MachineVersions): string {
       ? (stepFor(machine, obstacle) ?? [])
       : 'See the finding build-refused.';
   });
-  return [...new Set(steps), byThemselves].join(' ');
+  return [...new Set(steps), automaticSwitchText].join(' ');
 }
 
 /** Undefined where the obstacle's own message says all. */

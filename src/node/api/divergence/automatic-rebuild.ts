@@ -1,6 +1,6 @@
 // Rebuilds the replicas whose stores are damaged, and those in doubt, without an operator. A
-// replica is in doubt if a command had another outcome on it than elsewhere. A state is given up
-// only when a peer's copy is stored, and a peer checks its own store before it gives a copy.
+// replica is in doubt if a command had another outcome on it than elsewhere. A state is discarded
+// only when a peer's copy is stored, and a peer checks its own store before it serves a copy.
 
 import { doubled } from '../../../base/backoff.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -30,10 +30,12 @@ import { busy, rebuildFrom, rebuildMsMax } from './rebuild.ts';
 export const healingLimits = {
   /** Attempts for one replica. The pause after each doubles, from one election timeout. */
   attemptsMax: 10,
-  /** A replica that is in doubt again after so many rebuilds has a fault that no rebuild fixes. */
+  /**
+   * A replica that is in doubt again after this many rebuilds has a fault that no rebuild fixes.
+   */
   replacedMax: 3,
   /**
-   * After so long without damage, the attempts are counted again. The time is long, so that a
+   * After this long without damage, the count of attempts is reset. The time is long, so that a
    * failing disk does not load the peers with rebuild after rebuild.
    */
   forgetMs: 3_600_000,
@@ -106,7 +108,7 @@ async function heal(
   // A state that is too large for one attempt gets more time in the next.
   const timeoutMs = attempt * rebuildMsMax;
   try {
-    const prepare = isDamaged(partition) ? undefined : () => giveUp(api, partition, from);
+    const prepare = isDamaged(partition) ? undefined : () => saveDivergedState(api, partition, from);
     await rebuildFrom(api, { partitionId, from, timeoutMs, isRenewing: false }, prepare);
     healing.failure = undefined;
     if (prepare !== undefined) {
@@ -139,12 +141,12 @@ async function compareRebuilt(api: Api, { id: partitionId }: Partition): Promise
 }
 
 /**
- * Keeps the state of a replica in doubt aside. First checks again that `from` can be trusted,
- * because either replica may have met further differences while the copy was made.
+ * Saves the state of a replica in doubt to a file. First checks again that `from` can be trusted,
+ * because either replica may have found further differences while the copy was made.
  *
  * @throws PARTITION_BUSY, and as `keepAside`
  */
-async function giveUp(api: Api, partition: Partition, from: NodeId): Promise<void> {
+async function saveDivergedState(api: Api, partition: Partition, from: NodeId): Promise<void> {
   const { replicas } = api;
   await checkTrusted(replicas, partition, [from]);
   await exchangeNow(replicas);

@@ -1,4 +1,5 @@
-// Comparisons on demand: any node asks the leader of each partition for one.
+// Implements `verify`, which checks whether replicas have diverged: this node asks the leader of
+// each partition to compare the digests of its replicas.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -24,19 +25,19 @@ const whenLeaderless = retryOn('NO_LEADER', 'NOT_LEADER');
 export async function verify(
   api: Api,
   partitionId: PartitionId | undefined,
-  given: WaitOptions | undefined,
+  rawOptions: WaitOptions | undefined,
 ): Promise<Verification> {
-  const options = checkedOptions(given);
+  const options = checkedOptions(rawOptions);
   checkOpen(api);
   const ids =
     partitionId === undefined
       ? [...api.cluster.map.entries.keys()]
       : [partitionOf(api.replicas, partitionId).id];
-  const waiting = ids.values();
+  const remainingIds = ids.values();
   const partitions: Comparison[] = [];
   const work = async (): Promise<void> => {
     // A partition that was merged meanwhile is compared as part of its target.
-    for (const id of waiting)
+    for (const id of remainingIds)
       if (id === partitionId || api.cluster.map.entries.has(id))
         partitions.push(await verifyOne(api, id, options));
   };

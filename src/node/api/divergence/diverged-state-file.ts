@@ -1,5 +1,5 @@
-// Writes the state of a replica in doubt to a file before it is replaced, so that an operator can
-// see what differed. For a state in SQLite, the file is a database.
+// Writes the state of a replica that may have diverged to a file before it is replaced, so that an
+// operator can see what differed. For a state in SQLite, the file is a database.
 
 import {
   closeSync,

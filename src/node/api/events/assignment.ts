@@ -1,7 +1,9 @@
-// The work of `consume` on one partition, under one claim. A claim is the right to deliver the
-// partition's records to the consumer, and a runner is whoever asks for one. The consumer's
-// positions in the journal are kept by the hash of the key, so a key whose handler is slow or has
-// failed stays behind while the others go on (docs/internals/sessions-and-feeds.md#attempts).
+// Runs the handler of `consume` for the journal records of one partition, under one claim. A claim
+// is a lease on delivering the partition's records to the consumer, and a runner is the
+// subscription or assignment that asks for one. The consumer's position in the journal is tracked
+// per key hash, so a key whose handler is slow or has failed stays behind while the others
+// continue. To "ring" a range (`alarms.ts`) schedules another read of it
+// (docs/internals/sessions-and-feeds.md#attempts).
 
 import { must } from '../../../base/assert.ts';
 import { errorText } from '../../../base/error-text.ts';
@@ -40,7 +42,7 @@ import { retryPauseMs } from './journals.ts';
 import { busyMs, holdsClaim, type ReadPage, readPage, turnMsOf } from './subscription.ts';
 
 /**
- * What one iteration of an assignment (`tryRound`) reads: the records of the keys that may go on.
+ * What one iteration of an assignment (`tryRound`) reads: the records of the keys that may proceed.
  */
 interface Round {
   /** The consumer's positions, claims and failures, as the partition has stored them. */
@@ -51,7 +53,7 @@ interface Round {
   readonly tasks: readonly Task[];
 }
 
-const beyondAll = Number.MAX_SAFE_INTEGER;
+const positionBeyondAll = Number.MAX_SAFE_INTEGER;
 const lostText = 'its process has died, or lost the claim, whenever it was delivered';
 
 /** Ends when the partition has nothing more to do for now, and all handlers have ended. */
@@ -81,14 +83,14 @@ async function tryRound(assignment: Assignment): Promise<boolean> {
   await nextTurn(access.owner.timing.clock);
   const round = await readRound(assignment);
   if (round === undefined) return false;
-  const wanted = batchOf(round.tasks, round.page, timeMsOf(assignment, round.page));
-  const [first] = wanted;
+  const candidates = batchOf(round.tasks, round.page, timeMsOf(assignment, round.page));
+  const [first] = candidates;
   if (first === undefined) {
     advanceDone(assignment, round, round.page);
     return await tryIdle(assignment, round);
   }
-  const state = (await tryAwaitPlace(assignment, first))
-    ? await claimBatch(assignment, wanted)
+  const state = (await tryAwaitSlot(assignment, first))
+    ? await claimBatch(assignment, candidates)
     : undefined;
   if (state === undefined) {
     alarms.ring(assignment.range);
@@ -96,7 +98,7 @@ async function tryRound(assignment: Assignment): Promise<boolean> {
   }
   // Since the page was read, another runner may have handled some of these records, or have lost
   // its claim on them, which counts as an attempt. So the batch is chosen again.
-  const batch = batchOf(wanted, state, timeMsOf(assignment, state));
+  const batch = batchOf(candidates, state, timeMsOf(assignment, state));
   if (batch[0]?.isSuspect !== first.isSuspect) return true;
   await dispatch(assignment, batch, state);
   advanceDone(assignment, round, state);
@@ -128,13 +130,13 @@ async function readRound(assignment: Assignment): Promise<Round | undefined> {
   const failing = state.deliveries?.failures ?? [];
   const dueMs = Math.min(...failing.flatMap((it) => (it.dueMs > timeMs ? it.dueMs : [])));
   if (Number.isFinite(dueMs)) alarms.ringIn(range, dueMs - timeMs);
-  // Keys that have failed before may go on in any case, and all others only while `hasRoom`.
+  // Keys that have failed before may always proceed, and all others only while `hasRoom`.
   const open = only(evenSpans(Number(hasRoom(assignment, state))), range);
   for (const { hash } of failing) advance(open, hashRange(hash), 1);
   closeHashes(open, [...running.keys(), ...failures.keys(), ...waitingHashes(state, timeMs)]);
   // The hashes that are not open get a position beyond all records, so the page has none of theirs.
   const ahead = only(done, range);
-  overlay(ahead, range, open, (position, isOpen) => (isOpen ? position : beyondAll));
+  overlay(ahead, range, open, (position, isOpen) => (isOpen ? position : positionBeyondAll));
   const page = await readPage(subscription, range, 'records', ahead);
   if (page === undefined) {
     alarms.ring(range);
@@ -164,7 +166,7 @@ function nowMs({ pool }: Assignment): number {
 
 /**
  * Whether one more key may fall behind the others. The number is bounded, because each such key
- * takes room in the header of the partition's journal.
+ * takes space in the header of the partition's journal.
  */
 function hasRoom({ running, failures }: Assignment, { deliveries }: ReadPage): boolean {
   const count = running.size + failures.size + (deliveries?.failures.length ?? 0);
@@ -215,10 +217,10 @@ async function tryIdle(assignment: Assignment, { page }: Round): Promise<boolean
 }
 
 /**
- * Waits for a place in the pool. An assignment that holds a claim but runs no handler does not
- * wait: it gives up the claim, because another node may have a free place.
+ * Waits for a free slot in the handler pool. An assignment that holds a claim but runs no handler
+ * does not wait: it gives up the claim, because another node may have a free slot.
  */
-async function tryAwaitPlace(
+async function tryAwaitSlot(
   assignment: Assignment,
   { isSuspect }: HandlerAttempt,
 ): Promise<boolean> {
@@ -242,12 +244,12 @@ async function claimBatch(
   batch: readonly HandlerAttempt[],
 ): Promise<ReadPage | undefined> {
   const { fromHash, endHash } = assignment.range;
-  const stretches = batch.map(stretchOf);
-  const { after } = must(stretches[0], 'a batch has a record');
-  const { through } = must(stretches.at(-1), 'a batch has a record');
+  const positionRanges = batch.map(stretchOf);
+  const { after } = must(positionRanges[0], 'a batch has a record');
+  const { through } = must(positionRanges.at(-1), 'a batch has a record');
   assignment.hasClaimed = true;
-  await exchange(assignment, {
-    taken: batch.length === 1 ? stretches : [{ fromHash, endHash, after, through }],
+  await writeProgress(assignment, {
+    taken: batch.length === 1 ? positionRanges : [{ fromHash, endHash, after, through }],
   });
   const state = await stateOf(assignment);
   if (state === undefined || holdsClaim(state, assignment.runner)) return state;
@@ -289,11 +291,11 @@ async function dispatch(
   }
 }
 
-/** Runs one attempt in the place that the assignment has reserved. Never rejects. */
+/** Runs one attempt in the slot that the assignment has reserved. Never rejects. */
 async function handle(assignment: Assignment, task: HandlerAttempt): Promise<void> {
   const { pool, done, running, failures } = assignment;
   const { record, hash, id, attempt } = task;
-  const place = must(assignment.place, 'the assignment has reserved a place');
+  const slot = must(assignment.place, 'the assignment has reserved a place');
   const isRun = !task.isFatal || attempt <= pool.attempts;
   assignment.place = undefined;
   running.set(hash, stretchOf(task));
@@ -310,7 +312,7 @@ async function handle(assignment: Assignment, task: HandlerAttempt): Promise<voi
   }
   running.delete(hash);
   assignment.isAhead = true;
-  free(pool, place);
+  free(pool, slot);
   wake(assignment);
 }
 
@@ -325,7 +327,7 @@ function reportAtMs({ pool, hasClaimed, failures, isAhead, writtenAtMs }: Assign
 }
 
 async function reportIfDue(assignment: Assignment): Promise<void> {
-  if (nowMs(assignment) >= reportAtMs(assignment)) await exchange(assignment, {});
+  if (nowMs(assignment) >= reportAtMs(assignment)) await writeProgress(assignment, {});
 }
 
 /** Renews the claim until the handlers have ended, and then gives the claim up. */
@@ -334,15 +336,15 @@ async function finish(assignment: Assignment): Promise<void> {
     await pause(assignment, reportAtMs(assignment));
     if (assignment.running.size > 0) await reportIfDue(assignment);
   }
-  while (assignment.failures.size > deliveryLimits.reportedCountMax) await exchange(assignment, {});
-  if (assignment.hasClaimed || assignment.isAhead) await exchange(assignment, { isLast: true });
+  while (assignment.failures.size > deliveryLimits.reportedCountMax) await writeProgress(assignment, {});
+  if (assignment.hasClaimed || assignment.isAhead) await writeProgress(assignment, { isLast: true });
 }
 
 /**
  * Writes the entry that acknowledges `done`, reports failures, and takes or renews the claim.
  * `taken` are the records that the claim is to cover; `isLast` ends the claim.
  */
-async function exchange(
+async function writeProgress(
   assignment: Assignment,
   {
     taken = [],

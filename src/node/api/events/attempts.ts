@@ -1,5 +1,6 @@
-// The rules for attempts: which delivery of a record this is, which records are taken together, and
-// when a record has failed permanently.
+// The retry rules of `consume`: which delivery attempt of a journal record this is, which records
+// form a batch, and when a record has failed permanently. Records are delivered under a claim, a
+// lease on the partition.
 
 import { pauseAfterAttempt } from '../../../base/backoff.ts';
 import { spanAt } from '../../../base/hash-spans.ts';
@@ -10,9 +11,9 @@ import type { WorkSettings } from './subscribe-options.ts';
 import type { ReadPage } from './subscription.ts';
 
 /**
- * A record is a suspect once so many claims on it have run out: its handler may be what kills the
- * process. A suspect is taken alone, so that a further crash does not use up attempts of other
- * records.
+ * A record is a suspect (a possible poison message) once this many claims on it have expired: its
+ * handler may be what kills the process. A suspect is taken alone, so that a further crash does not
+ * use up attempts of other records.
  */
 const suspectLostCount = 2;
 
@@ -91,7 +92,7 @@ export function failureOf(
   const report = { hash, position: record.position, count: failedCount + Number(isRun) };
   if (attempt < attempts) return { ...report, backoffMs: waitMs };
   const final = { key: record.key, id, attempt: isRun ? attempt : attempt - 1, error };
-  // The record has failed permanently. `backoffMs` matters only if the partition has no room to
+  // The record has failed permanently. `backoffMs` matters only if the partition has no space to
   // keep another failed record.
   return { ...report, backoffMs: Math.max(waitMs, 1_000), final };
 }

@@ -1,5 +1,5 @@
 // `consume`: runs a handler for the records of a named consumer, with one assignment
-// (`assignment.ts`) for each partition that has records. Like the worker of a queue, it goes on
+// (`assignment.ts`) for each partition that has records. Like the worker of a queue, it continues
 // after the cluster was unavailable.
 
 import { errorText } from '../../../base/error-text.ts';
@@ -50,8 +50,8 @@ export async function consume(work: ConsumerContext): Promise<void> {
 async function runPool(work: ConsumerContext, report: HandlerPool['report']): Promise<never> {
   const { access, reading, handler, name, newRunner } = work;
   const ending = new AbortController();
-  const given = reading.limits.signal;
-  const stopping = given === undefined ? ending.signal : AbortSignal.any([given, ending.signal]);
+  const callerSignal = reading.limits.signal;
+  const stopping = callerSignal === undefined ? ending.signal : AbortSignal.any([callerSignal, ending.signal]);
   const limits = { ...reading.limits, signal: stopping };
   const subscription = subscriptionOf(access, { ...reading, limits }, newRunner());
   const { alarms } = subscription;
@@ -79,10 +79,10 @@ async function runPool(work: ConsumerContext, report: HandlerPool['report']): Pr
     for (;;) {
       const range = await alarms.next(stopping);
       const key = `${range.partitionId} ${range.rangeVersion}`;
-      const known = pool.assignments.get(key);
-      if (known !== undefined) {
-        known.isRung = true;
-        wake(known);
+      const existing = pool.assignments.get(key);
+      if (existing !== undefined) {
+        existing.isRung = true;
+        wake(existing);
         continue;
       }
       const assignment = newAssignment(pool, range, newRunner());

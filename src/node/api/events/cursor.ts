@@ -1,12 +1,13 @@
-// A cursor says, for every hash, up to which position a subscriber has had the records, and from
-// which history of the journal. As text it is the base64url of a format byte and two lists of
-// spans.
+// Formats and parses the cursor of an event subscription. For every key hash, a cursor has the
+// position up to which the subscriber has received the journal's records, and the origin: the
+// history of the journal to which that position belongs. As a string, it is the base64url of a
+// format byte and two lists of spans (hash ranges with a value each).
 
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes.ts';
 import { invalidOption } from '../../../base/errors.ts';
 import { evenSpans, readSpans, type Spans, writeSpans } from '../../../base/hash-spans.ts';
 
-/** Format 1 is taken by the revisions of the server's watches, so neither passes for the other. */
+/** Format 1 is taken by the revisions of the server's watches, so the two cannot be confused. */
 const format = 2;
 
 export interface Cursor {

@@ -27,7 +27,7 @@ export function failedEventOf({ key, data, timeMs: failedAtMs }: JournalRecord):
   return { ...contentOf({ ...record, key }, id), id, attempt, error, failedAtMs };
 }
 
-interface Settling {
+interface SettleRequest {
   readonly consumer: string;
   readonly id: string;
   readonly isRetried: boolean;
@@ -35,10 +35,10 @@ interface Settling {
   readonly check?: ((record: JournalRecord) => Promise<void>) | undefined;
 }
 
-/** @returns whether there was such an event */
+/** Retries or removes a failed event. @returns whether the event exists */
 export async function settleFailed(
   journals: Journals,
-  { consumer, id, isRetried, check }: Settling,
+  { consumer, id, isRetried, check }: SettleRequest,
 ): Promise<boolean> {
   let isFound = false;
   await journals.forEach(allHashes, async (range) => {

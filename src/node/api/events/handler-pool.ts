@@ -1,6 +1,6 @@
-// What the assignments of one `consume` share: the handler, and the places in the pool, each of
-// which lets one call of the handler run. An assignment is the work on one partition under one
-// claim.
+// Limits the concurrency of one `consume`. The pool has slots ("places"), each of which lets one
+// call of the handler run. Its assignments share them. An assignment is the work on one partition
+// under one claim (a lease on delivering that partition's records).
 
 import type { Spans } from '../../../base/hash-spans.ts';
 import type { FailureReport } from '../../../services/service/deliveries.ts';
@@ -37,7 +37,7 @@ export interface Assignment {
   readonly done: Spans;
   /** The record that is being handled, by its hash. */
   readonly running: Map<number, PositionRange>;
-  /** The failures that the partition has not been told yet, by hash. */
+  /** The failures that are not yet written to the partition, by hash. */
   readonly failures: Map<number, FailureReport>;
   /** The place in the pool that is reserved for the next handler. */
   place: HandlerSlot | undefined;
@@ -45,7 +45,7 @@ export interface Assignment {
   hasClaimed: boolean;
   /** When the assignment's last write to the partition began, on the monotonic clock. */
   writtenAtMs: number;
-  /** Whether `done` is further than the partition knows. */
+  /** Whether `done` has progress that is not yet written to the partition. */
   isAhead: boolean;
   /** Whether the partition has had an entry since the assignment has last read it. */
   isRung: boolean;

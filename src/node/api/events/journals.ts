@@ -1,6 +1,6 @@
-// The calls of one subscription to the partitions of its machine. An answer counts only for the
-// range that this node's map had both before and after the call. Errors that may pass are retried
-// until the timeout.
+// Reads and writes the event journals of a service's partitions for one subscription. An answer
+// counts only for the range that this node's map had both before and after the call. Transient
+// errors are retried until the timeout.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { SpanRange } from '../../../base/hash-spans.ts';
@@ -88,7 +88,7 @@ export class Journals {
     const route = this.access.keys.routeAt(range.fromHash);
     const data = encodeCall(this.#callOf(consumerCall, step));
     await this.patiently(async (limits) => {
-      // A version with `apply` alone would take the entry for a command that it cannot decode.
+      // A version with `apply` alone would treat the entry as a command that it cannot decode.
       await this.#checkVersion(range, limits);
       const { partitionId, index, result } = await route.replicate(callType, data, limits);
       this.noteIndex(partitionId, index);
@@ -97,8 +97,9 @@ export class Journals {
   }
 
   /**
-   * Writes a runner's progress to all partitions that have hashes of `range`. After an abort it
-   * still makes one attempt, so that no claim is left behind.
+   * Writes the progress of a runner (one subscriber of a consumer) to all partitions that have
+   * hashes of `range`. After an abort it still makes one attempt, so that no claim (lease on a
+   * partition) is left behind.
    */
   async report(range: SpanRange, step: ConsumerStep): Promise<void> {
     try {
@@ -159,7 +160,7 @@ export class Journals {
     return { name, key: '', firstVersion, lastVersion: newest.number, inputs: [input] };
   }
 
-  /** Repeats a call while its errors may pass, until the timeout. */
+  /** Retries a call after transient errors, until the timeout. */
   async patiently<Result>(attempt: (limits: WaitOptions) => Promise<Result>): Promise<Result> {
     const { clock, attemptMs } = this.access.owner.timing;
     const { signal } = this.#limits;
@@ -169,9 +170,9 @@ export class Journals {
       try {
         return await attempt({ ...this.#limits, timeoutMs: Math.min(attemptMs, restMs) });
       } catch (error) {
-        const mayPass = isKommanderError(error) && (error.retryable || error.mayHaveCommitted);
+        const isTransient = isKommanderError(error) && (error.retryable || error.mayHaveCommitted);
         // A result that is too large would fill the heap again and again.
-        if (!mayPass || (isQueryError(error) && error.code === 'MEMORY_FULL')) throw error;
+        if (!isTransient || (isQueryError(error) && error.code === 'MEMORY_FULL')) throw error;
         if (signal?.aborted || clock.monotonicMs() + retryPauseMs >= deadlineMs) throw error;
       }
       await this.pause(retryPauseMs);

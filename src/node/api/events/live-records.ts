@@ -1,6 +1,6 @@
-// How a subscription goes on once it has begun. With the option `consumer` or `hold`, it reads for
-// itself. Any other subscription, whether of all keys or of one, shares its reads with others
-// (`shared-reads.ts`).
+// Streams the journal's records to a subscription. With the option `consumer` or `hold`, the
+// subscription does its own reads. Any other subscription, whether of all keys or of one, shares
+// its reads with others (`shared-reads.ts`).
 
 import { must } from '../../../base/assert.ts';
 import { advance, evenSpans, update } from '../../../base/hash-spans.ts';
@@ -33,19 +33,19 @@ export async function* itemsOf(
   runner: string,
 ): AsyncGenerator<object, void> {
   const { key, limits } = settings;
-  const own = key === undefined ? access : narrowed(access, key);
-  const subscription = subscriptionOf(own, settings, runner);
+  const scopedAccess = key === undefined ? access : narrowed(access, key);
+  const subscription = subscriptionOf(scopedAccess, settings, runner);
   const { alarms } = subscription;
   const steps: Steps = (place, signal, onWait) => {
-    const given = { ...settings, cursor: parseCursor(place.cursor), limits: { ...limits, signal } };
-    const shared = { ...subscriptionOf(own, given, runner), unbound: [...place.unbound] };
+    const sharedSettings = { ...settings, cursor: parseCursor(place.cursor), limits: { ...limits, signal } };
+    const shared = { ...subscriptionOf(scopedAccess, sharedSettings, runner), unbound: [...place.unbound] };
     return key === undefined ? allSteps(shared) : keySteps(shared, { access, key, onWait });
   };
   try {
     await begin(subscription, { needsUpgrade: false });
     if (settings.state !== undefined) yield* stateItems(subscription, settings.state);
     if ((settings.consumer ?? settings.hold) === undefined)
-      return yield* sharedItems(access, settings, placeOf(subscription), steps);
+      return yield* sharedItems(access, settings, positionOf(subscription), steps);
     for (;;) yield* turnItems(subscription, await nextRange(subscription));
   } finally {
     alarms.close();
@@ -55,12 +55,12 @@ export async function* itemsOf(
 /** The service as if its only partition had only the hash of this key. */
 function narrowed(access: ServiceAccess, key: string): ServiceAccess {
   const { keys } = access;
-  const own = hashRange(keys.hashOf(key));
+  const keyRange = hashRange(keys.hashOf(key));
   const ranges = (): MachineRange[] =>
     keys
       .ranges()
-      .filter(({ fromHash, endHash }) => fromHash <= own.fromHash && own.fromHash < endHash)
-      .map((range) => ({ ...range, ...own }));
+      .filter(({ fromHash, endHash }) => fromHash <= keyRange.fromHash && keyRange.fromHash < endHash)
+      .map((range) => ({ ...range, ...keyRange }));
   return { ...access, keys: { ...keys, ranges } };
 }
 
@@ -71,7 +71,7 @@ async function nextRange({ access, alarms, limits }: Subscription): Promise<Mach
   return range;
 }
 
-function placeOf(subscription: Subscription): SubscriptionPosition {
+function positionOf(subscription: Subscription): SubscriptionPosition {
   const { key, refusals, from, limits, unbound } = subscription;
   const cursor = formatCursor(subscription.cursor);
   const beginning = unbound.some(({ value }) => value > 0) && [from, unbound];
@@ -83,7 +83,7 @@ function placeOf(subscription: Subscription): SubscriptionPosition {
 function stepAcross(subscription: Subscription, page: ReadPage): Step {
   adopt(subscription, page);
   update(subscription.unbound, page.range, () => 0);
-  return { records: [...pageRecords(subscription, page)], place: placeOf(subscription) };
+  return { records: [...pageRecords(subscription, page)], place: positionOf(subscription) };
 }
 
 async function* allSteps(subscription: Subscription): AsyncGenerator<Step, never> {
@@ -109,7 +109,7 @@ async function* allSteps(subscription: Subscription): AsyncGenerator<Step, never
 async function* keySteps(
   subscription: Subscription,
   {
-    access: whole,
+    access: fullAccess,
     key,
     onWait,
   }: {
@@ -122,29 +122,29 @@ async function* keySteps(
   const hashes = hashRange(access.keys.hashOf(key));
   let watching: Watching | undefined;
   /** The watch as it was before the change that has ended the wait. */
-  let ended: Pick<Watch, 'range' | 'position' | 'localPosition'> | undefined;
+  let endedWatch: Pick<Watch, 'range' | 'position' | 'localPosition'> | undefined;
   let wake = (): void => {};
   const currentWatch = (): Watch => must(watching?.watches[0], 'a key has an owner');
   const onChange = (): void => {
     const { range, index, position, localPosition } = currentWatch();
     journals.noteIndex(range.partitionId, index);
-    ended = { range, position, localPosition };
+    endedWatch = { range, position, localPosition };
     wake();
   };
-  const watchAnew = async (rest: WaitOptions): Promise<void> => {
+  const restartWatch = async (rest: WaitOptions): Promise<void> => {
     watching?.cancel();
-    ended = undefined;
-    watching = watchFor(whole, { key, isExact: true, onChange });
+    endedWatch = undefined;
+    watching = watchFor(fullAccess, { key, isExact: true, onChange });
     await watching.begun(rest);
   };
   /** Moves the cursor past the records of other keys. */
   const skipOtherKeys = (): Cursor => {
-    advance(cursor.positions, hashes, (ended ?? currentWatch()).position);
+    advance(cursor.positions, hashes, (endedWatch ?? currentWatch()).position);
     return cursor;
   };
   try {
-    for (let before: typeof ended; ; before = ended) {
-      await journals.patiently(watchAnew);
+    for (let before: typeof endedWatch; ; before = endedWatch) {
+      await journals.patiently(restartWatch);
       journals.noteIndex(currentWatch().range.partitionId, currentWatch().index);
       for (let page: ReadPage | undefined; !page?.isLast; ) {
         await nextTurn(access.owner.timing.clock);
@@ -159,7 +159,7 @@ async function* keySteps(
       onWait(() => formatCursor(skipOtherKeys()));
       await waited<void>({ deadlineMs: Infinity, signal: limits.signal }, (wait) => {
         wake = () => wait.succeed();
-        if (ended !== undefined) wake();
+        if (endedWatch !== undefined) wake();
       });
       onWait(undefined);
       skipOtherKeys();

@@ -1,7 +1,8 @@
-// Live queries. Those with the same input share one answer, for which the query is not told who
-// asks. If it wants to know, only the readers of one caller share an answer from then on. The query
-// is run again when its answer may have changed and a reader (who iterates over the answers) waits.
-// The reads are linearizable and follow one another, so no answer is older than the one before.
+// Live queries, which yield a new answer whenever it changes. Calls with the same input share one
+// answer, which is computed without the caller's identity. If the query reads its caller, then from
+// that point only the readers of one caller share an answer. The query is run again when its answer
+// may have changed and a reader (who iterates over the answers) waits. The reads are linearizable
+// and follow one another, so no answer is older than the one before.
 
 import { isDeepStrictEqual } from 'node:util';
 import { aCallerId } from '../../../base/caller-id.ts';
@@ -44,7 +45,7 @@ export const liveLimits = {
 
 /** A query with its checked input. */
 interface CheckedQuery {
-  /** Equal for the questions that may share an answer. */
+  /** Equal for the queries that may share an answer. */
   readonly id: string;
   readonly name: string;
   /** Undefined if the query has no key. */
@@ -52,13 +53,13 @@ interface CheckedQuery {
   readonly read: (options: WorkOptions) => Promise<unknown>;
 }
 
-/** The question that hides its caller, and the one that tells it. */
-interface Questions {
+/** The query without the caller's identity (`common`), and with it (`personal`). */
+interface QueryVariants {
   readonly common: CheckedQuery;
   readonly personal: () => CheckedQuery;
 }
 
-type Asking = WaitOptions & Pick<LiveOptions, 'caller'>;
+type CallerOptions = WaitOptions & Pick<LiveOptions, 'caller'>;
 
 const optionTable = { ...limitsTable, caller: aCallerId };
 
@@ -84,8 +85,8 @@ interface Reader {
   hasLeft: boolean;
 }
 
-/** A question with all its readers. */
-interface Shared extends CheckedQuery {
+/** A query with all its readers. */
+interface SharedQuery extends CheckedQuery {
   readonly timeoutMs: number;
   readerCount: number;
   readonly waiting: Set<Reader>;
@@ -113,10 +114,10 @@ export function liveOf(
 /** As `liveOf`, but all readers get an answer as the same object, without a copy. */
 export function sharedAnswersOf(
   method: Method,
-  asked: LiveQueryInput,
+  queryInput: LiveQueryInput,
   options: LiveOptions,
 ): AsyncGenerator<SharedAnswer, void> {
-  const ask = (asking: Asking): Promise<Questions> => questionsOf(method, asked, asking);
+  const ask = (asking: CallerOptions): Promise<QueryVariants> => questionsOf(method, queryInput, asking);
   return partOf(method.access, newLiveQueries).open(ask, options, (answer) => answer);
 }
 
@@ -129,8 +130,8 @@ export function valueIn(answer: SharedAnswer): unknown {
 async function questionsOf(
   method: Method,
   { given, checked, checkAnswer }: LiveQueryInput,
-  { caller = method.caller, ...limits }: Asking,
-): Promise<Questions> {
+  { caller = method.caller, ...limits }: CallerOptions,
+): Promise<QueryVariants> {
   const { access, name, operation } = method;
   const parsing = checked ?? parsedInput(operation, given);
   const { value } = isThenable(parsing)
@@ -140,7 +141,7 @@ async function questionsOf(
   const text = valid(encodeValue, value);
   // A copy, because the caller may change its input afterwards.
   const input = { value: decodeValue(text) };
-  const questionOf = (who: string, asker: Method): CheckedQuery => ({
+  const variantOf = (who: string, asker: Method): CheckedQuery => ({
     id: `${checkAnswer ? 'checked' : 'any'} ${who} ${name} ${text}`,
     name,
     key: operation.options?.key && key,
@@ -151,12 +152,12 @@ async function questionsOf(
     },
   });
   return {
-    common: questionOf('all', { ...method, hidesCaller: true }),
+    common: variantOf('all', { ...method, hidesCaller: true }),
     personal() {
       access.personalQueries.add(name);
       return caller === undefined
-        ? questionOf('nobody', method)
-        : questionOf(JSON.stringify(caller), { ...method, caller });
+        ? variantOf('nobody', method)
+        : variantOf(JSON.stringify(caller), { ...method, caller });
     },
   };
 }
@@ -164,7 +165,7 @@ async function questionsOf(
 /** The live queries of one service on one node. */
 class LiveQueries {
   readonly #access: ServiceAccess;
-  readonly #shared = new Map<string, Shared>();
+  readonly #shared = new Map<string, SharedQuery>();
   /** By the name of a query: the limit on its reads, whatever their inputs. */
   readonly #readLimits = new Map<string, ConcurrencyLimit>();
   readonly #nextTurn: () => Promise<void>;
@@ -176,7 +177,7 @@ class LiveQueries {
   }
 
   open<Given>(
-    questionsOf: (asking: Asking) => Promise<Questions>,
+    questionsOf: (asking: CallerOptions) => Promise<QueryVariants>,
     options: LiveOptions | undefined,
     give: (answer: SharedAnswer) => Given,
   ): AsyncGenerator<Given, void> {
@@ -198,7 +199,7 @@ class LiveQueries {
       questionsOf,
       give,
     }: {
-      readonly questionsOf: (asking: Asking) => Promise<Questions>;
+      readonly questionsOf: (asking: CallerOptions) => Promise<QueryVariants>;
       readonly give: (answer: SharedAnswer) => Given;
     },
     given: LiveOptions | undefined,
@@ -219,7 +220,7 @@ class LiveQueries {
       });
     const nextPersonal = (error: unknown): ReturnType<typeof next> | undefined => {
       if (!needsCaller(error)) throw error;
-      // The reader frees its place first, so the node has room for it.
+      // The reader leaves first, so that joining again cannot exceed `readersMax`.
       this.#leave(shared, reader);
       shared = this.#join(questions.personal(), timeoutMs);
       return reader.hasLeft ? undefined : next();
@@ -237,7 +238,7 @@ class LiveQueries {
   }
 
   /** @throws QUEUE_FULL */
-  #join(question: CheckedQuery, timeoutMs: number): Shared {
+  #join(question: CheckedQuery, timeoutMs: number): SharedQuery {
     const { readersMax } = liveLimits;
     if (this.#readerCount >= readersMax) {
       throw new KommanderError(
@@ -265,7 +266,7 @@ class LiveQueries {
     return shared;
   }
 
-  #leave(shared: Shared, reader: Reader): void {
+  #leave(shared: SharedQuery, reader: Reader): void {
     shared.waiting.delete(reader);
     this.#readerCount -= 1;
     shared.readerCount -= 1;
@@ -275,21 +276,21 @@ class LiveQueries {
     shared.reading?.abort();
   }
 
-  #refresh(shared: Shared): void {
-    if (shared.reading === undefined && isWanted(shared)) void this.#readWhileWanted(shared);
+  #refresh(shared: SharedQuery): void {
+    if (shared.reading === undefined && needsRead(shared)) void this.#readWhileWanted(shared);
   }
 
   /** Never rejects. */
-  async #readWhileWanted(shared: Shared): Promise<void> {
+  async #readWhileWanted(shared: SharedQuery): Promise<void> {
     const journals = new Journals(this.#access, { timeoutMs: shared.timeoutMs });
     shared.reading = new AbortController();
-    while (isWanted(shared)) {
+    while (needsRead(shared)) {
       // The command that has woken the query is still running, and others may follow in its batch.
       // So the read waits for the next turn of the event loop.
       await this.#nextTurn();
       try {
-        // A blocked switch counts as retryable, but will last. It is returned, not thrown, so that
-        // `patiently` does not repeat the read.
+        // A blocked version switch counts as retryable, but will last. It is returned, not thrown,
+        // so that `patiently` does not repeat the read.
         const refusal = await journals.patiently((limits) =>
           this.#read(shared, limits).catch((error: unknown) => {
             if (isBlockedSwitch(error)) return error as Error;
@@ -306,7 +307,7 @@ class LiveQueries {
     shared.reading = undefined;
   }
 
-  async #read(shared: Shared, limits: WaitOptions): Promise<void> {
+  async #read(shared: SharedQuery, limits: WaitOptions): Promise<void> {
     await this.#access.keys.whenPlaced(limits);
     if (shared.waiting.size === 0) return;
     const onChange = (): void => {
@@ -335,11 +336,11 @@ class LiveQueries {
   }
 }
 
-function isWanted({ waiting, readCount, changeCount }: Shared): boolean {
+function needsRead({ waiting, readCount, changeCount }: SharedQuery): boolean {
   return waiting.size > 0 && readCount < changeCount;
 }
 
-function offer({ answer, readCount, waiting }: Shared, reader: Reader): void {
+function offer({ answer, readCount, waiting }: SharedQuery, reader: Reader): void {
   if (answer === undefined || readCount < reader.neededCount || isSame(answer, reader.last)) return;
   waiting.delete(reader);
   reader.wait?.succeed(answer);

@@ -1,5 +1,5 @@
-// The methods of a node for events. They need only an `Owner`, and so work in the node's thread
-// and, with the option `worker`, in the application's.
+// The methods of a node for events. They need only an `Owner` (a service's interface to its node),
+// and so work in the node's thread and, with the option `worker`, in the application's.
 
 import { allHashes } from '../../../base/hash-spans.ts';
 import { isName } from '../../../base/option-table.ts';
@@ -35,7 +35,7 @@ export function eventMethods(ownerOf: () => Owner): EventMethods {
     if (!(timeoutMs >= 1)) throw badArgument('timeoutMs', timeoutMs);
     return new Journals(accessTo(owner, machine), { timeoutMs, ...(signal && { signal }) });
   }
-  function settling(isRetried: boolean): EventMethods['retryFailedEvent'] {
+  function settleMethod(isRetried: boolean): EventMethods['retryFailedEvent'] {
     return async (machine, consumer, id, options) => {
       if (!isName(consumer)) throw badArgument('consumer', consumer);
       if (typeof id !== 'string') throw badArgument('id', id);
@@ -55,10 +55,10 @@ export function eventMethods(ownerOf: () => Owner): EventMethods {
   }
   return {
     subscribe: subscribe as EventMethods['subscribe'],
-    async consume(machine, given, options) {
+    async consume(machine, rawHandler, options) {
       const access = accessTo(ownerOf(), machine);
-      if (typeof given !== 'function') throw badArgument('handler', given);
-      const handler = given as ConsumerContext['handler'];
+      if (typeof rawHandler !== 'function') throw badArgument('handler', rawHandler);
+      const handler = rawHandler as ConsumerContext['handler'];
       const settings = await consumeSettings(access, options);
       await consume({ ...settings, access, handler, newRunner });
     },
@@ -66,13 +66,13 @@ export function eventMethods(ownerOf: () => Owner): EventMethods {
       if (!isName(consumer)) throw badArgument('consumer', consumer);
       return (await failedOf(machine, consumer, options)).map(failedEventOf) as never;
     },
-    retryFailedEvent: settling(true),
-    removeFailedEvent: settling(false),
+    retryFailedEvent: settleMethod(true),
+    removeFailedEvent: settleMethod(false),
     failedMessages: async (machine, options) =>
       (await failedOf(machine, failedName, options)).map(failedMessageOf),
-    retryFailedMessage: (machine, id, options) => settling(true)(machine, failedName, id, options),
+    retryFailedMessage: (machine, id, options) => settleMethod(true)(machine, failedName, id, options),
     removeFailedMessage: (machine, id, options) =>
-      settling(false)(machine, failedName, id, options),
+      settleMethod(false)(machine, failedName, id, options),
     async consumers(machine, options) {
       const journals = journalsOf(machine, options);
       const parts = new Map<MachineRange, ConsumerProgress[]>();
@@ -84,10 +84,10 @@ export function eventMethods(ownerOf: () => Owner): EventMethods {
       const all = [...parts].flatMap(([range, part]) => (journals.isCurrent(range) ? part : []));
       return Array.from(
         Map.groupBy(all, ({ name }) => name),
-        ([name, own]) => ({
+        ([name, progressParts]) => ({
           name,
-          pendingSinceMs: own.flatMap((it) => it.pendingSinceMs ?? []).sort((a, b) => a - b)[0],
-          isOvertaken: own.some(({ isOvertaken }) => isOvertaken),
+          pendingSinceMs: progressParts.flatMap((it) => it.pendingSinceMs ?? []).sort((a, b) => a - b)[0],
+          isOvertaken: progressParts.some(({ isOvertaken }) => isOvertaken),
         }),
       ).sort((one, other) => (one.name < other.name ? -1 : 1));
     },

@@ -1,6 +1,6 @@
-// Lets the subscriptions of a node that are at the same place in the journal share one read of each
-// page. A subscriber that falls behind goes on alone, and joins others again wherever it meets
-// them.
+// Lets the subscriptions of a node that are at the same position ("place") in the journal share one
+// read of each page. A subscriber that falls behind continues alone, and shares reads again when it
+// reaches the position of others.
 
 import type { Spans } from '../../../base/hash-spans.ts';
 import { partOf } from '../../../base/parts.ts';
@@ -16,6 +16,7 @@ export interface SubscriptionPosition {
   /** Equal for subscriptions that will get the same items, and the same errors. */
   readonly name: string;
   readonly cursor: string;
+  /** 1 for the hashes that begin at the oldest record and have not been read yet. */
   readonly unbound: Spans;
 }
 
@@ -33,8 +34,9 @@ export interface Step {
 }
 
 /**
- * Reads page after page from a place on. While it waits for news, it gives `onWait` a function that
- * tells how far the cursor has moved meanwhile, and `undefined` when the wait has ended.
+ * Reads page after page from a place on. While it waits for new records, it gives `onWait` a
+ * function that tells how far the cursor has moved meanwhile, and `undefined` when the wait has
+ * ended.
  */
 export type Steps = (
   place: SubscriptionPosition,
@@ -42,8 +44,8 @@ export type Steps = (
   onWait: (cursorNow: (() => string) | undefined) => void,
 ) => AsyncGenerator<Step, never>;
 
-/** The readings of one service on one node, by the names of their places. */
-const newReadings = (): Map<string, SharedReader> => new Map();
+/** The shared readers of one service on one node, by the names of their places. */
+const newReaders = (): Map<string, SharedReader> => new Map();
 
 export async function* sharedItems(
   access: ServiceAccess,
@@ -51,28 +53,28 @@ export async function* sharedItems(
   first: SubscriptionPosition,
   steps: Steps,
 ): AsyncGenerator<object, never> {
-  const readings = partOf(access, newReadings);
+  const readers = partOf(access, newReaders);
   let [place, cursor] = [first, first.cursor];
-  let held: SharedReader | undefined;
+  let currentReader: SharedReader | undefined;
   let isWaiting = false;
   const cursorOfWait = (): string | undefined =>
-    isWaiting && held?.name === place.name ? held.cursorNow?.() : undefined;
+    isWaiting && currentReader?.name === place.name ? currentReader.cursorNow?.() : undefined;
   onBegun?.(() => cursorOfWait() ?? cursor);
   try {
     for (;;) {
-      const found = readings.get(place.name);
-      const reading = found ?? new SharedReader(readings, place, steps);
-      // A reading that nobody was waiting for may hold an error whose cause is long gone.
-      const isDoubtful = found !== undefined && found !== held && !found.isAsked;
+      const existingReader = readers.get(place.name);
+      const reading = existingReader ?? new SharedReader(readers, place, steps);
+      // A reader that nobody was waiting for may hold an error whose cause is long gone.
+      const mayHaveStaleError = existingReader !== undefined && existingReader !== currentReader && !existingReader.isAsked;
       reading.hold();
-      held?.release();
-      held = reading;
+      currentReader?.release();
+      currentReader = reading;
       let step: Step;
       try {
         isWaiting = true;
         step = await reading.next(signal);
       } catch (error) {
-        if (isDoubtful && !signal?.aborted) continue;
+        if (mayHaveStaleError && !signal?.aborted) continue;
         throw error;
       }
       isWaiting = false;
@@ -85,7 +87,7 @@ export async function* sharedItems(
       cursor = place.cursor;
     }
   } finally {
-    held?.release();
+    currentReader?.release();
   }
 }
 
@@ -102,9 +104,9 @@ class SharedReader {
   readonly #waits = new Set<Wait<Step>>();
   #holderCount = 0;
 
-  constructor(readings: Map<string, SharedReader>, place: SubscriptionPosition, steps: Steps) {
+  constructor(readers: Map<string, SharedReader>, place: SubscriptionPosition, steps: Steps) {
     this.name = place.name;
-    this.#readings = readings.set(place.name, this);
+    this.#readings = readers.set(place.name, this);
     this.#steps = steps(place, this.#ending.signal, (cursorNow) => {
       this.cursorNow = cursorNow;
     });
@@ -123,15 +125,15 @@ class SharedReader {
 
   /** @throws ABORTED, and what the reading throws */
   async next(signal: AbortSignal | undefined): Promise<Step> {
-    let own: Wait<Step> | undefined;
+    let callerWait: Wait<Step> | undefined;
     try {
       return await waited<Step>({ deadlineMs: Number.POSITIVE_INFINITY, signal }, (wait) => {
-        own = wait;
+        callerWait = wait;
         this.#waits.add(wait);
         if (!this.isAsked) void this.#read();
       });
     } finally {
-      if (own !== undefined) this.#waits.delete(own);
+      if (callerWait !== undefined) this.#waits.delete(callerWait);
     }
   }
 

@@ -134,9 +134,9 @@ export async function subscriptionSettings(
 ): Promise<SubscriptionSettings> {
   const scope = { owner: 'a subscription' };
   const onBegun = given?._onBegun;
-  const own = onBegun === undefined ? table : { ...table, _onBegun: consumeTable.onError };
+  const optionRows = onBegun === undefined ? table : { ...table, _onBegun: consumeTable.onError };
   const options = settingsOf<SubscribeOptions>(
-    own as never,
+    optionRows as never,
     checkedOptions(given as ConsumeOptions),
     scope,
   );
@@ -190,9 +190,9 @@ async function stateCall(
 ): Promise<StateCall> {
   const { queries, number: lastVersion } = versions.newest;
   const query = queries.get(name);
-  const wanted = key === undefined ? 'no key' : "the subscription's key";
+  const keyRequirement = key === undefined ? 'no key' : "the subscription's key";
   const refusal = () =>
-    invalidOption('from', `must name a query of the machine that has ${wanted}`);
+    invalidOption('from', `must name a query of the machine that has ${keyRequirement}`);
   if (query === undefined || (query.options?.key === undefined) !== (key === undefined))
     throw refusal();
   if (caller !== undefined && !isCallerId(caller))

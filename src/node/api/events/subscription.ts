@@ -1,6 +1,9 @@
-// One subscription. It is a cursor and one page, and reads the next page when its subscriber has
-// taken the last item, so a slow subscriber only falls behind in the journal. The records of a key
-// are in one journal at a time, in order; that is all that splits and merges need.
+// One subscription to the event journal of a service. A named one is either a consumer, whose
+// position the cluster stores and which reads a partition under a claim (a lease), or a hold, which
+// retains records for a subscriber that stores its own cursor. A subscription keeps a cursor and
+// one page, and reads the next page when its subscriber has taken the last item, so a slow
+// subscriber only falls behind in the journal. The records of a key are in one journal at a time,
+// in order; so splits and merges need no further handling.
 
 import { must } from '../../../base/assert.ts';
 import {
@@ -41,7 +44,7 @@ export interface Subscription extends Omit<SubscriptionSettings, 'cursor'> {
   readonly access: ServiceAccess;
   readonly journals: Journals;
   readonly alarms: Alarms;
-  /** Tells this subscription from others of its consumer. */
+  /** Distinguishes this subscription from others of its consumer. */
   readonly runner: string;
   /** Invariant: the items so far are exactly the records up to these positions. */
   cursor: Cursor;
@@ -68,7 +71,10 @@ export function subscriptionOf(
   return { ...settings, access, journals, alarms, runner, unbound: evenSpans(0) };
 }
 
-/** Fixes the positions of all partitions, so that a cursor is refused before the first item. */
+/**
+ * Resolves the start positions of all partitions, so that a cursor is refused before the first
+ * item.
+ */
 export async function begin(
   subscription: Subscription,
   { needsUpgrade }: { readonly needsUpgrade: boolean },
@@ -154,12 +160,12 @@ export async function readPage(
   const query = { name: '_page', input };
   // "Now" must include every write that was acknowledged before. And a caller of the HTTP port must
   // learn at once that this node is cut off, so that it can turn to another.
-  const needsPresent =
+  const needsLinearizable =
     kind === 'probe' && (onBegun !== undefined || (from === 'now' && !hasBegun(cursor, range)));
   let read = await journals.read<Page | Loss>(
     range,
     query,
-    needsPresent ? 'linearizable' : 'local',
+    needsLinearizable ? 'linearizable' : 'local',
   );
   const seemsLost = (page: Page | Loss): boolean =>
     typeof page === 'string' || (consumer !== undefined && page.claims === undefined);
@@ -182,9 +188,9 @@ export function adopt({ cursor }: Subscription, page: Page & { readonly range: S
 /** One item for each partition that has no position yet. */
 export async function* stateItems(
   subscription: Subscription,
-  { caller, asked, ...own }: StateCall,
+  { caller, asked, ...initialCall }: StateCall,
 ): AsyncGenerator<object, void> {
-  let call: Call = own;
+  let call: Call = initialCall;
   const { access, journals } = subscription;
   const isUntouched = (range: SpanRange): boolean =>
     piecesOf(subscription.cursor.positions, range).every(({ value }) => value === 0);
@@ -203,17 +209,17 @@ export async function* stateItems(
     const [page, [version, ...answers]] = read.value;
     const { partitionId } = range;
     if (version === 0) {
-      const early = { partitionId, version, command: call.name };
-      await journals.patiently((limits) => access.owner.awaitSwitch(early, limits));
+      const versionMismatch = { partitionId, version, command: call.name };
+      await journals.patiently((limits) => access.owner.awaitSwitch(versionMismatch, limits));
       continue;
     }
     if (answers.length === 0) {
-      const early = { command: call.name, partitionId, version };
+      const versionMismatch = { command: call.name, partitionId, version };
       const isTried = call.lastVersion === version;
       const other = await journals.patiently((limits) =>
-        queryInBuild(access, asked, early, limits),
+        queryInBuild(access, asked, versionMismatch, limits),
       );
-      if (other === undefined || isTried) throw versionFailure(early).toError(false);
+      if (other === undefined || isTried) throw versionFailure(versionMismatch).toError(false);
       call = { ...other, key: '' };
       continue;
     }
@@ -257,8 +263,8 @@ export async function* turnItems(
     if (page.isLast) alarms.ringAfter(range, page.index);
     else alarms.ring(range);
   } finally {
-    const isFurther = JSON.stringify(done) !== JSON.stringify(page.positions);
-    if (isClaimed || isFurther)
+    const hasAdvanced = JSON.stringify(done) !== JSON.stringify(page.positions);
+    if (isClaimed || hasAdvanced)
       await acknowledge(subscription, { name, range, positions: done, isEnding });
   }
 }
@@ -294,18 +300,18 @@ async function claimPage(
   const { range } = first;
   let page: ReadPage | undefined = first;
   if (busyMs(access, first, runner) <= 0) {
-    const nothing = { name, range, positions: evenSpans(0) };
+    const noProgress = { name, range, positions: evenSpans(0) };
     try {
       await journals.write(range, { kind: 'claim', name, runner, leaseMs });
       page = await readPage(subscription, range, 'records');
     } catch (error) {
-      await acknowledge(subscription, { ...nothing, isEnding: true });
+      await acknowledge(subscription, { ...noProgress, isEnding: true });
       throw error;
     }
     if (page !== undefined && holdsClaim(page, runner)) return page;
-    const own = page?.claims?.some((claim) => claim.runner === runner);
+    const hasOwnClaim = page?.claims?.some((claim) => claim.runner === runner);
     // The range has changed, or a merge has brought the claim of another runner.
-    if (page === undefined || own) await acknowledge(subscription, { ...nothing, isEnding: false });
+    if (page === undefined || hasOwnClaim) await acknowledge(subscription, { ...noProgress, isEnding: false });
   }
   if (page === undefined) alarms.ring(range);
   else {

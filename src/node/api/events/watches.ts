@@ -1,4 +1,4 @@
-// Wakes live queries, and subscriptions of one key, when a command may have concerned them. On each
+// Wakes live queries, and subscriptions of one key, when a command may have affected them. On each
 // node they share one watch for each partition, so a write costs nothing for the queries and
 // subscriptions of other keys (docs/internals/sessions-and-feeds.md#live-queries).
 
@@ -25,14 +25,14 @@ export const watchTimes = {
   localPauseMs: 250,
   /** Between two requests for changes to another node. */
   remotePauseMs: 20,
-  /** An idle partition is asked too, because no entry says that a replica is in doubt. */
+  /** An idle partition is asked too, because no entry says that a replica may have diverged. */
   idleMs: 5_000,
   /**
    * A sweep wakes a whole set of queries. This is the pause after it, per woken query, so that
    * sweeps take a few percent of the time.
    */
   sweepPauseMs: 2,
-  /** A sweep of so few queries needs no pause. */
+  /** A sweep of at most this many queries needs no pause. */
   freeCount: 16,
   /**
    * If a command of a keyed state changes the value of another key, that is a bug which nothing
@@ -43,7 +43,7 @@ export const watchTimes = {
 } as const;
 
 /**
- * Somebody who is called once, at the first change after the watch has begun. The call may also
+ * A listener that is called once, at the first change after the watch has begun. The call may also
  * come although nothing has changed.
  */
 export interface Interest {
@@ -80,15 +80,15 @@ let logCount = 0;
 
 /** The machine's partitions must exist. */
 export function watchFor(access: ServiceAccess, { key, isExact, onChange }: Interest): Watching {
-  const open = partOf(access, newWatches);
+  const openWatches = partOf(access, newWatches);
   const hash = key === undefined ? undefined : access.keys.hashOf(key);
   const watches = access.keys
     .ranges()
     .filter(({ fromHash, endHash }) => hash === undefined || (fromHash <= hash && hash < endHash))
     .map((range) => {
       const name = `${range.partitionId} ${range.rangeVersion}`;
-      const watch = open.get(name) ?? new Watch(access, range, () => open.delete(name));
-      open.set(name, watch);
+      const watch = openWatches.get(name) ?? new Watch(access, range, () => openWatches.delete(name));
+      openWatches.set(name, watch);
       return watch;
     });
   const interest: Interest = {
@@ -139,7 +139,7 @@ export class Watch implements ChangeListener {
   /** The queries with a key, for a command that may change any key. */
   readonly #keyed = newSweep(new Set());
   /** The same queries, long after any other command: see `distrustMs`. */
-  readonly #distrusted = newSweep(this.#keyed.interests);
+  readonly #safetySweep = newSweep(this.#keyed.interests);
 
   constructor(access: ServiceAccess, range: MachineRange, onEnd: () => void) {
     this.range = range;
@@ -148,7 +148,7 @@ export class Watch implements ChangeListener {
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     this.begun = promise;
     watch(promise, () => {});
-    // After an error, the woken queries read for themselves, and so meet the error if it lasts.
+    // After an error, the woken queries read for themselves, and so hit the error if it lasts.
     void this.#follow(resolve)
       .then(resolve, (error: unknown) => (this.#ending.signal.aborted ? resolve() : reject(error)))
       .then(() => this.onLoss());
@@ -188,7 +188,7 @@ export class Watch implements ChangeListener {
     if (isWide) this.#sweep(this.#keyed, 0);
     else {
       const { distrustMs, sweepPauseMs } = watchTimes;
-      this.#sweep(this.#distrusted, distrustMs + 5 * sweepPauseMs * this.#keyed.interests.size);
+      this.#sweep(this.#safetySweep, distrustMs + 5 * sweepPauseMs * this.#keyed.interests.size);
     }
   }
 
@@ -196,7 +196,7 @@ export class Watch implements ChangeListener {
     if (this.#ending.signal.aborted) return;
     this.#ending.abort();
     this.#onEnd();
-    for (const { timer } of [this.#keyless, this.#keyed, this.#distrusted]) timer?.cancel();
+    for (const { timer } of [this.#keyless, this.#keyed, this.#safetySweep]) timer?.cancel();
     for (const interests of [this.#keyless.interests, ...this.#byKey.values()])
       this.#wake(interests);
   }

@@ -1,7 +1,8 @@
-// Sends the messages of one partition to one other. A batch is an ordinary write without a session,
-// and takes effect only while the receiver has the range for which it was made. It names the
-// positions in the sender's journal that it covers, and has all messages up to them that are for
-// that range and not known to be received. So batches may be repeated, late or out of order.
+// Sends a partition's messages (commands that its commands have sent) to one receiving partition,
+// in batches. A batch is an ordinary write without a session, and takes effect only while the
+// receiver has the range for which it was made. It names the positions in the sender's journal that
+// it covers, and has all messages up to them that are for that range and not known to be received.
+// So batches are safe to duplicate, delay or reorder.
 
 import { assert } from '../../../base/assert.ts';
 import { doubled } from '../../../base/backoff.ts';
@@ -48,16 +49,17 @@ import type { Recipient, Relay } from '../state/messages.ts';
 const heldCountMax = 256;
 const batchBytesMax = 262_144;
 /**
- * The most election timeouts between two attempts at held messages. Each attempt may cost a write.
+ * The most election timeouts between two attempts at held messages (those that the receiver cannot
+ * accept yet). Each attempt may cost a write.
  */
 const pauseElectionsMax = 8;
 /** After this many failed attempts the reason is logged, once. */
 const loggedFailureCount = 5;
-const toldTermsMax = 4;
+const sentTermsMax = 4;
 
 const outcomes = outcomeCodec(dataCodec);
 
-/** Whether the relay still speaks for its partition. */
+/** Whether the relay is still valid for its partition. */
 export function isCurrent({ replicas, cluster, relays }: Api, relay: Relay): boolean {
   const { partition, term, map } = relay;
   if (relays.get(partition.id) !== relay || cluster.map !== map) return false;
@@ -131,8 +133,8 @@ function postpone(api: Api, { partition }: Relay, recipient: Recipient, reason: 
 const versionCall = { name: '_version', key: '', firstVersion: 1, lastVersion: 1, inputs: [] };
 
 /**
- * Asks the receiver for its version before a batch is sent. A version with only `apply` would take
- * a batch for a damaged command, so it must never get one.
+ * Asks the receiver for its version before a batch is sent. A version with only `apply` would treat
+ * a batch as a damaged command, so it must never get one.
  */
 async function askVersion(api: Api, relay: Relay, recipient: Recipient): Promise<void> {
   const { partitionId } = recipient;
@@ -158,7 +160,7 @@ export function nextBatch(api: Api, relay: Relay, recipient: Recipient): Batch |
   // A hash that waits for a schema needs no timed retry: the next batch is sent when the schema has
   // finished.
   const pending = new Map<number, number>();
-  let [through, roomBytes] = [0, stepBytesOf(api)];
+  let [through, remainingBytes] = [0, stepBytesOf(api)];
   for (const message of recipient.queue) {
     const { position, fromHash } = message;
     // Otherwise the positions of the batch would cover a message that it lacks.
@@ -168,9 +170,9 @@ export function nextBatch(api: Api, relay: Relay, recipient: Recipient): Batch |
     const isPending =
       pending.has(fromHash) || relay.parsing.has(message) || relay.unparsed.has(message);
     const isHeld = isPending || held.has(fromHash) || message.firstVersion > version;
-    if (!isHeld) roomBytes -= Buffer.byteLength(JSON.stringify(message));
+    if (!isHeld) remainingBytes -= Buffer.byteLength(JSON.stringify(message));
     const isFull =
-      messages.length >= messageLimits.countMax || (roomBytes < 0 && messages.length > 0);
+      messages.length >= messageLimits.countMax || (remainingBytes < 0 && messages.length > 0);
     if (position > through && (isFull || held.size + pending.size >= heldCountMax)) break;
     through = position;
     if (!isHeld) messages.push(message);
@@ -194,7 +196,7 @@ export function nextBatch(api: Api, relay: Relay, recipient: Recipient): Batch |
 function historyOf({ partition: { id, raft, applying } }: Relay): LogHistory {
   const terms = raft.log.termRuns
     .filter(({ firstIndex }) => firstIndex <= applying.lastApplied)
-    .slice(-toldTermsMax)
+    .slice(-sentTermsMax)
     .map(({ firstIndex, term }) => [firstIndex, term] as const);
   return { partitionId: id, terms };
 }
@@ -240,10 +242,10 @@ function settle(
     assert(recipient.queue.delete(message), 'a message leaves its queue once');
     if (answered.includes(at)) relay.answered.add(message);
     else {
-      const place = recipient.space * hashEnd + hash;
+      const receiverHash = recipient.space * hashEnd + hash;
       const { input, caller, tag, refusal } = message;
-      const said = { input, fromHash, caller, tag, refusal };
-      relay.delivered.push([position, from, command, key, place, commit.timestamp, said]);
+      const content = { input, fromHash, caller, tag, refusal };
+      relay.delivered.push([position, from, command, key, receiverHash, commit.timestamp, content]);
       noteSettled(relay, message);
     }
   }
@@ -264,8 +266,8 @@ function reportIn({ replicas }: Api, recipient: Recipient, { result }: CommitRes
 }
 
 export function noteSettled({ unsettled, answered }: Relay, message: Relayed): void {
-  const own = unsettled.get(message.from);
-  own?.delete(message);
+  const messagesOfKey = unsettled.get(message.from);
+  messagesOfKey?.delete(message);
   answered.delete(message);
-  if (own?.size === 0) unsettled.delete(message.from);
+  if (messagesOfKey?.size === 0) unsettled.delete(message.from);
 }

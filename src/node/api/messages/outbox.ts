@@ -1,5 +1,5 @@
-// Asks the state machine of a relay's partition for its unsent messages. The machine may be in
-// another thread.
+// Asks the state machine of a partition for its unsent messages, on behalf of the relay that
+// delivers them (`relay.ts`). The machine may be in another thread.
 
 import type { CallAnswer } from '../../../services/instance.ts';
 import { encodeRequest } from '../../../services/service/formats.ts';
@@ -22,8 +22,8 @@ export function pageOf(api: Api, relay: Relay, watched: readonly Relayed[]): Pro
 }
 
 /**
- * What its asynchronous schemas make of a message; null if it has left the journal. @throws
- * PARTITION_MOVED
+ * The result of parsing a message with its asynchronous schemas; null if it has left the journal.
+ * @throws PARTITION_MOVED
  */
 export function parsedLater(api: Api, relay: Relay, message: Relayed): Promise<Parsed | null> {
   return ask(api, relay, { pending: { position: message.position, key: message.from } });

@@ -1,5 +1,6 @@
-// The leader of a partition relays its messages as soon as it has applied the commands that send
-// them. It reads only applied state, so it needs no lease: even a deposed leader sends only
+// Delivers messages (commands that other commands have sent) as a transactional outbox does. The
+// leader of a partition relays them from its journal as soon as it has applied the commands that
+// send them. It reads only applied state, so it needs no lease: even a deposed leader sends only
 // committed messages. A relay exists only while there are messages (docs/internals/messages.md).
 
 import { assert } from '../../../base/assert.ts';
@@ -41,7 +42,7 @@ export function relayMessages(api: Api, partition: Partition): void {
   // Only a machine in this thread can tell at once that it has no unsent messages.
   if (!api.relays.has(partition.id) && instanceOf(partition.machine)?.hasUnsent?.() === false)
     return;
-  // Any other machine would take the request for its outbox as a query of the application.
+  // Any other machine would treat the outbox request as a query of the application.
   assert(partition.versioning?.facts.hasName === true, 'only a service with a name has messages');
   const relay = relayOf(api, partition);
   if (relay !== undefined) void read(api, relay);
@@ -53,9 +54,9 @@ export function relayMessages(api: Api, partition: Partition): void {
  */
 export function relayOf(api: Api, partition: Partition): Relay | undefined {
   const { relays, replicas, cluster } = api;
-  const known = relays.get(partition.id);
-  if (known !== undefined && isCurrent(api, known)) return known;
-  known?.waits.fail(partitionMoved(partition.id));
+  const existing = relays.get(partition.id);
+  if (existing !== undefined && isCurrent(api, existing)) return existing;
+  existing?.waits.fail(partitionMoved(partition.id));
   relays.delete(partition.id);
   const range = cluster.map.entries.get(partition.id)?.range;
   // The target of a split may lead before the partition map lists it.
@@ -89,8 +90,8 @@ export function relayOf(api: Api, partition: Partition): Relay | undefined {
 export function tickRelays(api: Api): void {
   const { relays, node, settings } = api;
   if (relays.size === 0) return;
-  for (const known of [...relays.values()]) {
-    const relay = isCurrent(api, known) ? known : renewed(api, known);
+  for (const existing of [...relays.values()]) {
+    const relay = isCurrent(api, existing) ? existing : renewed(api, existing);
     if (relay === undefined) continue;
     const { partition, waits, recipients, answered, unsettled, delivered } = relay;
     waits.expire(nowMs(api), () => partitionMoved(partition.id));
@@ -165,19 +166,19 @@ function nextWatched({ answered }: Relay): Relayed[] {
   return watched;
 }
 
-function enqueue(api: Api, relay: Relay, given: OutboxPage['messages'][number]): void {
+function enqueue(api: Api, relay: Relay, outboxItem: OutboxPage['messages'][number]): void {
   const { map, range, unsettled } = relay;
-  const { from, key } = given.message;
+  const { from, key } = outboxItem.message;
   // A command that was written to a partition by its number may have a key of another partition. It
   // counts under the nearest hash of this range.
   const ownHash = Math.max(hashOfKey(from, map.keyRouting), range.fromHash);
   const fromHash = Math.min(ownHash, range.endHash - 1);
-  const message = { ...given.message, fromHash, hash: hashOfKey(key, map.keyRouting) };
+  const message = { ...outboxItem.message, fromHash, hash: hashOfKey(key, map.keyRouting) };
   unsettled.set(from, (unsettled.get(from) ?? new Set<Relayed>()).add(message));
-  const recipient = given.receiver && recipientOf(api, relay, given.receiver, message.hash);
+  const recipient = outboxItem.receiver && recipientOf(api, relay, outboxItem.receiver, message.hash);
   if (recipient === undefined) return;
   recipient.queue.add(message);
-  if (given.isPending) relay.unparsed.set(message, recipient);
+  if (outboxItem.isPending) relay.unparsed.set(message, recipient);
   else noteVersion(recipient, message);
 }
 
@@ -280,7 +281,7 @@ function settleWaits({ waits, readIndex, position, unsettled }: Relay): void {
     if (readIndex < wanted.index) return undefined;
     wanted.position ??= position;
     const [first] = unsettled.get(wanted.key) ?? [];
-    // True ends the wait, and undefined lets it go on.
+    // True ends the wait, and undefined lets it continue.
     return first === undefined || first.position > wanted.position || undefined;
   });
 }
@@ -294,10 +295,10 @@ async function forget(api: Api, relay: Relay): Promise<void> {
   try {
     do {
       if (!isCurrent(api, relay)) return;
-      let roomBytes = stepBytesOf(api);
+      let remainingBytes = stepBytesOf(api);
       const end = delivered.findIndex((each, at) => {
-        roomBytes -= Buffer.byteLength(JSON.stringify(each));
-        return roomBytes < 0 && at > 0;
+        remainingBytes -= Buffer.byteLength(JSON.stringify(each));
+        return remainingBytes < 0 && at > 0;
       });
       const messages = delivered.slice(0, end === -1 ? undefined : end);
       const data = encodeMessageStep({ kind: 'forget', messages, service: relay.service });

@@ -1,5 +1,5 @@
-// Gives the rows of the table their present values. This work is done when somebody asks, never on
-// the path of a write.
+// Computes the current value of each metric in `table.ts`. This work is done when somebody asks,
+// never on the path of a write.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { Finding, Histogram, Metric, MetricPoint } from '../../shared/index.ts';
@@ -32,8 +32,8 @@ function measured<Known>(nodeId: NodeId, row: ValueRow<Known>, facts: Known): Me
   const result = measure(facts);
   const series = typeof result === 'object' ? result : [[result] as const];
   const points = series.flatMap(([value, ...labelValues]) => {
-    const own = Object.fromEntries(labels.map((label, at) => [label, labelValues[at] ?? '']));
-    return value === undefined ? [] : [{ attributes: { 'node.id': nodeId, ...own }, value }];
+    const labelAttributes = Object.fromEntries(labels.map((label, at) => [label, labelValues[at] ?? '']));
+    return value === undefined ? [] : [{ attributes: { 'node.id': nodeId, ...labelAttributes }, value }];
   });
   return { ...described, points };
 }

@@ -87,7 +87,7 @@ export const healthRows: readonly HealthRow[] = [
  * A gauge that has no row, or another number of labels than its row, goes into the row for all
  * others.
  */
-function placed(gauge: Gauge): Gauge {
+function withKnownRow(gauge: Gauge): Gauge {
   const [name, value, ...labels] = gauge;
   const row = healthRows.find((each) => each.name === `kommander.${name}`);
   return row?.labels.length === labels.length + 1
@@ -109,9 +109,9 @@ function rowOf(
     measure({ api }) {
       const series = new Map<string, [number, ...string[]]>();
       for (const { machine, health } of serviceReports(api))
-        for (const [name, value, ...given] of health?.gauges?.map(placed) ?? []) {
+        for (const [name, value, ...labelValues] of health?.gauges?.map(withKnownRow) ?? []) {
           if (name !== metric) continue;
-          const labels = [machine, ...given.map((label) => label.toWellFormed())];
+          const labels = [machine, ...labelValues.map((label) => label.toWellFormed())];
           const key = JSON.stringify(labels);
           series.set(key, [join(series.get(key)?.[0] ?? 0, value), ...labels]);
         }

@@ -1,6 +1,6 @@
 // The table of metrics as instruments of OpenTelemetry. Counters and gauges are observed when the
-// SDK collects. The API has no observable histogram, so durations are held until the collection and
-// recorded in one loop, which is cheaper than one by one.
+// SDK collects. The API has no observable histogram, so durations are buffered until the collection
+// and recorded in one loop, which is cheaper than one by one.
 //
 // Metrics are counted in plain numbers, because a counter of OpenTelemetry's SDK looks up its
 // labels at every call.
@@ -30,9 +30,9 @@ export function openInstruments(
     else observables.set(name, meter.createObservableGauge(name, { unit, description }));
   }
   const attributes = { 'node.id': nodeId };
-  const held: Parameters<Instruments['record']>[] = [];
+  const bufferedDurations: Parameters<Instruments['record']>[] = [];
   const flush = (): void => {
-    for (const [name, durationMs, labels] of held.splice(0))
+    for (const [name, durationMs, labels] of bufferedDurations.splice(0))
       histograms.get(name)?.record(durationMs / 1_000, { ...attributes, ...labels });
   };
   const observe = observerOf(metrics, observables);
@@ -43,7 +43,7 @@ export function openInstruments(
   meter.addBatchObservableCallback(collect, [...observables.values()]);
   return {
     record(...given) {
-      if (held.push(given) >= heldDurationsMax) flush();
+      if (bufferedDurations.push(given) >= heldDurationsMax) flush();
     },
     close() {
       flush();

@@ -53,22 +53,22 @@ function traceOf(shared: Observed, span: Api.Span): WriteTrace {
     forwarded: (peer) => span.addEvent('forwarded', { 'kommander.peer': peer }),
     appended(index, term) {
       // The leader's answer may arrive after the caller has given up.
-      if (span.isRecording()) span.addEvent('appended', placeOf({ index, term }));
+      if (span.isRecording()) span.addEvent('appended', positionAttributes({ index, term }));
     },
-    attemptFailed: (error) => span.addEvent('attempt_failed', failureOf(error)),
-    succeed: (result) => end(placeOf(result as CommitResult)),
+    attemptFailed: (error) => span.addEvent('attempt_failed', failureAttributes(error)),
+    succeed: (result) => end(positionAttributes(result as CommitResult)),
     fail(error) {
       span.setStatus({ code: errorStatus });
-      end(failureOf(error));
+      end(failureAttributes(error));
     },
   };
 }
 
-function placeOf({ index, term }: Pick<CommitResult, 'index' | 'term'>): Api.Attributes {
+function positionAttributes({ index, term }: Pick<CommitResult, 'index' | 'term'>): Api.Attributes {
   return { 'kommander.log.index': index, 'kommander.log.term': term };
 }
 
-function failureOf(error: unknown): Api.Attributes {
+function failureAttributes(error: unknown): Api.Attributes {
   return {
     'error.type': errorTypeOf(error),
     'kommander.may_have_committed': isKommanderError(error) ? error.mayHaveCommitted : undefined,

@@ -1,7 +1,8 @@
-// Decides when a replica has caught up. Knowing a leader is not enough: if another node stops while
-// this one lacks entries, writes wait until this one has them. Heartbeats do not tell how far the
-// leader is, but appends do. If no append comes, as while a snapshot is being prepared, a
-// linearizable read finds out.
+// Decides, for the readiness check, when a replica has caught up with its leader. Knowing a leader
+// is not enough: if another node stops while this one lacks entries, writes wait until this one has
+// them. A follower learns the leader's position from appends (`lag.heardIndex`), but not from
+// heartbeats. If no append comes, as while a snapshot is being prepared, the follower makes a
+// linearizable read to learn that position.
 
 import { assert } from '../../../base/assert.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -15,10 +16,10 @@ import { limitsOf, waited } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 import type { CatchUp } from '../state/readiness.ts';
 
-/** The most such reads that run at a time. */
+/** The most linearizable reads that a node runs at a time to learn its leaders' positions. */
 const catchUpReadsMax = 256;
 
-/** @param staleIndex see `CatchUp` */
+/** @param staleIndex the leader's position as known before; only a higher one is fresh */
 export function beginCatchUp(
   { readiness }: Api,
   { id }: Partition,
@@ -68,7 +69,7 @@ function hasLeadersLog(api: Api, partition: Partition, catchUp: CatchUp): boolea
   // committed.
   if (termAt(raft.log, commitIndex) !== raft.currentTerm) return false;
   if (raft.role === Role.leader) return true;
-  if (!isInformed(partition, catchUp)) return false;
+  if (!knowsLeaderPosition(partition, catchUp)) return false;
   if (commitIndex >= lag.heardIndex) return true;
   const { round } = catchUp;
   const { tickCount } = api.node;
@@ -79,25 +80,26 @@ function hasLeadersLog(api: Api, partition: Partition, catchUp: CatchUp): boolea
 }
 
 /** Whether the replica has learned the leader's position since it began to catch up. */
-function isInformed({ lag }: Partition, { staleIndex, read }: CatchUp): boolean {
+function knowsLeaderPosition({ lag }: Partition, { staleIndex, read }: CatchUp): boolean {
   return lag.heardIndex > staleIndex || read === 'answered';
 }
 
-/** Begins a read if the leader has not told its position for half an election timeout. */
+/** Begins a read if the leader has not reported its position for half an election timeout. */
 export function askSilentLeader(api: Api, partition: Partition, catchUp: CatchUp): void {
   const { readiness, node, settings } = api;
-  // A read without a leader would take the place of a client's read in the queue of elections, so
-  // none is begun.
-  if (partition.raft.leader === undefined || isInformed(partition, catchUp)) return;
+  // Without a leader, no read is begun: in the queue for elections, it would displace a client's
+  // read.
+  if (partition.raft.leader === undefined || knowsLeaderPosition(partition, catchUp)) return;
   catchUp.silentSinceTick ??= node.tickCount;
   if (node.tickCount - catchUp.silentSinceTick < settings.electionTicks / 2) return;
-  const isFree = catchUp.read === 'none' && readiness.readCount < catchUpReadsMax;
-  if (readiness.isAsked && isFree && catchUp.applyIndex === undefined)
-    void read(api, partition, catchUp);
+  const mayStartRead = catchUp.read === 'none' && readiness.readCount < catchUpReadsMax;
+  // `isAsked`: the node sends these reads only once somebody has asked whether it is ready.
+  if (readiness.isAsked && mayStartRead && catchUp.applyIndex === undefined)
+    void readLeaderPosition(api, partition, catchUp);
 }
 
 /** Rejects only on a bug. */
-async function read(api: Api, partition: Partition, catchUp: CatchUp): Promise<void> {
+async function readLeaderPosition(api: Api, partition: Partition, catchUp: CatchUp): Promise<void> {
   assert(catchUp.read === 'none', 'a replica that catches up has one read at a time');
   catchUp.read = 'running';
   api.readiness.readCount += 1;

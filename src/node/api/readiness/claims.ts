@@ -1,5 +1,6 @@
-// Finds the partitions that count on this node's vote although the node does not know it. Each such
-// partition, or candidate for one, is a `Claim`. There are two causes: after a readmission a node
+// Finds, for the readiness check, the partitions that count on this node's vote although the node
+// does not know it. Each partition that may do so has an entry in `readiness.claims`, with `isOwed`
+// set if it does. There are two causes: after a readmission (its return with an empty disk) a node
 // has no log at all, and a node can be made a voter before it has a log. Only the other replicas
 // know, so this node asks for their reports. Asking wakes no partition.
 
@@ -13,7 +14,7 @@ import { bestReplica, votersOf } from '../diagnosis/facts.ts';
 import { pagePartitionsMax, replicasTopic } from '../diagnosis/topics.ts';
 import type { Api } from '../state/context.ts';
 
-/** For so many election timeouts after its start, a node waits for members that do not answer. */
+/** For this many election timeouts after its start, a node waits for members that do not answer. */
 const silentElectionsMax = 3;
 
 /** Whether the node has started so recently that it still waits for silent members. */
@@ -32,11 +33,11 @@ export function isFilling({ replicas }: Api, id: PartitionId): boolean {
 
 /**
  * Whether this node has another replica id than its first. The present id is taken from `peers`,
- * because the roster has it only once partition 0 has caught up.
+ * because the membership (`roster`) has it only once partition 0 has caught up.
  */
 export function wasReadmitted({ cluster, peers, settings }: Api): boolean {
-  const own = memberNamed(cluster.roster, settings.nodeId);
-  return own !== undefined && peers.replicaIds.get(own.nodeId) !== own.firstReplicaId;
+  const ownMember = memberNamed(cluster.roster, settings.nodeId);
+  return ownMember !== undefined && peers.replicaIds.get(ownMember.nodeId) !== ownMember.firstReplicaId;
 }
 
 /** Asks about all claims, unless that has just been done. Rejects only on a bug. */
@@ -71,9 +72,9 @@ async function examinePage(api: Api, partitionIds: readonly PartitionId[]): Prom
     // A learner that has caught up meanwhile hears of its promotion a moment after its leader. Such
     // a learner must not become unready for that moment.
     const mayBeOwed = claim.isFromStart || claim.isOwed === true || isFilling(api, id);
-    // A partition whose replicas are all away must not take this node out of service.
+    // A partition whose replicas are all unavailable must not take this node out of service.
     claim.isOwed = mayBeOwed && best !== undefined && countsOnNode(api, best, claim.isFromStart);
-    // Only a readmitted node has reason to go on asking until a leader has answered.
+    // Only a readmitted node has reason to keep asking until a leader has answered.
     if (!claim.isOwed && (isFromLeader || !wasReadmitted(api))) readiness.claims.delete(id);
   }
 }

@@ -1,6 +1,7 @@
-// Whether a node is ready. The rule is that when all nodes are ready, one may stop. So a node is
-// not ready while a quorum would wait for it, and it stays ready while only its peers are in
-// trouble. Anybody may read the reasons, so they name no address and no error.
+// Decides whether a node is ready, for `/readyz` and gRPC's health service. The rule is that when
+// all nodes are ready, one may stop. So a node is not ready while a quorum would wait for it, and
+// it stays ready while only its peers are in trouble. Anybody may read the reasons, so they name no
+// address and no error.
 
 import { partitionIdsOf } from '../../../cluster/partition-map.ts';
 import { memberNamed } from '../../../cluster/roster.ts';
@@ -32,11 +33,11 @@ export function unreadyReasons(api: Api): string[] {
     (id) => replicas.partitions.get(id) ?? [],
   );
   const owedIds = owedPartitionIds(api);
-  const absence = absenceOf(api, owedIds.length > 0 || partitions.some(hasReplica));
-  const ofBuilds = buildReasons(api);
-  if (absence !== undefined) return [absence, ...ofBuilds].slice(0, readinessReasonsMax);
+  const memberProblem = membershipProblem(api, owedIds.length > 0 || partitions.some(hasReplica));
+  const buildProblems = buildReasons(api);
+  if (memberProblem !== undefined) return [memberProblem, ...buildProblems].slice(0, readinessReasonsMax);
   const reasons = [
-    ...ofBuilds,
+    ...buildProblems,
     ...partitions.flatMap((partition) => {
       const problem = problemOf(api, partition);
       return problem === undefined ? [] : `partition ${partition.id} ${problem}`;
@@ -60,7 +61,7 @@ export function unreadyReasons(api: Api): string[] {
  * The answer of gRPC's health service. The rule is that of `/readyz`, except that this does not
  * wait for a cluster's first elections, nor turn clients away for lack of a quorum. A partition
  * that has stopped because the node lacks its machine does not count either: a deployment may drop
- * a machine on purpose, and must be able to go on.
+ * a machine on purpose, and must be able to continue.
  */
 export function isServing(api: Api): boolean {
   const { node, readiness, replicas } = api;
@@ -68,8 +69,8 @@ export function isServing(api: Api): boolean {
   if (node.state !== 'running' || isGettingReplicas(api.peers) || replicas.lag.isOutdone)
     return false;
   reviewReadiness(api);
-  const isAwaited = readiness.started === undefined && !readiness.isFound && !isFirstStart(api);
-  if (isAwaited || owedPartitionIds(api).length > 0) return false;
+  const awaitsPeers = readiness.started === undefined && !readiness.isFound && !isFirstStart(api);
+  if (awaitsPeers || owedPartitionIds(api).length > 0) return false;
   if (buildReasons(api).length > 0) return false;
   return [...replicas.partitions.values()].every((partition) => {
     if (partition.stopped !== undefined) return lacksMachine(replicas, partition.id);
@@ -111,9 +112,9 @@ function problemOf(api: Api, partition: Partition): string | undefined {
 }
 
 /**
- * Whether the replica's state is damaged or in doubt. It still votes, but cannot take over from a
- * leader that stops. A leader is exempt, so that replicas which doubt each other do not take all
- * nodes out of service.
+ * Whether the replica's state is damaged or in doubt (it may have diverged). It still votes, but
+ * cannot take over from a leader that stops. A leader is exempt, so that replicas which doubt each
+ * other do not take all nodes out of service.
  */
 function hasLostState(partition: Partition): boolean {
   const { raft, trouble, outcomes } = partition;
@@ -126,10 +127,10 @@ function hasLostState(partition: Partition): boolean {
 }
 
 /** Why a running node should get no clients, whatever leaders it knows. */
-function absenceOf(api: Api, hasReplicas: boolean): string | undefined {
+function membershipProblem(api: Api, hasReplicas: boolean): string | undefined {
   const { roster, map } = api.cluster;
-  const own = memberNamed(roster, api.settings.nodeId);
-  if (own === undefined || own.phase === 'leaving') return 'the node is leaving the cluster';
+  const ownMember = memberNamed(roster, api.settings.nodeId);
+  if (ownMember === undefined || ownMember.phase === 'leaving') return 'the node is leaving the cluster';
   if (isGettingReplicas(api.peers)) return 'the node is joining: it still gets its replicas';
   if (hasReplicas) return undefined;
   // Until the map has changed, this node is a spare, and its peers may run a release that cannot

@@ -1,5 +1,6 @@
-// Calls of a service with builds. Such a call is made for the one version in which its partition
-// was last seen. If a switch overtakes it, it changes nothing, and is made again.
+// Prepares calls to a service that runs builds (bundles of its code, which the cluster numbers as
+// versions). A call is made for the one version in which its partition was last seen. If the
+// partition switches to another version first, the call changes nothing, and is retried.
 
 import { hash } from 'node:crypto';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -11,7 +12,9 @@ import type { CallOptions, WaitOptions } from '../../shared/index.ts';
 import type { CallTime } from './call-time.ts';
 import { type Method, sameCall } from './service-access.ts';
 
-/** The call for a partition in this version, or else what that version has said against it. */
+/**
+ * The call for a partition in this version, or else the error with which that version rejects it.
+ */
 export async function buildCallAt(
   method: Method,
   { key, given, input }: { readonly key: string; readonly given: unknown; readonly input: unknown },
@@ -42,12 +45,12 @@ export function isOvertaken({ name }: Method, outcome: unknown): boolean {
   return code === 'MACHINE_VERSION' && details.command === name && cause === undefined;
 }
 
-/** Scopes and owners of keys are told by their beginnings. */
+/** The prefix of an idempotency key is kept, because it identifies the key's scope and owner. */
 const keptKeyLength = 48;
 
 /**
- * The partition keeps a refusal as the result of its idempotency key. So the call goes on with a
- * key that follows from that one. Every repetition gets the same refusal, and so the same key.
+ * The partition keeps a refusal as the result of its idempotency key. So the call continues with a
+ * new key that is derived from the old one. Every retry gets the same refusal, and so the same key.
  */
 export function afterRefusal<Options extends CallOptions>(options: Options): Options {
   const { idempotencyKey: key } = options;

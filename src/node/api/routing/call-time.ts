@@ -1,6 +1,7 @@
-// The time of a call that waits before it reaches the node: for its schema, for its partitions, or
-// for their version. Each wait passes the options on with what is left of the timeout. A call with
-// an idempotency key also says when it began, because its key may be forgotten while it waits.
+// Tracks the remaining timeout of a service call that waits before it reaches the node: for its
+// schema, for its partitions, or for their version. Each wait passes the options on with what is
+// left of the timeout. A call with an idempotency key also says when it began, because its key may
+// be forgotten while it waits.
 
 import { KommanderError } from '../../../base/errors.ts';
 import { timerMsMax } from '../../../base/option-table.ts';
@@ -60,9 +61,9 @@ export class CallTime<Options extends WaitOptions | undefined> {
 
   /**
    * Waits for a promise until the timeout or the signal ends the call.
-   * @throws ABORTED, and what `late` makes
+   * @throws ABORTED, and the result of `timeoutError`
    */
-  async until<Value>(promise: PromiseLike<Value>, late: () => Error): Promise<Value> {
+  async until<Value>(promise: PromiseLike<Value>, timeoutError: () => Error): Promise<Value> {
     const { restMs } = this;
     const limits = { deadlineMs: Infinity, signal: this.#options?.signal ?? undefined };
     let timer: { cancel(): void } | undefined;
@@ -71,7 +72,7 @@ export class CallTime<Options extends WaitOptions | undefined> {
     try {
       return await waited<Value>(limits, (wait) => {
         if (restMs !== Infinity)
-          timer = this.#timing.clock.setTimer(Math.max(0, restMs), () => wait.fail(late()));
+          timer = this.#timing.clock.setTimer(Math.max(0, restMs), () => wait.fail(timeoutError()));
         promise.then(
           (value) => wait.succeed(value),
           (error: unknown) => wait.fail(error as Error),
@@ -103,9 +104,9 @@ const untimed: WorkOptions = Object.freeze({ _work: { timeoutMs: Infinity } });
  * cluster, so only a `timeoutMs` of the caller limits the query itself.
  */
 export function withWorkTime(options: WorkOptions | undefined): WorkOptions {
-  const given = checkedOptions(options);
-  if (given === noOptions) return untimed;
-  return (given.timeoutMs ?? given._work) === undefined ? { ...given, ...untimed } : given;
+  const checked = checkedOptions(options);
+  if (checked === noOptions) return untimed;
+  return (checked.timeoutMs ?? checked._work) === undefined ? { ...checked, ...untimed } : checked;
 }
 
 function slowSchema(timeoutMs: number): KommanderError {

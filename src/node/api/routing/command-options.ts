@@ -6,7 +6,7 @@ import type { CallOptions, HandleOptions } from '../../shared/index.ts';
 import { copyUnknownOptions } from '../../shared/index.ts';
 
 interface Inputs {
-  /** What the caller has given, and what the schema has made of it. */
+  /** The caller's raw input, and the schema's output for it. */
   readonly given: unknown;
   readonly input: unknown;
   readonly ifRangeVersion?: number | undefined;
@@ -22,13 +22,13 @@ const callNames: readonly (keyof CallOptions)[] = ['caller', 'waitForMessages'];
 export function withRetry(options: CallOptions): CallOptions {
   // A spread alone would miss the getters of a class.
   const { timeoutMs, signal, retry = true, idempotencyKey, sequence, waitForMessages } = options;
-  const own = { timeoutMs, signal, retry, idempotencyKey, sequence, waitForMessages };
-  return { ...options, ...own } as CallOptions;
+  const copiedOptions = { timeoutMs, signal, retry, idempotencyKey, sequence, waitForMessages };
+  return { ...options, ...copiedOptions } as CallOptions;
 }
 
 export function writeOptionsOf(call: Call, inputs: Inputs, options: HandleOptions): HandleOptions {
   const { timeoutMs, signal, retry = true, idempotencyKey, sequence, _beganMs } = options;
-  const all = {
+  const writeOptions = {
     timeoutMs,
     signal,
     retry,
@@ -40,13 +40,13 @@ export function writeOptionsOf(call: Call, inputs: Inputs, options: HandleOption
     _feature: call.caller === undefined ? undefined : 'callers',
   };
   // The node refuses a misspelt name, and warns of any other unknown name.
-  copyUnknownOptions(options, all, callNames);
-  return all as HandleOptions;
+  copyUnknownOptions(options, writeOptions, callNames);
+  return writeOptions as HandleOptions;
 }
 
 /**
- * A repetition may reach a node with another version, or get other defaults from its schema. So
- * two calls are compared by what the caller has given.
+ * A retry may reach a node with another version, or get other defaults from its schema. So
+ * two calls are compared by the caller's raw input.
  */
 function fingerprintOf({ name, caller }: Call, { given, input }: Inputs): Uint8Array | string {
   const call = { name, key: '', firstVersion: 1, lastVersion: 1, inputs: [given], caller };

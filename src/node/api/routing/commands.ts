@@ -27,25 +27,25 @@ import { writeWhenReady } from './waiting-commands.ts';
 /** The function by which a handle calls a command. */
 export function commandCaller(
   method: Method,
-): (given: unknown, options?: CallOptions) => Promise<unknown> {
-  const untimed = endingOf(method, undefined);
-  return (given, callOptions) => {
+): (rawInput: unknown, options?: CallOptions) => Promise<unknown> {
+  const untimedHandler = resultHandlerOf(method, undefined);
+  return (rawInput, callOptions) => {
     try {
       passGuards(method.name);
     } catch (error) {
       return Promise.reject(asError(error));
     }
     const startMs = method.counter.begin();
-    const ending = startMs === undefined ? untimed : endingOf(method, startMs);
+    const resultHandler = startMs === undefined ? untimedHandler : resultHandlerOf(method, startMs);
     try {
       const options: CallOptions =
         callOptions === undefined ? noOptions : checkedOptions(callOptions);
-      const own = options.caller === undefined ? method : asCaller(method, options.caller);
-      const parsing = parsedInput(method.operation, given);
-      if (isThenable(parsing)) return ended(ending, writeOnceParsed(own, given, parsing, options));
-      return writeParsed(own, given, parsing.value, options, ending);
+      const callerMethod = options.caller === undefined ? method : asCaller(method, options.caller);
+      const parsing = parsedInput(method.operation, rawInput);
+      if (isThenable(parsing)) return applyHandler(resultHandler, writeOnceParsed(callerMethod, rawInput, parsing, options));
+      return writeParsed(callerMethod, rawInput, parsing.value, options, resultHandler);
     } catch (error) {
-      ending.noteFailure(error);
+      resultHandler.noteFailure(error);
       return Promise.reject(asError(error));
     }
   };
@@ -54,44 +54,45 @@ export function commandCaller(
 /**
  * Writes a command whose input the schema has accepted.
  *
- * @returns what `ending` makes of the commit; without `ending`, the commit itself, whose result may
- *   be a `Failure`
+ * @returns what `resultHandler` makes of the commit; without a handler, the commit itself, whose
+ *   result may be a `Failure`
  * @throws as `replicate`
  */
 export function writeParsed(
   method: Method,
-  given: unknown,
+  rawInput: unknown,
   input: unknown,
   options: CallOptions,
-  ending?: ResultHandler,
+  resultHandler?: ResultHandler,
 ): Promise<unknown> {
   const { access, operation } = method;
   const { direct } = access.owner;
   const key = validKey(operation, input);
-  const isDrawn = typeof options.idempotencyKey === 'string' && !isGivenKey(operation, given, key);
+  // "Drawn": the schema may have generated the key, so a retry could get another (`drawn-keys.ts`).
+  const isDrawn = typeof options.idempotencyKey === 'string' && !isGivenKey(operation, rawInput, key);
   const mustWait = isDrawn || options.waitForMessages !== undefined || options.retry === false;
   const to = mustWait ? undefined : directDestination(method, key, options);
   if (to === undefined || direct === undefined) {
-    const writing = writeWhenReady(method, { given, input, key, isDrawn }, options);
-    return ending === undefined ? writing : ended(ending, writing);
+    const writing = writeWhenReady(method, { given: rawInput, input, key, isDrawn }, options);
+    return resultHandler === undefined ? writing : applyHandler(resultHandler, writing);
   }
   const call = sameCall(method, key, input);
   const data = encodedCall(access, to, call);
-  const isUsual = options === noOptions && call.caller === undefined;
-  const all = isUsual ? undefined : writeOptionsOf(call, { given, input }, options);
-  if (access.versions.builds === undefined) return direct.write(to, data, all, ending);
+  const hasDefaultOptions = options === noOptions && call.caller === undefined;
+  const writeOptions = hasDefaultOptions ? undefined : writeOptionsOf(call, { given: rawInput, input }, options);
+  if (access.versions.builds === undefined) return direct.write(to, data, writeOptions, resultHandler);
   const time =
     options.timeoutMs === undefined ? undefined : new CallTime(access.owner.timing, options);
-  const writing = direct.write(to, data, all, undefined).then((commit) => {
+  const writing = direct.write(to, data, writeOptions, undefined).then((commit) => {
     if (!isOvertaken(method, (commit as RoutedCommit).result)) return commit;
     access.reached.delete(to.partitionId);
-    return writeWhenReady(method, { given, input, key, isDrawn }, time?.rest() ?? options);
+    return writeWhenReady(method, { given: rawInput, input, key, isDrawn }, time?.rest() ?? options);
   });
-  return ending === undefined ? writing : ended(ending, writing);
+  return resultHandler === undefined ? writing : applyHandler(resultHandler, writing);
 }
 
 /** Counts the call, and gives its caller the result or the refusal. */
-function endingOf({ counter }: Method, startMs: number | undefined): ResultHandler {
+function resultHandlerOf({ counter }: Method, startMs: number | undefined): ResultHandler {
   return {
     finish(commit) {
       const result = resultOf(commit.result);
@@ -102,18 +103,18 @@ function endingOf({ counter }: Method, startMs: number | undefined): ResultHandl
   };
 }
 
-async function ended(ending: ResultHandler, writing: Promise<unknown>): Promise<unknown> {
+async function applyHandler(resultHandler: ResultHandler, writing: Promise<unknown>): Promise<unknown> {
   try {
-    return ending.finish((await writing) as Parameters<ResultHandler['finish']>[0]);
+    return resultHandler.finish((await writing) as Parameters<ResultHandler['finish']>[0]);
   } catch (error) {
-    ending.noteFailure(error);
+    resultHandler.noteFailure(error);
     throw error;
   }
 }
 
 async function writeOnceParsed(
   method: Method,
-  given: unknown,
+  rawInput: unknown,
   parsing: PromiseLike<Parsed>,
   options: CallOptions,
 ): Promise<unknown> {
@@ -122,5 +123,5 @@ async function writeOnceParsed(
   watch(parsing, () => {});
   const time = new CallTime(method.access.owner.timing, withRetry(options));
   const { value } = await time.untilParsed(parsing);
-  return await writeParsed(method, given, value, time.rest());
+  return await writeParsed(method, rawInput, value, time.rest());
 }

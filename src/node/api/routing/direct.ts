@@ -1,6 +1,6 @@
-// The direct path of a service's calls, for a node in the caller's thread. A command joins the
-// writes that its partition gathers, and a query runs on this node's replica, without encoding its
-// answer. Each call has one promise.
+// The fast path of a service's calls, for a node in the caller's thread. A command joins the
+// pending batch of writes for its partition, and a query runs on this node's replica, without
+// encoding its answer. Each call has one promise.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { callType } from '../../../services/service/formats.ts';
@@ -22,7 +22,7 @@ import type { Destination, ResultHandler } from '../state/sessions.ts';
 
 export interface Direct {
   /**
-   * Writes the entry of a command so that it takes effect once. `data` must never change.
+   * Writes the entry of a command exactly once. `data` must never change.
    * @param options of a write with `retry`; undefined for the defaults
    * @throws as `replicate`
    */

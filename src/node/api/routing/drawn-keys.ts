@@ -1,8 +1,8 @@
-// Chooses the partition of a command that has an idempotency key, and whose schema draws the
-// command's key, for example a random id as a default. A repetition of the call draws another key,
-// but must reach the partition that has the receipt. So the schema is run until the drawn key falls
-// into the range of the idempotency key's hash, and the write is pinned to that range. Every later
-// owner of that hash inherits the receipt.
+// Chooses the partition of a command that has an idempotency key, and whose schema generates
+// ("draws") the command's key, for example a random id as a default. A retry of the call draws
+// another key, but must reach the partition that has the cached response of the first attempt. So
+// the schema is run until the drawn key falls into the range of the idempotency key's hash, and the
+// write is pinned to that range. Every later owner of that hash inherits the cached response.
 
 import { invalidArgument } from '../../../base/errors.ts';
 import { hashEnd } from '../../../cluster/hash-ranges.ts';
@@ -26,13 +26,13 @@ const pauseMs = 2;
  * A call gives up after this many times the draws that are needed on average. With random keys,
  * that happens once in 10^10 calls.
  */
-const patienceFactor = 24;
+const drawLimitFactor = 24;
 const drawsMax = 65_536;
 
-/** Whether the caller's own data has the key, so that every repetition has it too. */
-export function isGivenKey(operation: Operation, given: unknown, key: string): boolean {
+/** Whether the caller's own data has the key, so that every retry has it too. */
+export function isGivenKey(operation: Operation, rawInput: unknown, key: string): boolean {
   try {
-    return keyOf(operation, given) === key;
+    return keyOf(operation, rawInput) === key;
   } catch {
     // The key function needs something that only the schema adds.
     return false;
@@ -53,12 +53,12 @@ export async function drawnForRepetition(
   let isFixed = true;
   let lastHash: number | undefined;
   for (let count = 0, draw = first; ; count++) {
-    const home = keys.ranges().find((range) => holds(range, homeHash)) as MachineRange;
+    const homeRange = keys.ranges().find((range) => containsHash(range, homeHash)) as MachineRange;
     const hash = keys.hashOf(draw.key);
-    if (holds(home, hash)) return { ...draw, ifRangeVersion: home.rangeVersion };
+    if (containsHash(homeRange, hash)) return { ...draw, ifRangeVersion: homeRange.rangeVersion };
     isFixed &&= hash === firstHash;
     if (isFixed && count === confirmationCount) return first;
-    if (count >= Math.min(drawsMax, (patienceFactor * hashEnd) / (home.endHash - home.fromHash)))
+    if (count >= Math.min(drawsMax, (drawLimitFactor * hashEnd) / (homeRange.endHash - homeRange.fromHash)))
       throw invalidArgument(
         'idempotencyKey',
         'the schema gives this input a new key at every call, so a retry could reach another partition and take effect twice; nothing was written. Put the key into the input',
@@ -68,6 +68,6 @@ export async function drawnForRepetition(
   }
 }
 
-function holds({ fromHash, endHash }: MachineRange, hash: number): boolean {
+function containsHash({ fromHash, endHash }: MachineRange, hash: number): boolean {
   return fromHash <= hash && hash < endHash;
 }

@@ -20,8 +20,8 @@ interface Reply {
 }
 
 /**
- * Sends a query to the partition at the end of a route. The caller is told only to a query that has
- * asked for it, so that replicas of earlier releases can answer all others.
+ * Sends a query to the partition at the end of a route. The caller's identity is sent only with a
+ * query that is known to read it, so that replicas of earlier releases can answer all others.
  */
 export async function ask(
   access: ServiceAccess,

@@ -1,6 +1,7 @@
-// Holds the first calls of a node's newest version of a service until their partition has switched
-// to it, unless something blocks that switch. Each partition is waited for once: after that its
-// calls go ahead, in whichever version it has, so a rolling deployment does not slow them down.
+// During a deployment, delays a node's first calls to a service until their partition has switched
+// (migrated) to the node's newest version of that service, unless something blocks that switch.
+// Each partition is waited for once: after that its calls go ahead, in whichever version it has, so
+// a rolling deployment does not slow them down.
 
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Versions } from '../../../services/service/versions.ts';
@@ -29,8 +30,9 @@ export class FirstCalls {
   }
 
   /**
-   * The wait of a service with builds, whose calls are made for a version only afterwards. A call
-   * waits for at most half of its time, and then goes ahead with the build that runs.
+   * The wait for a service with builds (bundled versions), whose calls are prepared for a version
+   * only after this wait. A call waits for at most half of its time, and then goes ahead with the
+   * build that runs.
    *
    * @returns whether the partition's version may have changed
    * @throws ABORTED, NODE_CLOSED
@@ -38,13 +40,13 @@ export class FirstCalls {
   async hasWaited(early: EarlyCall, time: CallTime<WaitOptions>): Promise<boolean> {
     const { partitionId, version } = early;
     const { number, definition } = this.#versions.newest;
-    const isWanted = version > 0 && version < number && definition.switchOnDemand !== true;
-    if (!isWanted || this.#waited.has(partitionId)) return false;
+    const shouldWait = version > 0 && version < number && definition.switchOnDemand !== true;
+    if (!shouldWait || this.#waited.has(partitionId)) return false;
     const { clock, attemptMs } = this.#owner.timing;
-    const half = Promise.withResolvers<void>();
-    const timer = clock.setTimer(Math.max(0, Math.min(time.restMs, attemptMs) / 2), half.resolve);
+    const halfTimeout = Promise.withResolvers<void>();
+    const timer = clock.setTimer(Math.max(0, Math.min(time.restMs, attemptMs) / 2), halfTimeout.resolve);
     try {
-      const waiting = Promise.race([this.#waitFor(early), half.promise]);
+      const waiting = Promise.race([this.#waitFor(early), halfTimeout.promise]);
       await time.until(waiting, () => versionRefusal(early, []));
     } finally {
       timer.cancel();
@@ -78,8 +80,8 @@ export class FirstCalls {
 
   #waitFor(early: EarlyCall): Promise<void> {
     const { partitionId } = early;
-    const known = this.#waits.get(partitionId);
-    if (known !== undefined) return known;
+    const pendingWait = this.#waits.get(partitionId);
+    if (pendingWait !== undefined) return pendingWait;
     const waiting = this.#owner.awaitSwitch({ ...early, isOptional: true }, {});
     this.#waits.set(partitionId, waiting);
     // A failure need not last: a node that waits for its readmission serves again afterwards.

@@ -1,6 +1,7 @@
-// Finds the machine that a node was given, from another evaluation of the same module. Frameworks
-// evaluate a module once for pages and once for routes, and again after an edit. The copy serves
-// only as an address: the node runs the code with which it was opened.
+// Maps a duplicate of a state machine's definition, from another evaluation of its module, to the
+// definition with which the node was opened. Frameworks evaluate a module once for pages and once
+// for routes, and again after an edit. The copy serves only as an address: the node runs the code
+// with which it was opened.
 
 import process from 'node:process';
 import { invalidArgument } from '../../../base/errors.ts';
@@ -9,7 +10,7 @@ import type { AnyDefinition } from '../../../services/definition.ts';
 import { nameOfMachine } from '../../shared/index.ts';
 import type { Owner } from './typed-handles.ts';
 
-/** Under this key, `sharedNode` gives all evaluations of a machine the same text. */
+/** Under this key, `sharedNode` gives all evaluations of a machine the same string. */
 export const sharedMachineKey: unique symbol = Symbol.for('kommander.sharedMachine');
 
 interface Defined {
@@ -18,33 +19,34 @@ interface Defined {
 }
 
 /**
- * The machine in the option `machines` of which `asked` is a copy; otherwise `asked` itself.
+ * The machine in the option `machines` of which `requested` is a copy; otherwise `requested`
+ * itself.
  * @throws INVALID_ARGUMENT the copy has a command or query that the node lacks
  */
-export function givenMachine<Machine>(owner: Owner, asked: Machine): Machine {
+export function givenMachine<Machine>(owner: Owner, requested: Machine): Machine {
   const { settings } = owner.metering;
-  if (asked === settings.stateMachine || nameOfMachine(settings, asked) !== undefined) return asked;
-  const { definition: copy, [sharedMachineKey]: mark } = Object(asked) as Defined;
+  if (requested === settings.stateMachine || nameOfMachine(settings, requested) !== undefined) return requested;
+  const { definition: copy, [sharedMachineKey]: sharedId } = Object(requested) as Defined;
   for (const [name, machine] of settings.machines) {
-    const { definition: own, [sharedMachineKey]: ownMark } = machine as Defined;
-    if (mark !== undefined && mark === ownMark) return machine as Machine;
-    if (copy?.name === undefined || copy.name !== own?.name) continue;
-    if ((copy.version ?? 1) !== (own.version ?? 1)) continue;
-    checkOperations(name, { copy, own });
+    const { definition: registered, [sharedMachineKey]: registeredSharedId } = machine as Defined;
+    if (sharedId !== undefined && sharedId === registeredSharedId) return machine as Machine;
+    if (copy?.name === undefined || copy.name !== registered?.name) continue;
+    if ((copy.version ?? 1) !== (registered.version ?? 1)) continue;
+    checkOperations(name, { copy, own: registered });
     // The development servers of Next.js and Vite set this variable.
     if (process.env.NODE_ENV === 'development') warnOnce(owner, name);
     return machine as Machine;
   }
-  return asked;
+  return requested;
 }
 
 const advice = 'To run edited code after a hot reload, open the node with sharedNode';
 
-function checkOperations(name: string, { copy, own }: Record<'copy' | 'own', AnyDefinition>): void {
+function checkOperations(name: string, { copy, own: registered }: Record<'copy' | 'own', AnyDefinition>): void {
   for (const kind of ['commands', 'queries'] as const) {
-    const lacked = Object.keys(copy[kind] ?? {}).find((each) => own[kind]?.[each] === undefined);
-    if (lacked === undefined) continue;
-    const problem = `this node was opened with a service "${name}" that lacks "${lacked}"`;
+    const missingName = Object.keys(copy[kind] ?? {}).find((each) => registered[kind]?.[each] === undefined);
+    if (missingName === undefined) continue;
+    const problem = `this node was opened with a service "${name}" that lacks "${missingName}"`;
     throw invalidArgument('machine', `${problem}. ${advice}`);
   }
 }

@@ -1,5 +1,5 @@
 // The keys of one machine: which partitions own them, and the routes to them. The partitions of a
-// named machine come to exist after the node has opened, so its first calls wait for them.
+// named machine are created ("placed") after the node has opened, so its first calls wait for them.
 
 import { KommanderError } from '../../../base/errors.ts';
 import {
@@ -57,17 +57,17 @@ export interface KeySource {
   readonly settings: NodeSettings;
   readonly map: () => PartitionMap;
   readonly machineOf: (partitionId: PartitionId) => StateMachine | undefined;
-  /** @param hash in the hash space of its machine */
+  /** @param hash in the hash space of its machine: space n has the hashes n × 2³² + hash */
   readonly routeAt: (hash: number) => Route;
   readonly awaitPlaced: (name: string, options: WaitOptions | undefined) => Promise<void>;
 }
 
 /** The function `keysOf` of a node. */
 export function keysByMachine(source: KeySource): (machine: object) => MachineKeys {
-  const known = new Map<object, MachineKeys>();
+  const keysCache = new Map<object, MachineKeys>();
   return (machine) => {
-    const keys = known.get(machine) ?? machineKeys(source, machine);
-    known.set(machine, keys);
+    const keys = keysCache.get(machine) ?? machineKeys(source, machine);
+    keysCache.set(machine, keys);
     return keys;
   };
 }
@@ -97,8 +97,8 @@ function machineKeys(source: KeySource, machine: object): MachineKeys {
     return await call(time.rest());
   };
   // What was found in the last map. A map never changes; it is replaced.
-  let placed: { readonly map: PartitionMap; readonly space: number | undefined } | undefined;
-  let listed: { readonly map: PartitionMap; readonly ranges: readonly MachineRange[] } | undefined;
+  let cachedSpace: { readonly map: PartitionMap; readonly space: number | undefined } | undefined;
+  let cachedRanges: { readonly map: PartitionMap; readonly ranges: readonly MachineRange[] } | undefined;
   const keys: MachineKeys = {
     frozen: settings.frozenMachines.get(machine)?.definition,
     isPlaced: () => spaceNow() !== undefined,
@@ -111,16 +111,16 @@ function machineKeys(source: KeySource, machine: object): MachineKeys {
       keys.isPlaced() ? placedRoute(hash) : earlyRoute(keys, () => placedRoute(hash)),
     destinationOf(key) {
       const map = source.map();
-      if (placed?.map !== map) placed = { map, space: spaceNow() };
-      if (placed.space === undefined) return undefined;
-      const hash = placed.space * hashEnd + hashOfKey(key, map.keyRouting);
+      if (cachedSpace?.map !== map) cachedSpace = { map, space: spaceNow() };
+      if (cachedSpace.space === undefined) return undefined;
+      const hash = cachedSpace.space * hashEnd + hashOfKey(key, map.keyRouting);
       return { partitionId: partitionOfHash(map.ranges, hash), hash };
     },
     hashOf: (key) => hashOfKey(checkedKey(key), source.map().keyRouting),
     ranges() {
       const map = source.map();
-      if (listed?.map !== map) listed = { map, ranges: rangesIn(map, spaceNow()) };
-      return listed.ranges;
+      if (cachedRanges?.map !== map) cachedRanges = { map, ranges: rangesIn(map, spaceNow()) };
+      return cachedRanges.ranges;
     },
   };
   return keys;
@@ -153,14 +153,14 @@ function notGiven(): KommanderError {
 /** A route that was made before its partition. */
 function earlyRoute(keys: MachineKeys, route: () => Route): Route {
   // A caller may reuse its bytes as soon as the call has returned.
-  const kept = <Data>(data: Data): Data =>
+  const copyIfWaiting = <Data>(data: Data): Data =>
     data instanceof Uint8Array && !keys.isPlaced() ? (new Uint8Array(data) as Data) : data;
   const replicate = async (...[first, second, third]: WriteArguments) => {
     if (!Array.isArray(first)) {
-      const data = kept(second as Uint8Array);
+      const data = copyIfWaiting(second as Uint8Array);
       return await keys.oncePlaced(third, (rest) => route().replicate(first as string, data, rest));
     }
-    const entries = first.map((each?: ProposalInput) => ({ ...each, data: kept(each?.data) }));
+    const entries = first.map((each?: ProposalInput) => ({ ...each, data: copyIfWaiting(each?.data) }));
     return await keys.oncePlaced(second as WaitOptions, (rest) =>
       route().replicate(entries as ProposalInput[], rest),
     );
@@ -171,8 +171,8 @@ function earlyRoute(keys: MachineKeys, route: () => Route): Route {
     },
     replicate: replicate as Route['replicate'],
     read: (reader, options) => keys.oncePlaced(options, (rest) => route().read(reader, rest)),
-    query(given, options) {
-      const request = kept(given);
+    query(callerRequest, options) {
+      const request = copyIfWaiting(callerRequest);
       return keys.oncePlaced(options, (rest) => route().query(request, rest));
     },
   };

@@ -32,11 +32,11 @@ export function machineMethods(
   settings: NodeSettings,
   plain: PlainMethods,
 ): Pick<KommanderNode, 'partition' | 'partitionOf' | keyof PlainMethods> {
-  const given = <Machine>(machine: Machine): Machine => givenMachine(ownerOf(), machine);
-  const keysOf = (machine: object): MachineKeys => ownerOf().keysOf(given(machine));
-  const route = (key: Key, asked?: MachineFactory): unknown => {
-    if (typeof asked !== 'function') return plain.route(key);
-    const machine = given(asked);
+  const resolveMachine = <Machine>(machine: Machine): Machine => givenMachine(ownerOf(), machine);
+  const keysOf = (machine: object): MachineKeys => ownerOf().keysOf(resolveMachine(machine));
+  const route = (key: Key, requestedMachine?: MachineFactory): unknown => {
+    if (typeof requestedMachine !== 'function') return plain.route(key);
+    const machine = resolveMachine(requestedMachine);
     if (!('definition' in machine)) return keysOf(machine).route(key);
     // Without a name, the partition that owns the key tells whether it runs the machine.
     const isUnnamed =
@@ -49,8 +49,8 @@ export function machineMethods(
     route: route as KommanderNode['route'],
     partition: ((first: PartitionId | AnyMachine, machine: AnyMachine) =>
       typeof first === 'function'
-        ? onlyPartition(ownerOf(), given(first))
-        : typedPartition(ownerOf(), first, given(machine))) as KommanderNode['partition'],
+        ? onlyPartition(ownerOf(), resolveMachine(first))
+        : typedPartition(ownerOf(), first, resolveMachine(machine))) as KommanderNode['partition'],
     partitionOf: (key: Key, machine?: unknown) =>
       (typeof machine === 'function' ? keysOf(machine) : plain).route(key).partitionId,
     async splitPartition(first: PartitionId | MachineFactory, options?: SplitOptions) {
@@ -79,7 +79,7 @@ export function machineMethods(
 /** The range with `at`, or the widest. */
 function rangeToSplit(keys: MachineKeys, options: SplitOptions | undefined): MachineRange {
   const hash = hashIn(keys, options);
-  const ranges = keys.ranges().filter((range) => hash === undefined || holds(range, hash));
+  const ranges = keys.ranges().filter((range) => hash === undefined || containsHash(range, hash));
   return must(ranges.sort((a, b) => widthOf(b) - widthOf(a))[0], 'every hash has an owner');
 }
 
@@ -93,7 +93,7 @@ function rangesToMerge(
   const [pair] = ranges
     .slice(1)
     .map((upper, at) => [ranges[at] as MachineRange, upper] as const)
-    .filter((both) => hash === undefined || both.some((range) => holds(range, hash)))
+    .filter((both) => hash === undefined || both.some((range) => containsHash(range, hash)))
     .sort(([a, b], [c, d]) => widthOf(a) + widthOf(b) - widthOf(c) - widthOf(d));
   if (pair !== undefined) return pair;
   throw partitionRefused(ranges[0]?.partitionId ?? 0, 'it is the only partition of its machine');
@@ -106,7 +106,7 @@ function hashIn(keys: MachineKeys, options: SplitOptions | undefined): number | 
   return keys.hashOf(at);
 }
 
-function holds({ fromHash, endHash }: MachineRange, hash: number): boolean {
+function containsHash({ fromHash, endHash }: MachineRange, hash: number): boolean {
   return fromHash <= hash && hash < endHash;
 }
 

@@ -1,5 +1,6 @@
-// Calls during a deployment. Such a call carries an input for each version that its partition may
-// be in.
+// Prepares service calls during a rolling deployment, when partitions may run different versions of
+// the service and switch (migrate) to a later one at any time. A call then carries an input for
+// each version that its partition may be in.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { sleep } from '../../../base/sleep.ts';
@@ -44,10 +45,10 @@ export async function mixedCall<Options extends CallOptions>(
   const { consistency, maxStalenessMs } = options as ReadOptions;
   let reading = versions.builds && consistency && { consistency, maxStalenessMs };
   for (let round = 1; ; round++) {
-    const found = await (isRetried
+    const partitionVersion = await (isRetried
       ? versionWithRetries(access, route, time)
       : versionAt(access, route, time.rest(), reading));
-    const early = { ...found, command };
+    const early = { ...partitionVersion, command };
     const { version } = early;
     const { builds } = versions;
     if (builds !== undefined && version > builds.lastNumber) await awaitNumber(access, early, time);
@@ -68,10 +69,10 @@ export async function mixedCall<Options extends CallOptions>(
   }
 }
 
-/** The call for a partition in this version, or else what an earlier schema has said against it. */
+/** The call for a partition in this version, or else the error of an earlier version's schema. */
 async function callAt(
   method: Method,
-  { key, given, input }: Pending<CallOptions>,
+  { key, given: rawInput, input }: Pending<CallOptions>,
   { version, time }: { readonly version: number; readonly time: CallTime<WaitOptions> },
 ): Promise<Call | { readonly cause?: unknown }> {
   const { access, kind, name } = method;
@@ -85,7 +86,7 @@ async function callAt(
     try {
       const isSame = number >= method.sameSince;
       const schema = operation.options?.input;
-      const value = isSame ? input : (await inTime(time, parsed(schema, given))).value;
+      const value = isSame ? input : (await inTime(time, parsed(schema, rawInput))).value;
       // The call was routed by the key of the newest version, so every version must give the same
       // key.
       if (operation.options?.key !== undefined && keyOf(operation, value) !== key) return {};
@@ -111,7 +112,7 @@ async function callAt(
 const pausesPerAttempt = 50;
 
 /**
- * Asks for the version as a retried write is sent: again and again until its time is over, so that
+ * Asks for the version, and retries until the timeout as a retried write does, so that
  * neither a lost connection nor a silent leader ends the call.
  */
 async function versionWithRetries(
@@ -141,7 +142,7 @@ async function versionWithRetries(
  */
 export async function queryInBuild(
   access: ServiceAccess,
-  asked: UnparsedCall,
+  unparsedCall: UnparsedCall,
   early: EarlyCall,
   options: WaitOptions,
 ): Promise<Call | undefined> {
@@ -149,7 +150,7 @@ export async function queryInBuild(
   if (builds === undefined) return undefined;
   await awaitNumber(access, early, new CallTime(access.owner.timing, options));
   const version = builds.at(early.version);
-  return version && (await callIn(version, 'queries', asked).catch(() => undefined));
+  return version && (await callIn(version, 'queries', unparsedCall).catch(() => undefined));
 }
 
 /**

@@ -1,5 +1,5 @@
-// Finds out what came of the commands in the feed of a typed handle: from this node's replica, or
-// else from the leader's.
+// Finds out whether each command in the feed of a typed handle was applied or refused: from this
+// node's replica, or else from the leader's.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -14,7 +14,7 @@ import { encodeRequest } from '../../../services/service/formats.ts';
 import { dataCodec } from '../../../services/table/data-codec.ts';
 import type { KommanderNode, TypedEntry } from '../../shared/index.ts';
 
-/** Log indexes for which a feed does not ask again, after a question has failed. */
+/** Log indexes for which a feed does not ask again, after a request has failed. */
 const skippedCount = 256;
 
 interface OutcomeSource {
@@ -28,17 +28,17 @@ interface OutcomeSource {
 export function outcomeFinder(
   source: OutcomeSource,
 ): (index: LogIndex) => Promise<TypedEntry<unknown>['outcome']> {
-  let told = noOutcomes();
+  let fetchedOutcomes = noOutcomes();
   return async (index) => {
     let isRefused = source.instance && wasRefused(source.instance.outcomes, index);
-    if (isRefused === undefined && index >= told.endIndex) told = await asked(source, index);
-    isRefused ??= wasRefused(told, index);
+    if (isRefused === undefined && index >= fetchedOutcomes.endIndex) fetchedOutcomes = await fetchOutcomes(source, index);
+    isRefused ??= wasRefused(fetchedOutcomes, index);
     if (isRefused === undefined) return 'unknown';
     return isRefused ? 'refused' : 'applied';
   };
 }
 
-async function asked(
+async function fetchOutcomes(
   { node, partitionId, signal }: OutcomeSource,
   index: LogIndex,
 ): Promise<Outcomes> {

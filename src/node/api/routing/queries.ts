@@ -37,17 +37,17 @@ import {
 /** As `read`, with the options of a handle. The query's meter counts the call. */
 export function countedQuery(
   method: Method,
-  given: unknown,
+  rawInput: unknown,
   options: (ReadOptions & Pick<CallOptions, 'caller'>) | undefined,
 ): Promise<unknown> {
   const reply = new QueryReply(method.counter);
   try {
-    if (options?.caller === undefined) begin(reply, method, given, options);
+    if (options?.caller === undefined) begin(reply, method, rawInput, options);
     else {
       // A spread alone would miss the getters of a class.
       const { caller, timeoutMs, signal, consistency, maxStalenessMs, ...others } = options;
       const rest = { ...others, timeoutMs, signal, consistency, maxStalenessMs } as ReadOptions;
-      begin(reply, asCaller(method, caller), given, rest);
+      begin(reply, asCaller(method, caller), rawInput, rest);
     }
   } catch (error) {
     reply.reject(asError(error));
@@ -58,13 +58,13 @@ export function countedQuery(
 /** @param checked the input, if the schema has been run already */
 export function read(
   method: Method,
-  given: unknown,
+  rawInput: unknown,
   options: ReadOptions | undefined,
   checked?: Parsed,
 ): Promise<unknown> {
   const reply = new QueryReply(undefined);
   try {
-    begin(reply, method, given, options, checked);
+    begin(reply, method, rawInput, options, checked);
   } catch (error) {
     reply.reject(asError(error));
   }
@@ -107,24 +107,24 @@ class QueryReply implements Reply {
 function begin(
   reply: Reply,
   method: Method,
-  given: unknown,
+  rawInput: unknown,
   readOptions: ReadOptions | undefined,
   checked?: Parsed,
 ): void {
   const { access, operation } = method;
   const options = access.hasStorage ? withWorkTime(readOptions) : checkedOptions(readOptions);
-  const parsing = checked ?? parsedInput(operation, given);
-  if (isThenable(parsing)) return reply.follow(readOnceParsed(method, given, parsing, options));
+  const parsing = checked ?? parsedInput(operation, rawInput);
+  if (isThenable(parsing)) return reply.follow(readOnceParsed(method, rawInput, parsing, options));
   const input = parsing.value;
   const key = validKey(operation, input);
   const { direct } = access.owner;
-  const isWhole = operation.options?.combine === undefined;
-  const to = direct && isWhole ? directDestination(method, key) : undefined;
+  const isSinglePartition = operation.options?.combine === undefined;
+  const to = direct && isSinglePartition ? directDestination(method, key) : undefined;
   if (direct === undefined || to === undefined)
-    return reply.follow(readRouted(method, { given, input, key, options }));
+    return reply.follow(readRouted(method, { given: rawInput, input, key, options }));
   const call = detachedCall(sameCall(method, key, input));
   const send = (rest: ReadOptions): Promise<unknown> =>
-    readRouted(method, { given, input: call.inputs[0], key, options: rest });
+    readRouted(method, { given: rawInput, input: call.inputs[0], key, options: rest });
   direct.read(to, { call, timeMs: access.owner.timeMs(), options, reply, send });
 }
 
@@ -141,7 +141,7 @@ function detachedCall(call: Call): Call {
 
 async function readOnceParsed(
   method: Method,
-  given: unknown,
+  rawInput: unknown,
   parsing: PromiseLike<Parsed>,
   options: ReadOptions,
 ): Promise<unknown> {
@@ -150,7 +150,7 @@ async function readOnceParsed(
   watch(parsing, () => {});
   const time = new CallTime(method.access.owner.timing, options);
   const checked = await time.untilParsed(parsing);
-  return await read(method, given, time.rest(), checked);
+  return await read(method, rawInput, time.rest(), checked);
 }
 
 async function readRouted(
@@ -159,7 +159,7 @@ async function readRouted(
 ): Promise<unknown> {
   const { access, name, operation } = method;
   const { keys } = access;
-  const { given, input, key } = pending;
+  const { given: rawInput, input, key } = pending;
   const time = new CallTime(access.owner.timing, pending.options);
   if (!keys.isPlaced())
     return keys.oncePlaced(time.rest(), (options) => readRouted(method, { ...pending, options }));
@@ -170,7 +170,7 @@ async function readRouted(
       : time.rest();
     const [call, rest] = isSettled(method, route)
       ? [sameCall(method, key, input), options]
-      : await mixedCall(method, { route, key, given, input, options });
+      : await mixedCall(method, { route, key, given: rawInput, input, options });
     const { partitionId, answer } = await (access.firstCalls.isHeld(route)
       ? access.firstCalls.afterWait(route, name, rest, (left) => ask(access, route, call, left))
       : ask(access, route, call, rest));

@@ -33,7 +33,7 @@ export interface ServiceAccess {
   readonly versions: Versions;
   /** Whether the state is in SQLite, where a query may take long without blocking its node. */
   readonly hasStorage: boolean;
-  /** The version that each partition was last seen in. No partition goes back. */
+  /** The version that each partition was last seen in. A partition's version never decreases. */
   readonly reached: Map<PartitionId, number>;
   readonly firstCalls: FirstCalls;
   /** The names of the queries that were found to read their caller. */
@@ -52,22 +52,22 @@ export interface Method {
   /** The earliest version that accepts the input as the newest has parsed it; not for builds. */
   readonly sameSince: number;
   readonly counter: CallCounter;
-  /** What it gets as `context.caller`. */
+  /** What the command or query gets as `context.caller`. */
   readonly caller?: string;
   /** As in a `Call`, for an answer that callers share. */
   readonly hidesCaller?: true;
-  /** Checks a command again if its schema has drawn a new key (`drawn-keys.ts`). */
+  /** Checks a command again if its schema has generated a new key (`drawn-keys.ts`). */
   readonly checkDraw?: (draw: Draw) => Promise<void> | undefined;
 }
 
 type Partitioned = Pick<Route, 'partitionId'>;
 
 /** @throws INVALID_ARGUMENT */
-export function accessTo(owner: Owner, asked: unknown): ServiceAccess {
-  const machine = givenMachine(owner, asked);
+export function accessTo(owner: Owner, requestedMachine: unknown): ServiceAccess {
+  const machine = givenMachine(owner, requestedMachine);
   const accesses = partOf(owner, newAccesses);
-  const known = accesses.get(machine as object);
-  if (known !== undefined) return known;
+  const cached = accesses.get(machine as object);
+  if (cached !== undefined) return cached;
   const { definition } = Object(machine) as { readonly definition?: AnyDefinition };
   if (definition?.commands === undefined)
     throw invalidArgument('machine', 'the machine must be a result of defineMachine with commands');
@@ -185,9 +185,9 @@ export function inTime<Value>(
 }
 
 /** @throws INVALID_ARGUMENT */
-export function parsedInput({ options }: Operation, given: unknown): Parsed | Promise<Parsed> {
+export function parsedInput({ options }: Operation, rawInput: unknown): Parsed | Promise<Parsed> {
   try {
-    const parsing = parsed(options?.input, given);
+    const parsing = parsed(options?.input, rawInput);
     return isThenable(parsing) ? Promise.resolve(parsing).catch(refuseInput) : parsing;
   } catch (cause) {
     return refuseInput(cause);

@@ -1,5 +1,5 @@
-// Typed handles. They encode commands, make the ordinary calls of the node, and turn failed
-// commands into rejections.
+// The handles for calling a typed state machine on a partition or by key. They encode commands,
+// make the ordinary calls of the node, and turn failed commands into rejections.
 
 import { KommanderError } from '../../../base/errors.ts';
 import { timerMsMax } from '../../../base/option-table.ts';
@@ -108,7 +108,7 @@ export function typedPartition<State, Command, Result, Queries>(
         try {
           command = machine.decode({ type, data });
         } catch {
-          // The machine has passed over this entry too.
+          // The machine has skipped this entry too.
           continue;
         }
         yield { ...place, command, outcome: await outcomeAt(place.index) };
@@ -132,7 +132,7 @@ export function onlyPartition<State, Command, Result, Queries>(
   };
   if (keys.isPlaced()) return handle();
   let placed: TypedPartition<State, Command, Result, Queries> | undefined;
-  const later = (name: keyof typeof optionsAt) => {
+  const deferUntilPlaced = (name: keyof typeof optionsAt) => {
     return (...given: unknown[]): Promise<unknown> =>
       keys.oncePlaced(given[optionsAt[name]] as WaitOptions | undefined, async (rest) => {
         placed ??= handle();
@@ -141,7 +141,7 @@ export function onlyPartition<State, Command, Result, Queries>(
       });
   };
   return {
-    ...Object.fromEntries(Object.keys(optionsAt).map((name) => [name, later(name as never)])),
+    ...Object.fromEntries(Object.keys(optionsAt).map((name) => [name, deferUntilPlaced(name as never)])),
     get partitionId() {
       return route.partitionId;
     },
@@ -183,7 +183,7 @@ export function typedRoute<State, Command, Result, Queries>(
     return owner.isMerged(id) ? undefined : instanceFor(owner, id, machine);
   };
   const first = isNamed ? undefined : instanceNow();
-  const placed = (commit: CommitResult): unknown => ({
+  const withPartitionId = (commit: CommitResult): unknown => ({
     partitionId: target.partitionId,
     ...commit,
   });
@@ -191,7 +191,7 @@ export function typedRoute<State, Command, Result, Queries>(
     async replicate(command: Command, options?: WriteOptions) {
       const { type, data } = sharedEntryOf(machine, command);
       const commit = await target.replicate(type, data, options);
-      return (commit.ticket === undefined ? resultOf(commit.result) : placed(commit)) as never;
+      return (commit.ticket === undefined ? resultOf(commit.result) : withPartitionId(commit)) as never;
     },
     async replicateAll(commands: readonly Command[], options?: WriteOptions) {
       if (!Array.isArray(commands)) throw badArgument('commands', typeof commands);
@@ -199,7 +199,7 @@ export function typedRoute<State, Command, Result, Queries>(
         Array.from(commands, (command: Command) => sharedEntryOf(machine, command)),
         options,
       );
-      return placed({ ...commit, result: resultOf(commit.result) }) as never;
+      return withPartitionId({ ...commit, result: resultOf(commit.result) }) as never;
     },
     commit: async (ticket, options) => resultOf((await node.commit(ticket, options)).result),
     rollback: (ticket, options) => node.rollback(ticket, options),
@@ -215,8 +215,8 @@ export function typedRoute<State, Command, Result, Queries>(
             restoring ?? detached(instance, reader(instance.state as State, owner.indexOf(id)))
           );
         }, options);
-        // If a restore began after the node had admitted the read, the read has waited for the
-        // restore, and must be admitted again.
+        // If a restore began after the node had cleared the read to run, the read has waited for
+        // the restore, and must be cleared again.
         if (restoring === undefined) return answer as never;
       }
     },
@@ -231,11 +231,11 @@ export function typedRoute<State, Command, Result, Queries>(
       return (await answerIn(answer, (first ?? instanceNow())?.checkHeap)) as never;
     },
   };
-  return Object.assign(new Placed(target), calls);
+  return Object.assign(new PartitionIdView(target), calls);
 }
 
 /** A class, because making an object with a getter of its own costs more than a write. */
-class Placed {
+class PartitionIdView {
   readonly #target: Target;
 
   constructor(target: Target) {
@@ -270,7 +270,7 @@ function detached({ checkHeap }: Instance<unknown>, answer: unknown): unknown {
   }
 }
 
-/** A longer answer is read in pieces, with a look at the heap after each. */
+/** A longer answer is read in chunks, with a check of the heap after each. */
 const answerPieceBytes = 262_144;
 /** A longer one is read in turns of the event loop. */
 const answerBytesAtOnce = 16_384;

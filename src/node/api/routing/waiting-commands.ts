@@ -1,5 +1,5 @@
 // Writes a command that waits for something: for the partitions of its service, for a key in the
-// partition that its repetitions will reach too (`drawn-keys.ts`), for the version of its
+// partition that its retries will reach too (`drawn-keys.ts`), for the version of its
 // partition, or afterwards for its messages. Commands without `retry`, and all commands for a node
 // in another thread, come this way too.
 
@@ -28,7 +28,7 @@ import {
 
 interface Command extends Draw {
   readonly given: unknown;
-  /** It has an idempotency key, and its schema may give a repetition another key. */
+  /** It has an idempotency key, and its schema may give a retry another key. */
   readonly isDrawn: boolean;
 }
 
@@ -58,24 +58,24 @@ export async function writeWhenReady(
   return commit;
 }
 
-/** Runs the schema until it gives a key in the partition that all repetitions go to. */
+/** Runs the schema until it gives a key in the partition that all retries go to. */
 async function writeDrawn(
   method: Method,
   first: Pending<CallOptions>,
   time: CallTime<CallOptions>,
 ): Promise<{ readonly key: string; readonly commit: RoutedCommit }> {
   const { access, operation } = method;
-  const { given } = first;
+  const { given: rawInput } = first;
   const idempotencyKey = first.options.idempotencyKey as string;
   const drawAgain = async (afterMs: number): Promise<Draw> => {
     if (afterMs > 0) await time.untilParsed(sleep(access.owner.timing.clock, afterMs));
-    const { value: input } = await inTime(time, parsedInput(operation, given));
+    const { value: input } = await inTime(time, parsedInput(operation, rawInput));
     return { input, key: validKey(operation, input) };
   };
   for (let round = 1; ; round++) {
     const draw = await drawnForRepetition(access.keys, { idempotencyKey, first }, drawAgain);
     if (draw.key !== first.key) await method.checkDraw?.(draw);
-    const pending = { ...draw, route: access.keys.route(draw.key), given, options: time.rest() };
+    const pending = { ...draw, route: access.keys.route(draw.key), given: rawInput, options: time.rest() };
     try {
       return { key: draw.key, commit: await writeRouted(method, pending) };
     } catch (error) {
@@ -86,18 +86,18 @@ async function writeDrawn(
   }
 }
 
-/** Makes the call again whenever a switch to another build has overtaken it. */
+/** Retries the call whenever the partition has switched to another build before applying it. */
 async function writeRouted(method: Method, first: Pending<CallOptions>): Promise<RoutedCommit> {
   const { access } = method;
   if (access.versions.builds === undefined) return await writeInVersion(method, first);
   const time = new CallTime(access.owner.timing, first.options);
-  let keyed = first.options;
+  let keyedOptions = first.options;
   for (let round = 1; ; round++) {
-    const options = { ...time.rest(), idempotencyKey: keyed.idempotencyKey } as CallOptions;
+    const options = { ...time.rest(), idempotencyKey: keyedOptions.idempotencyKey } as CallOptions;
     const commit = await writeInVersion(method, { ...first, options });
     if (!isOvertaken(method, commit.result) || round === roundsMax) return commit;
     access.reached.delete(commit.partitionId);
-    keyed = afterRefusal(keyed);
+    keyedOptions = afterRefusal(keyedOptions);
   }
 }
 
@@ -112,10 +112,10 @@ async function writeInVersion(
     ? [sameCall(method, key, input), pending.options]
     : await mixedCall(method, pending);
   const data = encodedCall(access, route, call);
-  const all = writeOptionsOf(call, pending, options);
+  const writeOptions = writeOptionsOf(call, pending, options);
   const write = (rest: HandleOptions): Promise<RoutedCommit> =>
     route.replicate(callType, data, rest);
   return await (access.firstCalls.isHeld(route)
-    ? access.firstCalls.afterWait(route, call.name, all, write)
-    : write(all));
+    ? access.firstCalls.afterWait(route, call.name, writeOptions, write)
+    : write(writeOptions));
 }

@@ -1,6 +1,7 @@
-// Makes the writes of several callers as one write of one session: one request, one receipt and one
-// series of attempts. Each caller keeps its own time limit, signal, index and result. Once it is
-// certain that a group has had no effect and never will, its writes may go on alone.
+// Batches the exactly-once writes of several callers into a group, which is one write of one
+// session: one request, one receipt (the cached response that deduplicates retries) and one series
+// of attempts. Each caller keeps its own time limit, signal, index and result. Once it is certain
+// that a group has had no effect and never will, its writes may be retried individually.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { plainConstructor, type Unfinished } from '../../../base/plain-object.ts';
@@ -15,13 +16,13 @@ import { Submission } from './retries.ts';
 import { addCommands, firstStamp, giveBack, takeSession, writeAlone } from './sessions.ts';
 
 /** Answers each of the calls, which are alike in partition, range and way of routing. */
-export function writeTogether(api: Api, given: readonly [SessionWrite, ...SessionWrite[]]): void {
-  for (const call of given) {
+export function writeTogether(api: Api, allCalls: readonly [SessionWrite, ...SessionWrite[]]): void {
+  for (const call of allCalls) {
     const { signal } = call.write;
     if (signal?.aborted === true) call.fail(aborted(signal, false));
   }
-  const calls = given.filter(isWaiting);
-  if (calls.length > 0) void new Group(api, given[0], calls).run();
+  const calls = allCalls.filter(isWaiting);
+  if (calls.length > 0) void new Group(api, allCalls[0], calls).run();
 }
 
 class Group implements SentGroup {
@@ -83,8 +84,8 @@ class Group implements SentGroup {
     } catch (error) {
       failure = error;
       // The leader's limit is lower than this node's, and may concern only one of the writes.
-      const isOfOne = isKommanderError(error, 'ENTRY_TOO_LARGE') && !error.mayHaveCommitted;
-      if (!isOfOne) for (const call of this.#calls) call.fail(error);
+      const mayConcernOneWrite = isKommanderError(error, 'ENTRY_TOO_LARGE') && !error.mayHaveCommitted;
+      if (!mayConcernOneWrite) for (const call of this.#calls) call.fail(error);
     }
     for (const signal of this.#signals) signal.removeEventListener('abort', this);
     sessions.groups.delete(this);
@@ -105,7 +106,7 @@ class Group implements SentGroup {
       if (deadlineMs <= nowMs) call.fail(error);
       else this.#nextDeadlineMs = Math.min(this.#nextDeadlineMs, deadlineMs);
     }
-    this.#goOn(isUnsent);
+    this.#dropFinishedCalls(isUnsent);
   }
 
   /** Listens to the signals of the calls. */
@@ -115,11 +116,11 @@ class Group implements SentGroup {
       const { signal } = call.write;
       if (isWaiting(call) && signal?.aborted === true) call.fail(aborted(signal, !isUnsent));
     }
-    this.#goOn(isUnsent);
+    this.#dropFinishedCalls(isUnsent);
   }
 
   /** @param isUnsent the callers that have left were told that their writes have no effect */
-  #goOn(isUnsent: boolean): void {
+  #dropFinishedCalls(isUnsent: boolean): void {
     const waiting = this.#calls.filter(isWaiting);
     if (waiting.length === 0) this.#ending?.abort();
     else if (isUnsent && waiting.length < this.#calls.length) {
@@ -196,18 +197,18 @@ const GroupedCommit = plainConstructor(function (
   this.repeated = repeated;
 });
 
-/** Tells the steps of a group to the spans of those calls that still wait. */
+/** Reports the steps of a group to the spans of those calls that still wait. */
 function traceOfAll(calls: readonly SessionWrite[]): WriteTrace | undefined {
   const traced = calls.filter(({ write }) => write.trace !== undefined);
   if (traced.length === 0) return undefined;
-  const tell = (step: (trace: WriteTrace) => void): void => {
+  const notifyAll = (step: (trace: WriteTrace) => void): void => {
     for (const { write, isAnswered } of traced) if (write.trace && !isAnswered) step(write.trace);
   };
   return {
-    routed: (partitionId) => tell((trace) => trace.routed(partitionId)),
-    forwarded: (peer) => tell((trace) => trace.forwarded(peer)),
-    appended: (index, term) => tell((trace) => trace.appended(index, term)),
-    attemptFailed: (error) => tell((trace) => trace.attemptFailed(error)),
+    routed: (partitionId) => notifyAll((trace) => trace.routed(partitionId)),
+    forwarded: (peer) => notifyAll((trace) => trace.forwarded(peer)),
+    appended: (index, term) => notifyAll((trace) => trace.appended(index, term)),
+    attemptFailed: (error) => notifyAll((trace) => trace.attemptFailed(error)),
     // Each call ends its own span.
     succeed() {},
     fail() {},

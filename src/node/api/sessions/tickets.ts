@@ -1,4 +1,5 @@
-// Commits, rolls back and lists tickets, from any node. `sessions.ts` opens them.
+// Commits, rolls back and lists tickets (replicated entries that wait for a commit or rollback),
+// from any node. `sessions.ts` opens them.
 
 import { list, record, text, whole } from '../../../base/codec.ts';
 import type { PartitionId } from '../../../ports/wal.ts';

@@ -1,7 +1,8 @@
 // What a node keeps for its own backups, and for those of peers that lack a replica which this node
 // has. docs/internals/backups.md explains the terms: the destination is the directory or bucket of
 // a continuous backup, the memory is what the cluster knows of that backup, and a `Mark` identifies
-// the last record in a destination.
+// the last record in a destination. The shipper is the node that writes that backup, and a cut is a
+// recovery point.
 
 import type * as code from '../../../backup/loaded.ts';
 import type { KeptCut, Mark, Stamp, Summary } from '../../../backup/memory.ts';
@@ -71,6 +72,7 @@ export interface Progress {
   readonly logs: ShippedLogs | undefined;
 }
 
+/** Keeps a partition's log from compaction until the continuous backup has shipped it. */
 export interface BackupHold {
   held: LogHold | undefined;
   /** The stored index after which the log is held. */
@@ -161,7 +163,7 @@ export interface Continuous extends LoadedBackup {
 /** What the findings about a continuous backup are made from. */
 export interface BackupFacts extends BackupStatus {
   readonly intervalMs: number;
-  /** On the shipper: why the places of other running nodes do not have the backup. */
+  /** On the shipper: why the destinations of other running nodes do not have the backup. */
   readonly differences: ReadonlyMap<NodeId, string>;
 }
 

@@ -19,7 +19,7 @@ import { newOwnSessions, type OwnSessions } from './sessions.ts';
  */
 export interface Healing {
   count: number;
-  /** The states that were replaced because they were in doubt. */
+  /** The states that were replaced because they may have diverged. */
   replacedCount: number;
   dueMs: number;
   /** When the replica was last seen damaged. */

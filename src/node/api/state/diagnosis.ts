@@ -1,5 +1,5 @@
-// What a node remembers to tell a lasting trouble from a brief one. Nothing is kept for a partition
-// that is idle. All times are on the monotonic clock.
+// What a node remembers for diagnosis, to distinguish a lasting problem from a brief one. Nothing
+// is kept for a partition that is idle. All times are on the monotonic clock.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -7,7 +7,10 @@ import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
 import type { Incident } from '../../../services/incidents.ts';
 import type { Troubles } from '../../../services/service/answer-query.ts';
 
-/** Measures how long one index takes to get where another one was. */
+/**
+ * Measures how long one index takes to reach `targetIndex`, an earlier value of the index that it
+ * follows.
+ */
 export interface Delay {
   readonly targetIndex: LogIndex;
   /** The time waited for this target so far, and the time that the target before it took. */
@@ -41,7 +44,7 @@ export interface IncidentHistory {
   readonly loggedAtMs: number;
 }
 
-/** What a replica of a service has last told of its consumers and timers. */
+/** What a replica of a service has last reported about its consumers and timers. */
 export interface ServiceHistory {
   /** The last entry that was applied then. */
   index: LogIndex;

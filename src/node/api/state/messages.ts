@@ -1,5 +1,6 @@
-// What the leader of a partition knows of the messages that it relays. None of it is needed for
-// safety: a new leader, or a new map, begins with an empty relay.
+// What the leader of a partition knows of the messages (commands sent by other commands) that it
+// relays to their partitions. None of it is needed for safety: a new leader, or a new map, begins
+// with an empty relay.
 
 import type { SpanRange } from '../../../base/hash-spans.ts';
 import type { PartitionMap } from '../../../cluster/partition-map.ts';
@@ -28,11 +29,11 @@ export interface Relay {
   /** The messages that are not settled, by the key that has sent them, each in order. */
   readonly unsettled: Map<string, Set<Relayed>>;
   /**
-   * Those of them that have failed, and whose answers (the messages that tell their senders) have
-   * yet to run.
+   * The unsettled messages that have failed, and whose answers (the messages that tell their
+   * senders) have yet to run.
    */
   readonly answered: Set<Relayed>;
-  /** Those whose asynchronous schemas have yet to begin, and those for which they run. */
+  /** The messages whose asynchronous schemas have yet to begin, and those for which they run. */
   readonly unparsed: Map<Relayed, Recipient>;
   readonly parsing: Map<Relayed, Recipient>;
   readonly recipients: Map<PartitionId, Recipient>;

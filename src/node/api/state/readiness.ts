@@ -10,9 +10,9 @@ export interface CatchUp {
    * has just arrived. `absent`: the node was running, and has missed entries.
    */
   readonly cause: 'formed' | 'restarted' | 'absent';
-  /** A leader's position is news if it is above this one, which was known before. */
+  /** A leader's position counts as fresh if it is above this index, which was known before. */
   readonly staleIndex: LogIndex;
-  /** The tick since which a leader is known, and has not told its position. */
+  /** The tick since which a leader is known, and has not reported its position. */
   silentSinceTick: number | undefined;
   read: 'none' | 'running' | 'answered';
   /** The commit index that the log is to reach, and when that was set. */

@@ -88,7 +88,7 @@ export interface Gathering {
 
 /** A group that was sent. */
 export interface SentGroup {
-  /** Fails the calls whose time is over. */
+  /** Fails the calls that have timed out. */
   expire(nowMs: number): void;
 }
 

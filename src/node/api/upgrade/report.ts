@@ -1,4 +1,4 @@
-// What a node tells for the status of an upgrade: its version, and which of its replicas have
+// What a node reports for the status of an upgrade: its version, and which of its replicas have
 // caught up. A follower does not know its lag, so it proves that it has caught up by a linearizable
 // read, which leaders of every release serve.
 
@@ -54,8 +54,8 @@ export const upgradeTopic: Topic<number, UpgradeReport, Api> = {
   }),
   async answer(api, timeoutMs) {
     const limits = limitsOf(api, { timeoutMs });
-    const held = [...api.replicas.partitions.values()].filter(hasReplica);
-    const replicas = await Promise.all(held.map((each) => reportReplica(api, each, limits)));
+    const localReplicas = [...api.replicas.partitions.values()].filter(hasReplica);
+    const replicas = await Promise.all(localReplicas.map((each) => reportReplica(api, each, limits)));
     const { retired, splitSources } = api.replicas.ranges;
     const isChanging = api.cluster.map.changes.length + retired.size + splitSources.size > 0;
     const unreached = otherMembers(api.peers).filter((id) => !hasContact(api.peers, id));

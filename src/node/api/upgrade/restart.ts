@@ -1,5 +1,5 @@
-// Judges which nodes may be stopped: those without which every partition keeps a majority of voters
-// that have caught up. Pure.
+// Decides which nodes may safely be stopped in a rolling upgrade: those without which every
+// partition keeps a majority of voters that have caught up. Pure.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';

@@ -39,26 +39,26 @@ export async function machineVersions(
 ): Promise<MachineVersions[]> {
   const { replicas, node } = api;
   const { map } = api.cluster;
-  const typed = [...replicas.partitions.values()].filter(
+  const typedPartitions = [...replicas.partitions.values()].filter(
     ({ id, versioning }) => versioning && map.entries.has(id) && (partitionId ?? id) === id,
   );
-  if (typed.length === 0 || node.state !== 'running') return [];
-  const found = await survey(
+  if (typedPartitions.length === 0 || node.state !== 'running') return [];
+  const memberFacts = await survey(
     replicas,
-    typed.map(({ id }) => id),
+    typedPartitions.map(({ id }) => id),
     limits && { ...limits, deadlineMs: (nowMs(replicas) + limits.deadlineMs) / 2 },
   );
   const byName = Map.groupBy(
-    typed,
+    typedPartitions,
     (each) => machineField(map, each.id).machine ?? machineNameOf(replicas, each),
   );
   const running = runningMigrations(replicas);
   return [...byName].flatMap(([machine, partitions]) => {
     const ids = partitions.map(({ id }) => id).sort((a, b) => a - b);
-    const progress = progressOf(found, ids, running);
-    const known = withBackupNeeds(api, versionsOf(found, machine, ids));
-    const builds = buildsOf(api, ids[0] ?? 0, known);
-    const versions = { ...known, ...(builds && { builds }), ...(progress && { progress }) };
+    const progress = progressOf(memberFacts, ids, running);
+    const status = withBackupNeeds(api, versionsOf(memberFacts, machine, ids));
+    const builds = buildsOf(api, ids[0] ?? 0, status);
+    const versions = { ...status, ...(builds && { builds }), ...(progress && { progress }) };
     const isPlain = partitions.every(({ versioning }) => versioning?.facts.isPlain);
     const isOnDemand = partitions.every(({ versioning }) => versioning?.facts.isOnDemand);
     const isSettled = isOnDemand || versions.nodes.every((each) => each.newestVersion === 1);
@@ -80,16 +80,16 @@ function buildsOf(
 }
 
 function progressOf(
-  found: Survey,
+  memberFacts: Survey,
   ids: readonly PartitionId[],
   all: readonly RunningMigration[],
 ): MachineVersions['progress'] {
   const running = all.filter(({ partitionId }) => ids.includes(partitionId));
   let [trialCount, passedCount] = [0, 0];
   for (const partitionId of ids) {
-    const { version, newestVersion } = planSwitch(found, partitionId);
+    const { version, newestVersion } = planSwitch(memberFacts, partitionId);
     if (version === 0 || version === newestVersion) continue;
-    const replicas = found.members.flatMap(({ facts }) => facts?.get(partitionId)?.replica ?? []);
+    const replicas = memberFacts.members.flatMap(({ facts }) => facts?.get(partitionId)?.replica ?? []);
     trialCount += Math.max(0, ...replicas.map(({ replicaIds }) => replicaIds.length));
     passedCount += replicas.filter(
       (each) => each.triedVersion > version && each.failure === undefined,
@@ -98,17 +98,17 @@ function progressOf(
   return running.length + passedCount > 0 ? { trialCount, passedCount, running } : undefined;
 }
 
-function versionsOf(found: Survey, machine: string, ids: readonly PartitionId[]): MachineVersions {
-  const plans = ids.map((partitionId) => ({ partitionId, ...planSwitch(found, partitionId) }));
+function versionsOf(memberFacts: Survey, machine: string, ids: readonly PartitionId[]): MachineVersions {
+  const plans = ids.map((partitionId) => ({ partitionId, ...planSwitch(memberFacts, partitionId) }));
   const obstacles = new Map(plans.flatMap((plan) => plan.obstacles).map((o) => [o.message, o]));
   const isFailure = ({ reason }: VersionObstacle): number => Number(reason === 'migration');
-  const needed = found.members.flatMap(({ facts }) =>
+  const needed = memberFacts.members.flatMap(({ facts }) =>
     ids.flatMap((id) => facts?.get(id)?.neededVersion || []),
   );
-  const isComplete = found.members.every(({ facts }) => ids.every((id) => facts?.has(id)));
+  const isComplete = memberFacts.members.every(({ facts }) => ids.every((id) => facts?.has(id)));
   return {
     machine,
-    nodes: found.members.flatMap(({ nodeId, facts }) => {
+    nodes: memberFacts.members.flatMap(({ nodeId, facts }) => {
       const code = facts?.get(ids.find((id) => facts.get(id)?.newestVersion) ?? 0);
       if (code === undefined) return [];
       const { oldestVersion, newestVersion, heldVersion, offer } = code;

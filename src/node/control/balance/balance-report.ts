@@ -1,5 +1,5 @@
-// Tells what the balancer sees, has done and would do next. The leader of partition 0 answers from
-// a new survey, and changes nothing.
+// Reports what the balancer sees, has done and would do next. The leader of partition 0 answers
+// from a new survey (a poll of all nodes), and changes nothing.
 
 import { choice, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
 import { memberCountMax } from '../../../base/node-limits.ts';
@@ -55,19 +55,19 @@ export const explainTopic: Topic<void, BalanceReport, Control> = {
   }),
   async answer(control) {
     if (watchOf(control).nodes.size === 0) await takeFirstSample(control);
-    const seen = await survey(control);
-    const moves = planBalance(seen, roundLimits.movesMax);
+    const surveyed = await survey(control);
+    const moves = planBalance(surveyed, roundLimits.movesMax);
     const problems = [
       control.balance.problem ?? [],
-      seen.nodes.flatMap((node) => nodeProblem(control, node) ?? []),
-      partitionProblems(control, seen, moves),
+      surveyed.nodes.flatMap((node) => nodeProblem(control, node) ?? []),
+      partitionProblems(control, surveyed, moves),
     ];
     return {
-      state: stateOf(control, seen, moves),
+      state: stateOf(control, surveyed, moves),
       replicationFactor: policyOf(control).replicationFactor ?? 0,
-      nodes: seen.nodes.map((node) => loadOf(control, seen, node)),
-      recent: structuredClone(seen.watch.recent),
-      next: [seen.demotion ?? [], moves.map(stepOf)].flat().slice(0, roundLimits.movesMax),
+      nodes: surveyed.nodes.map((node) => loadOf(control, surveyed, node)),
+      recent: structuredClone(surveyed.watch.recent),
+      next: [surveyed.demotion ?? [], moves.map(stepOf)].flat().slice(0, roundLimits.movesMax),
       problems: problems.flat().slice(0, problemsMax),
     };
   },
@@ -128,23 +128,23 @@ function nodeProblem(control: Control, { nodeId, state, isLost }: PlacedNode): s
   return `${nodeId} has not answered${since}; start it, or remove it from the cluster`;
 }
 
-function partitionProblems(control: Control, seen: Survey, moves: readonly Move[]): string[] {
-  const concerned = new Map<string, PartitionId[]>();
+function partitionProblems(control: Control, surveyed: Survey, moves: readonly Move[]): string[] {
+  const partitionsByProblem = new Map<string, PartitionId[]>();
   const note = (partitionId: PartitionId, problem: string | undefined): void => {
     if (problem === undefined) return;
-    if (!concerned.has(problem)) concerned.set(problem, []);
-    concerned.get(problem)?.push(partitionId);
+    if (!partitionsByProblem.has(problem)) partitionsByProblem.set(problem, []);
+    partitionsByProblem.get(problem)?.push(partitionId);
   };
   for (const id of control.cluster.map.entries.keys())
-    if (!seen.ledIds.has(id)) note(id, 'no leader has answered');
+    if (!surveyed.ledIds.has(id)) note(id, 'no leader has answered');
   for (const id of new Set(moves.map(({ partition }) => partition.partitionId)))
-    note(id, seen.watch.partitions.get(id)?.failure?.reason);
-  for (const partition of seen.partitions)
-    note(partition.partitionId, shortage(seen.nodes, partition));
-  note(0, hostProblem(seen.systemVoters));
-  for (const partition of seen.partitions)
-    note(partition.partitionId, hostProblem(votersOf(seen.nodes, partition)));
-  return [...concerned].map(([problem, ids]) => {
+    note(id, surveyed.watch.partitions.get(id)?.failure?.reason);
+  for (const partition of surveyed.partitions)
+    note(partition.partitionId, shortage(surveyed.nodes, partition));
+  note(0, hostProblem(surveyed.systemVoters));
+  for (const partition of surveyed.partitions)
+    note(partition.partitionId, hostProblem(votersOf(surveyed.nodes, partition)));
+  return [...partitionsByProblem].map(([problem, ids]) => {
     const more = ids.length > namedMax ? ` and ${ids.length - namedMax} more` : '';
     return `partition${ids.length > 1 ? 's' : ''} ${ids.slice(0, namedMax).join(', ')}${more}: ${problem}`;
   });

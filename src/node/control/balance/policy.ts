@@ -1,4 +1,4 @@
-// Decides whether the cluster is balanced at all, and brings the options of the nodes into the
+// Decides whether balancing is enabled, and brings the options of the nodes into the
 // partition map. A cluster that asks for nothing commits nothing, so that earlier releases can
 // still read its data.
 
@@ -15,13 +15,13 @@ import type { Control } from '../state/context.ts';
 export function policyOf({ settings, cluster: { map } }: Control): Policy {
   const replicationFactor =
     map.policy.replicationFactor ?? (settings.replicationFactor || undefined);
-  const isAsked = (): boolean =>
+  const isRequested = (): boolean =>
     settings.balance === true ||
     settings.host !== undefined ||
     replicationFactor !== undefined ||
     hasPlacement(map);
   const isBalancing =
-    map.policy.isBalancing ?? (isAsked() ? (settings.balance ?? true) : undefined);
+    map.policy.isBalancing ?? (isRequested() ? (settings.balance ?? true) : undefined);
   return { replicationFactor, isBalancing };
 }
 
@@ -58,7 +58,7 @@ export async function commitSites(
   nodes: readonly Site[],
 ): Promise<void> {
   const sites = nodes.filter(({ zone, labels }) => zone !== undefined || labels.length > 0);
-  const shown = (all: readonly Site[]): string => JSON.stringify(all, ['nodeId', 'zone', 'labels']);
-  if (shown(sites) !== shown(control.cluster.map.sites))
+  const serialize = (all: readonly Site[]): string => JSON.stringify(all, ['nodeId', 'zone', 'labels']);
+  if (serialize(sites) !== serialize(control.cluster.map.sites))
     await commitMap(control, { kind: 'sites', sites }, limits);
 }

@@ -1,5 +1,5 @@
 // Places replicas for a caller on any node: those of a new partition, and those that replace the
-// replicas of a node that goes. Placing does not need the balancer, so it also works while the
+// replicas of a node that leaves. Placing does not need the balancer, so it also works while the
 // balancer is paused.
 
 import { must } from '../../../base/assert.ts';
@@ -83,18 +83,18 @@ export async function nodesFor(
   const found = await findNodes(operation);
   const demand = demandOf(policyOf(operation.control), placement);
   const voting = found.nodes.filter(({ role }) => role === 'voter');
-  const able = voting.filter((node) => mayVote(node, demand));
+  const eligibleNodes = voting.filter((node) => mayVote(node, demand));
   const neededCount = Math.min(Math.max(1, demand.factor), voting.length);
   const which = `voting nodes with the labels ${demand.labels.join(', ')}`;
-  if (able.length < neededCount) {
+  if (eligibleNodes.length < neededCount) {
     const advice =
       'start more nodes with them, or choose other labels or a lower replication factor';
     throw partitionRefused(
       partitionId,
-      `there are too few ${which}, ${able.length} of ${neededCount}; ${advice}`,
+      `there are too few ${which}, ${eligibleNodes.length} of ${neededCount}; ${advice}`,
     );
   }
-  if (canElect(voting) && !canElect(able))
+  if (canElect(voting) && !canElect(eligibleNodes))
     throw partitionRefused(
       partitionId,
       `all ${which} have election priority 0; choose other labels`,
@@ -195,13 +195,13 @@ export async function placedGoal(operation: Operation, goal: Goal): Promise<Plac
   const { raft } = system;
   const firstVoters = nodesOf(control.peers, raft.confState.voters);
   /** What the leader of partition 0 has last said, if this node has no replica there. */
-  let toldVoters: readonly NodeId[] | undefined;
+  let reportedVoters: readonly NodeId[] | undefined;
   // Another caller may take a node's vote meanwhile. If this node does not see that in time,
   // `changePlaced` corrects the choice.
   const isDemoted = ({ nodeId }: PlacedNode): boolean =>
     !goal.roles.has(nodeId) &&
     firstVoters.includes(nodeId) &&
-    !(toldVoters ?? nodesOf(control.peers, raft.confState.voters)).includes(nodeId);
+    !(reportedVoters ?? nodesOf(control.peers, raft.confState.voters)).includes(nodeId);
   // A choice is kept while its facts stay the same, so that the steps are those of the plan.
   const choices = new Map<PartitionId, { readonly facts: string; readonly roles: Goal['roles'] }>();
   const substitutes = new Set<NodeId>();
@@ -241,7 +241,7 @@ export async function placedGoal(operation: Operation, goal: Goal): Promise<Plac
       ({ nodeId }) => substitutes.has(nodeId) && roleIn(step, nodeId) !== roleIn(found, nodeId),
     );
     if (gaining.length === 0 || hasReplica(system) || gaining.some(isDemoted)) return undefined;
-    toldVoters = lastingMembers(await findMembers(operation, system)).voters;
+    reportedVoters = lastingMembers(await findMembers(operation, system)).voters;
     return gaining.some(isDemoted)
       ? 'another change has taken the vote of a substitute'
       : undefined;
@@ -297,11 +297,11 @@ export async function changePlaced(
  * Nodes may fail or begin to leave during a long operation. A joining node that the operation names
  * counts as healthy, because the operation waits for it.
  */
-function asOfNow(control: Control, node: PlacedNode, wanted: Goal['roles']): PlacedNode {
+function asOfNow(control: Control, node: PlacedNode, goalRoles: Goal['roles']): PlacedNode {
   const { nodeId, state } = node;
   const phase = memberNamed(control.cluster.roster, nodeId)?.phase ?? 'leaving';
-  const isGoing = wanted.has(nodeId) ? wanted.get(nodeId) !== 'voter' : phase === 'leaving';
-  if (isGoing) return { ...node, role: 'none', state: 'leaving' };
+  const isLeaving = goalRoles.has(nodeId) ? goalRoles.get(nodeId) !== 'voter' : phase === 'leaving';
+  if (isLeaving) return { ...node, role: 'none', state: 'leaving' };
   if (!isCallable(control, nodeId)) return { ...node, state: 'unreachable' };
-  return state === 'joining' && wanted.has(nodeId) ? { ...node, state: 'healthy' } : node;
+  return state === 'joining' && goalRoles.has(nodeId) ? { ...node, state: 'healthy' } : node;
 }

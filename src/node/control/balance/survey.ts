@@ -1,5 +1,6 @@
-// Makes the layout of the cluster from the nodes' reports, on the leader of partition 0, and keeps
-// what takes several reports to see: the load of partitions, and which nodes are slow or lost.
+// Builds the balancer's view of the cluster (a survey) from the nodes' reports, on the leader of
+// partition 0. A `Watch` keeps what only shows over several reports: the load of partitions, and
+// which nodes are slow or lost.
 
 import type { Layout, LedPartition } from '../../../cluster/balance-layout.ts';
 import { surplusVoter } from '../../../cluster/host-roles.ts';
@@ -67,7 +68,7 @@ export async function survey(control: Control): Promise<Survey> {
     if (!control.cluster.map.entries.has(id)) watch.partitions.delete(id);
   const ledIds = watchPartitions(watch, reports, askedAt);
   const system = membersOf(control.replicas, ledPartition(control.replicas, 0));
-  const nodes = placedNodes(control, reports, system).map((node) => judged(watch, node, askedAt));
+  const nodes = placedNodes(control, reports, system).map((node) => withHealth(watch, node, askedAt));
   const partitions = ledPartitions(control, { watch, ledIds, nodes });
   const systemVoters = nodes.filter(({ nodeId }) => system.voters.includes(nodeId));
   const isSteady = system.readmitting.length === 0 && !system.isJoint;
@@ -120,7 +121,7 @@ function delaysOf(control: Control, before: Meters, after: Meters): Delays {
   };
 }
 
-function judged(watch: Watch, node: PlacedNode, now: number): PlacedNode {
+function withHealth(watch: Watch, node: PlacedNode, now: number): PlacedNode {
   const { heardAt = now, health = goodHealth } = watch.nodes.get(node.nodeId) ?? {};
   const isSlow = node.state === 'healthy' && now < health.slowUntil;
   return { ...node, state: isSlow ? 'slow' : node.state, isLost: now - heardAt >= lostElections };

@@ -1,5 +1,6 @@
-// Keeps the data directory and the replica id with which each member takes part, this node
-// included.
+// Tracks each member's admission, this node's included: its replica id, and its data directory,
+// which a random nonce identifies. `genesis` is the bootstrap record, and `roster` is the
+// membership.
 
 import { KommanderError } from '../../../base/errors.ts';
 import type { GenesisAcceptance, NodeId } from '../../../ports/transport.ts';
@@ -79,7 +80,7 @@ export function takePart(control: Control): void {
   const clusterId = clusterIdOf(control.cluster.genesis);
   const replicaId = ownReplicaId(control.peers);
   control.observe({ level: 'info', name: 'cluster-formed', fields: { clusterId, replicaId } });
-  // The members are written in the same batch as the replica's first promises, or earlier.
+  // The members are written in the same batch as the replica's first Raft state, or earlier.
   storeMembers(control);
   // The last acceptance may arrive while the node closes.
   if (control.node.state !== 'closing') enterState(control.node, 'running');

@@ -1,6 +1,7 @@
 // The direct requests: what nodes ask each other outside of a cluster's connections
 // (`Transport.ask`), and their encoding. Every answer is the whole state of the node that gives it,
-// and every request may be repeated.
+// and every request is safe to retry. In answers, `genesis` is the bootstrap record, and `roster`
+// is the membership.
 
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes.ts';
 import { record, text as textCodec, whole } from '../../../base/codec.ts';

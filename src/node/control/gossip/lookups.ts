@@ -1,7 +1,8 @@
-// Asks other endpoints for the roster when no peer can be expected to bring it. Members do not call
-// a removed node, nor one whose address they do not know. A node that was down learns by these
-// lookups that it was removed, or where the others are now, also from a discovery that finds only
-// addresses. A new node that knows no member hears of one when it is asked.
+// Asks other endpoints for the roster (the cluster's membership) when no peer can be expected to
+// bring it. Members do not call a removed node, nor one whose address they do not know. A node that
+// was down learns by these lookups that it was removed, or where the others are now, also from a
+// discovery that finds only addresses. A new node that knows no member hears of one when it is
+// asked.
 
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { clusterRecovered } from '../../../base/recovered.ts';
@@ -18,17 +19,17 @@ import { hearRoster } from './roster.ts';
 /** Endpoints that are asked at a time. The next call continues with the others. */
 const lookupsMax = 3;
 /**
- * Election timeouts between the lookups of a node that misses nothing. It must be even, for
- * `lookAround` to see it.
+ * Election timeouts between the lookups of a node that reaches a leader and all members. It must be
+ * even, for `lookAround` to see it.
  */
 const idleElections = 20;
 
 /**
- * Asks a few endpoints, if this node misses a leader or a member. Called every two election
- * timeouts.
+ * Asks a few endpoints, if this node lacks a leader or cannot reach a member. Called every two
+ * election timeouts.
  */
 export function lookAround(control: Control): void {
-  const endpoints = worthAsking(control);
+  const endpoints = endpointsToAsk(control);
   for (let count = Math.min(lookupsMax, endpoints.length); count > 0; count--) {
     const endpoint = endpoints[control.gossip.lookupCount++ % endpoints.length];
     if (endpoint !== undefined) lookUp(control, endpoint, (answer) => followHints(control, answer));
@@ -47,11 +48,11 @@ function followHints(control: Control, { endpoints }: Heard): void {
   for (const [, endpoint] of hints.slice(0, lookupsMax)) lookUp(control, endpoint);
 }
 
-function worthAsking(control: Control): Endpoint[] {
+function endpointsToAsk(control: Control): Endpoint[] {
   const { raft } = partitionOf(control.replicas, 0);
   const isLed = hearsLeader(control.replicas, { raft });
-  const isInformed = isLed || raft.role === Role.leader;
-  const isIdle = isInformed && connectedPeers(control.peers).length === control.peers.table.size;
+  const knowsLeader = isLed || raft.role === Role.leader;
+  const isIdle = knowsLeader && connectedPeers(control.peers).length === control.peers.table.size;
   const isDue = control.node.tickCount % (idleElections * control.settings.electionTicks) === 0;
   // The node through which the first members met may still wait, and know none of them.
   if (isIdle && !(isDue && isFoundedTogether(control.cluster.genesis))) return [];
@@ -62,11 +63,11 @@ function worthAsking(control: Control): Endpoint[] {
   for (const { endpoint, isConnected } of control.peers.table.values()) {
     if (endpoint === undefined) continue;
     // Another member may have taken the endpoint of one that is not reached.
-    if (isInformed && isConnected) endpoints.delete(endpoint);
+    if (knowsLeader && isConnected) endpoints.delete(endpoint);
     else endpoints.add(endpoint);
   }
-  const own = ownEndpoint(control);
-  return [...endpoints].filter((endpoint) => endpoint !== own);
+  const localEndpoint = ownEndpoint(control);
+  return [...endpoints].filter((endpoint) => endpoint !== localEndpoint);
 }
 
 /**

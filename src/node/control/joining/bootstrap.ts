@@ -1,6 +1,7 @@
-// Forms a cluster out of nodes that have found each other (`bootstrapExpect`): the proposer of
-// `cluster/acceptor.ts`. Any node may propose, and finishes what a crashed one has begun. The nodes
-// take turns by their ids, so that they rarely compete.
+// Forms a cluster out of nodes that have found each other (`bootstrapExpect`). They agree on a
+// bootstrap record in Paxos-style prepare and accept rounds: this file is the proposer, and
+// `cluster/acceptor.ts` the acceptor. Any node may propose, and finishes what a crashed one has
+// begun. The nodes take turns by their ids, so that they rarely compete.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { boundRecord, foundingQuorum } from '../../../cluster/acceptor.ts';
@@ -35,21 +36,21 @@ export async function tryFound(
     partitions,
     keyRouting = 'key',
   } = newcomer.settings;
-  const willing = others.filter((other) => other.expectedCount > 0);
-  const odd = willing.find(
+  const participants = others.filter((other) => other.expectedCount > 0);
+  const mismatchedNode = participants.find(
     (other) => other.expectedCount !== expectedCount || other.partitionCount !== partitions,
   );
-  if (odd !== undefined)
-    return `"${odd.nodeId}" expects ${odd.expectedCount} nodes and ${odd.partitionCount} partitions, this node ${expectedCount} and ${partitions}: give all nodes the same options`;
-  const stranger = willing.find((each) => each.keyRouting !== keyRouting);
-  if (stranger !== undefined)
-    return `"${stranger.nodeId}" routes by ${stranger.keyRouting}, this node by ${keyRouting}: give all nodes the same options`;
-  const names = [nodeId, ...willing.map((other) => other.nodeId)].sort();
+  if (mismatchedNode !== undefined)
+    return `"${mismatchedNode.nodeId}" expects ${mismatchedNode.expectedCount} nodes and ${mismatchedNode.partitionCount} partitions, this node ${expectedCount} and ${partitions}: give all nodes the same options`;
+  const otherRoutingNode = participants.find((each) => each.keyRouting !== keyRouting);
+  if (otherRoutingNode !== undefined)
+    return `"${otherRoutingNode.nodeId}" routes by ${otherRoutingNode.keyRouting}, this node by ${keyRouting}: give all nodes the same options`;
+  const names = [nodeId, ...participants.map((other) => other.nodeId)].sort();
   const quorum = foundingQuorum({ expectedCount, knownCount: names.length + silentCount });
   const isOwnTurn = takeTurn(newcomer, names);
   if (names.length < quorum)
     return `${quorum} nodes are needed to form the cluster; found so far: ${names.join(', ')}`;
-  if (isOwnTurn) await propose(newcomer, willing, quorum);
+  if (isOwnTurn) await propose(newcomer, participants, quorum);
   return `${names.join(', ')} are forming the cluster`;
 }
 
@@ -73,35 +74,35 @@ async function propose(
   quorum: number,
 ): Promise<void> {
   const ballot = 1 + Math.max(...[newcomer, ...others].map(({ acceptor }) => acceptor.promised));
-  const promises = await granting(newcomer, others, { kind: 'prepare', ballot });
+  const promises = await collectGrants(newcomer, others, { kind: 'prepare', ballot });
   if (promises.length < quorum) return;
   const record =
     boundRecord(promises.map(({ acceptor }) => acceptor)) ?? recordOf(newcomer, promises);
-  const accepts = await granting(newcomer, others, { kind: 'accept', ballot, record });
+  const accepts = await collectGrants(newcomer, others, { kind: 'accept', ballot, record });
   if (accepts.length < quorum) return;
-  await granting(newcomer, others, { kind: 'chosen', ballot, record });
+  await collectGrants(newcomer, others, { kind: 'chosen', ballot, record });
 }
 
 /** Asks this node and the others. @returns the nodes that agree */
-async function granting(
+async function collectGrants(
   newcomer: Newcomer,
   others: readonly Acceptor[],
   request: DirectRequest,
 ): Promise<Acceptor[]> {
   const endpoints = others.map(({ askedAt }) => askedAt);
-  const [own, answers] = await Promise.all([
+  const [localAnswer, answers] = await Promise.all([
     answerAsNewcomer(newcomer, request),
     askAll(newcomer, endpoints, request),
   ]);
   // Another node may be at an endpoint by now, and none may count twice.
-  const same = answers.filter(
+  const validAnswers = answers.filter(
     (answer, at): answer is Acceptor =>
       !isKommanderError(answer) &&
       answer.kind === 'newcomer' &&
       answer.acceptor.nonce === others[at]?.acceptor.nonce,
   );
-  const self = { ...own, nodeId: newcomer.settings.nodeId, askedAt: newcomer.endpoint };
-  return [self, ...same].filter(({ isGranted }) => isGranted);
+  const self = { ...localAnswer, nodeId: newcomer.settings.nodeId, askedAt: newcomer.endpoint };
+  return [self, ...validAnswers].filter(({ isGranted }) => isGranted);
 }
 
 /**

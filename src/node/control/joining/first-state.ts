@@ -1,5 +1,6 @@
-// What a node begins with: the bootstrap record and the partitions of its store, or new ones from
-// its options. Options that contradict the store are refused.
+// Determines a node's initial state: the bootstrap record (`genesis`), membership (`roster`) and
+// partitions from its store, or new ones from its options. Options that contradict the store are
+// refused.
 
 import { must } from '../../../base/assert.ts';
 import { utf8Text } from '../../../base/bytes.ts';
@@ -56,8 +57,8 @@ export function firstStateOf(
   // Once the members have changed, a list in the options only gives endpoints.
   if (roster.version === 0)
     checkFirstMembers(settings, settings.join === undefined ? members : new Map(), stored);
-  const own = must(stored.admissions.get(nodeId), 'a node knows its own nonce');
-  if (isRemoved(roster, own.replicaId)) throw nodeRemoved(nodeId);
+  const localAdmission = must(stored.admissions.get(nodeId), 'a node knows its own nonce');
+  if (isRemoved(roster, localAdmission.replicaId)) throw nodeRemoved(nodeId);
   checkPartitions(settings, stored);
   return { genesis: stored, roster, endpoints: members };
 }
@@ -124,19 +125,19 @@ function checkFirstMembers(
   members: FirstMembers,
   genesis: Genesis,
 ): void {
-  const known = genesis.record.members.map((member) => member.nodeId);
-  if (!known.includes(nodeId)) {
+  const firstMemberIds = genesis.record.members.map((member) => member.nodeId);
+  if (!firstMemberIds.includes(nodeId)) {
     throw invalidOption(
       'nodeId',
-      `is "${nodeId}", but the data directory belongs to a cluster of ${known.join(', ')}`,
+      `is "${nodeId}", but the data directory belongs to a cluster of ${firstMemberIds.join(', ')}`,
     );
   }
-  const isOther = members.size > 0 && known.join() !== [...members.keys()].sort().join();
+  const isOther = members.size > 0 && firstMemberIds.join() !== [...members.keys()].sort().join();
   if (isOther) {
-    const given = [...members.keys()].sort().join(', ');
+    const listedIds = [...members.keys()].sort().join(', ');
     throw invalidOption(
       'members',
-      `lists ${given}, but the cluster was formed by ${known.join(', ')}`,
+      `lists ${listedIds}, but the cluster was formed by ${firstMemberIds.join(', ')}`,
     );
   }
 }

@@ -1,13 +1,13 @@
-// Which endpoints a node without a cluster asks, and whose answers count. Addresses pass from one
-// cluster to another. So a member to which the node's own options have not led counts only if its
-// cluster is likely the one that was meant.
+// Decides which endpoints a joining node asks, and whose answers it trusts. An address may be
+// reused by another cluster. So a member to which the node's own options have not led counts only
+// if its cluster is likely the one that was meant.
 //
 // A node that was down when its cluster formed may know no member. So it also asks the endpoints in
 // the record that it has accepted, and those of nodes that have called it; the members keep calling
-// the addresses from `join` and discovery that no member has. Any of these may have passed to
-// another cluster. So the node prefers the cluster to which its own `join` or discovery leads, and
-// then one that has admitted its directory or whose record it knows. A node that lists only its own
-// address cannot tell whether it was left out or is the first of another cluster, and joins any
+// the addresses from `join` and discovery that no member has. Any of these addresses may now belong
+// to another cluster. So the node prefers the cluster to which its own `join` or discovery leads,
+// and then one that has admitted its directory or whose record it knows. A node that lists only its
+// own address cannot tell whether it was left out or is the first of another cluster, and joins any
 // that was formed with the same `bootstrapExpect` and `partitions`.
 
 import { must } from '../../../base/assert.ts';
@@ -43,23 +43,23 @@ export async function lookUpAll(
   named.clear();
   const recorded = knownRecord(newcomer)?.members.flatMap((each) => each.endpoint ?? []) ?? [];
   const answers = await askOthers(newcomer, [...leads, ...callers, ...recorded]);
-  const heard = [...answers.values()].filter((each): each is Heard => !isKommanderError(each));
+  const validAnswers = [...answers.values()].filter((each): each is Heard => !isKommanderError(each));
   const listsOthers = listed.some((each) => answers.has(each));
-  const meant = meantCluster(newcomer, heard, { leads, listsOthers });
+  const intendedCluster = findIntendedCluster(newcomer, validAnswers, { leads, listsOthers });
   const others = new Map<string, Heard>();
-  for (const answer of heard) {
+  for (const answer of validAnswers) {
     const cluster = answer.kind === 'member' ? answer.genesis.recordHash : undefined;
-    const isWelcome = cluster === undefined ? callers.has(answer.askedAt) : cluster === meant;
+    const isWelcome = cluster === undefined ? callers.has(answer.askedAt) : cluster === intendedCluster;
     if (!isWelcome && !leads.has(answer.askedAt)) continue;
     if (answer.nodeId === newcomer.settings.nodeId) throw idTaken(answer);
     others.set(`${answer.nodeId} ${cluster}`, answer);
     for (const hint of answer.endpoints.values()) noteHint(named, hint);
   }
   newcomer.reached = new Map([...others.values()].map((each) => [each.nodeId, each.askedAt]));
-  const ofListed = [...new Set(listed)].map((each) => answers.get(each));
+  const listedAnswers = [...new Set(listed)].map((each) => answers.get(each));
   return {
     others: [...others.values()],
-    errors: ofListed.filter((each) => isKommanderError(each)),
+    errors: listedAnswers.filter((each) => isKommanderError(each)),
   };
 }
 
@@ -88,12 +88,12 @@ async function askOthers(
 }
 
 /** The record hash of the cluster with the best evidence, if any has some. */
-function meantCluster(
+function findIntendedCluster(
   newcomer: Newcomer,
-  heard: readonly Heard[],
+  validAnswers: readonly Heard[],
   { leads, listsOthers }: { readonly leads: ReadonlySet<Endpoint>; readonly listsOthers: boolean },
 ): string | undefined {
-  const members = heard.filter((each) => each.kind === 'member');
+  const members = validAnswers.filter((each) => each.kind === 'member');
   const member =
     members.find(({ askedAt }) => leads.has(askedAt)) ??
     members.find(({ genesis }) => hasTakenPart(newcomer, genesis)) ??

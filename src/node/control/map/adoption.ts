@@ -1,4 +1,4 @@
-// Makes a newer partition map the one that this node works with. Like the roster, the map comes
+// Adopts newer versions of the partition map. Like the membership, the map comes
 // from partition 0 or from a peer. A node opens every partition of the map, with or without a
 // replica, and stores the new partitions in one batch with the map.
 
@@ -24,7 +24,7 @@ import { tellPeers } from '../gossip/sending.ts';
 import { leadsSystem } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 
-/** Takes a committed map, if it is newer than the known one. */
+/** Adopts a committed map, if it is newer than the known one. */
 export function adoptMap(control: Control, map: PartitionMap): void {
   const { replicas } = control;
   const { version } = map;

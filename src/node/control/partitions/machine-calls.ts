@@ -1,4 +1,4 @@
-// Asks the members which machines they were given.
+// Asks the members which state machines their options configure.
 
 import { flag, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
 import type { NodeId } from '../../../ports/transport.ts';

@@ -1,6 +1,7 @@
-// Decides which members the source of a merge gets, so that the replicas of the target have the
-// source's state. Other changes of the members may be under way in both partitions. So the source
-// loses a voter only for a new one, and keeps its learners.
+// Before a merge, decides which members the source (the partition that gives up its range) gets, so
+// that the replicas of the target have the source's state. Other changes of the members may be
+// under way in both partitions. So the source loses a voter only for a new one, and keeps its
+// learners.
 
 import { siblingIds } from '../../../cluster/hosts.ts';
 import { lastingMembers, type MemberRole } from '../../../cluster/member-plan.ts';
@@ -41,26 +42,26 @@ interface Sides {
 }
 
 function alignedRoles(control: Control, { source, target }: Sides): Map<NodeId, MemberRole> {
-  const wanted = lastingMembers(target);
-  const present = lastingMembers(source).voters;
+  const targetMembers = lastingMembers(target);
+  const sourceVoters = lastingMembers(source).voters;
   // No leader gives a role to a node that leaves.
-  const voters = wanted.voters.filter((nodeId) => !isLeaving(control, nodeId));
-  const learners = wanted.learners.filter((nodeId) => !isLeaving(control, nodeId));
-  const newCount = voters.filter((nodeId) => !present.includes(nodeId)).length;
-  const others = present.filter(
+  const voters = targetMembers.voters.filter((nodeId) => !isLeaving(control, nodeId));
+  const learners = targetMembers.learners.filter((nodeId) => !isLeaving(control, nodeId));
+  const newCount = voters.filter((nodeId) => !sourceVoters.includes(nodeId)).length;
+  const surplusVoters = sourceVoters.filter(
     (nodeId) => !voters.includes(nodeId) && !isJoining(memberNamed(control.cluster.roster, nodeId)),
   );
-  const isOfUse = (nodeId: NodeId): boolean =>
+  const isUsable = (nodeId: NodeId): boolean =>
     isCallable(control, nodeId) && !isLeaving(control, nodeId) && source.voters.includes(nodeId);
   // A voter on the host of a new one has to go.
-  const claimToStay = (nodeId: NodeId): number =>
-    siblingIds(control.cluster.map.sites, nodeId, voters).length > 0 ? -1 : Number(isOfUse(nodeId));
-  const replaced = others
-    .toSorted((one, other) => claimToStay(other) - claimToStay(one))
-    .slice(Math.max(0, others.length - newCount));
+  const stayPriority = (nodeId: NodeId): number =>
+    siblingIds(control.cluster.map.sites, nodeId, voters).length > 0 ? -1 : Number(isUsable(nodeId));
+  const replaced = surplusVoters
+    .toSorted((one, other) => stayPriority(other) - stayPriority(one))
+    .slice(Math.max(0, surplusVoters.length - newCount));
   const roles = new Map<NodeId, MemberRole>(replaced.map((nodeId) => [nodeId, 'none']));
   for (const nodeId of learners)
-    if (!present.includes(nodeId) || roles.has(nodeId)) roles.set(nodeId, 'learner');
+    if (!sourceVoters.includes(nodeId) || roles.has(nodeId)) roles.set(nodeId, 'learner');
   for (const nodeId of voters) roles.set(nodeId, 'voter');
   return roles;
 }

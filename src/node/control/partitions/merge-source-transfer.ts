@@ -1,7 +1,8 @@
-// Gives the source of a merge to the voters of the target that lack it, because the members have
-// changed since they were aligned. The target commits nothing after the merge entry until a
-// majority has the source, so nothing here may wait for a commit in the target. The source only
-// gains learners, so outdated knowledge of the target does no harm.
+// During a merge, replicates the source partition to those voters of the target that have no
+// replica of it. That is needed if the members have changed since the two partitions were given the
+// same ones. The target commits nothing after the merge entry until a majority has the source, so
+// nothing here may wait for a commit in the target. The source only gains learners, so outdated
+// knowledge of the target does no harm.
 
 import type { MemberRole } from '../../../cluster/member-plan.ts';
 import type { RangeChange } from '../../../cluster/partition-map.ts';

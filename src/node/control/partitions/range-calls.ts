@@ -1,4 +1,6 @@
-// What the driver of a split or merge asks of the nodes that hold its partitions.
+// The peer calls with which the leader of partition 0 drives a split or merge. A step is a log
+// entry that splits a partition, seals it (freezes the source of a merge), or merges it. The source
+// gives up a range, and the target takes it.
 
 import { encode, nothing, optional, record, text, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -28,7 +30,7 @@ export function makeStep(operation: Operation, request: RangeStep): Promise<void
   return callLeader(replicas, partitionOf(replicas, stepPartitionId(request)), call);
 }
 
-/** The partition in whose log the step stands. */
+/** The partition whose log gets the step. */
 function stepPartitionId(step: RangeStep): PartitionId {
   return step.kind === 'merge' ? step.targetId : step.sourceId;
 }
@@ -92,7 +94,10 @@ export const replicaTopic: Topic<PartitionId, ReplicaFacts | undefined, Control>
   },
 };
 
-/** The machine itself is asked, because the node's copy of its agenda lags behind the commands. */
+/**
+ * The machine itself is asked, because the node's copy of what it reports (`agenda`) lags behind
+ * the commands.
+ */
 export const splitObstacleTopic: Topic<PartitionId, string | undefined, Control> = {
   name: 'split-obstacle',
   isReadOnly: true,

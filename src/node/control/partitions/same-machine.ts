@@ -20,9 +20,9 @@ export function checkSameMachine(
   // All partitions of a name have one machine.
   if (machineField(control.cluster.map, sourceId).machine !== undefined) return;
   const source = instanceOf(partitionOf(control.replicas, sourceId).machine);
-  const known = control.replicas.partitions.get(targetId);
+  const targetPartition = control.replicas.partitions.get(targetId);
   const target =
-    known === undefined ? source && control.settings.stateMachine?.(targetId) : known.machine;
+    targetPartition === undefined ? source && control.settings.stateMachine?.(targetId) : targetPartition.machine;
   if (instanceOf(target)?.machine !== source?.machine)
     throw partitionRefused(
       sourceId,

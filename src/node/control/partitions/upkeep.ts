@@ -1,5 +1,5 @@
-// What the partition map needs as time passes: it spreads to all nodes, its changes are driven, and
-// data that this node no longer needs goes.
+// Periodic maintenance of the partition map: fetches newer versions, drives splits and merges, and
+// deletes data that this node no longer needs.
 
 import {
   askForAgreement,

@@ -37,6 +37,7 @@ export interface WatchedPartition {
   sampledAt: number;
   rates: Rates | undefined;
   heat: number;
+  /** The nodes that the partition has left because of load, and must avoid until `until`. */
   left: readonly { readonly kind: MoveKind; readonly nodeId: NodeId; readonly until: number }[];
   /** The moves that have failed in a row. The partition is left alone until `retryAt`. */
   failure:

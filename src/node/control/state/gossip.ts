@@ -15,8 +15,8 @@ export interface Gossip {
   /** The time of the last synced write that peers were told of. */
   toldSyncedAt: Timestamp;
   /**
-   * When nodes were removed that stay connected for an election timeout, so that they hear of their
-   * removal. It may name this node.
+   * The tick at which each node was removed, which may be this node. A removed node stays connected
+   * for an election timeout, so that it learns of its removal.
    */
   readonly removedAtTicks: Map<NodeId, number>;
   /** Whether the roster of another cluster was logged. */

@@ -6,7 +6,8 @@ export interface MapWork {
   isFetching: boolean;
   /**
    * By the version of each split or merge that is under way: the last map that this node has seen
-   * in which the range had its former owner. A backup takes its cuts with that map during a pause.
+   * in which the range had its former owner. A backup uses that map for its recovery points while
+   * the change pauses writes.
    */
   readonly beforeHandover: Map<number, PartitionMap>;
 }

@@ -1,5 +1,6 @@
 // Keeps the time of a node at the median of the members' wall clocks. The clocks are compared once
-// a minute, and once per election timeout while there is a reason for doubt.
+// a minute, and once per election timeout while they may disagree. A step is a correction of the
+// node's time.
 
 import { driftError } from '../../../time/hybrid-clock.ts';
 import { type ClockReading, hasMajority, nearestMedianMs } from '../../../time/median-time.ts';
@@ -13,10 +14,10 @@ import type { Control } from '../state/context.ts';
 /** Finds a clock that runs fast or slow without ever jumping. */
 const comparisonIntervalMs = 60_000;
 /**
- * How long a step must be called for before it is made, if no other node bears it out or if it
- * takes timestamps back.
+ * How long a step must be called for before it is made, if no other node confirms it or if it moves
+ * timestamps backwards.
  */
-const patienceMs = 60_000;
+const stepDelayMs = 60_000;
 
 /** Called at every tick. */
 export function tickTime(control: Control): void {
@@ -78,7 +79,7 @@ function judgeClocks(control: Control): void {
   if (!isAlone && ![...control.peers.table.values()].some(({ clock }) => clock !== undefined))
     return;
   const timeMs = time.steady.wallMs();
-  const toMs = wantedMs(control, readings, timeMs);
+  const toMs = targetTimeMs(control, readings, timeMs);
   if (Math.abs(toMs - timeMs) <= clockToleranceMs) clocks.plannedStep = undefined;
   else if (!(isAlone || isBackwards(control, toMs)) || hasWaitedFor(control, toMs - timeMs))
     stepTime(control, toMs);
@@ -107,7 +108,7 @@ function plausibleReadings(control: Control): ClockReading[] {
   return readings.filter(({ wallMs }) => isPlausible(wallMs));
 }
 
-function wantedMs({ time }: Control, readings: readonly ClockReading[], timeMs: number): number {
+function targetTimeMs({ time }: Control, readings: readonly ClockReading[], timeMs: number): number {
   const medianMs = nearestMedianMs(readings, timeMs);
   const { start } = time;
   const isFresh = start !== undefined && start.use !== 'stamped' && start.check !== 'compared';
@@ -132,10 +133,10 @@ function isBackwards({ time }: Control, toMs: number): boolean {
   return knownMs - toMs > driftMsMax;
 }
 
-/** Whether the same step has been called for during `patienceMs`. */
+/** Whether the same step has been called for during `stepDelayMs`. */
 function hasWaitedFor(control: Control, byMs: number): boolean {
   const { clocks } = control;
   if (clocks.plannedStep === undefined || Math.abs(clocks.plannedStep.byMs - byMs) > driftMsMax)
-    clocks.plannedStep = { byMs, dueMs: nowMs(control) + patienceMs };
+    clocks.plannedStep = { byMs, dueMs: nowMs(control) + stepDelayMs };
   return nowMs(control) >= clocks.plannedStep.dueMs;
 }

@@ -9,7 +9,7 @@ import type { Control } from '../state/context.ts';
 import { endStart, stepTime } from './agreement.ts';
 
 /**
- * How far apart the times of two nodes can be that both agree with the median, with room for the
+ * How far apart the times of two nodes can be that both agree with the median, allowing for the
  * errors of their comparisons.
  */
 const spreadMsMax = 3 * clockToleranceMs;
@@ -33,8 +33,8 @@ export function noteFrameTime(control: Control, from: NodeId, { timestamp, items
   // time.
   if (start?.check === 'compared' && peerMs > steady.lastMs && items.some(isAppend))
     stepTime(control, peerMs);
-  // A node that has started with a wrong clock must not take the others along. Only a leader's
-  // appends do, so that the log stays in order.
+  // A node that has started with a wrong clock must not move the other nodes' clocks. Only a
+  // leader's appends may, so that the log stays in order.
   const aheadMs = peerMs - steady.lastMs;
   const isIgnored = aheadMs > spreadMsMax && aheadMs <= driftMsMax && !items.some(isAppend);
   if (!isIgnored) mergeTimestamp(control, from, timestamp);
