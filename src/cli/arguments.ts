@@ -1,5 +1,5 @@
-// Checks the arguments and options that several client commands have. A bad one ends the command
-// before any request.
+// Parses and validates the arguments and options that several client commands share. A bad one ends
+// the command before any request.
 
 import * as v from 'valibot';
 import { millisecondsIn } from '../base/durations.ts';

@@ -1,6 +1,6 @@
-// Takes an action from its choice through its plan to its result. The plan is made again when it is
-// confirmed, and carried out only if it is still the one that was shown. Nothing is repeated by
-// itself.
+// The dialog for an operator's action: choose a node, review the plan, confirm, and see the result.
+// The plan is made again when it is confirmed, and carried out only if it is still the one that was
+// shown. Nothing is retried automatically.
 
 import { html, nothing, type TemplateResult } from 'lit-html';
 import type { Action, ActionOutcome, Plan } from './actions.ts';
@@ -59,12 +59,12 @@ async function confirm(task: Task): Promise<void> {
     else advance(task, { phase: 'done', message: outcome.message, outcome });
   } catch (error) {
     const isUnsure = !(error instanceof Refusal) && !task.action.changesNothing;
-    const doubt = isUnsure
+    const uncertaintyNote = isUnsure
       ? ' The change may have been made, or a part of it: look before you repeat it.'
       : '';
     advance(task, {
       phase: 'failed',
-      message: sentence(reasonOf(error), state.cluster?.nodes) + doubt,
+      message: sentence(reasonOf(error), state.cluster?.nodes) + uncertaintyNote,
     });
   }
   await Promise.all([refresh(), refreshPage()]);
@@ -135,8 +135,8 @@ function planView({ steps, table: rows = [], cautions = [] }: Plan): TemplateRes
 
 function partView({ title, count, entries }: ActionOutcome['parts'][number]): TemplateResult {
   const groups = [...Map.groupBy(entries, ({ reason }) => reason)].map(
-    ([reason, own]) => html`<li>
-      ${own.map(({ name, href }) => html`<a href=${href ?? nothing}>${name}</a> `)}
+    ([reason, groupEntries]) => html`<li>
+      ${groupEntries.map(({ name, href }) => html`<a href=${href ?? nothing}>${name}</a> `)}
       ${reason && html`<p class="muted">${reason}</p>`}
     </li>`,
   );

@@ -1,5 +1,6 @@
-// The actions, as data: what to choose, the plan, and the request that carries it out. The node
-// decides what is safe.
+// The operator's actions in the dashboard (move a leader, split, add or remove a node, back up), as
+// data: what to choose, the plan, and the request that carries it out. The node decides what is
+// safe.
 
 import type { StepsJson } from '../http/operators/json/members.ts';
 import type { BalanceJson, ChangeJson } from '../http/operators/json/partitions.ts';
@@ -21,7 +22,7 @@ export interface Action {
   };
   /** The text that has to be typed, for what cannot be undone. */
   readonly typed?: string;
-  /** A failure leaves no doubt about the cluster. */
+  /** The action is read-only, so a failure cannot leave a partial change. */
   readonly changesNothing?: true;
   /** Makes the plan, and changes nothing. */
   plan(signal: AbortSignal, nodeId: string): Promise<Plan>;
@@ -35,7 +36,7 @@ export interface Plan {
   run(signal: AbortSignal, onProgress: (text: string) => void): Promise<string | ActionOutcome>;
 }
 
-/** What has happened, if it has not gone alike for all that the action concerned. */
+/** The result of an action on many items whose outcomes differ, grouped by outcome. */
 export interface ActionOutcome {
   readonly tone: Tone;
   readonly message: string;

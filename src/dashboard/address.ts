@@ -1,4 +1,4 @@
-// The addresses of the pages. They lie in the fragment, so that they outlast a reload and the
+// The addresses of the pages. They are in the URL fragment, so that they survive a reload and the
 // sign-in under any prefix, need no route on the node, and keep ids out of the logs of proxies.
 
 export interface Address {

@@ -81,8 +81,8 @@ async function* framesOf(
 }
 
 /**
- * POSIX ustar: name, mode, owner, group, length, time, checksum, type, and later the mark of the
- * format.
+ * POSIX ustar: name, mode, owner, group, length, time, checksum, type, and later the format's magic
+ * string.
  */
 function tarHeader({ name, time }: Archive, file: string, length: number): Bytes {
   const octal = (value: number, width: number): string =>

@@ -1,18 +1,21 @@
-// Applies one action to many runs, jobs, messages or events, and accounts for each of them. It goes
-// on after a refusal, which concerns one item, and stops at any other failure, which would affect
-// all.
+// Bulk actions of the dashboard: applies one action, such as a retry, to many workflow runs, jobs,
+// messages or events, and records the outcome for each. It continues after a refusal that concerns
+// only one item, and stops at any other failure, which would affect all items.
 
 import { Refusal, reasonOf } from './requests.ts';
 
-/** Requests at a time. A browser has six connections to the node, and polling needs some too. */
+/**
+ * The number of concurrent requests. A browser has six connections to the node, and polling needs
+ * some too.
+ */
 export const batchWidth = 4;
 
 export interface Account<Item> {
   doneCount: number;
-  /** They were gone or in another state by then. */
+  /** Items that were already deleted or in another state. */
   readonly unchanged: Item[];
   readonly refused: { readonly item: Item; readonly reason: string }[];
-  /** Their requests have failed, and may have taken effect. */
+  /** Items whose requests failed, but may have taken effect. */
   readonly unsure: Item[];
   /** Why the rest was not tried. */
   stopReason?: string;
@@ -22,45 +25,49 @@ export interface Batch<Item> {
   readonly groups: AsyncIterable<readonly Item[]> | Iterable<readonly Item[]>;
   /** @returns whether it has changed anything */
   readonly apply: (item: Item) => Promise<boolean>;
-  /** Once aborted, no item is begun. Those under way are awaited, so their outcomes are known. */
+  /**
+   * Once aborted, no new request starts. Requests in flight are awaited, so their outcomes are
+   * known.
+   */
   readonly signal: AbortSignal;
-  readonly onProgress: (account: Readonly<Account<Item>>) => void;
+  readonly onProgress: (result: Readonly<Account<Item>>) => void;
 }
 
-const itemCodes: readonly unknown[] = ['COMMAND_REFUSED', 'INVALID_ARGUMENT', 'CURSOR_GONE'];
+/** Error codes that concern a single item, so that the batch continues. */
+const perItemErrorCodes: readonly unknown[] = ['COMMAND_REFUSED', 'INVALID_ARGUMENT', 'CURSOR_GONE'];
 
 /** Never rejects. */
 export async function runBatch<Item>(batch: Batch<Item>): Promise<Account<Item>> {
-  const account: Account<Item> = { doneCount: 0, unchanged: [], refused: [], unsure: [] };
+  const result: Account<Item> = { doneCount: 0, unchanged: [], refused: [], unsure: [] };
   try {
     for await (const group of batch.groups) {
-      const waiting = group.values();
-      await Promise.all(Array.from({ length: batchWidth }, () => work(batch, waiting, account)));
-      if (account.stopReason !== undefined) break;
+      const remainingItems = group.values();
+      await Promise.all(Array.from({ length: batchWidth }, () => runWorker(batch, remainingItems, result)));
+      if (result.stopReason !== undefined) break;
     }
   } catch (error) {
-    account.stopReason = reasonOf(error);
+    result.stopReason = reasonOf(error);
   }
-  return account;
+  return result;
 }
 
-async function work<Item>(
+async function runWorker<Item>(
   { apply, signal, onProgress }: Batch<Item>,
-  waiting: Iterable<Item>,
-  account: Account<Item>,
+  remainingItems: Iterable<Item>,
+  result: Account<Item>,
 ): Promise<void> {
-  for (const item of waiting) {
-    if (signal.aborted) account.stopReason ??= 'you have stopped it';
-    if (account.stopReason !== undefined) return;
+  for (const item of remainingItems) {
+    if (signal.aborted) result.stopReason ??= 'you have stopped it';
+    if (result.stopReason !== undefined) return;
     try {
-      if (await apply(item)) account.doneCount += 1;
-      else account.unchanged.push(item);
+      if (await apply(item)) result.doneCount += 1;
+      else result.unchanged.push(item);
     } catch (error) {
-      const isAnswer = error instanceof Refusal && !error.mayHaveCommitted;
-      if (isAnswer) account.refused.push({ item, reason: error.message });
-      else account.unsure.push(item);
-      if (!isAnswer || !itemCodes.includes(error.code)) account.stopReason ??= reasonOf(error);
+      const isDefiniteRefusal = error instanceof Refusal && !error.mayHaveCommitted;
+      if (isDefiniteRefusal) result.refused.push({ item, reason: error.message });
+      else result.unsure.push(item);
+      if (!isDefiniteRefusal || !perItemErrorCodes.includes(error.code)) result.stopReason ??= reasonOf(error);
     }
-    onProgress(account);
+    onProgress(result);
   }
 }

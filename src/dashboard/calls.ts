@@ -1,5 +1,6 @@
-// The calls of services, summed over the nodes that have taken them. Counts are those since each
-// node's start; rates and times are those of the last minute that the page has seen.
+// Statistics of the calls to services, summed over the nodes that have handled them. Counts are
+// those since each node's start; rates and times are those of the last minute that the page has
+// seen.
 
 import type { ClusterOverview, NodeReport } from '../index.ts';
 import { quantileIn, sum } from './history.ts';
@@ -36,11 +37,11 @@ export function withReports(
   { nodes }: ClusterOverview,
 ): readonly NodeReport[] {
   return nodes.flatMap(({ nodeId, report }) => {
-    const own = recent.filter((each) => each.nodeId === nodeId);
-    if (report === undefined) return own;
-    // After a restart, the node counts again.
-    if (own.some(({ uptimeMs }) => uptimeMs > report.uptimeMs)) return [report];
-    return [...own.filter(({ uptimeMs }) => report.uptimeMs - uptimeMs <= recentMs), report];
+    const nodeReports = recent.filter((each) => each.nodeId === nodeId);
+    if (report === undefined) return nodeReports;
+    // A restart resets the node's counters.
+    if (nodeReports.some(({ uptimeMs }) => uptimeMs > report.uptimeMs)) return [report];
+    return [...nodeReports.filter(({ uptimeMs }) => report.uptimeMs - uptimeMs <= recentMs), report];
   });
 }
 
@@ -56,24 +57,24 @@ export function callRows(recent: readonly NodeReport[], { nodes }: ClusterOvervi
       .filter(isOfApplication)
       .map((to) => ({ to, from: earlier.get(keyOf(to)), spanMs, bucketBoundsMs }));
   });
-  return [...Map.groupBy(parts, ({ to }) => keyOf(to)).values()].map((own) => {
-    const [first] = own as [(typeof own)[number]];
+  return [...Map.groupBy(parts, ({ to }) => keyOf(to)).values()].map((samples) => {
+    const [first] = samples as [(typeof samples)[number]];
     const { machine, name, duration } = first.to;
     const { bucketBoundsMs } = first;
     const total = (outcome: keyof Meter['outcomes']): number =>
-      sum(own.map(({ to }) => to.outcomes[outcome]));
+      sum(samples.map(({ to }) => to.outcomes[outcome]));
     const timedIn = (meter: Meter | undefined, at: number): number =>
       meter?.duration.counts[at] ?? 0;
     const counts = duration.counts.map((_, at) =>
-      sum(own.map(({ from, to }) => timedIn(to, at) - timedIn(from, at))),
+      sum(samples.map(({ from, to }) => timedIn(to, at) - timedIn(from, at))),
     );
-    const rates = own
+    const rates = samples
       .filter(({ spanMs }) => spanMs > 0)
       .map(({ from, to, spanMs }) => (1_000 * (countOf(to) - countOf(from))) / spanMs);
     return {
       machine,
       name,
-      count: sum(own.map(({ to }) => countOf(to))),
+      count: sum(samples.map(({ to }) => countOf(to))),
       succeeded: total('succeeded'),
       refused: total('refused'),
       bug: total('bug'),
@@ -85,7 +86,7 @@ export function callRows(recent: readonly NodeReport[], { nodes }: ClusterOvervi
   });
 }
 
-/** `_OTHER` stands for the application's names beyond those that are counted apart. */
+/** `_OTHER` stands for the application's names beyond those that are counted separately. */
 function isOfApplication({ machine, name }: Meter): boolean {
   if (machine === 'workflows') return workflowCalls.includes(name);
   return !name.startsWith('_') || name === '_OTHER';

@@ -1,5 +1,6 @@
-// Recent events: what differs between two answers, and what the reports of the nodes still
-// remember, so that a page that is opened after an incident has something to say about it.
+// Derives the list of recent events from the differences between two polls of the cluster. The
+// first poll uses the history in the nodes' reports, so that a page that is opened after an
+// incident has something to say about it.
 
 import type { ClusterOverview, Finding, NodeOverview } from '../index.ts';
 import type { Tone } from './verdict.ts';
@@ -9,7 +10,7 @@ export const eventsMax = 100;
 /**
  * The balancer changes partitions for minutes on end. Changes this close together are one event.
  */
-const runMs = 30_000;
+const coalesceMs = 30_000;
 
 export interface ClusterEvent {
   /** By the clock of the browser. */
@@ -28,7 +29,7 @@ interface PartitionChanges {
 
 type Change = readonly [tone: Tone, text: string, agoMs?: number];
 
-interface Answers {
+interface PollResults {
   readonly atMs: number;
   /** Undefined for the first answer. */
   readonly before: ClusterOverview | undefined;
@@ -39,7 +40,7 @@ interface Answers {
 /** The newest comes first. */
 export function withEvents(
   events: readonly ClusterEvent[],
-  { atMs, before, beforeMs, cluster }: Answers,
+  { atMs, before, beforeMs, cluster }: PollResults,
 ): readonly ClusterEvent[] {
   // A node that starts knows neither members nor partitions yet.
   const isComparable = before && before.partitions.length > 0 && cluster.partitions.length > 0;
@@ -48,35 +49,35 @@ export function withEvents(
         ...findingChanges(before, cluster),
         ...(isComparable ? nodeChanges(before, cluster, atMs - beforeMs) : []),
       ]
-    : [...cluster.nodes.flatMap(remembered), ...removals(cluster)];
+    : [...cluster.nodes.flatMap(pastEventsOf), ...removals(cluster)];
   let all: ClusterEvent[] = [
     ...changes.map(([tone, text, agoMs = 0]) => ({ atMs: atMs - agoMs, tone, text })).reverse(),
     ...events,
   ];
   for (const run of isComparable ? partitionChanges(before, cluster) : [])
-    all = withRun(all, run, atMs);
+    all = withCoalesced(all, run, atMs);
   return all.sort((a, b) => b.atMs - a.atMs).slice(0, eventsMax);
 }
 
-function withRun(
+function withCoalesced(
   events: readonly ClusterEvent[],
   run: PartitionChanges,
   atMs: number,
 ): ClusterEvent[] {
   const { kind } = run;
-  const begun = events.find((each) => each.run?.kind === kind && atMs - each.atMs <= runMs);
-  const ids = [...new Set([...(begun?.run?.ids ?? []), ...run.ids])];
+  const recentEvent = events.find((each) => each.run?.kind === kind && atMs - each.atMs <= coalesceMs);
+  const ids = [...new Set([...(recentEvent?.run?.ids ?? []), ...run.ids])];
   const which =
     ids.length > 8
       ? counted(ids.length, 'partition')
       : `${ids.length === 1 ? 'partition' : 'partitions'} ${idRuns(ids)}`;
   return [
     { atMs, tone: 'info', text: `${kind} ${which}`, run: { kind, ids } },
-    ...events.filter((each) => each !== begun),
+    ...events.filter((each) => each !== recentEvent),
   ];
 }
 
-function remembered({ nodeId, report, silentMs }: NodeOverview): Change[] {
+function pastEventsOf({ nodeId, report, silentMs }: NodeOverview): Change[] {
   if (!report)
     return silentMs > 0 ? [['warning', `Contact with node ${nodeId} ended`, silentMs]] : [];
   const { uptimeMs, blocked, clockJump } = report;
@@ -91,8 +92,8 @@ function remembered({ nodeId, report, silentMs }: NodeOverview): Change[] {
   return changes;
 }
 
-function removals({ nodeId: asked, nodes }: ClusterOverview): Change[] {
-  const { removals = [] } = nodes.find(({ nodeId }) => nodeId === asked)?.report ?? {};
+function removals({ nodeId: servingNodeId, nodes }: ClusterOverview): Change[] {
+  const { removals = [] } = nodes.find(({ nodeId }) => nodeId === servingNodeId)?.report ?? {};
   return removals.map(({ nodeId, agoMs }) => ['info', `Node ${nodeId} left the cluster`, agoMs]);
 }
 
@@ -138,11 +139,11 @@ function nodeChanges(
 
 function partitionChanges(before: ClusterOverview, cluster: ClusterOverview): PartitionChanges[] {
   const earlier = new Map(before.partitions.map((each) => [each.partitionId, each]));
-  const kept = cluster.partitions.filter(({ partitionId }) => earlier.has(partitionId));
-  const led = kept.filter(
+  const existing = cluster.partitions.filter(({ partitionId }) => earlier.has(partitionId));
+  const withNewLeader = existing.filter(
     ({ partitionId, leader }) => leader && leader !== earlier.get(partitionId)?.leader,
   );
-  const moved = kept.filter(({ partitionId, voters }) => {
+  const withNewVoters = existing.filter(({ partitionId, voters }) => {
     const last = earlier.get(partitionId)?.voters ?? [];
     // A partition of which no replica has reported has no voters.
     return (
@@ -150,14 +151,14 @@ function partitionChanges(before: ClusterOverview, cluster: ClusterOverview): Pa
     );
   });
   const keyOf = ({ partitionId }: Identified): string => String(partitionId);
-  const told = (kind: string, partitions: readonly Identified[]): PartitionChanges[] =>
+  const changesOf = (kind: string, partitions: readonly Identified[]): PartitionChanges[] =>
     partitions.length > 0 ? [{ kind, ids: partitions.map(({ partitionId }) => partitionId) }] : [];
   return [
-    ...told('Added', missing(cluster.partitions, before.partitions, keyOf)),
-    ...told('Removed', missing(before.partitions, cluster.partitions, keyOf)),
-    ...told('The voters changed in', moved),
-    ...[...Map.groupBy(led, ({ leader }) => leader)].flatMap(([leader, partitions]) =>
-      told(`Node ${leader} became the leader of`, partitions),
+    ...changesOf('Added', missing(cluster.partitions, before.partitions, keyOf)),
+    ...changesOf('Removed', missing(before.partitions, cluster.partitions, keyOf)),
+    ...changesOf('The voters changed in', withNewVoters),
+    ...[...Map.groupBy(withNewLeader, ({ leader }) => leader)].flatMap(([leader, partitions]) =>
+      changesOf(`Node ${leader} became the leader of`, partitions),
     ),
   ];
 }

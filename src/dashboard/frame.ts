@@ -1,5 +1,5 @@
-// What stands around every page: the bar with the sections, the verdict, and the marks of data that
-// is not current.
+// The layout around every page: the navigation bar, the verdict (a one-line summary of the
+// cluster's health), and the indicators of stale data.
 
 import { html, nothing, type TemplateResult } from 'lit-html';
 import { guard } from 'lit-html/directives/guard.js';
@@ -84,18 +84,18 @@ function fullVerdict(): TemplateResult {
  */
 function shortVerdict(): TemplateResult | undefined {
   const { tone, headline, detail } = verdictOf(state);
-  const cluster = state.cluster && withoutMarked(state.cluster);
+  const cluster = state.cluster && withoutSectionWarnings(state.cluster);
   if (verdictOf({ ...state, cluster }).tone === 'good') return undefined;
   return html`<p class="verdict short ${tone}" aria-live="polite">
     ${icon(tone)}<span class="spacer"><b>${headline}</b> ${state.staleReason && detail}</span><a href=${hrefOf([])}>Why?</a>
   </p>`;
 }
 
-function withoutMarked(cluster: ClusterOverview): ClusterOverview {
+function withoutSectionWarnings(cluster: ClusterOverview): ClusterOverview {
   const findings = cluster.findings.map((finding): Finding => {
     const { section = 'partitions' } = linkOf(finding, cluster) ?? {};
-    const isMarked = finding.severity === 'warning' && section !== 'partitions';
-    return isMarked ? { ...finding, severity: 'info' } : finding;
+    const isShownInBar = finding.severity === 'warning' && section !== 'partitions';
+    return isShownInBar ? { ...finding, severity: 'info' } : finding;
   });
   return { ...cluster, findings };
 }

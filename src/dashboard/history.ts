@@ -1,5 +1,5 @@
-// Turns an answer into a point of the plots: what each node has counted since its last report,
-// unless it has restarted.
+// Turns each poll of the cluster into a data point for the plots, from the growth of each node's
+// counters since its last report. A node that has restarted is left out.
 
 import type { ClusterOverview, NodeReport } from '../index.ts';
 
@@ -24,9 +24,9 @@ export type Point = { readonly atMs: number; readonly slowestDisk?: string | und
   readonly [Name in Figure]?: number | undefined;
 };
 
-interface Answers {
+interface PollResults {
   readonly atMs: number;
-  /** The last report of each node. A slow node misses rounds, and is the one that matters. */
+  /** The last report of each node. A slow node misses polls, and is the one that matters. */
   readonly before: readonly NodeReport[];
   readonly cluster: ClusterOverview;
 }
@@ -34,7 +34,7 @@ interface Answers {
 type Meters = NodeReport['meters'];
 type Pair = { readonly from: NodeReport; readonly to: NodeReport };
 
-export function withPoint(points: readonly Point[], answers: Answers): readonly Point[] {
+export function withPoint(points: readonly Point[], answers: PollResults): readonly Point[] {
   const kept = points.filter(
     ({ atMs }) => atMs < answers.atMs && answers.atMs - atMs <= historyMsMax,
   );
@@ -42,7 +42,7 @@ export function withPoint(points: readonly Point[], answers: Answers): readonly 
 }
 
 /** The reports that serve as `before` for the next answer. */
-export function lastReports({ before, cluster }: Answers): readonly NodeReport[] {
+export function lastReports({ before, cluster }: PollResults): readonly NodeReport[] {
   return cluster.nodes.flatMap(
     ({ nodeId, report }) => report ?? before.filter((each) => each.nodeId === nodeId),
   );
@@ -57,7 +57,7 @@ export function ticksOf(endMs: number, spanMs: number): number[] {
     .filter((atMs) => atMs >= endMs - spanMs);
 }
 
-function pointOf({ atMs, before, cluster }: Answers): Point {
+function pointOf({ atMs, before, cluster }: PollResults): Point {
   const pairs = cluster.nodes.flatMap(({ nodeId, report: to }) => {
     const from = before.find((report) => report.nodeId === nodeId);
     return from && to && to.uptimeMs > from.uptimeMs ? [{ from, to }] : [];

@@ -1,5 +1,5 @@
-// The actions on runs, jobs, messages and events: on one, on those that are chosen, or on all of a
-// list. A `Kind` says what differs between them, and everything else is here.
+// The actions on runs, jobs, messages and events: on one item, on the selected items, or on a whole
+// list. A `Kind` describes one type of item, and a `Verb` is one operation on it, such as a retry.
 
 import type { Action, ActionOutcome } from './actions.ts';
 import { type Account, type Batch, runBatch } from './batch.ts';
@@ -35,7 +35,7 @@ export interface Whole<Item> {
   readonly text: string;
   /** Undefined if only some are known. */
   readonly count: number | undefined;
-  /** Gives no item twice, also if it fails again meanwhile. */
+  /** Yields the items page by page. It yields no item twice, also if it fails again meanwhile. */
   readonly groups: () => AsyncIterable<readonly Item[]>;
 }
 
@@ -77,20 +77,20 @@ function batchAction<Item>(kind: Kind<Item>, verb: Verb<Item>, scope: Scope<Item
     onProgress: (text: string) => void,
   ): Promise<ActionOutcome> {
     let shownMs = 0;
-    const account = await runBatch({
+    const result = await runBatch({
       groups: groups(),
       apply: (item) => verb.apply(item, answerSignal()),
       signal,
-      onProgress(account) {
+      onProgress(result) {
         // Progress is shown once per `nowMs`: drawing for each item would outlast the requests.
         if (shownMs === state.nowMs) return;
         shownMs = state.nowMs;
         const total = count === undefined ? '' : ` of ${whole(count)}`;
-        onProgress(`${whole(triedCount(account))}${total}… Keep this page open.`);
+        onProgress(`${whole(triedCount(result))}${total}… Keep this page open.`);
       },
     });
     update({ chosen: new Set() });
-    return outcomeOf(kind, verb, account);
+    return outcomeOf(kind, verb, result);
   }
   return { ...words, plan: () => Promise.resolve({ steps: verb.effects, run }) };
 }
@@ -102,9 +102,9 @@ function triedCount({ doneCount, unchanged, refused, unsure }: Account<unknown>)
 function outcomeOf<Item>(
   kind: Kind<Item>,
   verb: Verb<Item>,
-  account: Account<Item>,
+  result: Account<Item>,
 ): ActionOutcome {
-  const { doneCount, unchanged, refused, unsure, stopReason } = account;
+  const { doneCount, unchanged, refused, unsure, stopReason } = result;
   const were = (count: number): string => counted(count, `${kind.noun} was`, `${kind.noun}s were`);
   const part = (title: string, entries: readonly { item: Item; reason?: string }[]) => ({
     title,

@@ -14,7 +14,7 @@ export interface ItemList<Item> {
   readonly items: readonly Item[];
   /** Absent if the items are not all in one state. */
   readonly all?: Whole<Item> | undefined;
-  /** What stands in place of an empty list. */
+  /** The text to show if the list is empty. */
   readonly none: string;
   readonly footer?: unknown;
 }
@@ -46,9 +46,9 @@ function barView<Item>({ kind, items, all }: ItemList<Item>): TemplateResult {
       return all && items.every(verb.suits)
         ? actionButton(`${verb.name} all`, actionOnAll(kind, verb, all))
         : nothing;
-    const own = chosen.filter(verb.suits);
-    const label = `${verb.name} ${whole(own.length)}`;
-    return own.length > 0 ? actionButton(label, actionOn(kind, verb, own)) : nothing;
+    const eligible = chosen.filter(verb.suits);
+    const label = `${verb.name} ${whole(eligible.length)}`;
+    return eligible.length > 0 ? actionButton(label, actionOn(kind, verb, eligible)) : nothing;
   });
   const idle = all?.count === undefined ? 'None selected' : `${whole(all.count)} in all`;
   return html`<header class="bar">
@@ -61,8 +61,8 @@ function choiceOf<Item>(
   { keyOf, nameOf }: Kind<Item>,
   choosable: readonly Item[],
 ): { all: unknown; one: (item: Item) => unknown } {
-  const box = (label: string, own: readonly Item[]): TemplateResult => {
-    const keys = own.map(keyOf);
+  const box = (label: string, boxItems: readonly Item[]): TemplateResult => {
+    const keys = boxItems.map(keyOf);
     const count = keys.filter((key) => state.chosen.has(key)).length;
     const toggle = (): void => {
       const others = [...state.chosen].filter((key) => !keys.includes(key));

@@ -1,5 +1,5 @@
-// The page that a finding concerns. It follows from the cause and the partitions, never from the
-// text.
+// Links a finding (a diagnosed problem, as in `kommander explain`) to the page that shows it. The
+// link is derived from the finding's cause and partitions, never from its text.
 
 import type { ClusterOverview, Finding, FindingCause } from '../index.ts';
 import { hrefOf } from './address.ts';
@@ -66,8 +66,8 @@ export function linkOf(finding: Finding, cluster: ClusterOverview): Link | undef
   const fixed = fixedLinks[cause];
   if (fixed !== undefined) return fixed;
   const isOfService = serviceCauses.has(cause) || cause === 'messages-failed';
-  const own = isOfService ? serviceLinkOf(finding, cluster) : undefined;
-  if (own !== undefined) return own;
+  const serviceLink = isOfService ? serviceLinkOf(finding, cluster) : undefined;
+  if (serviceLink !== undefined) return serviceLink;
   const [first, second] = partitionIds;
   if (first === undefined) return undefined;
   const partition = second === undefined ? String(first) : undefined;

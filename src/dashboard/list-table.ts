@@ -11,7 +11,7 @@ export interface Column<Item> {
   /** Undefined for an empty cell. */
   readonly cell: (item: Item) => unknown;
   /**
-   * A `name` heads its row. A `state` needs no title on a phone, `text` takes the room that is left
+   * A `name` heads its row. A `state` needs no title on a phone, `text` takes the remaining width
    * and is cut after two lines, and `buttons` stand at the end.
    */
   readonly look?: 'name' | 'state' | 'number' | 'text' | 'buttons';
@@ -31,7 +31,7 @@ export function listTable<Item>(list: List<Item>): TemplateResult {
   const { label, items, keyOf, choice } = list;
   const cells = new Map(items.map((item) => [item, list.columns.map(({ cell }) => cell(item))]));
   const isUsed = ({ look }: Column<Item>, at: number): boolean =>
-    look === 'number' || [...cells.values()].some((own) => own[at] !== undefined);
+    look === 'number' || [...cells.values()].some((rowCells) => rowCells[at] !== undefined);
   const columns = [...list.columns.entries()].filter(([at, column]) => isUsed(column, at));
   const titles = columns.map(
     ([, { title, look = '' }]) => html`<th scope="col" class="is-${look}">${title}</th>`,

@@ -34,7 +34,7 @@ function followAddress(): void {
   const page = pageOf(address);
   const isSamePage = state.page && hrefOf(address.path) === hrefOf(state.address.path);
   const { answer } = state.reading;
-  // Work that runs keeps its dialog, which will account for it.
+  // A running action keeps its dialog, which will show its result.
   const task = state.task?.phase === 'running' ? state.task : state.task?.stop.abort();
   update({
     address,

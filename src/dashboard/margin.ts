@@ -1,5 +1,6 @@
-// Which nodes are out, and how many more failures the partitions can take. Each partition has its
-// own voters, so the count of the cluster's nodes says nothing about that.
+// Computes fault tolerance: which nodes are unavailable, and how many more failures each partition
+// can survive (its margin). Each partition has its own voters, so the count of the cluster's nodes
+// says nothing about that.
 
 import type { ClusterOverview, Finding, FindingCause, PartitionOverview } from '../index.ts';
 
@@ -54,10 +55,10 @@ export interface Margin {
 
 /**
  * The margins of the partitions that take the writes of users.
- * @param supposed nodes that count as failed too
+ * @param assumedDown nodes that count as failed too
  */
-export function marginsOf(cluster: ClusterOverview, supposed: readonly string[] = []): Margin[] {
-  const absent = new Set([...absentNodes(cluster), ...supposed]);
+export function marginsOf(cluster: ClusterOverview, assumedDown: readonly string[] = []): Margin[] {
+  const absent = new Set([...absentNodes(cluster), ...assumedDown]);
   return cluster.partitions
     .filter(({ partitionId }) => partitionId !== 0)
     .map((partition) => {

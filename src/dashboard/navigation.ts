@@ -1,5 +1,5 @@
 // Moves between the addresses of the pages, and keeps what a browser keeps for whole documents: the
-// place to which each entry of the history was scrolled, and a focus that begins at the heading.
+// scroll position of each history entry, and a focus that begins at the heading.
 
 import { hrefOf, type Query } from './address.ts';
 import { state } from './state.ts';
@@ -23,11 +23,11 @@ export function keepScrollPlaces(): void {
   history.scrollRestoration = 'manual';
   // Until its data has come, a page is short, and the browser scrolls up by itself. That position
   // must not replace the stored one.
-  const note = (): void => {
+  const savePosition = (): void => {
     if (!state.isArriving) history.replaceState({ scrollY }, '');
   };
-  addEventListener('scrollend', note);
-  addEventListener('click', note, { capture: true });
+  addEventListener('scrollend', savePosition);
+  addEventListener('click', savePosition, { capture: true });
 }
 
 /** Called once, when a page has been drawn with its answer. */

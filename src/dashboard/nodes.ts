@@ -21,8 +21,8 @@ export function nodesView(cluster: ClusterOverview): TemplateResult {
 
 function zonesView(cluster: ClusterOverview): TemplateResult {
   const absent = absentNodes(cluster);
-  const working = (supposed: readonly string[]): number =>
-    marginsOf(cluster, supposed).filter(({ spareCount }) => spareCount >= 0).length;
+  const working = (assumedDown: readonly string[]): number =>
+    marginsOf(cluster, assumedDown).filter(({ spareCount }) => spareCount >= 0).length;
   const workingCount = working([]);
   const zones = [...Map.groupBy(cluster.nodes, ({ zone }) => zone)]
     .sort(([a = ''], [b = '']) => a.localeCompare(b))
@@ -66,8 +66,8 @@ function conditionOf(
   { findings }: ClusterOverview,
   { nodeId, report, phase }: NodeOverview,
 ): [Tone, string] {
-  const own = findings.filter((each) => each.nodeId === nodeId && each.severity !== 'info');
-  const worst = own.find(({ severity }) => severity === 'critical') ?? own[0];
+  const nodeFindings = findings.filter((each) => each.nodeId === nodeId && each.severity !== 'info');
+  const worst = nodeFindings.find(({ severity }) => severity === 'critical') ?? nodeFindings[0];
   if (worst) return [worst.severity, worst.cause.replace(/^node-/, '').replaceAll('-', ' ')];
   if (!report) return ['unknown', 'no report'];
   if (report.state !== 'running') return ['warning', report.state];

@@ -29,13 +29,13 @@ export function condition(tone: Tone, text: string): TemplateResult {
   return html`<span class="condition ${tone}">${icon(tone)}<span>${text}</span></span>`;
 }
 
-/** Stands in place of a page's content. */
+/** Shown instead of a page's content when there is none. */
 export function blank(title: string, text: unknown): TemplateResult {
   return html`<div class="card none"><h2>${title}</h2><p>${text}</p></div>`;
 }
 
 /**
- * Stands in place of an answer that has not come. After a failure it shows nothing, because the
+ * Shown until the page's data has arrived. After a failure it shows nothing, because the
  * frame of the page reports the error.
  */
 export function waiting(): TemplateResult | undefined {
@@ -75,12 +75,12 @@ export function search(label: string, hrefFor: (text: string) => string, text = 
  * an address, there is no pager.
  */
 export function pager(text: string, links: Readonly<Record<string, string | false>>): unknown {
-  const given = Object.entries(links);
-  if (given.every(([, href]) => href === false)) return nothing;
+  const linkEntries = Object.entries(links);
+  if (linkEntries.every(([, href]) => href === false)) return nothing;
   // Scrolls back up, so that the user sees the next page from its top.
   const rewind = ({ currentTarget }: Event): void =>
     (currentTarget as Element).closest('section')?.scrollIntoView();
-  const views = given.map(
+  const views = linkEntries.map(
     ([label, href]) =>
       html`<a class="button" href=${href || nothing} @click=${href ? rewind : nothing}>${label}</a>`,
   );

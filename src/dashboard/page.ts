@@ -1,5 +1,5 @@
 // What a page is: what it reads from the node, and how it shows that. `pages/routes.ts` makes a
-// page for each address, and only the page in sight reads from the node.
+// page for each address, and only the visible page reads from the node.
 
 import type { ClusterOverview } from '../index.ts';
 
@@ -19,7 +19,7 @@ export interface Page<Answer = unknown> {
   view(answer: Answer | undefined, cluster: ClusterOverview): unknown;
 }
 
-/** What the page in sight has read. */
+/** The data that the visible page has fetched. */
 export interface PageData {
   readonly answer?: unknown;
   /** Wall time of `answer`. */

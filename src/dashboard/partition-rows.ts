@@ -29,7 +29,8 @@ interface Column {
   readonly look?: string;
 }
 
-const keepers: Readonly<Record<string, string>> = {
+/** Labels for the reasons why a partition's log is not compacted further. */
+const retentionReasons: Readonly<Record<string, string>> = {
   hold: 'a hold',
   slowestReplica: 'slowest replica',
   noSnapshot: 'no snapshots',
@@ -88,7 +89,7 @@ export const columns: Readonly<Record<string, Column>> = {
     isDescending: true,
     look: 'number widest',
   },
-  'Log kept by': { cell: keeperOf, rank: keeperOf, look: 'wide muted' },
+  'Log kept by': { cell: retentionReasonOf, rank: retentionReasonOf, look: 'wide muted' },
 };
 
 /**
@@ -101,15 +102,15 @@ export function rowsOf(
   { filter, order }: { readonly filter: string; readonly order: string },
 ): readonly Row[] {
   const rank = columns[order]?.rank ?? (() => 0);
-  const wanted = filter.trim();
-  const isNode = cluster.nodes.some(({ nodeId }) => nodeId === wanted);
+  const searchText = filter.trim();
+  const isNode = cluster.nodes.some(({ nodeId }) => nodeId === searchText);
   const matches = (row: Row): boolean =>
-    String(row.partitionId) === wanted ||
+    String(row.partitionId) === searchText ||
     (isNode
-      ? row.leader === wanted
-      : `${row.machine ?? ''} ${row.condition} ${keeperOf(row)}`
+      ? row.leader === searchText
+      : `${row.machine ?? ''} ${row.condition} ${retentionReasonOf(row)}`
           .toLowerCase()
-          .includes(wanted.toLowerCase()));
+          .includes(searchText.toLowerCase()));
   return all
     .filter(matches)
     .sort(
@@ -170,6 +171,6 @@ function short(nodeId: string): string {
   return shortId(nodeId, state.cluster?.nodes ?? []);
 }
 
-function keeperOf({ keptBy = '–' }: Row): string {
-  return keepers[keptBy] ?? keptBy;
+function retentionReasonOf({ keptBy = '–' }: Row): string {
+  return retentionReasons[keptBy] ?? keptBy;
 }

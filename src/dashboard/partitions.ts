@@ -18,7 +18,7 @@ const visibleRows = 14;
  * Extra rows above and below the visible ones, because the browser scrolls before it sends the
  * event.
  */
-const spareRows = 12;
+const overscanRows = 12;
 const moves: Readonly<Record<string, number>> = {
   ArrowDown: 1,
   ArrowUp: -1,
@@ -44,8 +44,8 @@ export function partitionsView(
   if (inputs.some((input, at) => input !== sources[at]))
     rows = rowsOf(cluster, all, { filter, order });
   sources = inputs;
-  const first = Math.max(0, Math.floor(state.scrollPx / rowPx) - spareRows);
-  const drawn = rows.slice(first, first + visibleRows + 2 * spareRows);
+  const first = Math.max(0, Math.floor(state.scrollPx / rowPx) - overscanRows);
+  const drawn = rows.slice(first, first + visibleRows + 2 * overscanRows);
   const cursor = cursorAt();
   const views = repeat(
     drawn,
@@ -58,14 +58,14 @@ export function partitionsView(
       shown: rows,
       filter,
       failedJobs,
-      onFilter: narrow,
+      onFilter: setFilter,
       onOpen: open,
     }),
   );
   const badge = html`<span class="muted">${filter && `${whole(rows.length)} of `}${whole(cluster.partitions.length)}</span>`;
   const tools = html`<input id="filter" type="search" aria-label="Filter" placeholder="Id, leader, state or key"
     autocapitalize="off" .value=${filter} @keydown=${onFilterKey}
-    @input=${({ target }: Event) => narrow((target as HTMLInputElement).value)} />`;
+    @input=${({ target }: Event) => setFilter((target as HTMLInputElement).value)} />`;
   return html`${heading({ title: 'Partitions', badge, tools })}<section>
     ${map}
     <div id="list" class="card list" role="grid" tabindex="0" aria-label="Partitions"
@@ -85,7 +85,7 @@ function titles(): TemplateResult[] {
   return Object.entries(columns).map(([title, { look, isDescending }]) => {
     const direction = isDescending ? 'descending' : 'ascending';
     return html`<div role="columnheader" class=${look} aria-sort=${title === state.order ? direction : nothing}>
-      <button @click=${() => rearrange(title)}>${title}</button>
+      <button @click=${() => setOrder(title)}>${title}</button>
     </div>`;
   });
 }
@@ -100,7 +100,7 @@ function rowView(row: Row, at: number, isActive: boolean): TemplateResult {
 
 function onScroll(): void {
   const scrollPx = list().scrollTop;
-  if (Math.abs(scrollPx - state.scrollPx) > (spareRows * rowPx) / 2) update({ scrollPx });
+  if (Math.abs(scrollPx - state.scrollPx) > (overscanRows * rowPx) / 2) update({ scrollPx });
 }
 
 function onKey(event: KeyboardEvent): void {
@@ -147,12 +147,12 @@ function findKey(machine: string | undefined): void {
   go(hrefWith({ key: state.address.query.filter, machine }));
 }
 
-function narrow(filter: string): void {
-  rearrange(state.order);
+function setFilter(filter: string): void {
+  setOrder(state.order);
   replaceAddress(hrefWith({ filter }));
 }
 
-function rearrange(order: string): void {
+function setOrder(order: string): void {
   list().scrollTop = 0;
   update({ order, scrollPx: 0, cursorId: undefined });
 }

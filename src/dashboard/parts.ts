@@ -28,7 +28,7 @@ export function nodeName(nodeId: string, text = nodeId): TemplateResult {
   return html`<span class="name colour-${at % colourCount}" title=${nodeId}>${text}</span>`;
 }
 
-/** Sets what stands between backticks as code. */
+/** Renders text between backticks as code. */
 export function prose(text: string): readonly unknown[] {
   return text.split('`').map((part, at) => (at % 2 === 0 ? part : html`<code>${part}</code>`));
 }

@@ -8,7 +8,9 @@ import { age, latency, roughly, shortId, timeOfDay } from './words.ts';
 
 interface Plot {
   readonly title: string;
+  /** Formats a value for the legend and the axis. */
   readonly text: (value: number) => string;
+  /** The metric that each line shows, by its label. */
   readonly lines: Readonly<Record<string, Figure>>;
 }
 
@@ -32,7 +34,7 @@ const plots: readonly Plot[] = [
 ];
 
 export function plotsView(): TemplateResult {
-  const shown = nearest(state.pointedMs ?? endMs());
+  const shown = nearestPoint(state.pointedMs ?? endMs());
   const clearPointer = (): void => update({ pointedMs: undefined });
   const isPointed = state.pointedMs !== undefined && shown;
   return html`<section>
@@ -41,29 +43,29 @@ export function plotsView(): TemplateResult {
       <span class="muted">${isPointed ? `at ${timeOfDay(shown.atMs)}` : `last ${age(spanMs())}`}</span>
     </header>
     <div class="plots" tabindex="0" role="group" aria-label="Plots; the arrow keys move in time"
-      @keydown=${step} @blur=${clearPointer} @pointerleave=${clearPointer}>
+      @keydown=${onArrowKey} @blur=${clearPointer} @pointerleave=${clearPointer}>
       ${plots.map((plot) => plotView(plot, shown))}
     </div>
   </section>`;
 }
 
 function plotView({ title, text, lines }: Plot, shown: Point | undefined): TemplateResult {
-  const figures = Object.values(lines);
-  const values = state.points.flatMap((point) => figures.flatMap((figure) => point[figure] ?? []));
+  const metrics = Object.values(lines);
+  const values = state.points.flatMap((point) => metrics.flatMap((metric) => point[metric] ?? []));
   const top = roundedUp(Math.max(1, ...values));
-  const colour = (figure: Figure): string =>
-    figure === 'failures' ? 'failures' : `line-${figures.indexOf(figure)}`;
-  const legend = Object.entries(lines).map(([label, figure]) => {
-    const value = shown?.[figure];
-    const nodeId = figure === 'syncTailMs' ? shown?.slowestDisk : undefined;
+  const colour = (metric: Figure): string =>
+    metric === 'failures' ? 'failures' : `line-${metrics.indexOf(metric)}`;
+  const legend = Object.entries(lines).map(([label, metric]) => {
+    const value = shown?.[metric];
+    const nodeId = metric === 'syncTailMs' ? shown?.slowestDisk : undefined;
     return html`<div>
-      <dt class="name ${colour(figure)}">${label}${nodeId && `, on ${shortId(nodeId, state.cluster?.nodes ?? [])}`}</dt>
+      <dt class="name ${colour(metric)}">${label}${nodeId && `, on ${shortId(nodeId, state.cluster?.nodes ?? [])}`}</dt>
       <dd>${value === undefined ? '–' : text(value)}</dd>
     </div>`;
   });
   // A red line is drawn only if something has failed.
-  const drawn = figures.filter(
-    (figure) => figure !== 'failures' || state.points.some(({ failures }) => failures),
+  const drawn = metrics.filter(
+    (metric) => metric !== 'failures' || state.points.some(({ failures }) => failures),
   );
   const ticks = ticksOf(endMs(), spanMs()).map((atMs) => ({ atMs, x: xOf({ atMs }) }));
   return html`<figure class="card">
@@ -72,7 +74,7 @@ function plotView({ title, text, lines }: Plot, shown: Point | undefined): Templ
     <small>${values.length > 0 ? text(top) : 'nothing measured yet'}</small>
     <svg viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true" @pointermove=${point}>
       <path class="rule" d="M0 0H100M0 50H100M0 100H100${ticks.map(({ x }) => `M${x} 0V106`).join('')}" />
-      ${drawn.map((figure) => svg`<g class=${colour(figure)}>${curves(figure, top)}</g>`)}
+      ${drawn.map((metric) => svg`<g class=${colour(metric)}>${curves(metric, top)}</g>`)}
       ${shown && state.pointedMs !== undefined ? svg`<path class="pointer" d="M${xOf(shown)} 0V100" />` : nothing}
     </svg>
     <div class="axis" aria-hidden="true">
@@ -82,10 +84,10 @@ function plotView({ title, text, lines }: Plot, shown: Point | undefined): Templ
 }
 
 /** One curve for each stretch without a gap. */
-function curves(figure: Figure, top: number): TemplateResult[] {
+function curves(metric: Figure, top: number): TemplateResult[] {
   const stretches: [number, number][][] = [[]];
   for (const each of state.points) {
-    const value = each[figure];
+    const value = each[metric];
     if (value === undefined || xOf(each) < 0) stretches.push([]);
     else stretches.at(-1)?.push([xOf(each), 100 - (100 * value) / top]);
   }
@@ -116,16 +118,16 @@ function xOf({ atMs }: Point): number {
   return 100 - (100 * (endMs() - atMs)) / spanMs();
 }
 
-function nearest(atMs: number): Point | undefined {
+function nearestPoint(atMs: number): Point | undefined {
   return state.points.toSorted((a, b) => Math.abs(a.atMs - atMs) - Math.abs(b.atMs - atMs))[0];
 }
 
 function point({ currentTarget, clientX }: PointerEvent): void {
   const { right, width } = (currentTarget as Element).getBoundingClientRect();
-  update({ pointedMs: nearest(endMs() - (spanMs() * (right - clientX)) / width)?.atMs });
+  update({ pointedMs: nearestPoint(endMs() - (spanMs() * (right - clientX)) / width)?.atMs });
 }
 
-function step({ key }: KeyboardEvent): void {
+function onArrowKey({ key }: KeyboardEvent): void {
   const { points, pointedMs = state.answeredMs } = state;
   if (key === 'ArrowLeft')
     update({ pointedMs: points.findLast(({ atMs }) => atMs < pointedMs)?.atMs ?? pointedMs });

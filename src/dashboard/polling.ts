@@ -1,5 +1,6 @@
-// Keeps the state current, and notices when it is not. The cluster, which the verdict of every page
-// needs, and the page in sight are read apart, so that a slow list does not hold up the verdict.
+// Polls the node to keep the dashboard's state current, and detects stale data. There are two
+// independent polls: one for the cluster overview, which the health verdict on every page needs,
+// and one for the visible page. So a slow list does not delay the verdict.
 //
 // The page polls one node and keeps its history itself, so a cluster that nobody watches pays
 // nothing.
@@ -15,14 +16,17 @@ import { mayShow, type State, state, update } from './state.ts';
 /** Milliseconds by which an answer may be overdue before the page says so. */
 const lateMs = 5_000;
 const pauseMsMax = 10_000;
-/** A list of runs looks at all of them, so a page pauses for ten times as long as it has read. */
+/**
+ * Listing workflow runs scans all of them, so a page pauses for ten times as long as its last
+ * request took.
+ */
 const pagePause = { usualMs: 1_000, factor: 10, msMax: 30_000 } as const;
 
 let reports: readonly NodeReport[] = [];
-let round = new AbortController();
-/** Wall time of the next round; undefined during one. */
+let clusterPoll = new AbortController();
+/** Wall time of the next poll of the cluster; undefined during one. */
 let dueMs: number | undefined;
-let pageRound = new AbortController();
+let pagePoll = new AbortController();
 /** Wall times of the page's next reading, and of the start of the one that is under way. */
 let pageTimes: { readonly dueMs?: number; readonly startMs?: number } = {};
 
@@ -57,14 +61,14 @@ function tickPage(nowMs: number): void {
     notePageFailure('it is overdue');
 }
 
-/** Reads the page in sight now, instead of the reading that is under way. Never rejects. */
+/** Reads the visible page now, instead of the reading that is under way. Never rejects. */
 export async function refreshPage(): Promise<void> {
-  pageRound.abort();
-  pageRound = new AbortController();
+  pagePoll.abort();
+  pagePoll = new AbortController();
   pageTimes = {};
   const { page, cluster } = state;
   if (!page?.read || !cluster?.partitions.length || !mayShow(page)) return;
-  const replaced = pageRound.signal;
+  const replaced = pagePoll.signal;
   const startMs = Date.now();
   pageTimes = { startMs };
   try {
@@ -89,12 +93,12 @@ function pauseMs(): number {
   return Math.min(pauseMsMax, 1_000 + (state.cluster?.partitions.length ?? 0) / 2);
 }
 
-/** Begins a round now, instead of the one that is under way. Never rejects. */
+/** Polls the cluster now, and aborts a poll that is under way. Never rejects. */
 export async function refresh(): Promise<void> {
-  round.abort();
-  round = new AbortController();
+  clusterPoll.abort();
+  clusterPoll = new AbortController();
   dueMs = undefined;
-  const replaced = round.signal;
+  const replaced = clusterPoll.signal;
   const signal = AbortSignal.any([replaced, answerSignal()]);
   try {
     const { access } = await ask<{ access: Access }>('access', { signal });
@@ -144,8 +148,8 @@ function noteFailure(error: unknown): void {
 
 /** Forgets the token, and everything that the page has shown with it. */
 export function signOut(signIn: NonNullable<State['signIn']>): void {
-  round.abort();
-  pageRound.abort();
+  clusterPoll.abort();
+  pagePoll.abort();
   pageTimes = {};
   state.task?.stop.abort();
   reports = [];

@@ -10,7 +10,7 @@ import type { Kind } from './item-actions.ts';
 import { ask } from './requests.ts';
 import { counted } from './words.ts';
 
-const endsWayBack = 'After the first such change, you cannot downgrade to release 0.3.0.';
+const downgradeWarning = 'After the first such change, you cannot downgrade to release 0.3.0.';
 
 /**
  * Sends a call in the body, as `kommander/client` does, because not every name fits into a path.
@@ -22,7 +22,7 @@ export async function callRecipe<Result>(call: object, signal: AbortSignal): Pro
 
 /** The jobs of one queue. */
 export function jobKind(name: string): Kind<FoundItem> {
-  const applying = (kind: string, state: JobState, other?: JobState) => ({
+  const verbFor = (kind: string, state: JobState, other?: JobState) => ({
     suits: (job: FoundItem) => job.state === state || job.state === other,
     apply: ({ item: { id } }: FoundItem, signal: AbortSignal) =>
       callRecipe<boolean>({ kind, name, id }, signal),
@@ -37,27 +37,27 @@ export function jobKind(name: string): Kind<FoundItem> {
         name: 'Retry',
         participle: 'retried',
         effects: ['A job goes to the end of the queue, with all its attempts.'],
-        ...applying('queue.retry', 'failed'),
+        ...verbFor('queue.retry', 'failed'),
       },
       {
         name: 'Remove',
         participle: 'removed',
         effects: ['A job and its error are permanently deleted.'],
         isFinal: true,
-        ...applying('queue.remove', 'failed'),
+        ...verbFor('queue.remove', 'failed'),
       },
       {
         name: 'Promote',
         participle: 'promoted',
-        effects: ['A job goes to the end of the queue now, without its delay.', endsWayBack],
-        ...applying('queue.promote', 'delayed'),
+        effects: ['A job goes to the end of the queue now, without its delay.', downgradeWarning],
+        ...verbFor('queue.promote', 'delayed'),
       },
       {
         name: 'Cancel',
         participle: 'cancelled',
-        effects: ['A job is deleted permanently, unless a worker has it by now.', endsWayBack],
+        effects: ['A job is deleted permanently, unless a worker has it by now.', downgradeWarning],
         isFinal: true,
-        ...applying('queue.cancel', 'ready', 'delayed'),
+        ...verbFor('queue.cancel', 'ready', 'delayed'),
       },
     ],
   };
@@ -69,7 +69,7 @@ export function pauseQueue(name: string, isPaused: boolean): Action {
     ? [
         'Workers finish the jobs that they have, and get no others.',
         'Jobs can still be added.',
-        endsWayBack,
+        downgradeWarning,
       ]
     : ['Workers get the jobs of the queue again.'];
   return actionOf({ title: `${verb} the queue “${name}”`, verb }, steps, async (signal) => {
@@ -82,7 +82,7 @@ export function drainQueue(name: string): Action {
   const steps = [
     'All jobs that are ready or delayed are deleted permanently.',
     'Taken and failed jobs stay.',
-    endsWayBack,
+    downgradeWarning,
   ];
   return actionOf(
     { title: `Drain the queue “${name}”`, verb: 'Drain', typed: 'drain' },

@@ -20,8 +20,8 @@ export function stretchesOf(
 ): TimeRange[] {
   const newest = periods.at(-1);
   if (newest === undefined) return [];
-  // An idle cluster takes no cuts, so its newest recovery point stands for all the time since. That
-  // holds only if the store has that cut: a cut that the list lacks may follow a gap.
+  // An idle cluster creates no recovery points (cuts), so its newest one stands for all the time
+  // since. That holds only if the store has that cut: a cut that the list lacks may follow a gap.
   const hasNewest = !isDamaged && newestCutMs !== undefined && newestCutMs <= newest.untilMs;
   const untilMs = Math.max(newest.untilMs, hasNewest ? nowMs - ageMs : 0);
   const sorted = periods.with(-1, { ...newest, untilMs }).sort((a, b) => a.fromMs - b.fromMs);

@@ -12,7 +12,7 @@ import type { Contact } from './verdict.ts';
 export interface State extends Contact {
   access?: Access;
   address: Address;
-  /** That of `address`. */
+  /** The page for `address`. */
   page?: Page;
   reading: PageData;
   /** The page has yet to be drawn with its first answer. */
@@ -22,7 +22,7 @@ export interface State extends Contact {
   /** Set while the page asks for a token. */
   signIn?: 'no-token' | 'wrong-token' | 'keys-only' | undefined;
   points: readonly Point[];
-  /** Those of the last minute, if there are services. */
+  /** The nodes' reports of the last minute, if there are services. */
   reports: readonly NodeReport[];
   events: readonly ClusterEvent[];
   /** The time that the user points at in the plots. */
@@ -69,8 +69,8 @@ export function update(changes: Partial<State>): void {
 /** The time of the node that serves the page. The browser's clock may be far from it. */
 export function clusterMs(): number {
   const { cluster, nowMs, answeredMs } = state;
-  const own = cluster?.nodes.find(({ nodeId }) => nodeId === cluster.nodeId)?.report;
-  return own === undefined ? nowMs : own.wallMs + nowMs - answeredMs;
+  const report = cluster?.nodes.find(({ nodeId }) => nodeId === cluster.nodeId)?.report;
+  return report === undefined ? nowMs : report.wallMs + nowMs - answeredMs;
 }
 
 /** Whether the token may read what the page shows. */

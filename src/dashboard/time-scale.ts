@@ -1,5 +1,6 @@
-// Places the times of a run on a line. Beside a wait of days, steps of milliseconds would be
-// invisible, so the stretches that are far longer than all the rest are shortened (folded).
+// Maps the timestamps of a workflow run to positions on a time axis. Beside a wait of days, steps
+// of milliseconds would be invisible, so the stretches that are far longer than all the rest are
+// shortened (folded).
 
 export interface TimeScale {
   /** 0 … 1, for a time between the first and the last. */
@@ -16,8 +17,8 @@ const folding = { msMin: 2_000, factor: 5, share: 0.2 } as const;
 
 /** @param times at least one, in any order */
 export function timeScaleOf(times: readonly number[]): TimeScale {
-  const marks = [...new Set(times)].sort((a, b) => a - b);
-  const stretches = marks.slice(1).map((untilMs, at) => ({ fromMs: marks[at] ?? 0, untilMs }));
+  const sortedTimes = [...new Set(times)].sort((a, b) => a - b);
+  const stretches = sortedTimes.slice(1).map((untilMs, at) => ({ fromMs: sortedTimes[at] ?? 0, untilMs }));
   const lengths = stretches.map(({ fromMs, untilMs }) => untilMs - fromMs);
   let [keptMs, foldedFromMs] = [0, Infinity];
   for (const ms of lengths.toSorted((a, b) => a - b)) {
@@ -31,7 +32,7 @@ export function timeScaleOf(times: readonly number[]): TimeScale {
   const foldMs = keptMs * Math.min(folding.share, 1 / folds.length);
   const totalMs = Math.max(1, keptMs + folds.length * foldMs);
   function placeOf(timeMs: number): number {
-    let ms = timeMs - (marks[0] ?? 0);
+    let ms = timeMs - (sortedTimes[0] ?? 0);
     for (const { fromMs, untilMs } of folds) {
       const passed = Math.max(0, Math.min(1, (timeMs - fromMs) / (untilMs - fromMs)));
       ms -= passed * (untilMs - fromMs - foldMs);

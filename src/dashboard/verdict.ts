@@ -1,5 +1,5 @@
-// The first line of the page and the title of its tab. It says that all is well only on current,
-// complete evidence.
+// The verdict: a one-line summary of the cluster's health, shown at the top of the page and as the
+// title of its tab. It says that all is well only on current, complete evidence.
 
 import type { ClusterOverview, Finding } from '../index.ts';
 import { isOutage, marginsOf } from './margin.ts';
@@ -27,7 +27,7 @@ interface Verdict {
 export function verdictOf({ cluster, staleReason, answeredMs, nowMs }: Contact): Verdict {
   if (staleReason === undefined)
     return cluster
-      ? judged(cluster)
+      ? clusterVerdict(cluster)
       : { tone: 'unknown', headline: 'Asking the cluster…', detail: '' };
   if (!cluster)
     return { tone: 'warning', headline: 'No view of the cluster', detail: sentence(staleReason) };
@@ -53,7 +53,7 @@ export function isViewPartial({ nodes, partitions, findings }: ClusterOverview):
   );
 }
 
-function judged(cluster: ClusterOverview): Verdict {
+function clusterVerdict(cluster: ClusterOverview): Verdict {
   const { nodeId, nodes, partitions, findings } = cluster;
   const problems = findings.filter(({ severity }) => severity !== 'info');
   const worst = problems.find(({ severity }) => severity === 'critical') ?? problems[0];
@@ -89,11 +89,11 @@ function judged(cluster: ClusterOverview): Verdict {
       headline: `${counted(leaderlessCount, 'partition has', 'partitions have')} no known leader`,
     };
   if (worst) {
-    const told = isPartial ? [] : consequences(problems);
+    const effects = isPartial ? [] : consequences(problems);
     const headline = capitalized(problemsText(worst, problems), nodes);
     const margin = isPartial ? undefined : marginText(cluster, problems);
     if (margin) return { tone: 'warning', headline: margin, detail: `${headline}. ${detail}` };
-    return { tone, detail: [...told, detail].join(' '), headline };
+    return { tone, detail: [...effects, detail].join(' '), headline };
   }
   if (silentCount > 0)
     return { tone, detail, headline: `No report from ${counted(silentCount, 'node')}` };

@@ -15,11 +15,11 @@ import { capitalized, sentence, size, whole } from './words.ts';
 /** Root causes come first; further findings are folded, so that the nodes stay in sight. */
 const unfoldedMax = 3;
 
-export function findingsView(given: readonly Finding[]): TemplateResult | undefined {
-  if (given.length === 0) return undefined;
+export function findingsView(unsortedFindings: readonly Finding[]): TemplateResult | undefined {
+  if (unsortedFindings.length === 0) return undefined;
   // Notes come last. The problems keep the node's order, in which causes precede their effects.
   const isNote = ({ severity }: Finding): number => Number(severity === 'info');
-  const findings = given.toSorted((one, other) => isNote(one) - isNote(other));
+  const findings = unsortedFindings.toSorted((one, other) => isNote(one) - isNote(other));
   const links = findings.map(linkView);
   const views = findings.map(
     ({ cause, severity, summary, evidence, nextStep }, at) => html`

@@ -1,4 +1,4 @@
-// Numbers, times and lists as people read them.
+// Formats numbers, times and lists for display.
 
 const exact = new Intl.NumberFormat('en');
 const rounded = new Intl.NumberFormat('en', { notation: 'compact' });

@@ -97,7 +97,7 @@ function isFile(path: string): boolean {
 }
 
 /**
- * Ignores an error, because the command meets the same missing or faulty file again, and then says
+ * Ignores an error, because the command hits the same missing or faulty file again, and then says
  * what is wrong.
  */
 function unlessFailing<Result>(attempt: () => Result): Result | undefined {

@@ -65,7 +65,7 @@ const clockSlackMs = 3_600_000;
 export async function writeCertificates(
   order: CertificateOrder,
 ): Promise<readonly DirectoryCertificate[]> {
-  checkOrder(order);
+  validateOrder(order);
   const { directory, nodes, days = 365 } = order;
   const nowMs = (order.clock ?? systemClock).wallMs();
   const notBeforeMs = nowMs - clockSlackMs;
@@ -78,7 +78,7 @@ export async function writeCertificates(
     const present = await namesIn(directory);
     await checkHostsOf(directory, present, nodes);
     const nodeIds = new Set([...nodes, ...present]);
-    const certificates = [shown('ca', authority)];
+    const certificates = [describeCertificate('ca', authority)];
     for (const node of new Set(nodes)) {
       const hosts = order.hosts.filter((host) => host !== node && !nodeIds.has(host));
       const content = { ...nodeNames(node, hosts), ...validity, use: 'node' } as const;
@@ -97,13 +97,13 @@ export async function writeCertificates(
 }
 
 /** A certificate and its key. */
-interface Pair {
+interface CertificateWithKey {
   readonly certificate: X509Certificate;
   readonly privateKey: KeyObject;
   readonly isKept: boolean;
 }
 
-async function openAuthority(directory: string, notBeforeMs: number): Promise<Pair> {
+async function openAuthority(directory: string, notBeforeMs: number): Promise<CertificateWithKey> {
   const present = await readPair(directory, 'ca');
   if (present !== undefined) {
     if (present.certificate.ca && present.privateKey.asymmetricKeyType === 'ec') return present;
@@ -130,7 +130,7 @@ async function addCertificate(
   place: {
     readonly directory: string;
     readonly name: string;
-    readonly authority: Pair;
+    readonly authority: CertificateWithKey;
     readonly nowMs: number;
   },
   content: Omit<CertificateContent, 'subject' | 'publicKey'>,
@@ -140,7 +140,7 @@ async function addCertificate(
   if (present !== undefined) {
     const { certificate } = present;
     const isSigned = certificate.verify(authority.certificate.publicKey);
-    if (isSigned && certificate.validToDate.getTime() > nowMs) return shown(name, present);
+    if (isSigned && certificate.validToDate.getTime() > nowMs) return describeCertificate(name, present);
     const why = isSigned ? 'has expired' : `was not signed by ${directory}/ca.pem`;
     throw invalid(
       'out',
@@ -149,7 +149,7 @@ async function addCertificate(
   }
   const { publicKey, privateKey } = newKeys();
   const pem = await signCertificate({ ...content, subject: name, publicKey }, authority);
-  return shown(name, await writePair(directory, name, { privateKey, pem }));
+  return describeCertificate(name, await writePair(directory, name, { privateKey, pem }));
 }
 
 /** @throws INVALID_OPTION a certificate of `present` also belongs to another node of `nodes` */
@@ -190,7 +190,7 @@ function newKeys(): { readonly publicKey: KeyObject; readonly privateKey: KeyObj
 }
 
 /** @throws INVALID_OPTION one of the two is missing, or they do not belong together */
-async function readPair(directory: string, name: string): Promise<Pair | undefined> {
+async function readPair(directory: string, name: string): Promise<CertificateWithKey | undefined> {
   const files = {
     pem: path.join(directory, `${name}.pem`),
     key: path.join(directory, `${name}.key`),
@@ -218,7 +218,7 @@ async function writePair(
   directory: string,
   name: string,
   { privateKey, pem }: { readonly privateKey: KeyObject; readonly pem: string },
-): Promise<Pair> {
+): Promise<CertificateWithKey> {
   const key = privateKey.export({ type: 'pkcs8', format: 'pem' });
   const keyFile = path.join(directory, `${name}.key`);
   await writeNew(keyFile, key, 0o600);
@@ -250,11 +250,11 @@ async function namesIn(directory: string): Promise<readonly string[]> {
   return files.filter((file) => file.endsWith('.pem')).map((file) => file.slice(0, -4));
 }
 
-function shown(name: string, { certificate, isKept }: Pair): DirectoryCertificate {
+function describeCertificate(name: string, { certificate, isKept }: CertificateWithKey): DirectoryCertificate {
   return { name, isKept, notAfter: certificate.validToDate };
 }
 
-function checkOrder({ nodes, hosts, days }: CertificateOrder): void {
+function validateOrder({ nodes, hosts, days }: CertificateOrder): void {
   if (nodes.length === 0) throw invalid('nodes', 'names no node');
   for (const node of nodes) {
     if (!isNodeId(node)) throw invalid('nodes', `"${node}" is not a node id: ${nodeIdRule}`);

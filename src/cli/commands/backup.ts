@@ -68,7 +68,7 @@ export function addBackupCommands(program: Command): void {
     examples: { 'Look for gaps': 'kommander backup list --from /mnt/backups/shop' },
   })
     .requiredOption(...fromFlag)
-    .action(namingFlags(runList));
+    .action(withFlagNames(runList));
   const check = addCommand(backup, {
     name: 'check',
     summary: 'read and verify a whole backup',
@@ -77,7 +77,7 @@ export function addBackupCommands(program: Command): void {
     examples: { 'Check it every night': 'kommander backup check --from /mnt/backups/shop' },
   })
     .requiredOption(...fromFlag)
-    .action(namingFlags(runCheck));
+    .action(withFlagNames(runCheck));
 
   const restore = addCommand(program, {
     name: 'restore',
@@ -117,11 +117,11 @@ export function addBackupCommands(program: Command): void {
   });
   for (const command of [list, check]) apartFromCluster(command);
   for (const command of [list, check, restore]) addOptions(command, backupAccessTable);
-  restore.action(namingFlags(runRestore));
+  restore.action(withFlagNames(runRestore));
 }
 
 /** Wraps an action so that the library's errors name the flag, such as `--at`, not the option. */
-function namingFlags<Flags>(
+function withFlagNames<Flags>(
   action: (flags: Flags, command: Command) => Promise<void>,
 ): typeof action {
   return (flags, command) =>
@@ -185,10 +185,10 @@ async function* received(
 ): AsyncGenerator<Uint8Array, undefined> {
   let bytes = 0;
   try {
-    for await (const piece of reply.body) {
-      bytes += piece.byteLength;
+    for await (const chunk of reply.body) {
+      bytes += chunk.byteLength;
       progress(`${(bytes / 1_048_576).toFixed(1)} MiB received`);
-      yield piece;
+      yield chunk;
     }
   } catch (error) {
     throw new KommanderError(
@@ -201,8 +201,8 @@ async function* received(
   }
 }
 
-/** How the commands reach a backup. */
-function placeOf(flags: DestinationFlags): BackupSource {
+/** The location of a backup, with the encryption key and the endpoint to read it. */
+function backupSourceOf(flags: DestinationFlags): BackupSource {
   const variable = (name: string): string | undefined => process.env[variableOf(name)] || undefined;
   const access = backupAccessOf({
     backupKeyFile: flags.backupKeyFile ?? variable('backupKeyFile'),
@@ -214,14 +214,14 @@ function placeOf(flags: DestinationFlags): BackupSource {
 
 async function runList(flags: DestinationFlags, command: Command): Promise<void> {
   const { listBackup } = await import('../../offline/index.ts');
-  const listing = await listBackup(placeOf(flags));
+  const listing = await listBackup(backupSourceOf(flags));
   show(command, { ...listing, periods: periodsOf(listing) }, listingText);
 }
 
 async function runCheck(flags: DestinationFlags, command: Command): Promise<void> {
   const { checkBackup } = await import('../../offline/index.ts');
   const check = await withProgress(command, 'checking', (progress) =>
-    checkBackup(placeOf(flags), (share) => progress(`${Math.floor(100 * share)} %`)),
+    checkBackup(backupSourceOf(flags), (share) => progress(`${Math.floor(100 * share)} %`)),
   );
   show(command, { ...check, periods: periodsOf(check) }, checkText);
   const [reason] = check.problems;
@@ -250,31 +250,31 @@ async function runRestore(
     at,
     attempt = '1',
     readOnly = false,
-    ...given
+    ...nodeFlags
   }: RestoreFlags,
   command: Command,
 ): Promise<void> {
-  const isSingle = isSingleNode(given);
+  const isSingle = isSingleNode(nodeFlags);
   const flags = isSingle
-    ? { ...given, nodeId: developmentId, members: `${developmentId}=${usualListen}` }
-    : given;
+    ? { ...nodeFlags, nodeId: developmentId, members: `${developmentId}=${usualListen}` }
+    : nodeFlags;
   const options = readServeOptions({ flags, environment: process.env, needsMembers: true });
   const { nodeId, data } = options;
   const members = must(options.members, 'the options were read with needsMembers');
-  const place = placeOf({ from, backupKeyFile, backupEndpoint });
+  const source = backupSourceOf({ from, backupKeyFile, backupEndpoint });
   const { timeOf, understoodText } = await import('../../offline/index.ts');
   const nowMs = systemClock.wallMs();
   const atMs = at === undefined ? undefined : timeOf(at, nowMs);
   // A time as `backup list` prints it needs no explanation.
   const isPlain = atMs === undefined || new Date(atMs).toISOString() === at;
-  const understood = isPlain ? '' : `--at is ${understoodText(atMs, nowMs)}\n`;
+  const parsedTimeNote = isPlain ? '' : `--at is ${understoodText(atMs, nowMs)}\n`;
   if (data !== undefined) await checkEmpty(data);
   const { openWal } = await import('../../server/serve/serve.ts');
   const { name, wal } = await openWal(options, () => {});
   const { restoreBackup } = await import('../../index.ts');
   const restored = await withProgress(command, 'restoring', (progress) =>
     restoreBackup({
-      ...place,
+      ...source,
       at: atMs === undefined ? undefined : new Date(atMs),
       wal,
       nodeId,
@@ -285,7 +285,7 @@ async function runRestore(
     }),
   ).catch((error: unknown) => {
     if (isKommanderError(error, 'INVALID_OPTION') && error.details.option === 'at')
-      throw invalidOption('at', `${notesOf(error).ofOption}\n${understood}`.trim());
+      throw invalidOption('at', `${notesOf(error).ofOption}\n${parsedTimeNote}`.trim());
     throw error;
   });
   if (isSingle && !readOnly && data !== undefined) await markAsCopy(data);
@@ -293,7 +293,7 @@ async function runRestore(
     command,
     { node: nodeId, ...restored, data, wal: name, members, ...(readOnly && { readOnly }) },
     () =>
-      understood +
+      parsedTimeNote +
       cutText(restored, memberItems(members).length) +
       lagText(restored, atMs) +
       kindText(readOnly) +

@@ -42,8 +42,8 @@ export function addCallCommands(program: Command): void {
       request,
     );
     if (refusal === undefined) return showResult(call, result);
-    const more = details === undefined ? '' : ` ${JSON.stringify(details)}`;
-    throw new KommanderError(`${name} was refused: ${refusal}${more}`, {
+    const detailsText = details === undefined ? '' : ` ${JSON.stringify(details)}`;
+    throw new KommanderError(`${name} was refused: ${refusal}${detailsText}`, {
       code: 'COMMAND_REFUSED',
       details: { refusal },
     });
@@ -66,7 +66,7 @@ export function addCallCommands(program: Command): void {
   });
 }
 
-/** @throws INVALID_OPTION it begins like JSON, but is none */
+/** @throws INVALID_OPTION the input begins like JSON, but is not valid JSON */
 export function jsonText(input: string): string {
   try {
     JSON.parse(input);

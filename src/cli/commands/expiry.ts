@@ -92,15 +92,15 @@ export function addKeepCommand(program: Command): void {
     .argument('[COMMAND...]')
     .addOption(leaseTtlOption())
     .option('--encoded', 'KEY is URL-encoded')
-    .action(async function (this: Command, given: string, value: string, words: string[]) {
+    .action(async function (this: Command, keyArgument: string, value: string, words: string[]) {
       const flags = this.opts<KeyFlags & { ttl: string }>();
       checkExact(value, 'VALUE', 'encode it as text');
-      const wanted = { key: keyOf(given, flags), value, ttlMs: leaseTtlIn(flags.ttl) };
+      const wanted = { key: keyOf(keyArgument, flags), value, ttlMs: leaseTtlIn(flags.ttl) };
       await keep({ ...wanted, command: this, client: await clientOf(targetOf(this)) }, words);
     });
 }
 
-interface Keeping {
+interface KeepContext {
   readonly command: Command;
   readonly client: Client;
   readonly key: string;
@@ -113,12 +113,12 @@ interface Registration {
   readonly index: number;
 }
 
-async function keep(keeping: Keeping, words: readonly string[]): Promise<void> {
-  const { command, key } = keeping;
+async function keep(context: KeepContext, words: readonly string[]): Promise<void> {
+  const { command, key } = context;
   const ending = new AbortController();
-  const first = await register(keeping, ending.signal);
-  const alive = systemClock.keepAlive?.();
-  const kept = keepRegistered(keeping, first, ending.signal).finally(() => alive?.cancel());
+  const first = await register(context, ending.signal);
+  const keepAlive = systemClock.keepAlive?.();
+  const registrationLoop = keepRegistered(context, first, ending.signal).finally(() => keepAlive?.cancel());
   try {
     if (words.length === 0) {
       const signalled = untilSignal();
@@ -126,50 +126,50 @@ async function keep(keeping: Keeping, words: readonly string[]): Promise<void> {
       return await signalled;
     }
     // Unlike a lock, a lost lease is no reason to stop the program.
-    const endless = { signal: ending.signal, restMs: () => leaseTtls.max };
-    const { exitCode, failure } = await runUnderLease(endless, { words, variables: {}, graceMs });
+    const endlessLease = { signal: ending.signal, restMs: () => leaseTtls.max };
+    const { exitCode, failure } = await runUnderLease(endlessLease, { words, variables: {}, graceMs });
     if (failure !== undefined) note(command, `kommander: ${failure}`);
     process.exitCode = exitCode;
   } finally {
     ending.abort();
-    await kept;
+    await registrationLoop;
   }
 }
 
-async function register(keeping: Keeping, signal: AbortSignal): Promise<Registration> {
-  const { client, key, value, ttlMs } = keeping;
+async function register(context: KeepContext, signal: AbortSignal): Promise<Registration> {
+  const { client, key, value, ttlMs } = context;
   const lease = await client.lease({ ttlMs, signal });
   try {
     return { lease, index: (await client.put(key, value, { lease: lease.id, signal })).index };
   } catch (error) {
-    await lease.revoke({ timeoutMs: leaveMsMax }).catch(noting(keeping));
+    await lease.revoke({ timeoutMs: leaveMsMax }).catch(errorPrinter(context));
     throw error;
   }
 }
 
-/** Resolves when `signal` has fired, and the key is given up. */
+/** Resolves when `signal` has fired, and the key is deleted and its lease revoked. */
 async function keepRegistered(
-  keeping: Keeping,
+  context: KeepContext,
   first: Registration,
   signal: AbortSignal,
 ): Promise<void> {
-  const { client, key } = keeping;
-  let held: Registration | undefined = first;
+  const { client, key } = context;
+  let registration: Registration | undefined = first;
   while (!signal.aborted) {
-    if (held === undefined) await sleep(systemClock, retryMs);
-    else await untilAborted([signal, held.lease.signal]);
+    if (registration === undefined) await sleep(systemClock, retryMs);
+    else await untilAborted([signal, registration.lease.signal]);
     if (signal.aborted) break;
-    if (held !== undefined) noting(keeping)(held.lease.signal.reason);
-    held = await register(keeping, signal).catch(noting(keeping));
+    if (registration !== undefined) errorPrinter(context)(registration.lease.signal.reason);
+    registration = await register(context, signal).catch(errorPrinter(context));
   }
   const options = { timeoutMs: leaveMsMax };
   // Watchers then see a delete, and can tell a graceful shutdown from a crash.
-  if (held) await client.delete(key, { ...options, ifIndex: held.index }).catch(noting(keeping));
-  await held?.lease.revoke(options).catch(noting(keeping));
+  if (registration) await client.delete(key, { ...options, ifIndex: registration.index }).catch(errorPrinter(context));
+  await registration?.lease.revoke(options).catch(errorPrinter(context));
 }
 
-/** A handler that prints an error as a remark, and lets the command go on. */
-function noting({ command }: Keeping): (error: unknown) => undefined {
+/** A handler that prints an error as a note, and lets the command continue. */
+function errorPrinter({ command }: KeepContext): (error: unknown) => undefined {
   return (error) => {
     if (!isKommanderError(error)) throw error;
     if (error.code !== 'ABORTED') note(command, `kommander: ${error.message}`);

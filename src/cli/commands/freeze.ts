@@ -1,4 +1,6 @@
-// `kommander freeze`: its help, its options, and what it asks the cluster and prints.
+// `kommander freeze` bundles each service, with its imports and migrations, into an immutable build
+// that nodes run instead of the source. The builds are stored in the folder `NAME.versions`. This
+// file has the options and the output; src/frozen/freeze does the work.
 
 import { resolve } from 'node:path';
 import { type Command, Option } from 'commander';
@@ -91,8 +93,8 @@ async function freeze(files: readonly string[], flags: Flags, command: Command):
   });
   const orders = ordersOf(found, { ...flags, ...(replace && { replace }) });
   const planned = await plansFor({ esbuild, searches: { lostTriggers, lostCounter } }, orders);
-  const needed = flags.prune ? await withoutUnneeded(planned, command) : planned;
-  const plans = await withKept(needed, flags.keep ?? []);
+  const needed = flags.prune ? await withoutUnneededBuilds(planned, command) : planned;
+  const plans = await withKeptBuilds(needed, flags.keep ?? []);
   const services = plans.map(({ service, contents, isNew, changes, migrations }): ServiceJson => {
     const { head, record } = contents;
     return {
@@ -148,7 +150,7 @@ function byService(
   return found;
 }
 
-async function withKept(planned: readonly Plan[], ids: readonly string[]): Promise<Plan[]> {
+async function withKeptBuilds(planned: readonly Plan[], ids: readonly string[]): Promise<Plan[]> {
   const { keeping } = await import('../../frozen/freeze/carried-builds.ts');
   let plans = [...planned];
   for (const id of ids) {
@@ -158,17 +160,17 @@ async function withKept(planned: readonly Plan[], ids: readonly string[]): Promi
       throw badOption(
         '--keep',
         id,
-        `neither the folder nor its Git history has that build. ${whereFrom}`,
+        `neither the folder nor its Git history has that build. ${missingBuildAdvice}`,
       );
     plans = plans.map((plan, at) => ({ ...plan, contents: kept[at] ?? plan.contents }));
   }
   return plans;
 }
 
-const whereFrom =
+const missingBuildAdvice =
   'Fetch the whole history; or, if the folder is not committed, freeze the deployed commit first';
 
-async function withoutUnneeded(plans: readonly Plan[], command: Command): Promise<Plan[]> {
+async function withoutUnneededBuilds(plans: readonly Plan[], command: Command): Promise<Plan[]> {
   const { pruned } = await import('../../frozen/freeze/carried-builds.ts');
   const { machines = [] } = await jsonOf<UpgradeJson>(targetOf(command), '/v1/upgrade');
   return plans.map((plan) => {
@@ -186,17 +188,17 @@ async function withoutUnneeded(plans: readonly Plan[], command: Command): Promis
     const idsOf = (isWanted: (version: number) => boolean): string[] =>
       builds.flatMap((each) => (isWanted(each.version) ? each.build : []));
     const running = idsOf((number) => versions.some((each) => each.version === number));
-    const carried = version === 0 ? (plan.contents.head?.earlier ?? []).toReversed() : [];
+    const earlierBuilds = version === 0 ? (plan.contents.head?.earlier ?? []).toReversed() : [];
     const needed = version === 0 ? running : idsOf((number) => number >= version);
     const contents = pruned(plan.service, plan.contents, {
       version,
-      builds: [...carried, ...needed],
+      builds: [...earlierBuilds, ...needed],
     });
-    const lacked = running.find((id) => !contents.builds.has(id));
-    if (lacked === undefined) return { ...plan, contents };
+    const missingBuild = running.find((id) => !contents.builds.has(id));
+    if (missingBuild === undefined) return { ...plan, contents };
     throw invalidArgument(
       '--prune',
-      `the cluster runs build ${lacked} of "${name}", which neither the folder nor its Git history has. ${whereFrom}`,
+      `the cluster runs build ${missingBuild} of "${name}", which neither the folder nor its Git history has. ${missingBuildAdvice}`,
     );
   });
 }

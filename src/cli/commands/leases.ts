@@ -1,5 +1,5 @@
-// What the commands share that wait for a lease and run a program under it: `lock`, `election
-// campaign` and `queue take`.
+// Shared code of the commands that acquire a lease and run a program while they hold it: `lock`,
+// `election campaign` and `queue take`.
 
 import { constants, hostname } from 'node:os';
 import type { Command } from 'commander';
@@ -23,7 +23,7 @@ export interface LeaseFlags {
 
 /** How a command gets its lease, and what it does with it. */
 export interface Holder<Held extends Lease> {
-  readonly obtain: (client: Client, leaseMs: number, patience: PatienceOptions) => Promise<Held>;
+  readonly obtain: (client: Client, leaseMs: number, waitOptions: PatienceOptions) => Promise<Held>;
   /** For `--no-wait`. It resolves with the reason if there is no lease to be had. */
   readonly tryObtain?: (client: Client, leaseMs: number) => Promise<Held | string>;
   readonly program: (held: Held) => Omit<Program, 'graceMs'>;
@@ -57,7 +57,7 @@ export async function runHolding<Held extends Lease>(
       flags.wait === false && holder.tryObtain
         ? holder
             .tryObtain(client, leaseMs)
-            .then((found) => (typeof found === 'string' ? notAtOnce(found) : found))
+            .then((found) => (typeof found === 'string' ? throwNotAvailable(found) : found))
         : holder.obtain(client, leaseMs, { ...limit, signal }),
     );
     if (held !== undefined) process.exitCode = await runProgram(command, holder, held, leaseMs);
@@ -69,7 +69,7 @@ export async function runHolding<Held extends Lease>(
   }
 }
 
-/** Resolves with undefined after a signal. The wait then still gives up its place in the line. */
+/** Resolves with undefined after a signal. The waiter is then still removed from the wait queue. */
 async function untilSignal<Held extends Lease>(
   wait: (signal: AbortSignal) => Promise<Held>,
 ): Promise<Held | undefined> {
@@ -107,13 +107,13 @@ async function runProgram<Held extends Lease>(
 ): Promise<number> {
   const { variables, ...rest } = program(held);
   try {
-    // The holder gives up a third of the lease before the replicas do.
+    // The holder treats the lease as lost a third of its duration before the replicas expire it.
     const ending = await runUnderLease(held, {
       ...rest,
       variables: { KOMMANDER_FENCING_TOKEN: `${held.token}`, ...variables },
       graceMs: leaseMs / 4,
     });
-    if (ending.wasStopped) throw lost(held);
+    if (ending.wasStopped) throw leaseLostError(held);
     if (ending.failure !== undefined) note(command, `kommander: ${ending.failure}`);
     await finish?.(held, ending);
     return ending.exitCode;
@@ -122,14 +122,14 @@ async function runProgram<Held extends Lease>(
   }
 }
 
-function notAtOnce(reason: string): never {
+function throwNotAvailable(reason: string): never {
   throw new KommanderError(`${reason}, and --no-wait was given`, {
     code: 'WAIT_TIMEOUT',
     details: { timeoutMs: 0 },
   });
 }
 
-function lost({ token, signal }: Lease): KommanderError {
+function leaseLostError({ token, signal }: Lease): KommanderError {
   return new KommanderError(`the lease with token ${token} was lost, so the command was stopped`, {
     code: 'LEASE_LOST',
     details: { reason: 'the command was stopped' },

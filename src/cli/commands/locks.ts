@@ -48,7 +48,7 @@ export function addLockCommand(program: Command): void {
           return show(command, json, () => linesText(holder ? [holder.nodeId] : []));
         }
         await runHolding(command, {
-          obtain: (client, leaseMs, patience) => client.lock(name, { leaseMs }).acquire(patience),
+          obtain: (client, leaseMs, waitOptions) => client.lock(name, { leaseMs }).acquire(waitOptions),
           tryObtain: async (client, leaseMs) =>
             (await client.lock(name, { leaseMs }).tryAcquire()) ?? 'the lock is held',
           program: () => ({ words, variables: {} }),
@@ -77,8 +77,8 @@ export function addElectionCommands(program: Command): void {
     .argument('<COMMAND...>')
     .action((name: string, value: string, words: string[]) =>
       runHolding(campaign, {
-        obtain: (client, leaseMs, patience) =>
-          client.election(name, { leaseMs }).campaign(value, patience),
+        obtain: (client, leaseMs, waitOptions) =>
+          client.election(name, { leaseMs }).campaign(value, waitOptions),
         program: () => ({ words, variables: {} }),
       }),
     );
@@ -90,10 +90,10 @@ export function addElectionCommands(program: Command): void {
     .argument('<NAME>')
     .option('--watch', 'print a line at every change')
     .action(async (name: string, flags: { watch?: true }, command: Command) => {
-      const asked = (await clientOf(targetOf(command))).election(name);
-      if (!flags.watch) return showLeader(command, await asked.leader());
+      const namedElection = (await clientOf(targetOf(command))).election(name);
+      if (!flags.watch) return showLeader(command, await namedElection.leader());
       endWithReader();
-      for await (const leader of asked.observe()) showLeader(command, leader);
+      for await (const leader of namedElection.observe()) showLeader(command, leader);
     });
 }
 

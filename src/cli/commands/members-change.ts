@@ -56,10 +56,10 @@ export async function setRoles(
   named: Roles,
   removesOthers: boolean,
 ): Promise<void> {
-  const roster = await rosterFor(change, named);
-  const others = removesOthers ? roster.map(({ node }) => [node, 'removed'] as const) : [];
+  const memberList = await settledMembers(change, named);
+  const others = removesOthers ? memberList.map(({ node }) => [node, 'removed'] as const) : [];
   const members = { ...Object.fromEntries(others), ...named };
-  await fulfil(change, roster, { requests: [{ members, partitions: change.partitions }] });
+  await planAndApply(change, memberList, { requests: [{ members, partitions: change.partitions }] });
 }
 
 /** Gives a node the role `to` wherever it has the role `from`. */
@@ -68,23 +68,23 @@ export async function switchRole(
   node: string,
   { from, to }: { readonly from: MemberRole; readonly to: MemberRole },
 ): Promise<void> {
-  const roster = await rosterFor(change, { [node]: to });
+  const memberList = await settledMembers(change, { [node]: to });
   const present = await presentMembers(change);
   const partitions = present.flatMap((each) =>
     roleIn(each, [node]) === from ? each.partition : [],
   );
   if (partitions.length === 0)
     showUnchanged(change, `there is no partition where ${node} is a ${from}`);
-  else await fulfil(change, roster, { requests: [{ members: { [node]: to }, partitions }] });
+  else await planAndApply(change, memberList, { requests: [{ members: { [node]: to }, partitions }] });
 }
 
 /** Takes a node out of the cluster, or only out of the partitions of the change. */
 export async function removeNode(change: Change, node: string): Promise<void> {
   const { partitions } = change;
-  const roster = await rosterFor(change, { [node]: 'removed' });
+  const memberList = await settledMembers(change, { [node]: 'removed' });
   const members: Roles = { [node]: partitions === undefined ? 'removed' : 'none' };
-  if (roster.every((each) => each.node !== node)) showUnchanged(change, noMemberText(roster, node));
-  else await fulfil(change, roster, { requests: [{ members, partitions }] });
+  if (memberList.every((each) => each.node !== node)) showUnchanged(change, noMemberText(memberList, node));
+  else await planAndApply(change, memberList, { requests: [{ members, partitions }] });
 }
 
 /**
@@ -95,18 +95,18 @@ export async function replaceNode(
   change: Change,
   { old, next }: { readonly old: string; readonly next: string },
 ): Promise<void> {
-  const roster = await rosterFor(change, { [old]: 'removed', [next]: 'voter' });
-  const replaced = roster.find(({ node }) => node === old);
-  if (replaced === undefined) return showUnchanged(change, noMemberText(roster, old));
-  const isForGood = change.partitions === undefined;
+  const memberList = await settledMembers(change, { [old]: 'removed', [next]: 'voter' });
+  const replaced = memberList.find(({ node }) => node === old);
+  if (replaced === undefined) return showUnchanged(change, noMemberText(memberList, old));
+  const isPermanent = change.partitions === undefined;
   const groups = Map.groupBy(await presentMembers(change), (each) => roleIn(each, [old, next]));
-  if (isForGood && groups.size === 1) {
+  if (isPermanent && groups.size === 1) {
     const [role = 'none'] = groups.keys();
     const members: Roles = { [old]: 'removed', [next]: role };
-    return await fulfil(change, roster, { requests: [{ members, partitions: undefined }] });
+    return await planAndApply(change, memberList, { requests: [{ members, partitions: undefined }] });
   }
   // A change of the old node's role would wait until that node has joined, which may never happen.
-  const leaves: Roles = isForGood && replaced.phase === 'joining' ? {} : { [old]: 'none' };
+  const leaves: Roles = isPermanent && replaced.phase === 'joining' ? {} : { [old]: 'none' };
   const requests = [...groups]
     .map(([role, group]) => ({
       members: { ...leaves, [next]: role },
@@ -114,12 +114,12 @@ export async function replaceNode(
     }))
     .sort((a, b) => Number(a.partitions.includes(0)) - Number(b.partitions.includes(0)));
   // If the removal is refused, that must happen before the first step.
-  if (isForGood)
+  if (isPermanent)
     await planOf(change, { members: { [old]: 'removed', [next]: 'voter' }, partitions: undefined });
-  await fulfil(change, roster, { requests, removedLast: isForGood ? [old] : [] });
+  await planAndApply(change, memberList, { requests, removedLast: isPermanent ? [old] : [] });
 }
 
-type Roster = MembersJson['members'];
+type MemberList = MembersJson['members'];
 
 /**
  * The members, after the named nodes that stay have finished joining: until then their roles change
@@ -127,46 +127,46 @@ type Roster = MembersJson['members'];
  *
  * @throws UNKNOWN_NODE a node that stays is not a member
  */
-async function rosterFor(change: Change, named: Roles): Promise<Roster> {
+async function settledMembers(change: Change, named: Roles): Promise<MemberList> {
   const staying = Object.entries(named).filter(([, role]) => role !== 'removed');
-  const wanted = { members: Object.fromEntries(staying), partitions: [] };
-  await planOf(change, wanted);
-  let roster = await readRoster(change);
-  const unknown = Object.keys(named).filter((id) => roster.every(({ node }) => node !== id));
+  const request = { members: Object.fromEntries(staying), partitions: [] };
+  await planOf(change, request);
+  let memberList = await readMembers(change);
+  const unknown = Object.keys(named).filter((id) => memberList.every(({ node }) => node !== id));
   if (unknown.length > 0) {
-    // The asked node may have an old roster. To plan a removal, it fetches the newest roster from
-    // the leader.
+    // The contacted node may have a stale member list. To plan a removal, it fetches the newest
+    // list from the leader.
     await planOf(change, removalOf(unknown));
-    roster = await readRoster(change);
+    memberList = await readMembers(change);
   }
-  for (const { node, phase, reachable } of roster) {
-    if (phase !== 'joining' || !Object.hasOwn(wanted.members, node)) continue;
+  for (const { node, phase, reachable } of memberList) {
+    if (phase !== 'joining' || !Object.hasOwn(request.members, node)) continue;
     const effect = change.isPlan ? 'the steps may be others afterwards' : 'waiting for it';
     note(
       change.command,
       `${node} is still joining${reachable ? '' : ', and not connected'}; ${effect}`,
     );
-    if (!change.isPlan) await carryOut(change, { members: { [node]: 'none' }, partitions: [] });
+    if (!change.isPlan) await requestUntilDone(change, { members: { [node]: 'none' }, partitions: [] });
   }
-  await awaitSpares(
+  await awaitNewNodes(
     change,
     Object.keys(named).filter((node) => named[node] === 'voter'),
   );
-  return roster;
+  return memberList;
 }
 
 /**
  * A node that joins without a role is a member a moment before it is connected. Until it is
  * connected, making it a voter could be refused.
  */
-async function awaitSpares(change: Change, nodes: readonly string[]): Promise<void> {
-  const isAwaited = ({ node, reachable, voterOf, learnerOf }: Roster[number]): boolean =>
+async function awaitNewNodes(change: Change, nodes: readonly string[]): Promise<void> {
+  const isAwaited = ({ node, reachable, voterOf, learnerOf }: MemberList[number]): boolean =>
     nodes.includes(node) && !reachable && voterOf.length + learnerOf.length === 0;
-  const waitMs = Math.min(connectMsMax, restMsOf(change) / 2);
-  await waitUntil(async () => !(await readRoster(change)).some(isAwaited), { waitMs, pollMs });
+  const waitMs = Math.min(connectMsMax, remainingMsOf(change) / 2);
+  await waitUntil(async () => !(await readMembers(change)).some(isAwaited), { waitMs, pollMs });
 }
 
-async function readRoster({ target }: Change): Promise<Roster> {
+async function readMembers({ target }: Change): Promise<MemberList> {
   return (await jsonOf<MembersJson>(target, '/v1/members')).members;
 }
 
@@ -175,8 +175,8 @@ function removalOf(nodes: readonly string[]): MembersRequest {
   return { members, partitions: undefined };
 }
 
-function noMemberText(roster: Roster, node: string): string {
-  const members = roster.map((each) => each.node).join(', ');
+function noMemberText(memberList: MemberList, node: string): string {
+  const members = memberList.map((each) => each.node).join(', ');
   return `${node} is not a member; the members are ${members}`;
 }
 
@@ -199,37 +199,37 @@ function roleIn({ voters, learners }: PartitionJson, nodes: readonly string[]): 
 }
 
 /** Shows the steps and, without `--plan`, makes them. */
-async function fulfil(
+async function planAndApply(
   change: Change,
-  roster: Roster,
+  memberList: MemberList,
   work: { readonly requests: readonly MembersRequest[]; readonly removedLast?: readonly string[] },
 ): Promise<void> {
   const { requests, removedLast = [] } = work;
   const plans: StepsJson[] = [];
-  for (const wanted of requests) plans.push(await planOf(change, wanted));
+  for (const request of requests) plans.push(await planOf(change, request));
   const steps = plans.flatMap((plan) => plan.steps);
   const removed = [...plans.flatMap((plan) => plan.removed), ...removedLast];
-  const kept = roster
+  const retainedNodes = memberList
     .filter(({ node, phase }) => phase === 'leaving' && !removed.includes(node))
     .filter(({ node }) => requests.some(({ members }) => Object.hasOwn(members, node)))
     .map(({ node }) => node);
   const text = [
-    ...kept.map((node) => `${node} stays in the cluster\n`),
+    ...retainedNodes.map((node) => `${node} stays in the cluster\n`),
     steps.length === 0 ? '' : stepsTable(steps),
     ...removed.map((node) => `${node} leaves the cluster permanently\n`),
   ].join('');
   if (text === '') return showUnchanged(change);
   const { command } = change;
   warnOfTwoVoters(change, steps);
-  if (change.isPlan) return show(command, { outcome: 'planned', steps, removed, kept }, () => text);
+  if (change.isPlan) return show(command, { outcome: 'planned', steps, removed, kept: retainedNodes }, () => text);
   if (!isJson(command)) print(text);
-  for (const wanted of requests)
-    await withPolling(carryOut(change, wanted), async (signal) => {
+  for (const request of requests)
+    await withPolling(requestUntilDone(change, request), async (signal) => {
       const restCount = await countSteps(change, requests, signal);
       change.progress(`${Math.max(0, steps.length - restCount)} of ${steps.length} steps done`);
     });
-  if (removedLast.length > 0) await carryOut(change, removalOf(removedLast));
-  show(command, { outcome: 'done', steps, removed, kept }, () => 'done\n');
+  if (removedLast.length > 0) await requestUntilDone(change, removalOf(removedLast));
+  show(command, { outcome: 'done', steps, removed, kept: retainedNodes }, () => 'done\n');
 }
 
 function warnOfTwoVoters({ command }: Change, steps: StepsJson['steps']): void {
@@ -246,50 +246,50 @@ async function countSteps(
   signal: AbortSignal,
 ): Promise<number> {
   let count = 0;
-  for (const wanted of requests) {
-    const init = { body: { ...wanted, plan: true }, signal };
+  for (const request of requests) {
+    const init = { body: { ...request, plan: true }, signal };
     count += (await callRoute<StepsJson>({ ...target }, '/v1/members', init)).steps.length;
   }
   return count;
 }
 
-/** Repeats the request until the members are as wanted or the time is over. */
-async function carryOut(change: Change, wanted: MembersRequest): Promise<void> {
-  let late: unknown;
-  let told = '';
+/** Repeats the request until the members have the requested roles or the deadline has passed. */
+async function requestUntilDone(change: Change, request: MembersRequest): Promise<void> {
+  let timeoutError: unknown;
+  let lastReason = '';
   do {
-    const timeoutMs = Math.min(told === '' ? firstRequestMs : requestMs, restMsOf(change));
+    const timeoutMs = Math.min(lastReason === '' ? firstRequestMs : requestMs, remainingMsOf(change));
     try {
-      await callRoute(change.target, '/v1/members', { body: { ...wanted, timeoutMs } });
+      await callRoute(change.target, '/v1/members', { body: { ...request, timeoutMs } });
       return;
     } catch (error) {
       // The node that is asked has completed its own removal between two requests.
       if (
         isKommanderError(error, 'NODE_REMOVED') &&
-        wanted.members[error.details.nodeId] === 'removed'
+        request.members[error.details.nodeId] === 'removed'
       )
         return;
-      const isLate = isKommanderError(error, 'MEMBERSHIP_TIMEOUT');
-      if (!isLate && !isKommanderError(error, 'NO_LEADER')) throw interrupted(error);
+      const isTimeout = isKommanderError(error, 'MEMBERSHIP_TIMEOUT');
+      if (!isTimeout && !isKommanderError(error, 'NO_LEADER')) throw withRetryAdvice(error);
       // NO_LEADER says that nothing was changed, but an earlier request may have changed something.
       // So an earlier error is kept.
-      if (isLate || late === undefined) late = error;
-      const reason = isLate ? error.details.reason : 'no leader answers';
-      const isNews = reason !== told && wanted.partitions?.length !== 0;
-      if (isNews && systemClock.monotonicMs() < change.deadlineMs)
+      if (isTimeout || timeoutError === undefined) timeoutError = error;
+      const reason = isTimeout ? error.details.reason : 'no leader answers';
+      const isNewReason = reason !== lastReason && request.partitions?.length !== 0;
+      if (isNewReason && systemClock.monotonicMs() < change.deadlineMs)
         note(change.command, `partition ${error.details.partitionId}: ${reason}`);
-      told = reason;
+      lastReason = reason;
     }
   } while (systemClock.monotonicMs() < change.deadlineMs);
-  throw late;
+  throw timeoutError;
 }
 
-function restMsOf({ deadlineMs }: Change): number {
+function remainingMsOf({ deadlineMs }: Change): number {
   return Math.max(1, Math.ceil(deadlineMs - systemClock.monotonicMs()));
 }
 
 /** Adds what to do when the node that was asked is gone. */
-function interrupted(error: unknown): unknown {
+function withRetryAdvice(error: unknown): unknown {
   const codes: readonly string[] = ['OUTCOME_UNKNOWN', 'TRANSPORT_FAILED', 'SERVER_CLOSING'];
   if (!isKommanderError(error) || !codes.includes(error.code)) return error;
   return new FreeKommanderError(
@@ -298,6 +298,6 @@ function interrupted(error: unknown): unknown {
   );
 }
 
-function planOf({ target }: Change, wanted: MembersRequest): Promise<StepsJson> {
-  return callRoute(target, '/v1/members', { body: { ...wanted, plan: true } });
+function planOf({ target }: Change, request: MembersRequest): Promise<StepsJson> {
+  return callRoute(target, '/v1/members', { body: { ...request, plan: true } });
 }

@@ -1,4 +1,5 @@
-// `kommander messages`: lists, retries and removes the messages that have failed in a service.
+// `kommander messages`: lists, retries and removes the failed messages (dead letters) of a service.
+// A message is a command that another command has sent.
 
 import type { Command } from 'commander';
 import type { FailedMessagesJson } from '../../http/operators/services/failed.ts';
@@ -15,14 +16,14 @@ export function addMessageCommands(program: Command): void {
     summary: 'manage failed messages (dead letters)',
     examples: { 'See what has failed': 'kommander messages list wallet' },
   });
-  const add = (name: string, summary: string, more = ''): Command =>
+  const addSubcommand = (name: string, summary: string, exampleArguments = ''): Command =>
     addCommand(group, {
       name,
       summary,
-      examples: { 'In the service wallet': `kommander messages ${name} wallet${more}` },
+      examples: { 'In the service wallet': `kommander messages ${name} wallet${exampleArguments}` },
     }).argument('<SERVICE>', 'the service in which they have failed');
 
-  add('list', 'print failed messages')
+  addSubcommand('list', 'print failed messages')
     .option('--limit <N>', 'how many, up to 1000', '100')
     .action(async (service: string, flags: { readonly limit: string }, command: Command) => {
       const body = { service, limit: countIn('--limit', flags.limit, 1) };
@@ -36,12 +37,12 @@ export function addMessageCommands(program: Command): void {
     ['retry', 'run a failed message again'],
     ['remove', 'delete a failed message'],
   ] as const) {
-    const own = add(name, summary, ' 3-1mpdw29-7').argument('<ID>');
-    own.action(async (service: string, id: string) => {
-      const json = await callRoute<{ found: boolean }>(targetOf(own), `/v1/messages/${name}`, {
+    const subcommand = addSubcommand(name, summary, ' 3-1mpdw29-7').argument('<ID>');
+    subcommand.action(async (service: string, id: string) => {
+      const json = await callRoute<{ found: boolean }>(targetOf(subcommand), `/v1/messages/${name}`, {
         body: { service, id },
       });
-      show(own, json, () => (json.found ? '' : 'there is no such failed message\n'));
+      show(subcommand, json, () => (json.found ? '' : 'there is no such failed message\n'));
       if (!json.found) process.exitCode = 1;
     });
   }

@@ -1,5 +1,5 @@
-// Replays the crash report of a stopped replica on a fresh core and shows the core's decision for
-// each input. At the end, it says whether the failure occurred again.
+// Replays the crash report of a stopped replica on a fresh Raft core and shows the core's decision
+// for each input. At the end, it says whether the failure occurred again.
 
 import { invalidArgument } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';

@@ -41,7 +41,7 @@ const reasons: Readonly<Record<RemainingEffect['reason'], string>> = {
 };
 
 /** What `--force` does, for the commands that have it. */
-const forced: Readonly<Record<string, string>> = {
+const forceHelp: Readonly<Record<string, string>> = {
   cancel: 'end it at once, without undos and without a worker',
   retry: 'retry it although that could forget or repeat an effect',
 };
@@ -57,11 +57,11 @@ export function addRunCommands(program: Command): void {
     const { openWorkflows } = await import('../../workflows/index.ts');
     return openWorkflows(await clientOf(targetOf(command)));
   };
-  const forRun = (name: string, summary: string, more = ''): Command =>
+  const addRunSubcommand = (name: string, summary: string, exampleArguments = ''): Command =>
     addCommand(runs, {
       name,
       summary,
-      examples: { 'For one order': `kommander runs ${name} checkout order-17${more}` },
+      examples: { 'For one order': `kommander runs ${name} checkout order-17${exampleArguments}` },
     })
       .argument('<WORKFLOW>')
       .argument('<ID>');
@@ -97,9 +97,9 @@ export function addRunCommands(program: Command): void {
     .action(async (workflow: string | undefined, flags: ListFlags, command: Command) => {
       const { status, before } = flags;
       // A node of release 0.4.0 refuses the option even if it is undefined.
-      const more = flags.unsettled && { unsettled: true };
+      const unsettledFilter = flags.unsettled && { unsettled: true };
       const limit = countIn('--limit', flags.limit, 1);
-      const found = await (await open(command)).list({ workflow, status, limit, before, ...more });
+      const found = await (await open(command)).list({ workflow, status, limit, before, ...unsettledFilter });
       const rows = found.map((run) => [
         run.workflow,
         run.id,
@@ -111,7 +111,7 @@ export function addRunCommands(program: Command): void {
       show(command, { runs: found }, () => tableText(heads, rows) || 'no runs\n');
     });
 
-  forRun('show', 'print a run with its steps').action(
+  addRunSubcommand('show', 'print a run with its steps').action(
     async (workflow: string, id: string, _: object, command: Command) => {
       const run = await (await open(command)).inspect(workflow, id);
       if (run === undefined) process.exitCode = 1;
@@ -121,7 +121,7 @@ export function addRunCommands(program: Command): void {
     },
   );
 
-  forRun('signal', 'send a signal to a run', ` shipped '{"parcel":"P4"}'`)
+  addRunSubcommand('signal', 'send a signal to a run', ` shipped '{"parcel":"P4"}'`)
     .argument('<NAME>')
     .argument('[DATA]', 'JSON, or else a string')
     .option(
@@ -139,12 +139,12 @@ export function addRunCommands(program: Command): void {
     ['retry', 'let a failed or stuck run go on', 'is neither failed nor stuck'],
     ['remove', 'delete a run that has ended', 'has not ended; cancel it first'],
   ] as const) {
-    const own = forRun(name, summary);
-    const force = forced[name];
-    if (force !== undefined) own.option('--force', force);
-    own.action(async (workflow: string, id: string, { force = false }: { force?: boolean }) => {
-      const changed = await (await open(own))[name](workflow, id, { force });
-      show(own, { changed }, () => (changed ? '' : `the run ${unchanged}\n`));
+    const subcommand = addRunSubcommand(name, summary);
+    const force = forceHelp[name];
+    if (force !== undefined) subcommand.option('--force', force);
+    subcommand.action(async (workflow: string, id: string, { force = false }: { force?: boolean }) => {
+      const changed = await (await open(subcommand))[name](workflow, id, { force });
+      show(subcommand, { changed }, () => (changed ? '' : `the run ${unchanged}\n`));
       if (!changed) process.exitCode = 1;
     });
   }
@@ -190,7 +190,7 @@ function runText(run: RunDetails): string {
   ]);
   const heads = ['step', 'kind', 'status', 'since', 'failures', 'note'];
   const error = run.error === undefined ? '' : `${harmless(run.error)}\n`;
-  // A node of release 0.4.0 does not tell what remains.
+  // A node of release 0.4.0 does not report the remaining effects.
   const remaining = (run as Partial<RunDetails>).remaining ?? [];
   const remains = remaining.map(({ name, reason, target }) => [
     name ?? '(any step that was running)',

@@ -60,24 +60,24 @@ export function addServeCommand(program: Command, entryFile: string): void {
     const sources = { flags: { machines: file, ...flags }, environment: process.env };
     const options = readServeOptions(sources);
     const isParent = options.nodes !== undefined && ownPosition(process.env) === undefined;
-    const several = isParent ? await import('../../server/serve/several-nodes.ts') : undefined;
-    const nodes = several?.plannedNodes(options, sources) ?? [];
+    const multiNode = isParent ? await import('../../server/serve/several-nodes.ts') : undefined;
+    const nodes = multiNode?.plannedNodes(options, sources) ?? [];
     if (flags.check) {
       const { checkSecurity } = await import('../../server/serve/security.ts');
       for (const warning of await checkSecurity(options)) note(command, `warning: ${warning}`);
-      for (const further of nodes.slice(1)) await checkSecurity(further.options);
+      for (const otherNode of nodes.slice(1)) await checkSecurity(otherNode.options);
       const { importMachines, warningsOf } = await import('../../server/serve/services.ts');
       for (const { advice } of warningsOf(options)) note(command, `warning: ${advice}`);
       if (options.machines !== undefined) await importMachines(options.machines);
       const backup = backupOf(options);
-      // As a start does, this makes no call of the store, which may be away.
+      // Like a normal start, this does not contact the backup store, which may be unavailable.
       if (backup !== undefined)
         await (await import('../../offline/index.ts')).backupSettings(backup, systemClock);
       const verdict = { node: options.nodeId, valid: true };
       show(command, verdict, ({ node }) => `the settings of node ${node} are valid\n`);
       return;
     }
-    if (several !== undefined) process.exit(await several.runNodes(options, nodes, entryFile));
+    if (multiNode !== undefined) process.exit(await multiNode.runNodes(options, nodes, entryFile));
     if (options.watch) {
       const { isWatched, runWatched } = await import('../../server/serve/watch-mode.ts');
       const say = (line: string): void => note(command, line);

@@ -27,7 +27,7 @@ import { endWithReader, note, print, show } from '../terminal/output.ts';
 import { withProgress } from '../terminal/progress.ts';
 import { linesText } from '../terminal/table.ts';
 
-/** What the command line says of an export. */
+/** The options of an export, from the command line. */
 export interface Export {
   readonly service: string;
   readonly partition: number | undefined;
@@ -50,23 +50,23 @@ const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 const [sqliteFull, sqliteConstraint] = [13, 19];
 
 /** @throws INVALID_OPTION, DISK_FULL, ABORTED, and as a read */
-export async function exportRows(command: Command, asked: Export): Promise<void> {
-  const { path, format } = asked;
+export async function exportRows(command: Command, options: Export): Promise<void> {
+  const { path, format } = options;
   const stop = new AbortController();
   const interrupt = (): void =>
     stop.abort(new KommanderError('the command was interrupted', { code: 'ABORTED' }));
   for (const signal of signals) process.once(signal, interrupt);
-  const into = (writer: ExportWriter): Promise<ExportTotals> =>
-    transfer(command, asked, { writer, stop });
+  const exportTo = (writer: ExportWriter): Promise<ExportTotals> =>
+    transfer(command, options, { writer, stop });
   try {
     const { rows, partitions } =
-      path === '-' ? await into(outputWriter(format ?? 'csv', stop)) : await toFile(asked, into);
+      path === '-' ? await exportTo(outputWriter(format ?? 'csv', stop)) : await toFile(options, exportTo);
     if (partitions.length > 1)
       note(command, `each of the ${partitions.length} partitions was read at a moment of its own`);
     const text = `Exported ${rows.toLocaleString('en')} ${rows === 1 ? 'row' : 'rows'} to ${path}.`;
     if (path !== '-') show(command, { file: path, rows, partitions }, () => linesText([text]));
   } catch (error) {
-    throw report(stop.signal.aborted ? stop.signal.reason : error, path);
+    throw withFileState(stop.signal.aborted ? stop.signal.reason : error, path);
   } finally {
     for (const signal of signals) process.off(signal, interrupt);
     // An answer that is not read to its end would keep this process alive.
@@ -80,11 +80,11 @@ async function transfer(
   { writer, stop }: { readonly writer: ExportWriter; readonly stop: AbortController },
 ): Promise<ExportTotals> {
   const outcome: ExportTotals = { rows: 0, partitions: [] };
-  const silent = (): void => {
+  const onSilence = (): void => {
     const message = `the node has sent nothing for ${exportSilence.msMax / 1_000} s`;
     stop.abort(new KommanderError(message, { code: 'TRANSPORT_FAILED' }));
   };
-  let timer = systemClock.setTimer(exportSilence.msMax, silent);
+  let timer = systemClock.setTimer(exportSilence.msMax, onSilence);
   try {
     return await withProgress(command, 'exporting', async (progress) => {
       const target = targetOf(command);
@@ -106,7 +106,7 @@ async function transfer(
         }
         await writer.write(lines);
         progress(`${outcome.rows.toLocaleString('en')} rows, now from ${section.table}`);
-        timer = systemClock.setTimer(exportSilence.msMax, silent);
+        timer = systemClock.setTimer(exportSilence.msMax, onSilence);
       }
       timer.cancel();
       writer.finish();
@@ -120,23 +120,23 @@ async function transfer(
 
 async function toFile(
   { path, format }: Export,
-  into: (writer: ExportWriter) => Promise<ExportTotals>,
+  exportTo: (writer: ExportWriter) => Promise<ExportTotals>,
 ): Promise<ExportTotals> {
-  const checkFree = (): void => {
+  const checkPathIsFree = (): void => {
     if (lstatSync(path, { throwIfNoEntry: false }) === undefined) return;
     throw usageError(`${path} exists; remove it, or give another name`, { option: 'export' });
   };
-  checkFree();
+  checkPathIsFree();
   const partial = `${path}.${process.pid}.partial`;
   const file = openSync(partial, 'wx', 0o600);
   try {
-    const outcome = await into(format ? fileWriter(format, file) : databaseWriter(partial))
+    const outcome = await exportTo(format ? fileWriter(format, file) : databaseWriter(partial))
       .then((done) => {
         fsyncSync(file);
         return done;
       })
       .finally(() => closeSync(file));
-    checkFree();
+    checkPathIsFree();
     renameSync(partial, path);
     return outcome;
   } finally {
@@ -169,8 +169,8 @@ function outputWriter(format: TableFormat, stop: AbortController): ExportWriter 
   };
 }
 
-/** Adds to an error what has become of the file. */
-function report(error: unknown, path: string): unknown {
+/** Adds the state of the output file to an error's message. */
+function withFileState(error: unknown, path: string): unknown {
   const state = path === '-' ? 'The output is not complete' : 'No file was written';
   if (isKommanderError(error)) {
     const { code, details } = error;

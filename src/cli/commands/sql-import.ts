@@ -15,7 +15,7 @@ import { note, show } from '../terminal/output.ts';
 import { withProgress } from '../terminal/progress.ts';
 import { linesText } from '../terminal/table.ts';
 
-/** What the command line says of an import. */
+/** The options of an import, from the command line. */
 export interface Import extends FileOptions {
   readonly service: string;
   readonly table: string;
@@ -33,47 +33,48 @@ interface Counts {
   writtenCount: number;
 }
 
-/** How often in a row an import begins again without having written a batch. */
+/** The most consecutive restarts of an import without a batch being written. */
 export const futileRoundsMax = 5;
 
 /**
- * These errors say that the ranges, the service's version or the marks of the import's progress
- * (import/survey.ts) have changed since they were read. The import then reads them again.
+ * These errors say that the partitions' hash ranges, the service's version or the import's progress
+ * watermarks (import/survey.ts) have changed since they were read. The import then reads them
+ * again.
  */
 const outdatedCodes = ['PARTITION_MOVED', 'PARTITION_BUSY', 'MACHINE_VERSION', 'COMMAND_REFUSED'];
 
 /** @throws INVALID_LINE, INVALID_OPTION, and as a write */
-export async function importRows(command: Command, asked: Import): Promise<void> {
+export async function importRows(command: Command, options: Import): Promise<void> {
   const counts: Counts = { rowCount: undefined, doneCount: 0, writtenCount: 0 };
-  const source = await openSource(asked.path, asked);
+  const source = await openSource(options.path, options);
   try {
-    for (let futileCount = 0; counts.doneCount !== counts.rowCount; ) {
+    for (let stalledCount = 0; counts.doneCount !== counts.rowCount; ) {
       const { doneCount } = counts;
-      await importRest(command, source, { asked, counts }).catch((error: unknown) => {
+      await importRest(command, source, { asked: options, counts }).catch((error: unknown) => {
         if (!isKommanderError(error)) throw error;
-        futileCount = counts.doneCount > doneCount ? 0 : futileCount + 1;
-        if (!outdatedCodes.includes(error.code) || futileCount === futileRoundsMax)
-          throw report(error, counts);
+        stalledCount = counts.doneCount > doneCount ? 0 : stalledCount + 1;
+        if (!outdatedCodes.includes(error.code) || stalledCount === futileRoundsMax)
+          throw withImportState(error, counts);
       });
     }
   } finally {
     await source[Symbol.asyncDispose]();
   }
-  const json = { table: asked.table, rows: counts.doneCount, written: counts.writtenCount };
-  show(command, json, () => linesText([outcomeText(asked, counts)]));
+  const json = { table: options.table, rows: counts.doneCount, written: counts.writtenCount };
+  show(command, json, () => linesText([outcomeText(options, counts)]));
 }
 
 async function importRest(
   command: Command,
   source: RowSource,
-  { asked, counts }: { readonly asked: Import; readonly counts: Counts },
+  { asked: options, counts }: { readonly asked: Import; readonly counts: Counts },
 ): Promise<void> {
-  const { service, table, idempotencyKey } = asked;
+  const { service, table, idempotencyKey } = options;
   const target = targetOf(command);
   const described = await callRoute<ImportsJson>(target, '/v1/sql/imports', {
     body: { service, table },
   });
-  const skipBy = asked.skipsExisting ? primaryKeyOf(described) : [];
+  const skipBy = options.skipsExisting ? primaryKeyOf(described) : [];
   const survey = await withProgress(command, 'checking', (progress) => {
     const onRow = (count: number): void => {
       if (count % 1_000 === 0) progress(rowsText(count));
@@ -125,8 +126,8 @@ function outcomeText({ table, skipsExisting }: Import, counts: Counts): string {
   return `Imported ${rowsText(doneCount)} into ${table}${exception}.`;
 }
 
-/** Adds to an error how much of the file is imported, and how to go on. */
-function report(error: KommanderError, { rowCount, doneCount }: Counts): KommanderError {
+/** Adds to an error how much of the file is imported, and how to resume. */
+function withImportState(error: KommanderError, { rowCount, doneCount }: Counts): KommanderError {
   const { code, details, mayHaveCommitted } = error;
   const first = code === 'INVALID_LINE' ? 'Correct or remove that line, and run' : 'Run';
   const state =

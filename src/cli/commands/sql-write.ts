@@ -41,14 +41,14 @@ export async function writeRows(
   if (rowCountOf(parts) !== expected)
     throw notConfirmed(`the statement would now ${verb} ${rowsIn(parts)}, not ${expected}`);
   const changed: PlanPart[] = [];
-  let rest = parts;
-  for (let planCount = 1; rest.length > 0; ) {
-    const [part, ...later] = rest as [PlanPart, ...PlanPart[]];
+  let remainingParts = parts;
+  for (let planCount = 1; remainingParts.length > 0; ) {
+    const [part, ...later] = remainingParts as [PlanPart, ...PlanPart[]];
     try {
       const body = { service: statement.service, ...part };
       await postOnce(target, '/v1/sql/apply', { body, timeoutMs: requestMsMax });
       changed.push(part);
-      rest = later;
+      remainingParts = later;
       // Somebody who interrupts the command must know how far it has come.
       if (parts.length > 1) note(command, `so far ${rowsIn(changed)}`);
     } catch (error) {
@@ -56,10 +56,10 @@ export async function writeRows(
       const isOutdated = error.code === 'COMMAND_REFUSED' || error.code === 'PARTITION_MOVED';
       const mayPlan = isOutdated && (isByRow || changed.length === 0) && planCount++ < plansMax;
       const next = mayPlan ? await plan().catch(() => undefined) : undefined;
-      const open = next?.parts.filter((each) => !changed.some((done) => overlap(each, done)));
-      if (open === undefined || rowCountOf(open) !== rowCountOf(rest))
-        throw report(error, changed, rest);
-      rest = open;
+      const replannedParts = next?.parts.filter((each) => !changed.some((done) => overlap(each, done)));
+      if (replannedParts === undefined || rowCountOf(replannedParts) !== rowCountOf(remainingParts))
+        throw partialWriteError(error, changed, remainingParts);
+      remainingParts = replannedParts;
     }
   }
   const json = { verb, table, rows: expected, partitions: changed.map((it) => it.partition) };
@@ -83,16 +83,16 @@ async function confirmedCount(command: Command, { verb, table, parts }: PlanJson
   throw notConfirmed(`${JSON.stringify(answer)} is not the number of rows`);
 }
 
-/** @param rest begins with the part that has failed */
-function report(
+/** @param remainingParts begins with the part that has failed */
+function partialWriteError(
   error: KommanderError,
   changed: readonly PlanPart[],
-  rest: readonly PlanPart[],
+  remainingParts: readonly PlanPart[],
 ): KommanderError {
   const { code, details, mayHaveCommitted } = error;
-  const unknown = mayHaveCommitted ? rest.slice(0, 1) : [];
-  const unchanged = rest.slice(unknown.length);
-  const cause = `partition ${rest[0]?.partition}: ${error.message}`;
+  const unknown = mayHaveCommitted ? remainingParts.slice(0, 1) : [];
+  const unchanged = remainingParts.slice(unknown.length);
+  const cause = `partition ${remainingParts[0]?.partition}: ${error.message}`;
   if (changed.length + unknown.length === 0)
     return new FreeKommanderError(`nothing was changed; ${cause}`, {
       code,
@@ -102,8 +102,8 @@ function report(
   const lines = [
     `the statement has not finished; ${cause}`,
     ...Object.entries({ changed, 'perhaps changed': unknown, 'not changed': unchanged })
-      .filter(([, own]) => own.length > 0)
-      .map(([title, own]) => `  ${title}: ${rowsIn(own)}`),
+      .filter(([, titledParts]) => titledParts.length > 0)
+      .map(([title, titledParts]) => `  ${title}: ${rowsIn(titledParts)}`),
     'A retry may change rows twice. Look at them, and use --partition for the rest',
   ];
   const options = { code, details, mayHaveCommitted: true } as ConstructorParameters<

@@ -89,14 +89,14 @@ export function addSqlCommand(program: Command): void {
     .option('--idempotency-key <TEXT>', 'a new key imports a file that was imported before')
     .option('--timeout <SECONDS>', 'stop the statement after this time, at most 600', '30')
     .action(async (service: string, sql: string | undefined, flags: SqlFlags, command: Command) => {
-      const asked = importIn(service, sql, flags);
-      if (asked !== undefined)
-        return await (await import('./sql-import.ts')).importRows(command, asked);
+      const importOptions = importIn(service, sql, flags);
+      if (importOptions !== undefined)
+        return await (await import('./sql-import.ts')).importRows(command, importOptions);
       const partition =
         flags.partition === undefined ? undefined : partitionIn(flags.partition, '--partition');
-      const wanted = exportIn({ service, sql, partition }, flags);
-      if (wanted !== undefined)
-        return await (await import('./sql-export.ts')).exportRows(command, wanted);
+      const exportOptions = exportIn({ service, sql, partition }, flags);
+      if (exportOptions !== undefined)
+        return await (await import('./sql-export.ts')).exportRows(command, exportOptions);
       const statement = { service, sql, partition, timeoutMs: timeoutMsIn(flags.timeout) };
       const confirmed =
         flags.confirm === undefined ? undefined : countIn('--confirm', flags.confirm, 0);

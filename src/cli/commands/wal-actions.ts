@@ -60,7 +60,9 @@ export async function runConvert(
   );
 }
 
-/** Without `entry`, it only lists. */
+/**
+ * Marks `entry` to be skipped. Without `entry`, lists the entries at which the node has stopped.
+ */
 export async function runSkip(
   command: Command,
   path: string,

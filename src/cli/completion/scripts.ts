@@ -138,7 +138,7 @@ complete -c kommander -f -a '(__kommander)'
 `;
 }
 
-/** Places with the same offer share a case. */
+/** Command-line positions with the same candidates share one branch of the shell's `case`. */
 function casesOf(
   program: Command,
   bodyOf: (offer: Offer) => string,

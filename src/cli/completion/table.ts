@@ -1,5 +1,6 @@
-// What can be typed where, read from the tree of commands. A place is a command (`kommander get`),
-// its options (`kommander get -`), or the value of one of them (`kommander get --ca`).
+// The table of shell completions, derived from the tree of commands. It maps each place in a
+// command line to an offer: the candidates there. A place is a command (`kommander get`), its
+// options (`kommander get -`), or the value of one of them (`kommander get --ca`).
 
 import type { Command, Option } from 'commander';
 import { choicesOf, pathOf, treeOf } from '../command.ts';

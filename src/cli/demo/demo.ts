@@ -39,8 +39,8 @@ const usualIds = ['a', 'b', 'c'] as const;
  */
 const electionTicks = 10;
 const healthyMsMax = 60_000;
-/** Milliseconds that a killed node stays away. */
-const awayMs = 1_000;
+/** Milliseconds that a killed node stays down. */
+const downtimeMs = 1_000;
 const tableMs = 500;
 const progressMs = 2_000;
 
@@ -91,13 +91,13 @@ export async function runDemo(
     nodeIds.flatMap((nodeId, at) => {
       const { wal, transport } = options;
       const flags = [
-        ...meetingFlags(options, ports, at),
+        ...bootstrapFlags(options, ports, at),
         ...['--discovery', discovery, '--transport', transport],
         ...(security.flags.get(nodeId) ?? []),
       ];
-      const own = ports[at];
-      if (own === undefined) return [];
-      const where = { nodeId, ports: own, entryFile, directory };
+      const nodePorts = ports[at];
+      if (nodePorts === undefined) return [];
+      const where = { nodeId, ports: nodePorts, entryFile, directory };
       return [{ ...where, wal, flags, onUnexpectedExit: nodeEnded }];
     }),
   );
@@ -136,8 +136,8 @@ export async function runDemo(
   }
 }
 
-/** How the node at position `at` comes to its cluster, as flags of `serve`. */
-function meetingFlags(options: DemoOptions, ports: readonly NodePorts[], at: number): string[] {
+/** How the node at position `at` forms or joins the cluster, as flags of `serve`. */
+function bootstrapFlags(options: DemoOptions, ports: readonly NodePorts[], at: number): string[] {
   const endpoints = ports.map(({ raft }) => `127.0.0.1:${raft}`);
   const isStatic = options.discovery === 'static';
   const partitions = ['--partitions', `${options.partitions}`];
@@ -166,8 +166,8 @@ async function runLoad(run: DemoContext, directory: string): Promise<number> {
   const load = startLoad({ client, clientCount, partitionCount, thinkMs, random });
   const loadMs = seconds === undefined ? Number.POSITIVE_INFINITY : seconds * 1_000;
   const watching = watch(run, load);
-  const troubles = [killLeaders(run), rotateSecrets(run), changeCluster(run, load)].map((trouble) =>
-    trouble.catch((error: unknown) => {
+  const disruptions = [killLeaders(run), rotateSecrets(run), changeCluster(run, load)].map((disruption) =>
+    disruption.catch((error: unknown) => {
       run.failure ??= messageOf(error);
       ending.abort();
     }),
@@ -175,7 +175,7 @@ async function runLoad(run: DemoContext, directory: string): Promise<number> {
   await waitUntil(() => false, { waitMs: loadMs, pollMs: 1_000, signal: ending.signal });
   ending.abort();
   const endedMs = performance.now() - load.startMs;
-  await Promise.all([load.stop(), watching, ...troubles]);
+  await Promise.all([load.stop(), watching, ...disruptions]);
 
   screen.say('Reading everything back …');
   const isHealthy = await cluster.becomesHealthy(healthyMsMax);
@@ -221,7 +221,7 @@ async function killLeaders(run: DemoContext): Promise<void> {
     const led = cluster.leaders.ledBy(victim.nodeId).join(', ');
     event(run, `killed ${victim.nodeId}, which led ${led}`);
     await cluster.kill(victim);
-    await pause(awayMs, signal);
+    await pause(downtimeMs, signal);
     await victim.start();
     event(run, `restarted ${victim.nodeId}`);
   }
@@ -285,7 +285,7 @@ function event(run: DemoContext, text: string): void {
  */
 function stopOnSignals(run: DemoContext): Disposable {
   const { cluster, ending, screen } = run;
-  const endUnseen = (): void => ending.abort();
+  const endSilently = (): void => ending.abort();
   const signals = onEndSignals(systemClock, {
     end() {
       screen.say('\nStopping. Press Ctrl-C again to stop at once.');
@@ -296,14 +296,14 @@ function stopOnSignals(run: DemoContext): Disposable {
   function killAll(): void {
     for (const node of cluster.nodes) node.killNow();
   }
-  process.on('SIGHUP', endUnseen);
-  process.stdout.on('error', endUnseen);
+  process.on('SIGHUP', endSilently);
+  process.stdout.on('error', endSilently);
   process.on('exit', killAll);
   return {
     [Symbol.dispose]() {
       signals[Symbol.dispose]();
-      process.off('SIGHUP', endUnseen);
-      process.stdout.off('error', endUnseen);
+      process.off('SIGHUP', endSilently);
+      process.stdout.off('error', endSilently);
       process.off('exit', killAll);
     },
   };

@@ -66,8 +66,8 @@ export async function join(
   node.phase = 'joining';
   await node.start();
   await until(signal, `${node.nodeId} has not got its replicas; see ${node.logFile}`, () => {
-    const own = cluster.viewOf(node)?.roster.find((each) => each.node === node.nodeId);
-    return own?.phase === 'member';
+    const member = cluster.viewOf(node)?.roster.find((each) => each.node === node.nodeId);
+    return member?.phase === 'member';
   });
   node.phase = 'member';
 }

@@ -1,8 +1,8 @@
-// What the writers know, and what must therefore be in the store. Every key has one writer, which
-// writes one value after the other, each with its own sequence number. A write is acknowledged (it
-// is in the log at an index), failed (certainly without effect) or indeterminate (it may have taken
-// effect, or may still). From this follows exactly what a linearizable read may return; anything
-// else is a lost write.
+// The demo's check for lost writes. A ledger is the history of the writes to one key. Every key has
+// one writer, which writes one value after the other, each with its own sequence number. A write is
+// acknowledged (it is in the log at an index), failed (certainly without effect) or indeterminate
+// (it may have taken effect, or may still). From this follows exactly what a linearizable read may
+// return; anything else is a lost write.
 
 import { assert } from '../../base/assert.ts';
 
@@ -58,8 +58,8 @@ export function leaveOpen(ledger: KeyLedger, sequence: number): void {
  * Judges what a linearizable read returned that began after the ledger's last entry.
  *
  * The log orders all writes. Nothing that is older in the log than the acknowledged write may be
- * found. What is found at its index is that write itself; what is found behind it can only be an
- * indeterminate write, of whatever sequence number, since such a write may take effect late.
+ * found. What is found at its index is that write itself; what is found at a later index can only
+ * be an indeterminate write, of whatever sequence number, since such a write may take effect late.
  *
  * @returns undefined when it is legal, otherwise what is wrong
  */

@@ -121,7 +121,7 @@ export function startLoad(options: {
   };
   const { counts } = load;
 
-  function contradiction(problem: string | undefined): void {
+  function recordViolation(problem: string | undefined): void {
     if (problem === undefined) return;
     counts.lost += 1;
     if (load.problems.length < problemsKeptMax) load.problems.push(problem);
@@ -146,7 +146,7 @@ export function startLoad(options: {
       // In another partition, only the key's own version must grow.
       const lastIndexBefore =
         partition === formerPartition ? formerIndex : (ledger.acknowledged?.index ?? 0);
-      contradiction(order.acknowledged({ partition, index, lastIndexBefore }));
+      recordViolation(order.acknowledged({ partition, index, lastIndexBefore }));
       acknowledgeWrite(ledger, { sequence, index });
       return true;
     }
@@ -187,9 +187,9 @@ export function startLoad(options: {
     return longestMs;
   }
 
-  async function run(own: readonly KeyLedger[]): Promise<void> {
+  async function run(writerLedgers: readonly KeyLedger[]): Promise<void> {
     while (isRunning) {
-      const ledger = must(own[random.below(own.length)], 'a writer has keys');
+      const ledger = must(writerLedgers[random.below(writerLedgers.length)], 'a writer has keys');
       if (!(await write(ledger))) {
         await pause(backoffMs / 2 + random.below(backoffMs));
         continue;
@@ -199,7 +199,7 @@ export function startLoad(options: {
       const read = await readLinearizably(client, ledger.key);
       if (read === 'failed') continue;
       counts.readBacks += 1;
-      contradiction(judge(ledger, read.found));
+      recordViolation(judge(ledger, read.found));
     }
   }
 

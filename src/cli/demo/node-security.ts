@@ -9,7 +9,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import type { DemoOptions } from './options.ts';
 
 /** Nodes check their secrets every second, and use a file that has stopped changing. */
-const takenMs = 3_000;
+const reloadMs = 3_000;
 
 export interface NodeSecurity {
   /** For `serve`, by node id. */
@@ -55,9 +55,9 @@ async function withCertificates(
 /** Each node has its own file, as on separate machines. */
 function withSecrets(directory: string, nodeIds: readonly string[]): NodeSecurity {
   const fileOf = (nodeId: string): string => join(directory, `${nodeId}.secret`);
-  let present = newSecret();
+  let currentSecret = newSecret();
 
-  function give(...secrets: readonly string[]): void {
+  function writeSecrets(...secrets: readonly string[]): void {
     for (const nodeId of nodeIds) {
       const draft = `${fileOf(nodeId)}.draft`;
       writeFileSync(draft, `${secrets.join('\n')}\n`, { mode: 0o600 });
@@ -65,7 +65,7 @@ function withSecrets(directory: string, nodeIds: readonly string[]): NodeSecurit
     }
   }
 
-  give(present);
+  writeSecrets(currentSecret);
   const flagsOf = (nodeId: string): readonly string[] => [
     '--security',
     'shared-secret',
@@ -75,17 +75,17 @@ function withSecrets(directory: string, nodeIds: readonly string[]): NodeSecurit
   return {
     flags: new Map(nodeIds.map((nodeId) => [nodeId, flagsOf(nodeId)])),
     async rotateSecret(say, signal) {
-      const [old, next] = [present, newSecret()];
+      const [old, next] = [currentSecret, newSecret()];
       const steps: readonly [string, readonly string[]][] = [
         ['every node accepts a new secret', [old, next]],
         ['every node signs with the new secret', [next, old]],
         ['no node accepts the old secret any more', [next]],
       ];
-      present = next;
+      currentSecret = next;
       for (const [text, secrets] of steps) {
         if (signal.aborted) return;
-        give(...secrets);
-        await pause(takenMs);
+        writeSecrets(...secrets);
+        await pause(reloadMs);
         say(text);
       }
     },

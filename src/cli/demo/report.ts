@@ -37,17 +37,17 @@ export interface Summary {
  */
 export function summaryOf(
   load: Load,
-  ended: { readonly loadMs: number; readonly leaderChanges: number; readonly lostAtEnd: number },
+  totals: { readonly loadMs: number; readonly leaderChanges: number; readonly lostAtEnd: number },
 ): Summary {
   const { writes, acknowledged, indeterminate, lost } = load.counts;
   return {
     writes,
     acknowledged,
     indeterminate,
-    lost: lost + ended.lostAtEnd,
-    leaderChanges: ended.leaderChanges,
-    unavailableMsMax: Math.round(load.availability.longestMs(load.startMs + ended.loadMs)),
-    writesPerSecond: Math.round(acknowledged / (ended.loadMs / 1_000)),
+    lost: lost + totals.lostAtEnd,
+    leaderChanges: totals.leaderChanges,
+    unavailableMsMax: Math.round(load.availability.longestMs(load.startMs + totals.loadMs)),
+    writesPerSecond: Math.round(acknowledged / (totals.loadMs / 1_000)),
     p50Ms: percentileMs(load.latency, 50),
     p99Ms: percentileMs(load.latency, 99),
   };
@@ -93,7 +93,7 @@ export interface LiveFigures {
   readonly load: Load;
   readonly title: string;
   readonly elapsedMs: number;
-  /** Acknowledged writes per second since the last look. */
+  /** Acknowledged writes per second since the last update. */
   readonly rate: number;
   readonly lastEvent: string;
 }
@@ -156,7 +156,7 @@ export function progressLine(figures: LiveFigures): string {
   ].join('  ');
 }
 
-/** What the rate means, so that nobody takes it for that of a benchmark. */
+/** What the rate means, so that nobody mistakes it for a benchmark result. */
 export function explanation({ clients, wal }: Pick<DemoOptions, 'clients' | 'wal'>): string {
   const stored = wal === 'memory' ? 'holds it in memory' : 'has synced it to the disk';
   return [

@@ -25,7 +25,7 @@ const pollMs = 200;
 /** The interruptions by kind of change, in milliseconds. `idle` has no change, for comparison. */
 export type Pauses = Readonly<Record<'split' | 'merge' | 'transfer' | 'idle', number[]>>;
 
-interface Splitting {
+interface SplitContext {
   readonly cluster: Cluster;
   readonly load: Load;
   /** The number of partitions at the end; at least 2. */
@@ -39,7 +39,7 @@ interface Splitting {
 type Owner = PartitionsJson['partitions'][number] & Hashes;
 
 /** @throws Error a change was refused, or the cluster did not become balanced */
-export async function splitAndSpread(run: Splitting): Promise<void> {
+export async function splitAndSpread(run: SplitContext): Promise<void> {
   const { cluster, partitionCount, say, signal } = run;
   const repeats = Math.min(repeatsMax, Math.floor(partitionCount / 2));
   try {
@@ -65,7 +65,7 @@ export async function splitAndSpread(run: Splitting): Promise<void> {
 }
 
 /** Halves the widest range until there are `count`. */
-async function splitUpTo(run: Splitting, count: number): Promise<void> {
+async function splitUpTo(run: SplitContext, count: number): Promise<void> {
   const widthOf = ({ fromHash, endHash }: Hashes): number => endHash - fromHash;
   for (let all = await owners(run); all.length < count; all = await owners(run)) {
     const widest = all.reduce((best, each) => (widthOf(each) > widthOf(best) ? each : best));
@@ -81,13 +81,13 @@ async function splitUpTo(run: Splitting, count: number): Promise<void> {
   }
 }
 
-async function merge(run: Splitting, position: number): Promise<void> {
+async function merge(run: SplitContext, position: number): Promise<void> {
   const [target, source] = [await ownerAt(run, position), await ownerAt(run, position + 1)];
   const body = { source: source.partition };
   await measure(run, 'merge', [target, source], () => post(run, `${target.partition}/merge`, body));
 }
 
-async function moveLeader(run: Splitting, position: number): Promise<void> {
+async function moveLeader(run: SplitContext, position: number): Promise<void> {
   const owner = await ownerAt(run, position);
   const to = owner.voters?.find((voter) => voter !== owner.leader);
   if (to !== undefined)
@@ -95,7 +95,7 @@ async function moveLeader(run: Splitting, position: number): Promise<void> {
 }
 
 async function measure(
-  { load, pauses }: Splitting,
+  { load, pauses }: SplitContext,
   kind: keyof Pauses,
   ranges: readonly Hashes[],
   change: () => Promise<unknown>,
@@ -112,7 +112,7 @@ function keyIn({ fromHash, endHash }: Hashes): string {
   }
 }
 
-async function awaitBalance(run: Splitting): Promise<void> {
+async function awaitBalance(run: SplitContext): Promise<void> {
   const beganMs = performance.now();
   for (;;) {
     await pause(pollMs, undefined, { signal: run.signal });
@@ -128,7 +128,7 @@ async function awaitBalance(run: Splitting): Promise<void> {
 }
 
 async function withRetries<Result>(
-  { signal, say }: Splitting,
+  { signal, say }: SplitContext,
   attempt: () => Promise<Result>,
 ): Promise<Result> {
   for (let count = 1; ; count++) {
@@ -136,8 +136,8 @@ async function withRetries<Result>(
       return await attempt();
     } catch (error) {
       if (!isKommanderError(error) || count === attemptsMax) throw error;
-      const isHarmless = error.code.startsWith('TRANSFER_') || !error.mayHaveCommitted;
-      if (!isHarmless) throw error;
+      const isRetryable = error.code.startsWith('TRANSFER_') || !error.mayHaveCommitted;
+      if (!isRetryable) throw error;
       if (count === 1) say(`trying again: ${error.message}`);
       await pause(pollMs, undefined, { signal });
     }
@@ -145,21 +145,21 @@ async function withRetries<Result>(
 }
 
 /** In the order of their hashes. */
-async function owners(run: Splitting): Promise<Owner[]> {
+async function owners(run: SplitContext): Promise<Owner[]> {
   const { partitions } = await fetchPartitions(targetOf(run));
   return partitions
     .flatMap((each) => (each.range ? { ...each, ...each.range } : []))
     .sort((one, other) => one.fromHash - other.fromHash);
 }
 
-async function ownerAt(run: Splitting, position: number): Promise<Owner> {
+async function ownerAt(run: SplitContext, position: number): Promise<Owner> {
   return must((await owners(run))[position], 'only the demo merges its partitions');
 }
 
-function post(run: Splitting, path: string, body: object): Promise<unknown> {
+function post(run: SplitContext, path: string, body: object): Promise<unknown> {
   return callRoute(targetOf(run), `/v1/partitions/${path}`, { body, signal: run.signal });
 }
 
-function targetOf({ cluster }: Splitting): Target {
+function targetOf({ cluster }: SplitContext): Target {
   return targetAt(must(cluster.nodes[0], 'there are nodes').url);
 }

@@ -1,5 +1,6 @@
-// Judges whether the cluster that peers describe would take a node with these options and this
-// directory.
+// Part of `kommander doctor`: checks whether the cluster that the peers describe would accept a
+// node with these options and this directory. In a peer's answer, `roster` is the current
+// membership, and `genesis` is the bootstrap record (the first members and partition map).
 
 import { listed, twoVotersAdvice, twoVotersText } from '../../base/wording.ts';
 import type { Heard, MemberAnswer, NewcomerAnswer } from '../../offline/index.ts';
@@ -28,10 +29,10 @@ export function judgeCluster(
   }
   const answer = newest ?? answers[0];
   if (answer === undefined) return unchecked('cluster', 'no other node described it');
-  const theirs = answer.kind === 'member' ? formedWith(answer) : formingWith(answer);
-  for (const [flag, own] of Object.entries(givenIn(options, isNew))) {
-    if (own === undefined || (theirs[flag] ?? own) === own) continue;
-    const found = `${flag} is ${own} here, but ${answer.nodeId} began with ${theirs[flag]}`;
+  const peerOptions = answer.kind === 'member' ? optionsOfFormedCluster(answer) : optionsOfFormingCluster(answer);
+  for (const [flag, localValue] of Object.entries(localOptionsOf(options, isNew))) {
+    if (localValue === undefined || (peerOptions[flag] ?? localValue) === localValue) continue;
+    const found = `${flag} is ${localValue} here, but ${answer.nodeId} began with ${peerOptions[flag]}`;
     return failed(
       'cluster',
       found,
@@ -44,7 +45,7 @@ export function judgeCluster(
 }
 
 /**
- * Warns of two voters, for a node that does not run. The roster of a peer is more recent than the
+ * Warns of two voters, for a node that does not run. A peer's member list is more recent than the
  * options, which only describe a new cluster.
  */
 export function judgeSize(
@@ -64,9 +65,9 @@ export function judgeSize(
 }
 
 /** The options that have to agree, by flag; undefined where any value will do. */
-type Agreed = Readonly<Record<string, string | number | undefined>>;
+type ClusterWideOptions = Readonly<Record<string, string | number | undefined>>;
 
-function givenIn(options: ServeOptions, isNew: boolean): Agreed {
+function localOptionsOf(options: ServeOptions, isNew: boolean): ClusterWideOptions {
   const { members, keyRouting, bootstrapExpect } = options;
   return {
     // Later the list may differ: nodes move, join and leave.
@@ -77,7 +78,7 @@ function givenIn(options: ServeOptions, isNew: boolean): Agreed {
   };
 }
 
-function formedWith({ genesis: { record } }: MemberAnswer): Agreed {
+function optionsOfFormedCluster({ genesis: { record } }: MemberAnswer): ClusterWideOptions {
   const list = record.members.map(({ nodeId, endpoint }) =>
     endpoint === undefined ? nodeId : `${nodeId}=${endpoint}`,
   );
@@ -89,7 +90,7 @@ function formedWith({ genesis: { record } }: MemberAnswer): Agreed {
   };
 }
 
-function formingWith({ expectedCount, partitionCount, keyRouting }: NewcomerAnswer): Agreed {
+function optionsOfFormingCluster({ expectedCount, partitionCount, keyRouting }: NewcomerAnswer): ClusterWideOptions {
   if (expectedCount === 0) return {};
   return {
     '--bootstrap-expect': expectedCount,

@@ -18,7 +18,7 @@ const syncCountMax = 50;
 /** No further sync begins after this time. */
 const syncingMsMax = 2_000;
 
-/** By the numbers of Linux. */
+/** Keyed by the file system's magic number in Linux (`statfs`). */
 const unfitFileSystems: ReadonlyMap<number, string> = new Map([
   [0x01021994, 'tmpfs, which is lost when the host stops'],
   [0x858458f6, 'ramfs, which is lost when the host stops'],
@@ -54,7 +54,7 @@ export async function checkDirectory({
         : `${path} holds a log store of engine ${engine}`;
     const checks = [
       ok('directory', found),
-      ...(state === 'open' ? [] : await doubtsAbout(present, state)),
+      ...(state === 'open' ? [] : await skippedChecks(present, state)),
       ...checkDisk(facts),
       state === 'open'
         ? unchecked('sync', 'nothing is written beside an open log store')
@@ -74,29 +74,29 @@ function withoutDisk(state: DirectoryState, check: Check): Directory {
   return { state, checks: [check, unchecked('disk', reason), unchecked('sync', reason)] };
 }
 
-async function doubtsAbout(path: string, state: DirectoryState): Promise<Check[]> {
-  const doubts: Check[] = [];
+async function skippedChecks(path: string, state: DirectoryState): Promise<Check[]> {
+  const skipped: Check[] = [];
   const { uid } = await stat(path);
   if (process.getuid?.() === 0 && uid !== 0) {
     const found = `the permissions of its owner (user ${uid}), since root may do anything`;
-    doubts.push(unchecked('directory', found, 'Run this as the user of the node.'));
+    skipped.push(unchecked('directory', found, 'Run this as the user of the node.'));
   }
   if (state === 'closed') {
     const step = `Run \`kommander wal inspect ${shellWord(path)}\`.`;
-    doubts.push(unchecked('directory', 'whose records it holds, and whether they are whole', step));
+    skipped.push(unchecked('directory', 'whose records it holds, and whether they are whole', step));
   }
-  return doubts;
+  return skipped;
 }
 
 function checkDisk({ space, reserveBytes, fileSystemType }: DirectoryFacts): Check[] {
-  const room =
+  const spaceCheck =
     space === undefined
       ? unchecked('disk', 'its file system tells no free space')
       : judgeSpace(space, space.freeBytes <= reserveBytes);
   const unfit = unfitFileSystems.get(fileSystemType);
-  if (unfit === undefined) return [room];
+  if (unfit === undefined) return [spaceCheck];
   return [
-    room,
+    spaceCheck,
     warning('directory', `it is on ${unfit}`, 'Put it on a local disk or a block volume.'),
   ];
 }

@@ -1,6 +1,6 @@
-// Checks a node on its machine, from the options of `serve`. If it turns out to be running, what
-// only the node can measure is taken from its report; files and credentials are still checked as
-// its next start would find them.
+// `kommander doctor` on the node's host: checks a node from the options of `serve`. If it turns out
+// to be running, what only the node can measure is taken from its report; files and credentials are
+// still checked as its next start would find them.
 
 import { formatEndpoint, isWildcardEndpoint, parseEndpoint } from '../../base/endpoint.ts';
 import { isKommanderError } from '../../base/errors.ts';
@@ -40,7 +40,7 @@ export async function examineLocally(options: ServeOptions): Promise<Examination
   const isRunning =
     ports.some(({ verdict }) => verdict === 'failed') &&
     (options.wal === 'memory'
-      ? mayAsk && (await answersItself(options))
+      ? mayAsk && (await isNodeListening(options))
       : directory.state === 'open');
   const peers = givenPeers(options);
   const replies = mayAsk ? withoutFormer(await askAt(options, peers)) : [];
@@ -57,11 +57,11 @@ export async function examineLocally(options: ServeOptions): Promise<Examination
     ),
     ...judgeReplies(options, replies),
     ...(mayAsk
-      ? unasked(options, replies)
+      ? uncheckedPeers(options, replies)
       : [unchecked('peers', 'the settings have to be right first')]),
     judgeCluster(options, answers, directory.state === 'new' && !isRunning),
   ];
-  if (isRunning) return { nodeId, isRunning, checks: merged(checks, await askItself(options)) };
+  if (isRunning) return { nodeId, isRunning, checks: mergeChecks(checks, await fetchNodeReport(options)) };
   checks.push(
     ...judgeSize(options, answers, directory.state === 'new'),
     ...(await checkMemory(options, directory.state)),
@@ -83,8 +83,8 @@ export async function examineLocally(options: ServeOptions): Promise<Examination
 
 async function checkSettings(options: ServeOptions): Promise<Check> {
   try {
-    const doubts = await checkSecurity(options);
-    if (doubts.length > 0) return warning('settings', doubts.join('; '));
+    const warnings = await checkSecurity(options);
+    if (warnings.length > 0) return warning('settings', warnings.join('; '));
     return ok('settings', `valid; security between nodes: ${options.security ?? 'none'}`);
   } catch (error) {
     return failed('settings', problemOf(error));
@@ -95,14 +95,14 @@ function askAt(options: ServeOptions, addresses: readonly Address[]): Promise<Re
   return lookUpNodes({ nodeId: options.nodeId, security: nodeSecurityOf(options) }, addresses);
 }
 
-async function answersItself(options: ServeOptions): Promise<boolean> {
-  const replies = await askAt(options, [{ endpoint: reachable(options.listen) }]);
+async function isNodeListening(options: ServeOptions): Promise<boolean> {
+  const replies = await askAt(options, [{ endpoint: connectableEndpoint(options.listen) }]);
   return replies.some(
     ({ answer }) => !isKommanderError(answer) && answer.nodeId === options.nodeId,
   );
 }
 
-function unasked({ nodeId, discovery }: ServeOptions, replies: readonly Reply[]): Check[] {
+function uncheckedPeers({ nodeId, discovery }: ServeOptions, replies: readonly Reply[]): Check[] {
   if (!discovery.startsWith('static'))
     return [unchecked('peers', 'the discovery and the nodes that it finds are not contacted')];
   if (replies.length === 0) return [unchecked('peers', 'the options name no other node')];
@@ -119,15 +119,15 @@ function unasked({ nodeId, discovery }: ServeOptions, replies: readonly Reply[])
     : [unchecked('peers', `${listed(others)}: no current address in the options`)];
 }
 
-async function askItself(options: ServeOptions): Promise<readonly Check[]> {
+async function fetchNodeReport(options: ServeOptions): Promise<readonly Check[]> {
   const step = 'Ask it with `kommander doctor --url URL`.';
-  const lacking = (['memory', 'files', 'ports', 'versions'] as const).map((name) =>
+  const uncheckedItems = (['memory', 'files', 'ports', 'versions'] as const).map((name) =>
     unchecked(name, 'needs the report of the node'),
   );
   if (options.http.endsWith(':0'))
-    return [unchecked('node', 'it runs, with its HTTP API at an unknown port', step), ...lacking];
+    return [unchecked('node', 'it runs, with its HTTP API at an unknown port', step), ...uncheckedItems];
   try {
-    const { nodeId, checks } = await examineRunning(ownTarget(options));
+    const { nodeId, checks } = await examineRunning(localTarget(options));
     if (nodeId === options.nodeId) return checks;
     return [
       failed(
@@ -139,13 +139,13 @@ async function askItself(options: ServeOptions): Promise<readonly Check[]> {
   } catch (error) {
     const found = `it runs, but gave no report: ${problemOf(error)}`;
     if (isKommanderError(error, 'OUTCOME_UNKNOWN'))
-      return [failed('node', found, 'See its log, and whether its process is paused.'), ...lacking];
+      return [failed('node', found, 'See its log, and whether its process is paused.'), ...uncheckedItems];
     const isEarlier = isKommanderError(error, 'ROUTE_NOT_FOUND');
-    return [unchecked('node', found, isEarlier ? undefined : step), ...lacking];
+    return [unchecked('node', found, isEarlier ? undefined : step), ...uncheckedItems];
   }
 }
 
-function ownTarget(options: ServeOptions): Target {
+function localTarget(options: ServeOptions): Target {
   const {
     httpSecurity,
     httpTokenFile: tokenFile,
@@ -161,11 +161,11 @@ function ownTarget(options: ServeOptions): Target {
     { ...tls, ...(tokenFile && { tokenFile }) },
     { [tokenVariable]: options.httpToken },
   );
-  return targetAt(`${httpSecurity ? 'https' : 'http'}://${reachable(options.http)}`, credentials);
+  return targetAt(`${httpSecurity ? 'https' : 'http'}://${connectableEndpoint(options.http)}`, credentials);
 }
 
 /** Where this host reaches what listens at `endpoint`. */
-function reachable(endpoint: string): string {
+function connectableEndpoint(endpoint: string): string {
   if (!isWildcardEndpoint(endpoint)) return endpoint;
   const { host, port } = parseEndpoint(endpoint, { option: 'listen' });
   return formatEndpoint({ host: host.includes(':') ? '::1' : '127.0.0.1', port });
@@ -175,13 +175,13 @@ function reachable(endpoint: string): string {
  * The node's own report replaces a local check of the same name, except for failures that would
  * prevent its next start.
  */
-function merged(local: readonly Check[], reported: readonly Check[]): Check[] {
+function mergeChecks(local: readonly Check[], reported: readonly Check[]): Check[] {
   const isRefused = local.some(({ name, verdict }) => name === 'peers' && verdict === 'failed');
-  const told = reported.filter(({ name, verdict }) =>
+  const acceptedReports = reported.filter(({ name, verdict }) =>
     name === 'peers' ? !isRefused : name !== 'certificate' || verdict === 'failed',
   );
-  const names = new Set(told.map(({ name }) => name));
+  const names = new Set(acceptedReports.map(({ name }) => name));
   const isKept = ({ name, verdict }: Check): boolean =>
     !names.has(name) || (verdict === 'failed' && name === 'cluster');
-  return [...told, ...local.filter(isKept)];
+  return [...acceptedReports, ...local.filter(isKept)];
 }

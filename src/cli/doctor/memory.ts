@@ -21,7 +21,7 @@ const leastNeed = { baseBytes: 96 * mib, perStoredByte: 1.1 } as const;
  */
 const likelyNeed = { baseBytes: 240 * mib, perStoredByte: 2.2 } as const;
 
-/** What a node would have that is started like this process. */
+/** The memory limits of a node that is started in the same way as this process. */
 export interface MemoryLimits {
   /** The limit of V8's heap, young and old generation together. */
   readonly heapBytes: number;

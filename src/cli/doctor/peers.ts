@@ -1,5 +1,5 @@
-// Judges what other nodes replied: whether they are reached and accept the credentials, their
-// clocks and their releases.
+// Part of `kommander doctor`: evaluates the replies of other nodes. It checks that they are
+// reachable and accept the credentials, and compares their clocks and releases.
 
 import { notesOf } from '../../base/error-notes.ts';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
@@ -84,7 +84,7 @@ function judgeError(
   const { code, message } = error;
   if (code === 'PROTOCOL_VERSION') return warning('peers', message);
   if (code === 'NOT_AUTHENTICATED' || code === 'WRONG_CERTIFICATE') {
-    const more =
+    const filesHint =
       security === 'shared-secret' ? ' and the secrets (`sha256sum FILE`)' : ' and its files';
     if (hasMajority)
       return warning(
@@ -92,7 +92,7 @@ function judgeError(
         message,
         'Others accept this node: run `kommander doctor` on that one.',
       );
-    return failed('peers', message, `Compare --security${more} on both nodes.`);
+    return failed('peers', message, `Compare --security${filesHint} on both nodes.`);
   }
   const { ofWrongPort } = notesOf(error);
   if (ofWrongPort !== undefined)
@@ -108,11 +108,11 @@ function judgeError(
  * The addresses of other nodes in the options. Addresses that only a discovery or a peer would tell
  * are never contacted.
  */
-export function givenPeers({ nodeId: own, advertise, members, join }: ServeOptions): Address[] {
+export function givenPeers({ nodeId: localId, advertise, members, join }: ServeOptions): Address[] {
   if (typeof join === 'object')
     return join.flatMap((endpoint) => (endpoint === advertise ? [] : { endpoint }));
   if (members === undefined || isIdList(members)) return [];
   return Object.entries(members).flatMap(([nodeId, endpoint]) =>
-    nodeId === own ? [] : { nodeId, endpoint },
+    nodeId === localId ? [] : { nodeId, endpoint },
   );
 }

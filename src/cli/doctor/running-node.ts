@@ -35,14 +35,14 @@ export async function examineRunning(target: Target): Promise<Examination> {
     '/v1/cluster',
   );
   const url = askedUrl(target);
-  const own = findings.filter((each) => each.nodeId === nodeId && !measuredCauses.test(each.cause));
+  const nodeFindings = findings.filter((each) => each.nodeId === nodeId && !measuredCauses.test(each.cause));
   const checks = [
-    ...own.map((finding) => judgeFinding(finding, 'node')),
+    ...nodeFindings.map((finding) => judgeFinding(finding, 'node')),
     judgeFiles(await filesMaxOf(targetAt(url, target.credentials)), 'the node'),
   ];
   const report = nodes.find((node) => node.nodeId === nodeId)?.report;
   if (!report) return { nodeId, isRunning: true, checks };
-  if (own.length === 0)
+  if (nodeFindings.length === 0)
     checks.push(ok('node', `${nodeId} has been running for ${durationText(report.uptimeMs)}`));
   checks.push(
     ...judgeReport(report, findings),
@@ -58,10 +58,10 @@ export async function examineRunning(target: Target): Promise<Examination> {
 /** Like `examineRunning`, with a line for each check that cannot be made from elsewhere. */
 export async function examineRemotely(target: Target): Promise<Examination> {
   const examination = await examineRunning(target);
-  const lacking = checkNames
+  const uncheckedItems = checkNames
     .filter((name) => !examination.checks.some((check) => check.name === name))
     .map((name) => unchecked(name, 'needs the options of the node, on its host'));
-  return { ...examination, checks: [...examination.checks, ...lacking] };
+  return { ...examination, checks: [...examination.checks, ...uncheckedItems] };
 }
 
 function judgeFinding(
@@ -75,7 +75,7 @@ function judgeFinding(
   );
 }
 
-/** Infinite if the node does not tell. */
+/** Infinite if the node does not report its limit. */
 async function filesMaxOf(target: Target): Promise<number> {
   try {
     const metrics = await textOf(target, '/metrics');

@@ -1,5 +1,5 @@
-// Judges measured values, whether this process took them or a running node. The thresholds are
-// those of `explain`.
+// Turns measurements into the verdicts of `kommander doctor`. They come from this process or from a
+// running node. The thresholds are those of `explain`.
 
 import { isNearlyFull, thresholds } from '../../base/thresholds.ts';
 import { durationText, listed, sizeText, timeText } from '../../base/wording.ts';
@@ -65,10 +65,10 @@ export interface PeerClock {
 export function judgeClocks(clocks: readonly PeerClock[]): Check {
   if (clocks.length === 0)
     return unchecked('clock', 'no other node told its time', 'See `timedatectl status`.');
-  const off = clocks.filter(
+  const skewedClocks = clocks.filter(
     ({ aheadMs, errorMs }) => Math.abs(aheadMs) > thresholds.clockOffMs + errorMs,
   );
-  if (off.length === 0) {
+  if (skewedClocks.length === 0) {
     const boundMs = Math.max(
       1,
       ...clocks.map(({ aheadMs, errorMs }) => Math.abs(aheadMs) + errorMs),
@@ -78,12 +78,12 @@ export function judgeClocks(clocks: readonly PeerClock[]): Check {
       `within ${durationText(boundMs)} of ${listed(clocks.map(({ peer }) => peer))}`,
     );
   }
-  const found = off.map(
+  const found = skewedClocks.map(
     ({ peer, aheadMs }) =>
       `${durationText(Math.abs(aheadMs))} ${aheadMs > 0 ? 'behind' : 'ahead of'} ${peer}`,
   );
-  const own = clocks.length === 1 ? 'both nodes' : 'this node';
-  const suspects = off.length === clocks.length ? own : listed(off.map(({ peer }) => peer));
+  const localSuspects = clocks.length === 1 ? 'both nodes' : 'this node';
+  const suspects = skewedClocks.length === clocks.length ? localSuspects : listed(skewedClocks.map(({ peer }) => peer));
   return warning(
     'clock',
     listed(found),

@@ -20,44 +20,45 @@ const isRawText = (cell: ExportCell): cell is { text: string } =>
 
 /** @param path an empty file */
 export function databaseWriter(path: string): ExportWriter {
-  // The rows of a virtual table are written to the tables behind it, which that mode forbids.
+  // The rows of a virtual table are written to its shadow tables, which SQLite's defensive mode
+  // forbids.
   const options = { enableForeignKeyConstraints: false, defensive: false };
   const database = new (loadSqlite().DatabaseSync)(path, options);
-  const begun = new Set<string>();
+  const startedTables = new Set<string>();
   let head: ExportHead | undefined;
   let section: (ExportSection & { insert: StatementSync }) | undefined;
 
   /** OR ABORT overrides a constraint whose ON CONFLICT clause would drop a row. */
-  function prepared({ table, columns }: ExportSection, marks: readonly string[]): StatementSync {
+  function prepareInsert({ table, columns }: ExportSection, placeholders: readonly string[]): StatementSync {
     const statement = database.prepare(
-      `INSERT OR ABORT INTO ${quoted(table)} (${columns.map(quoted).join()}) VALUES (${marks.join()})`,
+      `INSERT OR ABORT INTO ${quoted(table)} (${columns.map(quoted).join()}) VALUES (${placeholders.join()})`,
     );
     statement.setReadBigInts(true);
     return statement;
   }
 
-  function begin(given: ExportHead): void {
-    head = given;
+  function begin(firstLine: ExportHead): void {
+    head = firstLine;
     // A constraint on the date may no longer hold for an old row.
     database.exec(
       'PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF; PRAGMA ignore_check_constraints = ON',
     );
-    for (const definition of given.definitions.filter(isTable)) database.prepare(definition).run();
+    for (const definition of firstLine.definitions.filter(isTable)) database.prepare(definition).run();
     database.exec('BEGIN');
   }
 
-  function beginSection(given: ExportSection): void {
-    // A virtual table begins with some rows in the tables behind it.
-    if (!begun.has(given.table) && given.table !== 'sqlite_sequence')
-      database.exec(`DELETE FROM ${quoted(given.table)}`);
-    begun.add(given.table);
-    const exists = database.prepare('SELECT 1 FROM sqlite_schema WHERE name = ?').get(given.table);
+  function beginSection(header: ExportSection): void {
+    // A virtual table begins with some rows in its shadow tables.
+    if (!startedTables.has(header.table) && header.table !== 'sqlite_sequence')
+      database.exec(`DELETE FROM ${quoted(header.table)}`);
+    startedTables.add(header.table);
+    const exists = database.prepare('SELECT 1 FROM sqlite_schema WHERE name = ?').get(header.table);
     // SQLite keeps its sequences after the last table with AUTOINCREMENT is dropped.
     section = exists && {
-      ...given,
-      insert: prepared(
-        given,
-        given.columns.map(() => '?'),
+      ...header,
+      insert: prepareInsert(
+        header,
+        header.columns.map(() => '?'),
       ),
     };
   }
@@ -65,7 +66,7 @@ export function databaseWriter(path: string): ExportWriter {
   function add(cells: readonly ExportCell[]): void {
     if (section === undefined) return;
     const insert = cells.some(isRawText)
-      ? prepared(
+      ? prepareInsert(
           section,
           cells.map((cell) => (isRawText(cell) ? 'CAST(? AS TEXT)' : '?')),
         )

@@ -9,6 +9,7 @@ import type {
   ExportSection,
 } from '../../http/operators/services/exports.ts';
 
+/** The first line (it has `shape`), the start of a table (it has `table`), or a row. */
 export type ExportLine = ExportHead | ExportSection | readonly ExportCell[];
 
 /** Takes the lines of an export, and makes a file of them. */
@@ -25,17 +26,17 @@ export async function* exportLines(
   body: AsyncIterable<Uint8Array>,
   url: string,
 ): AsyncGenerator<ExportLine[]> {
-  let pieces: Uint8Array[] = [];
+  let chunks: Uint8Array[] = [];
   let isComplete = false;
   let cause: unknown;
   try {
-    for await (const piece of body) {
-      const end = piece.lastIndexOf(10) + 1;
-      pieces.push(end === 0 ? piece : piece.subarray(0, end - 1));
+    for await (const chunk of body) {
+      const end = chunk.lastIndexOf(10) + 1;
+      chunks.push(end === 0 ? chunk : chunk.subarray(0, end - 1));
       if (end === 0) continue;
-      const [text = '', failure] = Buffer.concat(pieces).toString().split('\0');
+      const [text = '', failure] = Buffer.concat(chunks).toString().split('\0');
       if (failure !== undefined) throw errorIn(url, 500, failure);
-      pieces = [piece.subarray(end)];
+      chunks = [chunk.subarray(end)];
       const lines = text.split('\n').map((line) => JSON.parse(line) as ExportLine);
       isComplete = 'isComplete' in (lines.at(-1) ?? {});
       yield isComplete ? lines.slice(0, -1) : lines;

@@ -1,5 +1,6 @@
-// All rows of a batch have the same columns. So where only some rows of a file have a column, the
-// others get its default here, and a batch need not end at each of them.
+// Fills in column defaults during an import. All rows of a batch must have the same columns. So
+// where only some rows of a file have a column, the others get its default here, and a batch need
+// not end at each of them.
 
 import type { DatabaseSync } from 'node:sqlite';
 import type { TableShape } from '../../http/operators/services/imports.ts';
@@ -13,15 +14,15 @@ export interface Defaults extends Disposable {
   filled(row: SourceRow): SourceRow;
 }
 
-/** @param given the columns that at least one row of the file has */
-export function openDefaults(table: TableShape, given: ReadonlySet<string>): Defaults {
-  const wanted = table.columns.filter(({ name }) => given.has(name));
-  const columns = wanted.map(({ name }) => name);
-  const isKnown = wanted.every(({ defaultSql }) => defaultSql !== undefined);
+/** @param fileColumns the columns that at least one row of the file has */
+export function openDefaults(table: TableShape, fileColumns: ReadonlySet<string>): Defaults {
+  const columnShapes = table.columns.filter(({ name }) => fileColumns.has(name));
+  const columns = columnShapes.map(({ name }) => name);
+  const isKnown = columnShapes.every(({ defaultSql }) => defaultSql !== undefined);
   const makers: (() => SqlCell)[] = [];
   let database: DatabaseSync | undefined;
   const defaultAt = (at: number): SqlCell => {
-    const sql = wanted[at]?.defaultSql ?? 'NULL';
+    const sql = columnShapes[at]?.defaultSql ?? 'NULL';
     if (sql === 'NULL') return null;
     database ??= new (loadSqlite().DatabaseSync)(':memory:');
     makers[at] ??= makerOf(database, `default${at}`, sql);

@@ -44,32 +44,32 @@ export function hasEscape(text: string): boolean {
 
 /** @param head the beginning of the text, with its whole first line */
 export function csvRecords(
-  texts: AsyncIterable<string>,
+  chunks: AsyncIterable<string>,
   head: string,
   { format, nullText }: FileOptions,
 ): AsyncGenerator<FileRecord> {
-  // Excel takes a first line such as `sep=;` for the delimiter.
+  // In Excel, a first line such as `sep=;` sets the delimiter.
   const named = /^"?sep=(.)"?[\r\n]/i.exec(head)?.[1];
   const delimiter = named ?? delimiterOf(head);
-  const lines = csvLines(texts, { head, delimiter, firstLine: named === undefined ? 1 : 2 });
+  const lines = csvLines(chunks, { head, delimiter, firstLine: named === undefined ? 1 : 2 });
   return recordsOf(nullText ? withNulls(lines, nullText) : lines, {
     mayHaveDecimalComma: delimiter !== ',',
     mayHaveNullMarkers: nullText === undefined,
-    mayBeText: format === undefined && (delimiter === '\t' || isOneName(head, delimiter)),
+    mayBeText: format === undefined && (delimiter === '\t' || hasOneColumn(head, delimiter)),
     mayBeGuarded: /^"(?:[^"]|"")*"(?:,"(?:[^"]|"")*")*\r\n/.test(head),
   });
 }
 
 /** @param head the beginning of the text, with its whole first line */
 export function textRecords(
-  texts: AsyncIterable<string>,
+  chunks: AsyncIterable<string>,
   head: string,
   { nullText = '\\N' }: FileOptions,
 ): AsyncGenerator<FileRecord> {
   // MySQL does not escape a carriage return, so the first line tells whether one ends a line.
   const lineEnd = /^[^\n]*\r\n/.test(head) ? '\r\n' : '\n';
   async function* lines(): AsyncGenerator<Line> {
-    for await (const { line, fields } of withNulls(escapedLines(texts, lineEnd), nullText))
+    for await (const { line, fields } of withNulls(escapedLines(chunks, lineEnd), nullText))
       yield { line, fields: fields.map((field) => unescaped(field, line)) };
   }
   return recordsOf(lines(), {});
@@ -107,12 +107,12 @@ async function* withNulls(lines: AsyncIterable<Line>, nullText: string): AsyncGe
 }
 
 async function* csvLines(
-  texts: AsyncIterable<string>,
+  chunks: AsyncIterable<string>,
   given: { readonly head: string; readonly delimiter: string; readonly firstLine: number },
 ): AsyncGenerator<Line> {
   const { head, delimiter, firstLine } = given;
   // Between tabs, few programs quote a field for the sake of a quote within it.
-  const allowsQuotes = delimiter === '\t' || isOneName(head, delimiter);
+  const allowsQuotes = delimiter === '\t' || hasOneColumn(head, delimiter);
   const joinedIn = joinedLineCounter(head);
   // Lines are counted here, because the parser counts a CR LF within quotes as two line ends.
   let nextLine = firstLine;
@@ -137,7 +137,7 @@ async function* csvLines(
     on_record: numbered as never,
   });
   // A failure of either side reaches the loop below.
-  pipeline(Readable.from(texts), parser, () => {});
+  pipeline(Readable.from(chunks), parser, () => {});
   try {
     yield* parser as AsyncIterable<Line>;
   } catch (error) {
@@ -147,7 +147,7 @@ async function* csvLines(
 }
 
 /**
- * The parser's lenient mode lets a field go on after its closing quote. That is right for
+ * The parser's lenient mode lets a field continue after its closing quote. That is right for
  * `"Yes" she said`, but a single quote at the start of a field would join all lines up to the next.
  */
 function checkedQuotes({ record, raw }: { record: Field[]; raw: string }, line: number): Field[] {
@@ -167,7 +167,7 @@ function checkedQuotes({ record, raw }: { record: Field[]; raw: string }, line: 
 function joinedLineCounter(
   head: string,
 ): (fields: readonly Field[], raw: string) => number | undefined {
-  // A file that quotes its names, as an export does, means its quotes.
+  // A file that quotes its names, as an export does, uses quotes as CSV syntax.
   if (/^\s*"/.test(head)) return () => undefined;
   const hasCrLf = /^[^\r\n]*\r\n/.test(head);
   return (fields, raw) => {
@@ -184,7 +184,7 @@ function joinedLineCounter(
 }
 
 /** The lines and fields of the format `text`, which still have their backslashes. */
-async function* escapedLines(texts: AsyncIterable<string>, lineEnd: string): AsyncGenerator<Line> {
+async function* escapedLines(chunks: AsyncIterable<string>, lineEnd: string): AsyncGenerator<Line> {
   let line = 1;
   let rest = '';
   const lineOf = (text: string): Line => {
@@ -193,7 +193,7 @@ async function* escapedLines(texts: AsyncIterable<string>, lineEnd: string): Asy
     line += 1 + lineEndsIn(text);
     return { line: first, fields };
   };
-  for await (const text of texts) {
+  for await (const text of chunks) {
     const lines = splitUnescaped(rest + text, lineEnd);
     rest = lines.pop() ?? '';
     for (const each of lines) yield lineOf(each);
@@ -234,8 +234,8 @@ function delimiterOf(head: string): string {
   return delimiters.reduce((best, each) => (countOf(each) > countOf(best) ? each : best));
 }
 
-/** A file of one column has no delimiter, so all that holds for tabs holds for it too. */
-function isOneName(head: string, delimiter: string): boolean {
+/** A file of one column has no delimiter, so it is treated like a tab-separated file. */
+function hasOneColumn(head: string, delimiter: string): boolean {
   return !firstLineOf(head).includes(delimiter);
 }
 

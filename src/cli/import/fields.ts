@@ -1,4 +1,4 @@
-// What the readers of all formats make of a file to import: records of fields without types.
+// The types that the parsers of all import formats produce: records of untyped fields.
 
 import { KommanderError } from '../../base/errors.ts';
 
@@ -24,11 +24,15 @@ export interface Field {
 export interface Dialect {
   /** The delimiter leaves the comma free to be a decimal mark. */
   readonly mayHaveDecimalComma?: boolean;
-  /** Nobody has said how the file writes NULL. */
+  /** `--null` was not given, so it is unknown how the file writes NULL. */
   readonly mayHaveNullMarkers?: boolean;
-  /** It has tabs, and nobody has said whether it is CSV or in the format `text`. */
+  /** It has tabs, and no `--format` says whether it is CSV or in the format `text`. */
   readonly mayBeText?: boolean;
-  /** Its first line is as that of `kommander sql STATEMENT --format csv` (`text/rows.ts`). */
+  /**
+   * Its first line looks like the output of `kommander sql STATEMENT --format csv`
+   * (`text/rows.ts`), whose strings are guarded: escaped against spreadsheet formulas and control
+   * characters.
+   */
   readonly mayBeGuarded?: boolean;
 }
 

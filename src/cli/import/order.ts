@@ -1,4 +1,4 @@
-// Puts the rows of a table that refers to itself in an order in which each can be inserted: a row
+// Sorts the imported rows of a table with a foreign key to itself topologically: a row
 // waits for the rows of the file that it refers to, and otherwise keeps its place. Rows that refer
 // to each other become a group, which is inserted by one statement. The order depends only on the
 // file, so an interrupted import finds it again. The rows are kept in a temporary database, because
@@ -49,15 +49,15 @@ interface Ordering {
  * Gives every row of a group but the last with `isJoined`.
  * @throws INVALID_LINE too many rows refer to each other; DISK_FULL
  */
-export async function* parentsFirst<Given extends SizedRow>(
-  rows: AsyncIterable<Given>,
+export async function* parentsFirst<InputRow extends SizedRow>(
+  rows: AsyncIterable<InputRow>,
   ordering: Ordering,
-): AsyncGenerator<Given & { isJoined?: boolean }> {
+): AsyncGenerator<InputRow & { isJoined?: boolean }> {
   // SQLite deletes a database without a name, even if the process is killed.
   const database = new (loadSqlite().DatabaseSync)('');
   try {
     await store(database, rows, ordering.table.selfReferences ?? []);
-    yield* sorted<Given>(database, ordering);
+    yield* sorted<InputRow>(database, ordering);
   } catch (cause) {
     if (sqliteCodeOf(cause) === undefined) throw cause;
     const advice = 'set SQLITE_TMPDIR to a directory with space for three times the file';
@@ -115,10 +115,10 @@ async function store(
 }
 
 /** Kahn's algorithm, which always takes the first row or group that waits for no other. */
-function* sorted<Given>(
+function* sorted<InputRow>(
   database: DatabaseSync,
   ordering: Ordering,
-): Generator<Given & { isJoined?: boolean }> {
+): Generator<InputRow & { isJoined?: boolean }> {
   database.exec(`CREATE TABLE ready (id INTEGER PRIMARY KEY);
     INSERT INTO ready SELECT id FROM rows WHERE id NOT IN (SELECT child FROM waits)`);
   const statements = new Map<string, StatementSync>();
@@ -150,7 +150,7 @@ function* sorted<Given>(
           ? query('SELECT json FROM rows WHERE id = ?1 OR head = ?1 ORDER BY id', row.id)
           : [row];
       for (const [at, { json }] of group.entries())
-        yield { ...(JSON.parse(json) as Given), isJoined: at + 1 < group.length };
+        yield { ...(JSON.parse(json) as InputRow), isJoined: at + 1 < group.length };
     }
     head = joinCycle(query, limits, head);
   } while (head !== undefined);

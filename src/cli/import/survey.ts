@@ -1,8 +1,9 @@
-// Reads a whole file before anything is written. That finds its mistakes, counts its rows, and
-// tells by the marks in the partitions whether an earlier run has inserted some of them. A mark has
-// the count and the digest of the rows that an import has written to a range. So a file is known by
-// its rows and not by its name. Between two runs it may be renamed, and the rows that are not yet
-// imported may be corrected.
+// The first pass of `kommander sql --import` (the survey): reads the whole file before anything is
+// written. It validates and counts the rows, and finds out whether an earlier run has inserted some
+// of them. For that, partitions store marks: watermarks with the count and the digest of the rows
+// that an import has written to a range of keys. So a file is identified by its rows and not by its
+// name. Between two runs it may be renamed, and the rows that are not yet imported may be
+// corrected.
 
 import { hash } from 'node:crypto';
 import { usageError } from '../../base/usage-error.ts';
@@ -32,7 +33,7 @@ export interface Survey {
 export interface Surveying {
   readonly described: ImportsJson;
   readonly idempotencyKey: string | undefined;
-  /** As in `Writing`. Every row must have these columns. */
+  /** The columns by which `--skip-existing` recognises a row. Every row must have them. */
   readonly skipBy: readonly string[];
   readonly onRow: (count: number) => void;
 }
@@ -46,15 +47,15 @@ interface Tally {
 }
 
 /** An earlier import into the same table. */
-interface Earlier {
+interface EarlierImport {
   readonly tallies: readonly Tally[];
   /** The file's rows that its marks stand for. */
   doneCount: number;
 }
 
 /** @throws INVALID_LINE; INVALID_OPTION the file differs from one whose import was interrupted */
-export async function surveyOf(source: RowSource, surveying: Surveying): Promise<Survey> {
-  const { described, idempotencyKey = '', skipBy, onRow } = surveying;
+export async function surveyOf(source: RowSource, options: Surveying): Promise<Survey> {
+  const { described, idempotencyKey = '', skipBy, onRow } = options;
   const target = shortHash([described.table.name, idempotencyKey]);
   const tallies = described.ranges.map(({ marks }) =>
     marks
@@ -62,15 +63,15 @@ export async function surveyOf(source: RowSource, surveying: Surveying): Promise
       .map((mark): Tally => ({ mark, count: 0, digest: 0, lastNumber: 0 })),
   );
   const byId = Map.groupBy(tallies.flat(), ({ mark }) => mark.id);
-  const earlier = [...byId.values()].map((own): Earlier => ({ tallies: own, doneCount: 0 }));
+  const earlier = [...byId.values()].map((sameImport): EarlierImport => ({ tallies: sameImport, doneCount: 0 }));
   let rowCount = 0;
   let digest = 0;
   let firstDigest = 0;
   const columns = new Set<string>();
   for await (const row of source.rows(described)) {
-    const lacking = skipBy.find((name) => !row.columns.includes(name));
-    if (lacking !== undefined)
-      throw invalidLine(row.line, `it lacks ${lacking}, by which --skip-existing knows a row`);
+    const missingColumn = skipBy.find((name) => !row.columns.includes(name));
+    if (missingColumn !== undefined)
+      throw invalidLine(row.line, `it lacks ${missingColumn}, by which --skip-existing knows a row`);
     if (rowCount === 0) firstDigest = row.digest;
     for (const name of row.columns) columns.add(name);
     rowCount = row.number;
@@ -78,17 +79,17 @@ export async function surveyOf(source: RowSource, surveying: Surveying): Promise
     for (const each of earlier) count(each, row);
     onRow(rowCount);
   }
-  // With --skip-existing, finished imports are ignored: a repetition then does no harm, and puts
+  // With --skip-existing, finished imports are ignored: importing again then does no harm, and puts
   // back what was deleted since.
-  const open = skipBy.length > 0 ? earlier.filter((each) => !isFinished(each)) : earlier;
-  const own = ownImport(open, { rowCount, firstDigest });
+  const candidates = skipBy.length > 0 ? earlier.filter((each) => !isFinished(each)) : earlier;
+  const sameImport = matchingImport(candidates, { rowCount, firstDigest });
   // Two runs that begin together get the same id, so that only one of them inserts each batch.
-  const id = own?.tallies[0]?.mark.id ?? shortHash([target, digest, ...byId.keys()]);
+  const id = sameImport?.tallies[0]?.mark.id ?? shortHash([target, digest, ...byId.keys()]);
   return {
     identity: { id, target, firstDigest },
     rowCount,
     columns,
-    doneCount: own?.doneCount ?? 0,
+    doneCount: sameImport?.doneCount ?? 0,
     coverings: tallies.map((ofRange) => ofRange.filter(({ mark }) => mark.id === id)),
   };
 }
@@ -101,7 +102,7 @@ export function isWithin(
   return fromHash <= row.hash && row.hash < endHash;
 }
 
-function count(earlier: Earlier, row: SourceRow): void {
+function count(earlier: EarlierImport, row: SourceRow): void {
   let isDone = false;
   for (const tally of earlier.tallies) {
     if (tally.count === tally.mark.rowCount || !isWithin(tally.mark, row)) continue;
@@ -114,28 +115,28 @@ function count(earlier: Earlier, row: SourceRow): void {
 }
 
 /** The earlier import of this very file that has come furthest, if there is one. */
-function ownImport(
-  all: readonly Earlier[],
+function matchingImport(
+  all: readonly EarlierImport[],
   file: { readonly rowCount: number; readonly firstDigest: number },
-): Earlier | undefined {
-  const matchesMarks = ({ tallies }: Earlier): boolean =>
+): EarlierImport | undefined {
+  const matchesMarks = ({ tallies }: EarlierImport): boolean =>
     tallies.every(
       ({ mark, ...found }) => found.count === mark.rowCount && found.digest === mark.digest,
     );
   // A longer file that begins like a finished import is a new file, such as a later export.
-  const [own] = all
+  const [match] = all
     .filter((each) => matchesMarks(each) && (!isFinished(each) || each.doneCount === file.rowCount))
     .sort((one, other) => other.doneCount - one.doneCount);
-  const isAlike = (each: Earlier): boolean =>
+  const isAlike = (each: EarlierImport): boolean =>
     !isFinished(each) && each.tallies[0]?.mark.firstDigest === file.firstDigest;
-  if (own !== undefined || !all.some(isAlike)) return own;
+  if (match !== undefined || !all.some(isAlike)) return match;
   throw usageError(
     'an import of a file that begins like this one was interrupted, but its rows differ from those here. Go on with that file; or delete its rows, and begin again with another --idempotency-key',
     { option: 'import' },
   );
 }
 
-function isFinished({ tallies }: Earlier): boolean {
+function isFinished({ tallies }: EarlierImport): boolean {
   return tallies.some(({ mark }) => mark.isLast);
 }
 

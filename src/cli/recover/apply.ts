@@ -1,6 +1,7 @@
-// `kommander recover apply`. Each directory is built under another name, read again and compared
-// with the plan before it gets its final name. A second run keeps the finished directories, so it
-// continues after a crash.
+// `kommander recover apply` builds the data directories of a new cluster after the loss of a
+// quorum. Each directory is built under another name, read again and compared with the plan before
+// it gets its final name. A second run keeps the finished directories, so it continues after a
+// crash.
 
 import { join, resolve, sep } from 'node:path';
 import type { Command } from 'commander';
@@ -40,9 +41,9 @@ export async function runApply(command: Command, file: string, flags: ApplyFlags
   const plan = await loadPlan(file);
   const { id, members, newClusterId } = plan;
   const directories = memberIds(plan).map((nodeId) => ({ nodeId, path: join(flags.out, nodeId) }));
-  const due: TargetDirectory[] = [];
-  for (const place of directories) if (!(await isFinished(plan, place))) due.push(place);
-  checkConfirmed(plan, flags.confirm ?? (await ask(command, plan)));
+  const unfinished: TargetDirectory[] = [];
+  for (const directory of directories) if (!(await isFinished(plan, directory))) unfinished.push(directory);
+  checkConfirmed(plan, flags.confirm ?? (await askForConfirmation(command, plan)));
   const paths = plan.survivors.map(({ path }) => path);
   await withProgress(command, 'recovering', (progress) =>
     withSurvivors({ paths, members, attempt: plan.attempt, progress }, async (planned) => {
@@ -52,8 +53,8 @@ export async function runApply(command: Command, file: string, flags: ApplyFlags
           'is out of date: a survivor has run or was changed since. Nothing was written',
         );
       const engine = flags.wal === undefined ? planned.engine : engineNamed(flags.wal);
-      for (const place of due)
-        await buildMember({ ...planned, engine }, place, (survey) => storeProblems(plan, survey));
+      for (const directory of unfinished)
+        await buildMember({ ...planned, engine }, directory, (survey) => storeProblems(plan, survey));
     }),
   );
   const partitions = partitionsOption(plan);
@@ -135,7 +136,7 @@ async function isFinished(plan: Plan, { nodeId, path }: TargetDirectory): Promis
 }
 
 /** @returns undefined if nobody is there to answer */
-async function ask(command: Command, plan: Plan): Promise<string | undefined> {
+async function askForConfirmation(command: Command, plan: Plan): Promise<string | undefined> {
   if (!canAsk(command)) return undefined;
   return await answerTo(
     `${planText(plan)}\nAll nodes of the old cluster must be stopped, and stay so.\nTo accept this, type the id of the plan: `,

@@ -1,11 +1,12 @@
-// A plan in words: what is kept, what may be lost, what may appear, and what is gone.
+// Formats the plan of `kommander recover` (after the loss of a quorum) for the operator: what is
+// kept, what may be lost, what may appear, and what is gone.
 
 import { formatTimestamp, type PartitionId } from '../../index.ts';
 import { memberIds, type Plan } from '../../offline/index.ts';
 import { hashEnd } from '../../server/keys/store/command.ts';
 import { alignedLines, linesText } from '../terminal/table.ts';
 
-type Prospect = Plan['partitions'][number];
+type PartitionPlan = Plan['partitions'][number];
 
 /** Partitions in the table, and in one list. The file has all. */
 const shownMax = 32;
@@ -63,7 +64,7 @@ function tableOf({ partitions }: Plan): string[] {
 }
 
 function* verdictsOf({ partitions }: Plan): Generator<string> {
-  const named = (list: readonly Prospect[]): string =>
+  const named = (list: readonly PartitionPlan[]): string =>
     partitionsText(list.map(({ partitionId }) => partitionId));
   const { complete, uncertain, lost } = Object.groupBy(partitions, ({ outcome }) => outcome);
   const unconfirmed = partitions.filter(({ unconfirmedCount }) => unconfirmedCount > 0);
@@ -80,14 +81,14 @@ function* verdictsOf({ partitions }: Plan): Generator<string> {
     yield 'Every partition still has a quorum: start the survivors again instead, and replace the other nodes.';
 }
 
-function sharesOf(partitions: readonly Prospect[]): string {
+function sharesOf(partitions: readonly PartitionPlan[]): string {
   return Array.from(
     Map.groupBy(partitions, ({ machine }) => machine),
-    ([machine, own]) => `${shareOf(own)} of the keys${machine ? ` of ${machine}` : ''}`,
+    ([machine, machinePartitions]) => `${shareOf(machinePartitions)} of the keys${machine ? ` of ${machine}` : ''}`,
   ).join(', ');
 }
 
-function shareOf(partitions: readonly Prospect[]): string {
+function shareOf(partitions: readonly PartitionPlan[]): string {
   const width = partitions.reduce(
     (sum, { range }) => sum + (range ? range.endHash - range.fromHash : 0),
     0,

@@ -61,7 +61,7 @@ export async function runVerify(
 }
 
 export function checkDirectory(plan: Plan, path: string): Promise<Check> {
-  return checked(path, () =>
+  return runCheck(path, () =>
     withClosedStore(path, async (store) => {
       const { survey, node } = await reportOf(store, { digest: true });
       return { nodeId: node?.nodeId, problems: storeProblems(plan, survey) };
@@ -90,7 +90,7 @@ async function checkCluster(plan: Plan, { urls, credentials }: Target): Promise<
   const unseen = new Set(plan.partitions.map(({ partitionId }) => partitionId));
   const checks = await Promise.all(
     urls.map((url) =>
-      checked(url, async () => {
+      runCheck(url, async () => {
         const status = await jsonOf<StatusJson>(targetAt(url, credentials), '/v1/status');
         if (status.clusterId !== plan.newClusterId)
           return { problems: [otherCluster(plan, status.clusterId)] };
@@ -101,10 +101,10 @@ async function checkCluster(plan: Plan, { urls, credentials }: Target): Promise<
     ),
   );
   if (checks.some(({ problems }) => problems.length > 0)) return checks;
-  const unasked = memberIds(plan).filter((id) => !checks.some(({ nodeId }) => nodeId === id));
+  const uncheckedMembers = memberIds(plan).filter((id) => !checks.some(({ nodeId }) => nodeId === id));
   const problems =
-    unasked.length > 0
-      ? [`not checked: ${unasked.join(', ')}; name all new members in --url`]
+    uncheckedMembers.length > 0
+      ? [`not checked: ${uncheckedMembers.join(', ')}; name all new members in --url`]
       : problemOf([...unseen], 'on none of these nodes, or merged or removed since');
   return problems.length === 0 ? checks : [...checks, { subject: 'cluster', problems }];
 }
@@ -114,11 +114,11 @@ function nodeProblems(plan: Plan, { state, partitions }: StatusJson): string[] {
     return [`the node is ${state}${state === 'forming' ? ': start all new members' : ''}`];
   const planned = new Set(plan.partitions.map(({ partitionId }) => partitionId));
   const ends = new Map(plan.logs.map(({ partitionId, lastIndex }) => [partitionId, lastIndex]));
-  const held = partitions.filter(
+  const replicas = partitions.filter(
     ({ hasReplica, partition }) => hasReplica && planned.has(partition),
   );
-  const where = (isSo: (replica: (typeof held)[number]) => boolean): PartitionId[] =>
-    held.filter(isSo).map(({ partition }) => partition);
+  const where = (predicate: (replica: (typeof replicas)[number]) => boolean): PartitionId[] =>
+    replicas.filter(predicate).map(({ partition }) => partition);
   return [
     ...problemOf(
       where(({ stopped }) => stopped !== null),
@@ -135,7 +135,7 @@ function nodeProblems(plan: Plan, { state, partitions }: StatusJson): string[] {
   ];
 }
 
-async function checked(
+async function runCheck(
   subject: string,
   check: () => Promise<Omit<Check, 'subject'>>,
 ): Promise<Check> {

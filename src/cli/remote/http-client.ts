@@ -168,19 +168,19 @@ export function send(url: string, call: HttpCall): Promise<HttpReply> {
  * @throws Error the connection is lost, or it is longer than `bytesMax`
  */
 export async function bytesOf(reply: HttpReply, bytesMax: number): Promise<Buffer<ArrayBuffer>> {
-  const pieces: Uint8Array[] = [];
+  const chunks: Uint8Array[] = [];
   let byteLength = 0;
   try {
-    for await (const piece of reply.body) {
-      byteLength += piece.byteLength;
+    for await (const chunk of reply.body) {
+      byteLength += chunk.byteLength;
       if (byteLength > bytesMax) break;
-      pieces.push(piece);
+      chunks.push(chunk);
     }
   } catch (cause) {
     throw new Error('the connection was closed before the answer was complete', { cause });
   }
   if (byteLength > bytesMax) throw new Error(`it sends more than ${bytesMax} bytes`);
-  return Buffer.concat(pieces);
+  return Buffer.concat(chunks);
 }
 
 /** What to do about NOT_AUTHENTICATED, by its `details.reason`. */
@@ -205,17 +205,17 @@ const untrustedCodes: ReadonlySet<string> = new Set([
 ]);
 
 function failureOf(origin: string, cause: Error): KommanderError {
-  const problem = unreached(origin, cause);
+  const problem = unreachableReason(origin, cause);
   // This happens without TLS at a port that expects it, but also when a node was killed.
-  const isCut = 'code' in cause && cause.code === 'ECONNRESET';
-  const hint = isCut && origin.startsWith('http:') ? '; if it uses TLS, write https://' : '';
+  const isReset = 'code' in cause && cause.code === 'ECONNRESET';
+  const hint = isReset && origin.startsWith('http:') ? '; if it uses TLS, write https://' : '';
   return problem === undefined
     ? new KommanderError(`${origin} did not answer${hint}`, { code: 'OUTCOME_UNKNOWN', cause })
     : new KommanderError(problem, { code: 'TRANSPORT_FAILED' });
 }
 
 /** Why a request cannot have reached a node, and what to do; undefined when it may have. */
-function unreached(origin: string, error: NodeJS.ErrnoException): string | undefined {
+function unreachableReason(origin: string, error: NodeJS.ErrnoException): string | undefined {
   const { code = '', message, syscall = '' } = error;
   if (code === 'ECONNREFUSED') return `no server listens at ${origin}; is a node running?`;
   if (['getaddrinfo', 'connect'].includes(syscall))

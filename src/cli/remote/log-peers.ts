@@ -46,7 +46,7 @@ export function httpPeers(urls: readonly string[], credentials: Credentials): Re
   return { urls, describe: (url) => describePeer(url, credentials) };
 }
 
-/** Reads stretches of the log of the node at `url`. */
+/** Reads ranges of the log of the node at `url`. */
 export function logReader(url: string, credentials: Credentials): LogPeer['readLog'] {
   return async (partitionId, { from, end }) => {
     const path = `/v1/partitions/${partitionId}/log?from=${from}&end=${end}`;

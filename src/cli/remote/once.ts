@@ -1,5 +1,5 @@
-// Writes that take effect once although answers are lost: they are repeated with one idempotency
-// key, at each address in turn.
+// Exactly-once writes for commands. If a response is lost, the write is retried with one
+// idempotency key, at each address in turn.
 
 import { randomUUID } from 'node:crypto';
 import { type ErrorCode, FreeKommanderError, isKommanderError } from '../../base/errors.ts';
@@ -13,14 +13,14 @@ const pauseMs = 250;
 const attemptMsMax = 15_000;
 
 /** While no attempt can have taken effect, these are the errors that are worth another attempt. */
-const passingCodes: readonly ErrorCode[] = [
+const transientCodes: readonly ErrorCode[] = [
   'NO_LEADER',
   'NOT_LEADER',
   'PROPOSAL_DROPPED',
   'PROPOSAL_LOST',
 ];
 /** These errors come from applying the log, so they are the final outcome of all attempts. */
-const verdictCodes: readonly ErrorCode[] = [
+const finalCodes: readonly ErrorCode[] = [
   'COMMAND_REFUSED',
   'COMMAND_FAILED',
   'COMMAND_SKIPPED',
@@ -32,7 +32,10 @@ interface OnceRequest {
   readonly body: object;
   readonly idempotencyKey?: string | undefined;
   readonly timeoutMs: number;
-  /** The request is also repeated while its partition is switching to a version that takes it. */
+  /**
+   * Also retry while the partition is migrating to a version of the service that accepts the
+   * request.
+   */
   readonly waitsForSwitch?: boolean;
 }
 
@@ -56,16 +59,17 @@ export async function postOnce<Json>(
         signal,
       });
     } catch (error) {
-      if (!isKommanderError(error) || verdictCodes.includes(error.code)) throw error;
+      if (!isKommanderError(error) || finalCodes.includes(error.code)) throw error;
       if (error.code === 'PARTITION_MOVED' && error.details.rangeVersion !== undefined) throw error;
       isUncertain ||= error.mayHaveCommitted;
       const isLost = error.mayHaveCommitted || error.retryable || error.code === 'TRANSPORT_FAILED';
-      // An error with a reason names what blocks the switch, which only an operator can remove.
+      // An error with a reason names what blocks the version switch, which only an operator can
+      // remove.
       const isSwitching = error.code === 'MACHINE_VERSION' && error.details.reason === undefined;
-      const mayPass = isUncertain
+      const shouldRetry = isUncertain
         ? isLost && error.code !== 'SESSION_EXPIRED'
-        : passingCodes.includes(error.code) || (waitsForSwitch && isSwitching);
-      if (!mayPass || spentMs() + pauseMs >= timeoutMs) {
+        : transientCodes.includes(error.code) || (waitsForSwitch && isSwitching);
+      if (!shouldRetry || spentMs() + pauseMs >= timeoutMs) {
         if (!isUncertain) throw error;
         throw new FreeKommanderError(
           `it is not known whether the call with the idempotency key ${idempotencyKey} took effect`,

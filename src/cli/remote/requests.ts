@@ -1,6 +1,6 @@
-// Requests of commands to a cluster. Its addresses are tried in turn, each once, and nodes that
-// take no full part in it last. A request that may have had an effect is never repeated. The errors
-// of nodes are passed on unchanged.
+// Requests of commands to a cluster. Its addresses are tried in turn, each once. Nodes that are not
+// running as full members are tried last. A request that may have had an effect is never retried.
+// The errors of nodes are passed on unchanged.
 
 import { must } from '../../base/assert.ts';
 import {
@@ -32,7 +32,7 @@ export const graceMs = 10_000;
 export const answerBytesMax = 67_108_864;
 
 /** If one node refuses a change of the cluster with one of these codes, every node would. */
-const verdictCodes: readonly ErrorCode[] = [
+const finalCodes: readonly ErrorCode[] = [
   'MEMBERSHIP_REFUSED',
   'PARTITION_BUSY',
   'UPGRADE_NEEDED',
@@ -73,9 +73,9 @@ export async function request(
       errors.push(outcomeOf(error, init));
     }
   }
-  const telling = errors.find(({ code }) => code !== 'TRANSPORT_FAILED' || urls.length === 1);
+  const mostSpecificError = errors.find(({ code }) => code !== 'TRANSPORT_FAILED' || urls.length === 1);
   const reasons = errors.map(({ message }) => `\n  ${oneLine(message)}`).join('');
-  throw telling ?? new ErrorOfLines(`no node answers:${reasons}`, { code: 'TRANSPORT_FAILED' });
+  throw mostSpecificError ?? new ErrorOfLines(`no node answers:${reasons}`, { code: 'TRANSPORT_FAILED' });
 }
 
 /**
@@ -116,7 +116,7 @@ function mayTryNext(
   // If one node is short of memory, all nodes refuse the write, so another would not help.
   const isUnavailable = httpStatusOf[code] >= 503 && code !== 'MEMORY_FULL';
   if (method === 'GET') return isUnavailable;
-  return isUnavailable && !mayHaveCommitted && !(method === 'POST' && verdictCodes.includes(code));
+  return isUnavailable && !mayHaveCommitted && !(method === 'POST' && finalCodes.includes(code));
 }
 
 /**
@@ -162,8 +162,8 @@ async function requestAt(
       signal: frozen ? AbortSignal.any([signal, frozen]) : signal,
       credentials,
     });
-  const mayMove = urls.length > 1 && (init.method ?? 'GET') === 'GET';
-  const reply = await (mayMove ? whileAlive(target, url, ask) : ask());
+  const mayFailOver = urls.length > 1 && (init.method ?? 'GET') === 'GET';
+  const reply = await (mayFailOver ? whileAlive(target, url, ask) : ask());
   if (reply.status >= 200 && reply.status < 300) return reply;
   const error = await failureOf(url, reply);
   if (error.code !== 'NOT_AUTHENTICATED') throw error;
@@ -189,7 +189,7 @@ export async function bodyOf(
   try {
     return await bytesOf(reply, answerBytesMax);
   } catch (cause) {
-    throw outcomeOf(cutShort(askedUrl(target), cause), init);
+    throw outcomeOf(truncatedAnswer(askedUrl(target), cause), init);
   }
 }
 
@@ -254,11 +254,11 @@ async function failureOf(url: string, reply: HttpReply): Promise<KommanderError>
   try {
     return errorIn(url, reply.status, (await bytesOf(reply, answerBytesMax)).toString());
   } catch (error) {
-    return cutShort(url, error);
+    return truncatedAnswer(url, error);
   }
 }
 
-function cutShort(url: string, cause: unknown): KommanderError {
+function truncatedAnswer(url: string, cause: unknown): KommanderError {
   return new KommanderError(`the answer of ${url} ended before it was complete`, {
     code: 'OUTCOME_UNKNOWN',
     cause,

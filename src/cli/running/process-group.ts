@@ -1,5 +1,6 @@
-// What a command and the supervisor of its program share: their messages, their time, and how they
-// signal the program's process group.
+// Commands such as `kommander lock` run a program under a lease, through a supervisor process
+// (`supervisor.ts`). This file has what the command and the supervisor share: their IPC messages,
+// their clock, and how they signal the program's process group.
 
 import { errorCodeOf } from '../../base/thrown.ts';
 

@@ -1,5 +1,6 @@
 // The parent of a program that runs under a lease. It stops the program's process group when it is
-// told to, when the lease runs out without news, and when the command that holds the lease is gone.
+// told to, when the lease expires without an extension, and when the command that holds the lease
+// is gone.
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { constants } from 'node:os';
@@ -16,7 +17,7 @@ import {
 } from './process-group.ts';
 
 /** Milliseconds between two checks of whether the process group is empty. */
-const lookMs = 10;
+const pollMs = 10;
 
 let child: ChildProcess | undefined;
 let graceMs = 0;
@@ -61,7 +62,7 @@ function start({ words, variables, input, ...program }: Program, endMs: number):
   child.on('exit', (code, signal) => {
     const exitCode = code ?? 128 + (signal === null ? 0 : constants.signals[signal]);
     const ending = { exitCode, wasStopped };
-    // What the program has left running would go on without the lease.
+    // Processes that the program has left running would otherwise continue without the lease.
     void stopGroup().then(() => end(ending));
   });
   extend(endMs);
@@ -83,7 +84,7 @@ function stopGroup(): Promise<void> {
     const killMs = sharedTimeMs() + graceMs;
     if (!signalGroup(child?.pid, 'SIGTERM')) return;
     while (sharedTimeMs() < killMs) {
-      await new Promise<void>((resolve) => systemClock.setTimer(lookMs, resolve));
+      await new Promise<void>((resolve) => systemClock.setTimer(pollMs, resolve));
       if (!signalGroup(child?.pid, 0)) return;
     }
     signalGroup(child?.pid, 'SIGKILL');
@@ -91,8 +92,8 @@ function stopGroup(): Promise<void> {
   return stopping;
 }
 
-function report(news: Report, onSent: () => void = () => {}): void {
-  process.send?.(news, onSent);
+function report(update: Report, onSent: () => void = () => {}): void {
+  process.send?.(update, onSent);
 }
 
 function end(ending: ProcessExit): void {

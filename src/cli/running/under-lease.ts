@@ -1,5 +1,5 @@
 // Runs a program for as long as a lease is held. The program is the child of a supervisor
-// (`supervisor.ts`), which stops it in time also if this process is killed or stands still.
+// (`supervisor.ts`), which stops it in time also if this process is killed or hangs.
 
 import { fork } from 'node:child_process';
 import { constants } from 'node:os';
@@ -21,36 +21,36 @@ export interface HeldLease {
   restMs(): number;
 }
 
-/** What is passed on to the program. */
+/** The signals that are forwarded to the program. */
 export const passedSignals = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'] as const;
 const otherSignals = ['SIGUSR1', 'SIGUSR2', 'SIGWINCH'] as const;
 /** Milliseconds between two messages that tell the supervisor the end of the lease. */
-const tellMs = 100;
+const extendEveryMs = 100;
 
 /** Resolves when the program and all that it has started in its process group have ended. */
 export function runUnderLease(lease: HeldLease, program: Program): Promise<ProcessExit> {
   const file = path.join(import.meta.dirname, `supervisor${path.extname(import.meta.filename)}`);
   // In a session of its own, the supervisor gets none of the signals for this process's group.
   const supervisor = fork(file, { execArgv: [], detached: true, stdio: 'inherit' });
-  // The supervisor may have ended already, which its own event tells.
-  const tell = (order: Order): void => void supervisor.send(order, () => {});
+  // The supervisor may have ended already, which its `close` event reports.
+  const sendOrder = (order: Order): void => void supervisor.send(order, () => {});
   const endMs = (): number => sharedTimeMs() + lease.restMs();
   const extend = (): void => {
-    tell({ kind: 'extend', endMs: endMs() });
-    timer = systemClock.setTimer(tellMs, extend);
+    sendOrder({ kind: 'extend', endMs: endMs() });
+    timer = systemClock.setTimer(extendEveryMs, extend);
   };
-  const stop = (): void => tell({ kind: 'stop' });
-  const pass = (signal: NodeJS.Signals): void => tell({ kind: 'signal', signal });
-  tell({ kind: 'start', ...program, endMs: endMs() });
-  let timer = systemClock.setTimer(tellMs, extend);
+  const stop = (): void => sendOrder({ kind: 'stop' });
+  const forwardSignal = (signal: NodeJS.Signals): void => sendOrder({ kind: 'signal', signal });
+  sendOrder({ kind: 'start', ...program, endMs: endMs() });
+  let timer = systemClock.setTimer(extendEveryMs, extend);
   lease.signal.addEventListener('abort', stop);
   const signals =
     process.platform === 'win32' ? passedSignals.slice(0, 2) : [...passedSignals, ...otherSignals];
-  for (const signal of signals) process.on(signal, pass);
+  for (const signal of signals) process.on(signal, forwardSignal);
 
   let report: Report = {};
-  supervisor.on('message', (news: Report) => {
-    report = { ...report, ...news };
+  supervisor.on('message', (update: Report) => {
+    report = { ...report, ...update };
   });
   return new Promise<ProcessExit>((resolve, reject) => {
     supervisor.on('error', reject);
@@ -62,6 +62,6 @@ export function runUnderLease(lease: HeldLease, program: Program): Promise<Proce
   }).finally(() => {
     timer.cancel();
     lease.signal.removeEventListener('abort', stop);
-    for (const signal of signals) process.off(signal, pass);
+    for (const signal of signals) process.off(signal, forwardSignal);
   });
 }

@@ -14,7 +14,7 @@ export const exitCodes = {
   ...lastingExitCodes,
   /** Replicas hold different states. */
   different: 5,
-  /** The lock or job was not to be had in time: EX_TEMPFAIL of sysexits.h. */
+  /** The lock or job could not be acquired in time: EX_TEMPFAIL of sysexits.h. */
   busy: 75,
   /** The lease was lost, and the program under it was stopped. */
   lost: 76,

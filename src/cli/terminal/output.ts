@@ -19,10 +19,10 @@ let hasStatusLine = false;
  */
 export function guardOutput(program: Command): void {
   process.stderr.on('error', () => {});
-  let isWhole = true;
+  let isComplete = true;
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
-    if (error.code === 'EPIPE' || !isWhole) return;
-    isWhole = false;
+    if (error.code === 'EPIPE' || !isComplete) return;
+    isComplete = false;
     const message = `the output could not be written: ${error.message}`;
     const code = error.code === 'ENOSPC' ? 'DISK_FULL' : 'INTERNAL_ERROR';
     printError(

@@ -1,4 +1,5 @@
-// What the command line says of backups: their times, and what a check has found.
+// Formats the output of the backup commands: the times that can be restored, and the result of a
+// check. A cut is a recovery point.
 
 import { durationText } from '../../base/wording.ts';
 import type { BackupStatus, RestoreResult } from '../../index.ts';

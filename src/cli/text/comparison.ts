@@ -1,5 +1,5 @@
-// Comparisons on a terminal. Paths hold the keys of users, and reasons may quote them, so both are
-// escaped.
+// Formats the replica comparisons of `kommander verify` and `kommander rebuild`. Paths hold the
+// keys of users, and reasons may quote them, so both are escaped.
 
 import type {
   ComparisonJson,

@@ -6,8 +6,8 @@ import type { MembersJson, StepsJson } from '../../http/operators/json/members.t
 import { alignedLines } from '../terminal/table.ts';
 
 /**
- * Phases and version appear once the roster has changed. Until then, scripts get the same table as
- * from earlier releases.
+ * Phases and version appear once the membership has changed. Until then, scripts get the same table
+ * as from earlier releases.
  */
 export function membersTable({
   node,
@@ -29,11 +29,11 @@ export function membersTable({
     idsText(member.readmittingIn),
     ...(version === 0 ? [] : [phaseText(member, partitionCount)]),
   ]);
-  const doubts = unconfirmed?.length
+  const caveats = unconfirmed?.length
     ? [`roles may be out of date in partitions ${idsText(unconfirmed)}: no leader answered`]
     : [];
-  if (state !== undefined) doubts.push(notRunningLine(node, state));
-  if (version === 0) return [...alignedLines([columns, ...rows]), ...doubts, ''].join('\n');
+  if (state !== undefined) caveats.push(notRunningLine(node, state));
+  if (version === 0) return [...alignedLines([columns, ...rows]), ...caveats, ''].join('\n');
   // Earlier versions do not ask the leaders.
   const isPartial =
     unconfirmed === undefined &&
@@ -42,7 +42,7 @@ export function membersTable({
     );
   const note = isPartial ? `; roles may be out of date where ${node} has no replica` : '';
   const table = alignedLines([[...columns, 'phase'], ...rows]);
-  return [...table, ...doubts, `version ${version}${note}`, ''].join('\n');
+  return [...table, ...caveats, `version ${version}${note}`, ''].join('\n');
 }
 
 /** Says why a node's view of the cluster is of little use. */

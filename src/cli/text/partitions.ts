@@ -21,8 +21,8 @@ export function partitionsTable(
   { version, keyRouting, partitions, changes, node, state }: PartitionsJson,
   remarks: readonly string[] = [],
 ): string {
-  const doubts = state === undefined ? [] : [notRunningLine(node, state)];
-  if (state === 'refused') return linesText(doubts);
+  const caveats = state === undefined ? [] : [notRunningLine(node, state)];
+  if (state === 'refused') return linesText(caveats);
   const hasServices = partitions.some(({ machine, range }) => machine !== undefined && range);
   const columns = [
     'partition',
@@ -59,7 +59,7 @@ export function partitionsTable(
     ...alignedLines([columns, ...rows]),
     ...changes.map(rangeChangeLine),
     ...remarks,
-    ...doubts,
+    ...caveats,
     `version ${version}, routed by ${keyRouting}`,
   ]);
 }

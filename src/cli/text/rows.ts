@@ -14,7 +14,7 @@ type Row = readonly SqlCell[];
 
 /** Cells are cut, because one long cell would widen its column in every row. */
 const cellLengthMax = 200;
-/** What a spreadsheet would take for a formula, after any apostrophes. */
+/** What a spreadsheet would treat as a formula, after any apostrophes. */
 const formula = /^'*(?:\s*[=+\-@＝＋－＠]|[\t\r\n])/;
 const escapes = /\\u[\da-f]{4}/g;
 
@@ -57,8 +57,8 @@ function csvField(cell: SqlCell): string {
 
 /** The original of a string that `csvField` has written, given without the quotes of its field. */
 export function unguardedText(text: string): string {
-  const own = text.startsWith("'") && formula.test(text) ? text.slice(1) : text;
-  return own.replace(escapes, (found) => unescaped(found) ?? found);
+  const withoutApostrophe = text.startsWith("'") && formula.test(text) ? text.slice(1) : text;
+  return withoutApostrophe.replace(escapes, (found) => unescaped(found) ?? found);
 }
 
 /** The character of an escape; undefined if an export would not have escaped that one. */

@@ -20,11 +20,11 @@ export function isKeyValue(machines: readonly string[]): boolean {
   return machines.every((name) => name === 'recipes');
 }
 
-/** @param more further flags, each before its value */
-export function serveCommand(node: NewNode, more: readonly string[] = []): string {
+/** @param extraFlags further flags, each before its value */
+export function serveCommand(node: NewNode, extraFlags: readonly string[] = []): string {
   const { nodeId, data, partitions, members, machines } = node;
   const flags = [
-    ...['--node-id', nodeId, '--data', data, ...more],
+    ...['--node-id', nodeId, '--data', data, ...extraFlags],
     ...['--partitions', `${partitions}`, '--members', memberItems(members).join()],
   ];
   return `kommander serve ${isKeyValue(machines) ? '' : 'FILE '}${flags.map(shellWord).join(' ')}`;

@@ -1,4 +1,5 @@
-// The status of an upgrade for people.
+// Formats the output of `kommander upgrade`. A generation is the set of releases that have the same
+// features. `wayBack` says how far the cluster can still be downgraded.
 
 import { durationText } from '../../base/wording.ts';
 import type {
@@ -29,7 +30,7 @@ export function upgradeText(status: UpgradeJson): string {
     '',
     ...alignedLines([['feature', 'since', 'prevents downgrade', 'state'], ...features]),
     '',
-    ...wayBackLines(status),
+    ...downgradeLines(status),
     ...(status.machines ?? []).flatMap(machineLines),
   ]);
 }
@@ -64,7 +65,7 @@ function stateOf({ state, heldBackBy }: FeatureJson): string {
   return state === 'heldBack' ? `held back by ${who}` : state;
 }
 
-function wayBackLines({ wayBack, features }: UpgradeJson): string[] {
+function downgradeLines({ wayBack, features }: UpgradeJson): string[] {
   const { generation, endedBy, isCertain, waitsFor } = wayBack;
   const ending = features.find(({ name }) => name === endedBy.at(-1));
   const open = features.filter(

@@ -82,9 +82,9 @@ export async function printEntries(
   for await (const item of store.items(partitionId)) {
     if (item.kind === 'compaction') compactedIndex = item.mark.index;
     if (item.kind !== 'metadata' && item.kind !== 'damage') isKnown = true;
-    const isPlaced = item.kind === 'damage' && item.damage.partitionId === partitionId;
-    if (isPlaced) isKnown = true;
-    if (isPlaced && (item.damage.lastIndex ?? Number.MAX_SAFE_INTEGER) >= from) {
+    const isPartitionDamage = item.kind === 'damage' && item.damage.partitionId === partitionId;
+    if (isPartitionDamage) isKnown = true;
+    if (isPartitionDamage && (item.damage.lastIndex ?? Number.MAX_SAFE_INTEGER) >= from) {
       options.print(
         options.isJson ? jsonLine({ damage: item.damage }) : linesText([damageLine(item.damage)]),
       );
@@ -184,7 +184,7 @@ function total(survey: StoreSurvey, of: (partition: SurveyedPartition) => number
 function entryLine(entry: Entry): string {
   const { kind, type, timestamp, data } = describeEntry(entry);
   const time = timestamp === undefined ? '-' : formatTimestamp(timestamp);
-  const { text, hex, bytes, isCut } = shown(data);
+  const { text, hex, bytes, isCut } = dataPreview(data);
   const rest = isCut ? `… (${bytes} bytes)` : '';
   const body = text === undefined ? `0x${hex}` : JSON.stringify(text);
   return linesText([
@@ -194,13 +194,13 @@ function entryLine(entry: Entry): string {
 
 function entryJson(entry: Entry): string {
   const { kind, type, timestamp, data } = describeEntry(entry);
-  const { text, hex, bytes, isCut } = shown(data);
+  const { text, hex, bytes, isCut } = dataPreview(data);
   const { index, term } = entry;
   return jsonLine({ index, term, kind, type, timestamp, text, hex, bytes, isCut });
 }
 
 /** The beginning of the data: as text if it is text, and otherwise in hexadecimal. */
-function shown(data: Uint8Array | string): {
+function dataPreview(data: Uint8Array | string): {
   readonly text: string | undefined;
   readonly hex: string | undefined;
   readonly bytes: number;

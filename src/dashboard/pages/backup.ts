@@ -33,10 +33,10 @@ const ranges = new Map([
 ]);
 const listedMax = 100;
 /**
- * The node caches its list of cuts for some seconds, so a shorter time since the last cut is not
- * shown as missing.
+ * The node caches its list of recovery points for some seconds, so a shorter time since the last
+ * one is not shown as missing.
  */
-const lackMsMin = 15_000;
+const missingMsMin = 15_000;
 const names = { restorable: 'can be restored', gap: 'gap', lacks: 'not in the backup' } as const;
 
 export function backupPage(query: Query): Page<BackupPageData> {
@@ -84,7 +84,7 @@ function timesView(
   query: Query,
 ): unknown {
   const all = stretchesOf(times, status ?? backup, nowMs);
-  const stretches = all.filter((it) => it.kind !== 'lacks' || it.untilMs - it.fromMs >= lackMsMin);
+  const stretches = all.filter((it) => it.kind !== 'lacks' || it.untilMs - it.fromMs >= missingMsMin);
   const [first, last] = [stretches[0], stretches.at(-1)];
   if (first === undefined || last === undefined)
     return blank(

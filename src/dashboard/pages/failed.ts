@@ -67,7 +67,7 @@ export function failedMessagesPage(service: string, query: Query): Page<Listed<F
         title: 'Refusal',
         look: 'text',
         cell: ({ id, refusal, input }) =>
-          folded(refusal.code, { Input: input, Details: refusal.details, Id: id }),
+          collapsible(refusal.code, { Input: input, Details: refusal.details, Id: id }),
       },
     ],
   });
@@ -95,7 +95,7 @@ export function failedEventsPage(
         title: 'Error',
         look: 'text',
         cell: ({ id, error, event, refused }) =>
-          folded(error, { Data: event?.data, Input: refused?.input, Id: id }),
+          collapsible(error, { Data: event?.data, Input: refused?.input, Id: id }),
       },
       { title: 'Attempts', look: 'number', cell: ({ attempt }) => attempt },
     ],
@@ -123,20 +123,20 @@ function failedPage<Item extends Failed>(
       return { from, items: oldest.slice(from, end), hasMore: oldest.length > end };
     },
     view(listed, { services }) {
-      const own = services?.find(({ machine }) => machine === service);
+      const serviceInfo = services?.find(({ machine }) => machine === service);
       const above = [
         ['Services', hrefOf(['services'])],
-        ...(own ? [[service, hrefOf(['services', service])] as const] : []),
+        ...(serviceInfo ? [[service, hrefOf(['services', service])] as const] : []),
       ] as const;
       if (listed === undefined) return html`${heading({ title, above })}${waiting()}`;
       const { from, items, hasMore } = listed;
-      const count = own?.consumers.find(({ name }) => name === consumer)?.failedCount;
+      const count = serviceInfo?.consumers.find(({ name }) => name === consumer)?.failedCount;
       const all = { text: `failed ${noun}s`, count, groups: () => groupsOf(source) };
-      const turned = (to: number): string => hrefWith({ from: to > 0 ? String(to) : '' });
+      const pageHref = (to: number): string => hrefWith({ from: to > 0 ? String(to) : '' });
       const footer = pager('The oldest come first, and up to 1,000 are listed.', {
-        First: from > 0 && turned(0),
-        Previous: from > 0 && turned(from - limits.shownMax),
-        Next: hasMore && turned(from + items.length),
+        First: from > 0 && pageHref(0),
+        Previous: from > 0 && pageHref(from - limits.shownMax),
+        Next: hasMore && pageHref(from + items.length),
       });
       const none = `${consumer === undefined ? service : `A consumer named “${consumer}”`} has no ${from > 0 ? 'further ' : ''}failed ${noun}s.`;
       return html`${heading({ title, above })}<section>${itemList({ kind, columns, items, all, none, footer })}</section>`;
@@ -146,7 +146,7 @@ function failedPage<Item extends Failed>(
 
 function kindOf<Item extends Failed>(source: FailureSource<Item>): Kind<Item> {
   const { noun, place, nameOf, retryEffect } = source;
-  const settling = (route: string): Pick<Verb<Item>, 'suits' | 'apply'> => ({
+  const verbFor = (route: string): Pick<Verb<Item>, 'suits' | 'apply'> => ({
     suits: () => true,
     async apply({ id }, signal) {
       const body = { ...place, id };
@@ -158,13 +158,13 @@ function kindOf<Item extends Failed>(source: FailureSource<Item>): Kind<Item> {
     nameOf,
     keyOf: ({ id }) => id,
     verbs: [
-      { name: 'Retry', participle: 'retried', effects: [retryEffect], ...settling('retry') },
+      { name: 'Retry', participle: 'retried', effects: [retryEffect], ...verbFor('retry') },
       {
         name: 'Remove',
         participle: 'removed',
         effects: [`The ${noun} is deleted permanently, and nothing will act on it.`],
         isFinal: true,
-        ...settling('remove'),
+        ...verbFor('remove'),
       },
     ],
   };
@@ -199,7 +199,7 @@ async function* groupsOf<Item extends Failed>(source: FailureSource<Item>): Asyn
   }
 }
 
-function folded(text: string, values: Readonly<Record<string, unknown>>): TemplateResult {
+function collapsible(text: string, values: Readonly<Record<string, unknown>>): TemplateResult {
   return html`<details>
     <summary>${text}</summary>
     ${Object.entries(values).map(([title, value]) => valueBlock(title, value))}

@@ -20,10 +20,10 @@ type Entry<Name extends 'queues' | 'schedules' | 'locks'> = Overview[Name]['firs
 export const jobStates: readonly JobState[] = ['failed', 'ready', 'taken', 'delayed'];
 
 export function queuesPage({ prefix = '' }: Query): Page<Overview | 'absent'> {
-  const narrow = ({ target }: Event): void =>
+  const onFilterInput = ({ target }: Event): void =>
     replaceAddress(hrefWith({ prefix: (target as HTMLInputElement).value }));
   const tools = html`<input id="filter" type="search" maxlength="256" autocapitalize="off" .value=${prefix}
-    aria-label="Names that begin with" placeholder="Names that begin with…" @input=${narrow} />`;
+    aria-label="Names that begin with" placeholder="Names that begin with…" @input=${onFilterInput} />`;
   return {
     title: 'Queues',
     read: (signal) =>
@@ -114,8 +114,8 @@ const scheduleColumns: readonly Column<Entry<'schedules'>>[] = [
   {
     title: 'State',
     look: 'state',
-    cell: ({ state: own }) =>
-      condition(own === 'overdue' || own === 'failed' ? 'warning' : 'good', own),
+    cell: ({ state: scheduleState }) =>
+      condition(scheduleState === 'overdue' || scheduleState === 'failed' ? 'warning' : 'good', scheduleState),
   },
   { title: 'Times', cell: ({ cron, timeZone }) => html`${cron} <small>${timeZone}</small>` },
   { title: 'Next run', cell: ({ nextMs }) => nextMs && when(nextMs) },

@@ -67,8 +67,8 @@ export function queuePage(name: string, query: Query): Page<Jobs | 'absent'> {
 async function statusOf(name: string, signal: AbortSignal): Promise<QueueStatus | undefined> {
   const prefix = new URLSearchParams({ prefix: name });
   const { first, count } = (await ask<Overview>(`recipes?${prefix}`, { signal })).queues;
-  const own = first.find((each) => each.name === name);
-  if (own !== undefined || count === first.length) return own;
+  const listedQueue = first.find((each) => each.name === name);
+  if (listedQueue !== undefined || count === first.length) return listedQueue;
   const { queues } = await ask<{ queues: QueueStatus[] }>(`queues?${prefix}&limit=1`, { signal });
   return queues.find((each) => each.name === name);
 }
@@ -77,7 +77,7 @@ function jobsView({ queue, shown, offset, jobs: items }: Jobs): TemplateResult {
   const { name } = queue;
   const count = queue[shown];
   const end = offset + items.length;
-  const turned = (to: number): string => hrefWith({ state: shown, from: to > 0 ? String(to) : '' });
+  const pageHref = (to: number): string => hrefWith({ state: shown, from: to > 0 ? String(to) : '' });
   const choices = jobStates.map((each) => ({
     text: capitalized(each),
     href: hrefWith({ state: each, from: '' }),
@@ -87,7 +87,7 @@ function jobsView({ queue, shown, offset, jobs: items }: Jobs): TemplateResult {
   }));
   // Ready and taken jobs move while they are listed, so no action is offered for all of them. To
   // remove all ready jobs, the user drains the queue.
-  const isStill = shown === 'failed' || shown === 'delayed';
+  const isStable = shown === 'failed' || shown === 'delayed';
   const groups = (): AsyncIterable<FoundItem[]> => groupsOf(name, shown);
   return html`<section>
     ${tabs('State', choices)}
@@ -95,14 +95,14 @@ function jobsView({ queue, shown, offset, jobs: items }: Jobs): TemplateResult {
       kind: jobKind(name),
       columns: columnsOf(name),
       items,
-      all: isStill ? { text: `${shown} jobs of “${name}”`, count, groups } : undefined,
+      all: isStable ? { text: `${shown} jobs of “${name}”`, count, groups } : undefined,
       none: `No ${offset > 0 ? 'further ' : ''}job is ${shown}.`,
       footer: pager(
         items.length > 0 ? `${whole(offset + 1)}–${whole(end)} of ${whole(count)}` : '',
         {
-          First: offset > 0 && turned(0),
-          Previous: offset > 0 && turned(offset - limits.shownMax),
-          Next: items.length > 0 && end < Math.min(count, limits.offsetMax) && turned(end),
+          First: offset > 0 && pageHref(0),
+          Previous: offset > 0 && pageHref(offset - limits.shownMax),
+          Next: items.length > 0 && end < Math.min(count, limits.offsetMax) && pageHref(end),
         },
       ),
     })}

@@ -39,7 +39,7 @@ interface RunListData {
 const limits = { shownMax: 20, listedMax: 1_000, workflowsMax: 200 } as const;
 
 export function runsPage(workflow: string | undefined, query: Query): Page<RunListData> {
-  const question: RunFilter = {
+  const filter: RunFilter = {
     workflow,
     status: runStatuses.find((each) => each === query.status),
     unsettled: query.status === 'unsettled' || undefined,
@@ -53,10 +53,10 @@ export function runsPage(workflow: string | undefined, query: Query): Page<RunLi
   return {
     title,
     needsFullAccess: true,
-    read: (signal, cluster) => answerTo(question, cluster, signal),
+    read: (signal, cluster) => fetchRuns(filter, cluster, signal),
     view: (answer, cluster) =>
-      html`${heading({ title, above, tools: search('Id of a run', hrefFor, question.id) })}
-        ${answer ? answerView(question, answer, cluster) : waiting()}`,
+      html`${heading({ title, above, tools: search('Id of a run', hrefFor, filter.id) })}
+        ${answer ? answerView(filter, answer, cluster) : waiting()}`,
   };
 }
 
@@ -69,7 +69,7 @@ function hasWorkflows({ services = [] }: ClusterOverview): boolean {
   return services.some(({ machine }) => machine === 'workflows');
 }
 
-async function answerTo(
+async function fetchRuns(
   { id, ...listing }: RunFilter,
   cluster: ClusterOverview,
   signal: AbortSignal,
@@ -99,8 +99,8 @@ async function* groupsOf({ workflow, status }: RunFilter): AsyncGenerator<RunSum
   } while (runs.length === limit);
 }
 
-function answerView(question: RunFilter, answer: RunListData, cluster: ClusterOverview): unknown {
-  const { workflow, id } = question;
+function answerView(filter: RunFilter, answer: RunListData, cluster: ClusterOverview): unknown {
+  const { workflow, id } = filter;
   if (!hasWorkflows(cluster))
     return blank('This node has no workflows', 'It has no service that is named workflows.');
   if (answer.counts.length === 0)
@@ -111,7 +111,7 @@ function answerView(question: RunFilter, answer: RunListData, cluster: ClusterOv
   return html`${hasCounts ? countsView(answer.counts) : nothing}
     <section>
       ${hasCounts ? html`<header><h2>Runs</h2></header>` : nothing}
-      ${tabsView(question, answer)}${runsView(question, answer)}
+      ${tabsView(filter, answer)}${runsView(filter, answer)}
     </section>`;
 }
 
@@ -147,12 +147,12 @@ function countOf({ counts }: RunListData, statuses: readonly RunStatus[]): numbe
   return sum(counts.flatMap((each) => statuses.map((status) => each[status])));
 }
 
-function tabsView(question: RunFilter, answer: RunListData): TemplateResult {
-  const current = question.id ?? (question.unsettled ? 'unsettled' : (question.status ?? ''));
+function tabsView(filter: RunFilter, answer: RunListData): TemplateResult {
+  const current = filter.id ?? (filter.unsettled ? 'unsettled' : (filter.status ?? ''));
   const tab = (status: string) => ({
     text: capitalized(status || 'all'),
     href: hrefWith({ status, before: '', id: '' }),
-    isCurrent: question.id === undefined && status === current,
+    isCurrent: filter.id === undefined && status === current,
   });
   return tabs('Status', [
     { ...tab(''), count: countOf(answer, runStatuses) },
@@ -161,8 +161,8 @@ function tabsView(question: RunFilter, answer: RunListData): TemplateResult {
   ]);
 }
 
-function runsView(question: RunFilter, answer: RunListData): TemplateResult {
-  const { workflow, status, unsettled, before, id } = question;
+function runsView(filter: RunFilter, answer: RunListData): TemplateResult {
+  const { workflow, status, unsettled, before, id } = filter;
   const { runs: items, hasOlder } = answer;
   const columns: Column<RunSummary>[] = [
     { title: 'Run', look: 'name', cell: (run) => html`<a href=${runHref(run)}>${run.id}</a>` },
@@ -183,7 +183,7 @@ function runsView(question: RunFilter, answer: RunListData): TemplateResult {
   const all = status && {
     text: `${status} runs${workflow === undefined ? '' : ` of ${workflow}`}`,
     count: countOf(answer, [status]),
-    groups: () => groupsOf(question),
+    groups: () => groupsOf(filter),
   };
   const state = unsettled ? 'unsettled' : (status ?? 'kept');
   return itemList({

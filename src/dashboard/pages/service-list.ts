@@ -35,8 +35,8 @@ export function serviceCondition(cluster: ClusterOverview, service: ServiceOverv
   const tone = worstOf(problems);
   const causes = new Set(problems.map(({ cause }) => cause.replaceAll('-', ' ')));
   if (tone) return condition(tone, [...causes].join(', '));
-  const own = cluster.partitions.filter((each) => each.machine === machine);
-  if (own.some(({ leader }) => leader === undefined))
+  const servicePartitions = cluster.partitions.filter((each) => each.machine === machine);
+  if (servicePartitions.some(({ leader }) => leader === undefined))
     return condition('warning', 'no known leader');
   if (unreportedCount > 0) return condition('unknown', 'not all reported');
   return progress?.running.length ? condition('info', 'migrating') : condition('good', 'in order');

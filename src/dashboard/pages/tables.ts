@@ -19,7 +19,7 @@ import { whole } from '../words.ts';
 const pauseMs = 10_000;
 const timeoutMs = 4_000;
 
-/** A string is the node's reason why there are none. */
+/** The tables, or a string with the node's reason why there are none. */
 type Tables = readonly TableDescription[] | string;
 
 interface Rows extends PageRequest {
@@ -34,7 +34,7 @@ export function tablesPage(service: string): Page<Tables> {
     needsFullAccess: true,
     pauseMs,
     read: (signal) => tablesOf(service, signal),
-    view: (tables) => html`${heading({ title: 'Data', above: aboveOf(service) })}
+    view: (tables) => html`${heading({ title: 'Data', above: breadcrumbsOf(service) })}
       ${tables === undefined ? waiting() : tablesView(service, tables)}`,
   };
 }
@@ -44,7 +44,7 @@ export function tablePage(
   name: string,
   query: Query,
 ): Page<{ readonly table?: TableDescription; readonly page?: Rows }> {
-  const above = [...aboveOf(service), ['Data', hrefOf(['services', service, 'data'])]] as const;
+  const above = [...breadcrumbsOf(service), ['Data', hrefOf(['services', service, 'data'])]] as const;
   return {
     title: `${name} of ${service}`,
     needsFullAccess: true,
@@ -73,7 +73,7 @@ export function tablePage(
   };
 }
 
-function aboveOf(service: string): readonly (readonly [string, string])[] {
+function breadcrumbsOf(service: string): readonly (readonly [string, string])[] {
   return [
     ['Services', hrefOf(['services'])],
     [service, hrefOf(['services', service])],
@@ -103,8 +103,8 @@ async function rowsOf(statement: object, signal: AbortSignal): Promise<Rows['row
 
 /** The message of a refusal that another attempt would get too. @throws any other error */
 function reasonIn(error: unknown): string {
-  const isLasting = (code: unknown) => code === 'INVALID_ARGUMENT' || code === 'REQUEST_REFUSED';
-  if (error instanceof Refusal && isLasting(error.code)) return error.message;
+  const isPermanent = (code: unknown) => code === 'INVALID_ARGUMENT' || code === 'REQUEST_REFUSED';
+  if (error instanceof Refusal && isPermanent(error.code)) return error.message;
   throw error;
 }
 
@@ -138,7 +138,7 @@ function rowsView(table: TableDescription, page: Rows, partitions: number[]): Te
   });
   const orders = [order('From the first', ''), order('From the last', 'reversed')];
   const shown = typeof rows === 'string' ? [] : rows.slice(0, shownMax);
-  const turned = (to: number): string => hrefWith({ from: to > 0 ? String(to) : '' });
+  const pageHref = (to: number): string => hrefWith({ from: to > 0 ? String(to) : '' });
   const range = shown.length > 0 ? `Rows ${whole(from + 1)} to ${whole(from + shown.length)}` : '';
   const place = partitions.length > 1 ? ` in partition ${page.partition}` : '';
   const none =
@@ -157,9 +157,9 @@ function rowsView(table: TableDescription, page: Rows, partitions: number[]): Te
     </header>
     ${shown.length > 0 ? grid : none}
     ${pager(range && range + place, {
-      First: from > 0 && turned(0),
-      Previous: from > 0 && turned(from - shownMax),
-      Next: shown.length === shownMax && rows.length > shownMax && turned(from + shownMax),
+      First: from > 0 && pageHref(0),
+      Previous: from > 0 && pageHref(from - shownMax),
+      Next: shown.length === shownMax && rows.length > shownMax && pageHref(from + shownMax),
     })}
   </section>`;
 }

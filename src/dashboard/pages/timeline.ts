@@ -1,5 +1,5 @@
-// The steps of a run as bars on one line of time. A row opens to show the attempts of its step, and
-// its values.
+// Draws the steps of a workflow run as bars on one time axis. A row opens to show the attempts of
+// its step, and its values.
 
 import { html, nothing, type TemplateResult } from 'lit-html';
 import { repeat } from 'lit-html/directives/repeat.js';
@@ -33,7 +33,7 @@ export function timelineView(run: Timeline): TemplateResult {
   const { steps, from, stepsMax, stepCount, narrowedCount } = run;
   const isNarrowed = state.address.query.steps === 'notable';
   const count = isNarrowed ? narrowedCount : stepCount;
-  const turned = (to: number): string => hrefWith({ from: to > 0 ? String(to) : '', step: '' });
+  const pageHref = (to: number): string => hrefWith({ from: to > 0 ? String(to) : '', step: '' });
   const hasLater = from + steps.length < count;
   const tab = (text: string, name: string, count: number) => ({
     text,
@@ -49,10 +49,10 @@ export function timelineView(run: Timeline): TemplateResult {
     <header class="wrapping"><h2>Timeline</h2>${stepCount > stepsMax || isNarrowed ? tabs('Steps', choices) : nothing}</header>
     ${steps.length > 0 ? chartView(run) : html`<p class="card none">There is no ${isNarrowed ? 'such ' : ''}step.</p>`}
     ${pager(`${whole(from + 1)}–${whole(from + steps.length)} of ${whole(count)}`, {
-      First: from > 0 && turned(0),
-      Earlier: from > 0 && turned(from - stepsMax),
-      Later: hasLater && turned(from + stepsMax),
-      Last: hasLater && turned(Math.floor((count - 1) / stepsMax) * stepsMax),
+      First: from > 0 && pageHref(0),
+      Earlier: from > 0 && pageHref(from - stepsMax),
+      Later: hasLater && pageHref(from + stepsMax),
+      Last: hasLater && pageHref(Math.floor((count - 1) / stepsMax) * stepsMax),
     })}
     <small>
       ≈ Only the end of a first attempt is stored. Its bar begins where the step before has ended, which is
@@ -70,7 +70,7 @@ function chartView(run: Timeline): TemplateResult {
   const [firstMs, lastMs] = [Math.min(endMs, ...times), Math.max(run.startedAtMs, ...times)];
   const drawing = { scale: timeScaleOf([firstMs, ...times]), endMs, isOver };
   const folds = drawing.scale.folds.map(
-    (fold) => html`<i class="fold" .style=${placed(drawing, fold)}></i>`,
+    (fold) => html`<i class="fold" .style=${positionStyle(drawing, fold)}></i>`,
   );
   return html`<div class="card timeline">
     <div class="ruler">
@@ -87,7 +87,7 @@ function chartView(run: Timeline): TemplateResult {
   </div>`;
 }
 
-function placed({ scale, endMs }: Drawing, phase: Pick<Phase, 'fromMs' | 'untilMs'>): string {
+function positionStyle({ scale, endMs }: Drawing, phase: Pick<Phase, 'fromMs' | 'untilMs'>): string {
   const [from, until] = [scale.placeOf(phase.fromMs), scale.placeOf(phase.untilMs ?? endMs)];
   return `--from: ${(100 * from).toFixed(2)}%; --width: ${(100 * (until - from)).toFixed(2)}%`;
 }
@@ -99,7 +99,7 @@ function stepView(step: TimelineStep, drawing: Drawing): TemplateResult {
   const isWait = kind === 'sleep' || kind === 'signal' || kind === 'place';
   const bars = phases.map(
     (phase) => html`<i class="phase ${phase.outcome} ${phase.isStartUnknown ? 'fading' : ''}"
-      .style=${placed(drawing, phase)} title="${outcomes[phase.outcome]}, ${lengthOf([phase], drawing)}"></i>`,
+      .style=${positionStyle(drawing, phase)} title="${outcomes[phase.outcome]}, ${lengthOf([phase], drawing)}"></i>`,
   );
   const toggle = (): void => replaceAddress(hrefWith({ step: isOpen ? '' : name }));
   return html`<li class="${isUndo ? 'undo' : ''} ${isWait ? 'wait' : ''}">

@@ -1,4 +1,4 @@
-// The object in a file that a person wrote: JSON, JSON with comments and trailing commas, or YAML.
+// Parses a hand-written configuration file: JSON, JSON with comments and trailing commas, or YAML.
 // The readers of the last two are loaded only for a string that needs them. No message quotes the
 // text: the wrong file may hold a secret.
 

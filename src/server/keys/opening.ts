@@ -1,5 +1,6 @@
-// Opens a node with the key-value store and the recipes behind its port, and starts the store's
-// work in the background.
+// Opens a node that serves the key-value store and the recipes (locks, queues and the like) on its
+// HTTP port. It starts the store's background work: automatic splits and merges, and the deletion
+// of the keys of expired leases.
 
 import { type NodeBehindPort, openBehindPort } from '../../http/port.ts';
 import { openNode } from '../../index.ts';

@@ -1,4 +1,4 @@
-// The key-value store as automatic splits and merges see it. A partition is split at the median of
+// Adapts the key-value store to automatic splits and merges. A partition is split at the median of
 // a sample of its keys. Only the leader of partition 0 merges, so that two nodes that merge at once
 // cannot leave fewer partitions than the minimum.
 

@@ -1,6 +1,6 @@
-// How `serve` comes to its cluster: as a listed first member, by joining, or by forming one with
-// the nodes that it finds. The node checks the same combinations, but its messages do not name
-// flags.
+// Validates how the node of `serve` gets into a cluster: as a listed first member, by joining, or
+// by forming one with the nodes that it finds. The node checks the same combinations, but its
+// messages do not name flags.
 
 import { isWildcardEndpoint } from '../../base/endpoint.ts';
 import type { Endpoint, MemberRole, NodeId, NodeOptions } from '../../index.ts';

@@ -85,28 +85,28 @@ export function readServeOptions(sources: OptionSources): ServeOptions {
     given.set(name, { ...option, value: plainText(option.value) });
   }
   addDevelopmentDefaults(given);
-  const options = completed(checkOptions(serveOptionTable, given, help));
+  const options = withDerivedDefaults(checkOptions(serveOptionTable, given, help));
   if (sources.needsMembers && options.members === undefined)
     throw badOptions([{ name: 'members', problem: '--members is required' }], help);
-  checkTogether(options, given);
+  validateCombinations(options, given);
   if (options.nodes === undefined) return options;
   const position = ownPosition(environment);
   if (position === undefined)
-    return oneOfSeveral(options, must(positionsOf(options.nodes)[0], 'there is a node'));
-  const own = { ...oneOfSeveral(options, position), stopWithParent: true };
-  checkTogether(own, given);
-  return own;
+    return optionsAtPosition(options, must(positionsOf(options.nodes)[0], 'there is a node'));
+  const nodeOptions = { ...optionsAtPosition(options, position), stopWithParent: true };
+  validateCombinations(nodeOptions, given);
+  return nodeOptions;
 }
 
 /** With `--nodes`: the options of one node. It has its own TLS files if they are named after it. */
-function oneOfSeveral(options: ServeOptions, position: Position): ServeOptions {
-  const own = hostOptionsAt(options, position);
+function optionsAtPosition(options: ServeOptions, position: Position): ServeOptions {
+  const nodeOptions = hostOptionsAt(options, position);
   const ownFile = (path: string | undefined): string | undefined => {
     const parts = parse(path ?? '');
-    return parts.name === options.nodeId ? join(parts.dir, own.nodeId + parts.ext) : path;
+    return parts.name === options.nodeId ? join(parts.dir, nodeOptions.nodeId + parts.ext) : path;
   };
   return {
-    ...own,
+    ...nodeOptions,
     http: shiftedEndpoint(options.http, position.index, 'http'),
     tlsCertificate: ownFile(options.tlsCertificate),
     tlsKey: ownFile(options.tlsKey),
@@ -136,7 +136,7 @@ function secretInFile(name: string, { origin }: GivenOption): KommanderError {
 }
 
 /** Checks what depends on several options. */
-function checkTogether(options: ServeOptions, given: ReadonlyMap<string, GivenOption>): void {
+function validateCombinations(options: ServeOptions, given: ReadonlyMap<string, GivenOption>): void {
   const { wal, data } = options;
   const contradiction = clusterProblem(options, (name) => {
     const flag = flagOf(name);
@@ -182,7 +182,7 @@ function checkTogether(options: ServeOptions, given: ReadonlyMap<string, GivenOp
 }
 
 /** Fills in the defaults that depend on other options. */
-function completed(checked: OptionsOf<typeof serveOptionTable>): ServeOptions {
+function withDerivedDefaults(checked: OptionsOf<typeof serveOptionTable>): ServeOptions {
   const listed =
     checked.members === undefined || isIdList(checked.members)
       ? undefined

@@ -117,10 +117,10 @@ export function choice<const Choices extends readonly string[]>(
   return { placeholder, choices, schema };
 }
 
-/** What `:PORT` means where an address is called. */
+/** The host that `:PORT` means in an address to connect to. */
 const thisMachine = '127.0.0.1';
 
-/** An address that is called. */
+/** An address to connect to. */
 export const calledEndpoint: OptionValue<Endpoint> = endpoint(thisMachine, 1);
 
 /** An address to listen on. As in other servers, `:PORT` means all addresses of the host. */
@@ -222,7 +222,7 @@ function originIn(text: string): string | undefined {
 }
 
 /**
- * Texts with commas between them, or an array in the file. `itemIn` returns undefined for a bad
+ * Comma-separated strings, or an array in the file. `itemIn` returns undefined for a bad
  * one.
  */
 function listOf(

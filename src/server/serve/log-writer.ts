@@ -1,6 +1,6 @@
 // Writes the lines of a log to a target that may not accept them: a full disk, or a pipe whose
 // reader is slow or has exited. The node never waits for its log: lines wait in a bounded buffer,
-// failed writes are repeated, and dropped lines are counted.
+// failed writes are retried, and dropped lines are counted.
 
 import type { Clock } from '../../index.ts';
 
@@ -8,7 +8,7 @@ import type { Clock } from '../../index.ts';
 export const waitingBytesMax = 4_194_304;
 /** Bytes of one write, at most, unless a single line is longer. */
 const writeBytesMax = 65_536;
-/** Milliseconds until a failed write is repeated. */
+/** Milliseconds until a failed write is retried. */
 const retryMs = 50;
 /** Attempts at the last write of a process that ends at once. */
 const lastTriesMax = 5;
@@ -45,7 +45,7 @@ export function logWriter(
   let lineBytes = 0;
   let lostCount = 0;
   let isWriting = false;
-  /** Bytes of a failed write, which will be repeated. */
+  /** Bytes of a failed write, which will be retried. */
   let refused: Buffer | undefined;
   const onWritten: (() => void)[] = [];
 

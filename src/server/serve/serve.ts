@@ -41,7 +41,7 @@ const startMsMax = 2_000;
 /** Milliseconds for the last lines of the log. */
 const flushMsMax = 500;
 const standardOutput = 1;
-/** Options that the node has under the same name, and whose defaults are the node's. */
+/** Options that are passed to `openNode` under the same name, with its defaults. */
 const passedOnNames = [
   'keyRouting',
   'replicationFactor',
@@ -95,8 +95,8 @@ export async function openServer(
     limits: { connectionsMax: shares.http, keepAliveTimeoutMs: options.httpKeepAliveMs },
     ...httpSecurityOf(options),
   };
-  const ownApi = services && (await openServicesApi(apiOptions, services.machines));
-  const api = ownApi ?? (await openServerApi(apiOptions));
+  const servicesApi = services && (await openServicesApi(apiOptions, services.machines));
+  const api = servicesApi ?? (await openServerApi(apiOptions));
   start.ports = { transport, api };
   const log = await openWal(options, observer).catch(async (error: unknown) => {
     await api.close();
@@ -112,10 +112,10 @@ export async function openServer(
   };
   const { splitBytes, splitWritesPerSecond, partitionsMin } = options;
   const { node, life } =
-    ownApi === undefined || services === undefined
+    servicesApi === undefined || services === undefined
       ? await openKeyStore({ api, start, options: nodeOptions }, options)
       : await openBehindPort({
-          api: ownApi,
+          api: servicesApi,
           start,
           options: { ...nodeOptions, machines: services.machines },
           open: (given) =>
@@ -199,7 +199,7 @@ export async function runServe(
     if (signal === 'SIGHUP') void reload();
     else log.observer({ level: 'info', name: 'signal-ignored', fields: { signal } });
   });
-  process.on('uncaughtException', (error, origin) => endBroken(log, error, origin));
+  process.on('uncaughtException', (error, origin) => exitAfterCrash(log, error, origin));
   try {
     const opening = openServer(options, log.observer, start);
     const isReady = await Promise.race([opening.then(() => true), stopped.then(() => false)]);
@@ -229,7 +229,7 @@ async function removalOf({ node, removed }: Server, isJson: boolean): Promise<st
 }
 
 /** After an uncaught error the state of the process is unknown: it logs the error and ends. */
-function endBroken(log: Log, error: unknown, origin: string): void {
+function exitAfterCrash(log: Log, error: unknown, origin: string): void {
   log.observer({ level: 'error', name: 'server-crashed', fields: { error, origin } });
   log.flushNow();
   process.exit(1);

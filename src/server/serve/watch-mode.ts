@@ -1,4 +1,4 @@
-// `kommander serve FILE --watch`. Node.js itself watches the modules, and restarts the server. An
+// `kommander serve FILE --watch`. Node.js itself watches the modules, and restarts the server. A
 // graceful shutdown leaves no command to replay, so edited code begins with the state as it was.
 // Only a state whose shape the edit has changed cannot be used, and is put aside.
 

@@ -42,7 +42,7 @@ interface Attachment {
 
 export function startSweeping(context: SweepContext): void {
   const { clock, signal } = context;
-  // Each open call adds a listener to the signal, which Node.js would take for a leak.
+  // Each open call adds a listener to the signal, which Node.js would report as a leak.
   setMaxListeners(0, signal);
   const run = async (): Promise<void> => {
     const state: Sweep = { ...context, failed: new Set(), leaseCount: 0 };
@@ -76,19 +76,19 @@ async function sweepPage(state: Sweep, page: readonly Attachment[]): Promise<voi
   const { node, clock, failed, signal } = state;
   state.leaseCount += page.length;
   const byHome = Map.groupBy(page, ({ lease }) => node.partitionOf(lease));
-  const ask = async (homeId: PartitionId, asked: readonly Attachment[]): Promise<void> => {
-    const leases = asked.map(({ lease }) => lease);
+  const ask = async (homeId: PartitionId, attachments: readonly Attachment[]): Promise<void> => {
+    const leases = attachments.map(({ lease }) => lease);
     const request = encode(requestCodec, { kind: 'leases', leases });
     const { answer } = await node.query(homeId, request, { signal, timeoutMs: answerMsMax });
     const states = decode(leasesCodec, answer);
-    const missing = asked.filter((each, at) => !states[at] && !failed.has(each.partitionId));
+    const missing = attachments.filter((each, at) => !states[at] && !failed.has(each.partitionId));
     await Promise.all(missing.map((each) => release(state, each)));
   };
   await Promise.all(
     [...byHome]
       .filter(([homeId]) => !failed.has(homeId))
-      .map(([id, asked]) =>
-        ask(id, asked).catch((error: unknown) => noteFailure(state, id, error)),
+      .map(([id, attachments]) =>
+        ask(id, attachments).catch((error: unknown) => noteFailure(state, id, error)),
       ),
   );
   // Local answers never wait, and many pages of them would block the node.

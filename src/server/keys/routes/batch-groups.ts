@@ -1,6 +1,6 @@
 // The operation `group` of a batch: writes to keys of one partition, which take effect as one list,
 // with one idempotency key. The client names the version of the range that has all the keys. After
-// a split or merge, a repetition only learns whether the group has taken effect.
+// a split or merge, a retry only learns whether the group has taken effect.
 
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { errorFields } from '../../../base/http-errors.ts';
@@ -25,14 +25,14 @@ export async function writeGroup(
   const commands = group.writes.map(commandOf);
   const keys = commands.map(({ key }) => key);
   for (const key of keys) caller.check('write', { key });
-  const once = scopedOptions(caller, keys[0] ?? '', onceOptions(group, store));
+  const idempotency = scopedOptions(caller, keys[0] ?? '', onceOptions(group, store));
   const lifetimes = commands.flatMap(({ lifetime }) => lifetime ?? []);
   if (lifetimes.length > 0) await requireLifetimes(store, keys[0] ?? '', lifetimes, {});
-  const freed = whenFree(store, keys);
-  if (freed !== undefined) await freed;
+  const keysReleased = whenFree(store, keys);
+  if (keysReleased !== undefined) await keysReleased;
   checkRange(store, keys, group.rangeVersion);
   const entries = commands.map((each) => ({ type: commandEntryType, data: encodeWrite(each) }));
-  const options = { ...once, ifRangeVersion: group.rangeVersion };
+  const options = { ...idempotency, ifRangeVersion: group.rangeVersion };
   try {
     return outcomeOf(commands, await node.route(keys[0] ?? '').replicate(entries, options));
   } catch (error) {
@@ -52,9 +52,9 @@ function checkRange(
   rangeVersion: number,
 ): void {
   const partitionId = node.partitionOf(keys[0] ?? '');
-  const known = leaders.ranges().get(partitionId)?.rangeVersion ?? 0;
-  if (known > rangeVersion) return;
-  if (known === rangeVersion && keys.every((key) => node.partitionOf(key) === partitionId)) return;
+  const knownVersion = leaders.ranges().get(partitionId)?.rangeVersion ?? 0;
+  if (knownVersion > rangeVersion) return;
+  if (knownVersion === rangeVersion && keys.every((key) => node.partitionOf(key) === partitionId)) return;
   throw new KommanderError(
     `this node knows no range of version ${rangeVersion} with all keys of the group; nothing was written, ask another node, or send the writes one by one`,
     { code: 'PARTITION_MOVED', details: { partitionId } },

@@ -1,4 +1,4 @@
-// Checks the operations on keys in a batch. An operation that is not valid fails alone.
+// Validates the operations on keys in a batch. An operation that is not valid fails alone.
 
 import { invalidArgument } from '../../../base/errors.ts';
 import { type Rule, timerMsMax } from '../../../base/option-table.ts';

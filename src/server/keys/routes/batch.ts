@@ -62,22 +62,22 @@ async function runOne(batch: Batch, fields: Fields, { at }: BatchPart): Promise<
     ? lookUp(batch.store, batch.reads, operation)
     : write(batch, operation));
   batch.partitionIds.add(done.partitionId);
-  return 'stored' in done ? found(batch, key, done, at) : written(key, done, at);
+  return 'stored' in done ? readOutcome(batch, key, done, at) : writeOutcome(key, done, at);
 }
 
 function write({ store, context }: Batch, operation: Operation): Promise<RoutedCommit> {
-  const once = onceOptions(operation, store);
-  return writeKey(store, commandOf(operation), scopedOptions(context.caller, operation.key, once));
+  const idempotency = onceOptions(operation, store);
+  return writeKey(store, commandOf(operation), scopedOptions(context.caller, operation.key, idempotency));
 }
 
-function written(key: string, commit: RoutedCommit, at: number): OperationOutcome {
+function writeOutcome(key: string, commit: RoutedCommit, at: number): OperationOutcome {
   const index = versionOf(key, commit);
   if (typeof index !== 'number') return { at, error: errorFields(index) };
   const { partitionId: partition, term, timestamp, repeated = false } = commit;
   return { at, partition, index, term, timestamp, repeated };
 }
 
-function found(
+function readOutcome(
   batch: Batch,
   key: string,
   { partitionId: partition, stored }: KeyState,
@@ -85,8 +85,8 @@ function found(
 ): OperationOutcome {
   if (stored === undefined) return { at, error: errorFields(keyNotFound(key, partition)) };
   const { index, term, value, expiry } = stored;
-  const roomBytes = Math.min(batchLimits.valueBytesMax, batchLimits.bytesMax - batch.valueBytes);
-  if (value.byteLength > roomBytes) return { at, tooLarge: true };
+  const availableBytes = Math.min(batchLimits.valueBytesMax, batchLimits.bytesMax - batch.valueBytes);
+  if (value.byteLength > availableBytes) return { at, tooLarge: true };
   batch.valueBytes += value.byteLength;
   const text = shortText(value);
   return text === undefined || expiry !== undefined

@@ -1,5 +1,6 @@
-// What the HTTP API asks its node for one key, and what the result means: the same for a request
-// and for an operation of a batch.
+// Reads and writes one key through the node, and interprets the result. Single HTTP requests and
+// the operations of a batch share this code. To hold a key means to take a lock on it that is local
+// to this node (`withKeyHeld`).
 
 import { assert } from '../../../base/assert.ts';
 import { decode, encodeShared } from '../../../base/codec.ts';
@@ -24,9 +25,9 @@ export function writeKey(
   command: KeyValueCommand,
   options: WriteOptions,
 ): Promise<RoutedCommit> {
-  const freed = writer.heldKeys.get(command.key);
-  if (freed === undefined) return writeHeldKey(writer, command, options);
-  return freed.then(() => writeHeldKey(writer, command, options));
+  const released = writer.heldKeys.get(command.key);
+  if (released === undefined) return writeHeldKey(writer, command, options);
+  return released.then(() => writeHeldKey(writer, command, options));
 }
 
 /** Resolves when the present holders of these keys are done; undefined if there are none. */
@@ -37,8 +38,9 @@ export function whenFree(writer: KeyWriter, keys: readonly string[]): Promise<un
 }
 
 /**
- * Holds back this node's other writes of a key during `work`, so that a busy key does not starve a
- * write of several steps. Correctness does not depend on the hold: other nodes write meanwhile.
+ * Holds back this node's other writes of a key during `work` (a local lock), so that a busy key
+ * does not starve a write of several steps. Correctness does not depend on the hold: other nodes
+ * write meanwhile.
  */
 export async function withKeyHeld<Result>(
   writer: KeyWriter,
@@ -47,10 +49,10 @@ export async function withKeyHeld<Result>(
 ): Promise<Result> {
   const { heldKeys } = writer;
   const result = Promise.resolve(heldKeys.get(key)).then(work);
-  const freed = Promise.allSettled([result]);
-  heldKeys.set(key, freed);
-  await freed;
-  if (heldKeys.get(key) === freed) heldKeys.delete(key);
+  const released = Promise.allSettled([result]);
+  heldKeys.set(key, released);
+  await released;
+  if (heldKeys.get(key) === released) heldKeys.delete(key);
   return await result;
 }
 

@@ -45,18 +45,18 @@ export async function writeConditionally(
   const versions = satisfyingVersions(write);
   if (versions?.length === 1)
     return await writeKey(writer, { ...command, ifIndex: versions[0] }, options);
-  const test = await writeKey(writer, testOf(write), options);
+  const test = await writeKey(writer, versionProbeOf(write), options);
   if (versionToDemand(write, test) === undefined) return test;
   return await withKeyHeld(writer, command.key, async () => {
     let commit = test;
     for (let step = 1; ; step++) {
       const ifIndex = versionToDemand(write, commit);
       if (ifIndex === undefined) return commit;
-      // Every repetition of the request ends at the same step, so a new idempotency key is needed.
-      // After the deadline, another repetition may have got further.
+      // Every retry of the request ends at the same step, so a new idempotency key is needed.
+      // After the deadline, another retry may have got further.
       if (step > conditionalWritesMax)
-        throw overtaken('try again, with a new Idempotency-Key if it has one');
-      if (systemClock.monotonicMs() > deadlineMs) throw overtaken('send the same request again');
+        throw contentionError('try again, with a new Idempotency-Key if it has one');
+      if (systemClock.monotonicMs() > deadlineMs) throw contentionError('send the same request again');
       commit = await writeHeldKey(writer, { ...command, ifIndex }, stepOptions(options, step));
     }
   });
@@ -82,11 +82,11 @@ function isSatisfied({ command, preconditions }: ConditionalWrite, version: numb
 }
 
 /**
- * A command that always fails, and so tells the version. Unlike a read it leaves a receipt, from
- * which a repetition of the request takes the same steps. Its condition is a checksum of the
+ * A command that always fails, and so reveals the key's version. Unlike a read it leaves a cached
+ * response, so that a retry of the request takes the same steps. Its condition is a checksum of the
  * request, so that another request with this idempotency key is refused.
  */
-function testOf({ command, preconditions }: ConditionalWrite): KeyValueCommand {
+function versionProbeOf({ command, preconditions }: ConditionalWrite): KeyValueCommand {
   const checksum = crc32(encodeWrite(command), crc32(JSON.stringify(preconditions)));
   return { operation: 'delete', key: command.key, ifIndex: unreachedVersion + checksum };
 }
@@ -98,7 +98,7 @@ function versionToDemand(write: ConditionalWrite, commit: RoutedCommit): number 
   return isSatisfied(write, result.presentIndex) ? result.presentIndex : undefined;
 }
 
-function overtaken(advice: string): KommanderError {
+function contentionError(advice: string): KommanderError {
   return new KommanderError(
     `other writes of the key kept coming between the test of the condition and the write; this request has written nothing, ${advice}`,
     { code: 'QUEUE_FULL' },

@@ -1,9 +1,9 @@
 // Deletes a range of keys in steps. A step is one entry in one partition, and the steps go through
 // the hashes in ascending order, so no split or merge hides a key from them.
 //
-// With an idempotency key, every step has a receipt, which also says where the next step goes. So
-// a late attempt of a request only meets the results of the others, and cannot delete keys that
-// were written after the answer.
+// With an idempotency key, every step has a cached response, which also says where the next step
+// goes. So a late attempt of a request only gets the cached results of the other attempts, and
+// cannot delete keys that were written after the answer.
 
 import { must } from '../../../base/assert.ts';
 import { encode } from '../../../base/codec.ts';
@@ -40,12 +40,12 @@ export async function deleteKeys(
   const stepsMax = deleteStepsMax[options.idempotencyKey === undefined ? 'plain' : 'repeatable'];
   // After a split or merge, the entry of a repeated step has another `endHash`.
   const request = JSON.stringify([range.prefix, range.from, range.before, cursor]);
-  const compared = { _fingerprint: Buffer.from(request) };
+  const fingerprint = { _fingerprint: Buffer.from(request) };
   let [deleted, hash] = [0, cursor];
   try {
     for (let step = 0; step < stepsMax && hash < hashEnd; step++) {
-      const result = await withSession(writer, stepOptions(options, step), (once) =>
-        deleteAt(writer, hash, range, { ...once, ...compared }),
+      const result = await withSession(writer, stepOptions(options, step), (sessionOptions) =>
+        deleteAt(writer, hash, range, { ...sessionOptions, ...fingerprint }),
       );
       deleted += result.count;
       if (result.after === undefined) hash = must(result.endHash, 'the machine repeats it');
@@ -59,7 +59,10 @@ export async function deleteKeys(
   return { deleted, cursor: hash < hashEnd ? hash : undefined };
 }
 
-/** A write to a named partition takes effect only while that has the range that the map shows. */
+/**
+ * A write to a named partition takes effect only while the partition has the range that the map
+ * shows.
+ */
 async function deleteAt(
   writer: KeyWriter,
   hash: number,

@@ -17,7 +17,7 @@ import { findLease, hasSwitched, writeExtended } from './extended-writes.ts';
 import { parseLeaseId } from './parameters.ts';
 import type { ServedKeys } from './state.ts';
 
-/** A repeated request makes a second lease, which has no keys and ends by itself. */
+/** A retried request makes a second lease, which has no keys and ends by itself. */
 export async function grantLease(store: ServedKeys, context: HttpContext): Promise<HttpAnswer> {
   context.caller.checkWriter();
   const ttlMs = parseInteger('ttl-ms', parseQuery(context.query, ['ttl-ms'])['ttl-ms'], leaseTtls);
@@ -40,7 +40,7 @@ export async function getLease(store: ServedKeys, context: HttpContext): Promise
   return answerOf(store, lease, state);
 }
 
-/** It may be repeated. If it fails after its first step, the sweeps delete the keys. */
+/** Idempotent. If it fails after its first step, the sweeps delete the keys. */
 export async function revokeLease(store: ServedKeys, context: HttpContext): Promise<HttpAnswer> {
   context.caller.checkWriter();
   const lease = leaseIn(context);

@@ -5,7 +5,10 @@ import { writeTimeoutMs } from '../../../http/idempotency.ts';
 import type { WriteOptions } from '../../../index.ts';
 import type { KeyWriter } from './state.ts';
 
-/** Calls `write` with options that have an idempotency key: the given one, or a borrowed one. */
+/**
+ * Calls `write` with options that have an idempotency key: the given one, or one from the pool of
+ * idle sessions.
+ */
 export async function withSession<Result>(
   writer: KeyWriter,
   options: WriteOptions,
@@ -14,7 +17,7 @@ export async function withSession<Result>(
   const { node } = writer;
   if (options.idempotencyKey !== undefined) return await write(options);
   const idle = writer.idleSessions;
-  // No key of an HTTP client has a tab, and a node draws no timestamp twice.
+  // No key of an HTTP client has a tab, and a node never issues the same timestamp twice.
   const session = idle.pop() ?? {
     idempotencyKey: `\t${node.nodeId} ${node.timestamp()}`,
     sequence: 0,

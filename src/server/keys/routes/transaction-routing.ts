@@ -1,7 +1,7 @@
-// Brings a transaction to the one partition that has all its keys. The write is pinned to the
+// Routes a transaction to the one partition that has all its keys. The write is pinned to the
 // version of the range in which the keys were found together, so a split cannot come between that
-// check and the log. If the keys are apart, a repetition still gets the result of its first
-// attempt.
+// check and the log. If the keys are now in different partitions, a retry still gets the result of
+// its first attempt.
 
 import { encode } from '../../../base/codec.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
@@ -25,34 +25,35 @@ export function commitTransaction(
   const lifetimes = [...transaction.success, ...transaction.failure].flatMap((step) =>
     step.kind === 'put' ? (step.lifetime ?? []) : [],
   );
-  const mayBeRepeated = options.idempotencyKey !== undefined;
+  const mayBeRetry = options.idempotencyKey !== undefined;
   const [key = '', ...others] = keysOf(transaction);
   const versionNow = (): number =>
     writer.leaders.ranges().get(node.partitionOf(key))?.rangeVersion ?? 0;
-  return withSession(writer, options, async (once) => {
+  return withSession(writer, options, async (sessionOptions) => {
     for (let moves = 0; moves < movesMax; moves++) {
       const [partitionId, version] = [node.partitionOf(key), versionNow()];
-      const stray = others.find((other) => node.partitionOf(other) !== partitionId);
+      const keyElsewhere = others.find((other) => node.partitionOf(other) !== partitionId);
       if (
-        stray === undefined ||
-        (mayBeRepeated && version > 0 && (await hasSwitched(writer, key, options)))
+        keyElsewhere === undefined ||
+        (mayBeRetry && version > 0 && (await hasSwitched(writer, key, options)))
       ) {
-        // With a version that is over, nothing is written: the leader only looks for a result.
-        const pinned = { ...once, ifRangeVersion: stray === undefined ? version : version - 1 };
-        const puts = { key, data, lifetimes: stray === undefined ? lifetimes : [] };
-        const commit = await writePuts(writer, puts, pinned).catch(outlived);
+        // With an outdated range version, nothing is written: the leader only looks for a cached
+        // result.
+        const pinned = { ...sessionOptions, ifRangeVersion: keyElsewhere === undefined ? version : version - 1 };
+        const puts = { key, data, lifetimes: keyElsewhere === undefined ? lifetimes : [] };
+        const commit = await writePuts(writer, puts, pinned).catch(ignoreOutdatedRange);
         if (commit !== undefined) return commit;
       } else {
         // This read brings the node's map up to date, in case that it has missed a merge.
         await queryKey(node, key, options.signal ? { signal: options.signal } : {});
       }
-      if (stray !== undefined && versionNow() === version) throw crossPartition(node, key, stray);
+      if (keyElsewhere !== undefined && versionNow() === version) throw crossPartition(node, key, keyElsewhere);
     }
     throw movedThroughout(node.partitionOf(key));
   });
 }
 
-function outlived(error: unknown): undefined {
+function ignoreOutdatedRange(error: unknown): undefined {
   if (!isKommanderError(error, 'PARTITION_MOVED') || !('rangeVersion' in error.details))
     throw error;
 }

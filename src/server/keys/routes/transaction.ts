@@ -17,7 +17,7 @@ export async function runTransaction(store: ServedKeys, context: HttpContext): P
   const { node } = store;
   const { caller, headers, signal } = context;
   const query = parseQuery(context.query, ['idempotency-age-ms']);
-  const once = parseIdempotency(headers, query['idempotency-age-ms'], store);
+  const idempotency = parseIdempotency(headers, query['idempotency-age-ms'], store);
   const transaction = parseTransaction(jsonOf(await context.readBody(transactionBytesMax)));
   const keys = keysOf(transaction);
   const writes = [...transaction.success, ...transaction.failure].filter(
@@ -26,9 +26,9 @@ export async function runTransaction(store: ServedKeys, context: HttpContext): P
   for (const { key } of writes) caller.check('write', { key });
   for (const key of keys) caller.check('read', { key });
   const [firstKey = ''] = keys;
-  const options = scopedOptions(caller, writes[0]?.key ?? firstKey, { ...once, signal });
+  const options = scopedOptions(caller, writes[0]?.key ?? firstKey, { ...idempotency, signal });
   const commit = await commitTransaction(store, transaction, options);
-  const isReplayed = commit.repeated === true && once.idempotencyKey !== undefined;
+  const isReplayed = commit.repeated === true && idempotency.idempotencyKey !== undefined;
   return {
     ...jsonAnswer(200, transactedJson(transaction, commit)),
     headers: {

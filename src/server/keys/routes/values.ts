@@ -18,8 +18,8 @@ import { etagOf, writeConditionally } from './conditional-writes.ts';
 import { parseIfIndex, parseKeyed, parseLifetime } from './parameters.ts';
 import type { ServedKeys } from './state.ts';
 
-/** What a request says of a write besides its command. */
-interface WriteTerms {
+/** The preconditions and options that a request gives for a write. */
+interface WriteSettings {
   readonly preconditions: Preconditions | undefined;
   readonly options: WriteOptions;
 }
@@ -42,14 +42,14 @@ function writeOf(
   store: ServedKeys,
   context: HttpContext,
   names: readonly (typeof putNames)[number][],
-): Pick<PutCommand, 'key' | 'ifIndex' | 'lifetime'> & { readonly terms: WriteTerms } {
+): Pick<PutCommand, 'key' | 'ifIndex' | 'lifetime'> & { readonly terms: WriteSettings } {
   const { key, parameters } = parseKeyed(context, names);
   context.caller.check('write', { key });
-  const once = parseIdempotency(context.headers, parameters['idempotency-age-ms'], store);
+  const idempotency = parseIdempotency(context.headers, parameters['idempotency-age-ms'], store);
   const options = {
     forward: parseForward(parameters.forward),
     signal: context.signal,
-    ...scopedOptions(context.caller, key, once),
+    ...scopedOptions(context.caller, key, idempotency),
   };
   const terms = { preconditions: parsePreconditions(context.headers), options };
   return {
@@ -63,7 +63,7 @@ function writeOf(
 async function writeCommand(
   store: ServedKeys,
   command: KeyValueCommand,
-  { preconditions, options }: WriteTerms,
+  { preconditions, options }: WriteSettings,
 ): Promise<HttpAnswer> {
   const { node } = store;
   const { key, operation, ifIndex } = command;

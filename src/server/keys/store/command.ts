@@ -29,7 +29,7 @@ interface Condition {
   readonly ifIndex: LogIndex | undefined;
 }
 
-/** What ends a key, unless it is written again before. */
+/** When a key expires, unless it is overwritten first: after a time to live, or with a lease. */
 export type Lifetime =
   | { readonly kind: 'ttl'; readonly ttlMs: number }
   | { readonly kind: 'lease'; readonly lease: string };

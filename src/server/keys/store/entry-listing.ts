@@ -39,7 +39,7 @@ interface Listing {
   readonly read: ReadOptions & { readonly signal: AbortSignal };
 }
 
-/** What a machine answers. */
+/** Computes one partition's answer, in its state machine. */
 export function entriesIn(
   state: {
     list(selection: KeySelection): readonly ListedKey[];
@@ -49,11 +49,11 @@ export function entriesIn(
 ): EntriesAnswer {
   const limit = Math.min(selection.limit, answeredEntries.countMax);
   const entries: ListedEntry[] = [];
-  let roomBytes = Math.min(selection.bytesMax, answeredEntries.bytesMax);
+  let remainingBytes = Math.min(selection.bytesMax, answeredEntries.bytesMax);
   for (const listed of state.list({ ...selection, limit: limit + 1 })) {
     const entry = selection.hasValues ? { ...listed, ...state.get(listed.key) } : listed;
-    roomBytes -= entryBytes(entry);
-    if (roomBytes < 0 || entries.length === limit) return { entries, next: listed.key };
+    remainingBytes -= entryBytes(entry);
+    if (remainingBytes < 0 || entries.length === limit) return { entries, next: listed.key };
     entries.push(entry);
   }
   return { entries, next: undefined };
@@ -72,9 +72,9 @@ export async function listEntries(
       )
       .join(' ');
   for (let round = 1; ; round++) {
-    const begun = ranges();
+    const rangesAtStart = ranges();
     const [outcome] = await Promise.allSettled([fillPage({ node, selection, read })]);
-    if (ranges() === begun) {
+    if (ranges() === rangesAtStart) {
       if (outcome.status === 'rejected') throw outcome.reason;
       return outcome.value;
     }
@@ -86,7 +86,7 @@ export async function listEntries(
 async function fillPage(listing: Listing): Promise<EntryPage> {
   const { node, selection, read } = listing;
   const share = shareFactor / keyMapOf(node).partitions.filter(({ range }) => range).length;
-  const shared = {
+  const shareBounds = {
     limit: Math.min(selection.limit, Math.ceil(share * selection.limit) + spareCount),
     bytesMax: Math.min(
       answeredEntries.bytesMax,
@@ -97,7 +97,7 @@ async function fillPage(listing: Listing): Promise<EntryPage> {
   /** The partitions that have given only a share, with the first key that they have left out. */
   const nextKeys = new Map<PartitionId, string>();
   await visitRanges(node, read.signal, async (partitionId) => {
-    const answer = await ask(listing, partitionId, shared);
+    const answer = await queryEntries(listing, partitionId, shareBounds);
     for (const entry of answer.entries) entries.push({ ...entry, partitionId });
     if (answer.next !== undefined) nextKeys.set(partitionId, answer.next);
   });
@@ -111,8 +111,8 @@ async function fillPage(listing: Listing): Promise<EntryPage> {
     const [[partitionId, next] = []] = [...nextKeys].sort(([, a], [, b]) => (a < b ? -1 : 1));
     if (partitionId === undefined || lowest(end, next) === end) break;
     nextKeys.delete(partitionId);
-    const whole = { before: end ?? selection.before, bytesMax: answeredEntries.bytesMax };
-    const answer = await ask(listing, partitionId, whole);
+    const fullBounds = { before: end ?? selection.before, bytesMax: answeredEntries.bytesMax };
+    const answer = await queryEntries(listing, partitionId, fullBounds);
     end = lowest(end, answer.next);
     entries = entries.filter((each) => each.partitionId !== partitionId);
     for (const entry of answer.entries) entries.push({ ...entry, partitionId });
@@ -134,7 +134,7 @@ function fittingCount(entries: readonly FoundEntry[], limit: number, end?: strin
   return count < 0 ? entries.length : count;
 }
 
-async function ask(
+async function queryEntries(
   { node, selection, read }: Listing,
   partitionId: PartitionId,
   bounds: Partial<EntrySelection> & Pick<EntrySelection, 'bytesMax'>,

@@ -1,6 +1,7 @@
-// The commands of version 2 of the key-value machine: format version (u8: 2), kind (u8), and the
-// fields of that kind. Releases 0.1.0 and 0.2.0 stop at them, so a partition takes them only after
-// its switch to that version, which the first caller asks for.
+// Extended commands are those that version 2 of the key-value state machine has added. Their
+// encoding: format version (u8: 2), kind (u8), and the fields of that kind. Releases 0.1.0 and
+// 0.2.0 cannot apply them, so a partition accepts them only after its switch (the log entry at
+// which its replicas migrate to version 2). The first caller requests the switch.
 
 import { MalformedBytesError } from '../../../base/bytes.ts';
 import {
@@ -71,7 +72,7 @@ export interface RangeDelete {
   readonly prefix: string;
   readonly from: string | undefined;
   readonly before: string | undefined;
-  /** The end of the partition's hashes. The result repeats it, for a repetition after a split. */
+  /** The end of the partition's hashes. The result repeats it, for a retry after a split. */
   readonly endHash: number;
 }
 
@@ -166,7 +167,7 @@ export const extendedCommandCodec: Codec<ExtendedCommand> = versioned(
   }),
 );
 
-/** The entry data of a put or delete, in the first format that has room for it. */
+/** The entry data of a put or delete, in the oldest format that can express it. */
 export function encodeWrite(command: KeyValueCommand): Uint8Array {
   if (command.operation !== 'put' || command.lifetime === undefined) return encodeCommand(command);
   const { key, ifIndex, lifetime, value } = command;

@@ -47,7 +47,7 @@ export async function visitRanges(
   signal: AbortSignal,
   visit: (partitionId: PartitionId) => Promise<void>,
 ): Promise<void> {
-  // Each open query adds a listener to the signal, which Node.js would take for a leak.
+  // Each open query adds a listener to the signal, which Node.js would report as a leak.
   setMaxListeners(0, signal);
   const askedVersions = new Map<PartitionId, number>();
   for (let round = 0; ; round++) {

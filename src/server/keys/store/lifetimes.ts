@@ -1,7 +1,8 @@
-// When the keys of a partition end, and the leases whose ids belong to it. All of it is in a second
-// table beside the keys, so it splits, merges and enters snapshots and digests as they do, and a
-// key without an end takes no room here. docs/internals/stored-formats.md#the-servers-machine lists
-// the records.
+// Expiry in the key-value store: the deadlines of a partition's keys, and the leases whose ids
+// belong to the partition. All of it is in a second table beside the keys, so it is split, merged
+// and included in snapshots and digests as they are. A key that never expires takes no space here.
+// A move is the background copy of a table after a split or merge (`table/move.ts`).
+// docs/internals/stored-formats.md#the-servers-machine lists the records.
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { utf8Bytes, utf8Text } from '../../../base/bytes.ts';
@@ -24,7 +25,10 @@ import { stepsPerTurn } from './table/move.ts';
 import { MovingTable } from './table/moving-table.ts';
 import { digestOf } from './table/totals.ts';
 
-/** The first letter of a record's name. `key` and `lease` are subjects, and the others indexes. */
+/**
+ * The first letter of a record's name. `key` and `lease` records describe what can expire (a
+ * subject). The others are indexes: of the keys by lease, and of the subjects by deadline.
+ */
 const kinds = { attachment: 'a', key: 'k', lease: 'l', timer: 't' } as const;
 /** A time in base 36, so that the order of the timers' names is that of their times. */
 const timeLength = 9;
@@ -32,7 +36,7 @@ const timeLength = 9;
 const timersEnd = 'u';
 const noTime: Readonly<LogTime> = { timeMs: 0, leadMs: 0 };
 const noBytes = new Uint8Array(0);
-const mark: StoredValue = { value: noBytes, index: 1, term: 0 };
+const indexRecord: StoredValue = { value: noBytes, index: 1, term: 0 };
 
 export class Lifetimes {
   readonly records = new MovingTable();
@@ -48,6 +52,7 @@ export class Lifetimes {
     return this.#firstDueMs() === undefined ? { ...noTime } : { ...this.#time };
   }
 
+  /** Tells the node when the next timer is due. */
   agenda(): Pick<Agenda, 'dueMs' | 'correctedBeforeMs'> {
     const dueMs = this.#firstDueMs();
     if (dueMs === undefined) return { dueMs, correctedBeforeMs: 0 };
@@ -74,8 +79,8 @@ export class Lifetimes {
     if (lifetime === undefined) return;
     if (lifetime.kind === 'ttl') return this.#setTimed(kinds.key + key, lifetime.ttlMs, timestamp);
     const records = this.records.writable();
-    records.put(kinds.key + key, { ...mark, value: utf8Bytes(lifetime.lease) });
-    records.put(kinds.attachment + lifetime.lease + key, mark);
+    records.put(kinds.key + key, { ...indexRecord, value: utf8Bytes(lifetime.lease) });
+    records.put(kinds.attachment + lifetime.lease + key, indexRecord);
   }
 
   grant(lease: string, ttlMs: number, timestamp: Timestamp): void {
@@ -149,13 +154,13 @@ export class Lifetimes {
    * under way, and `table` must not change meanwhile.
    */
   async replace(range: KeyRange, table: KeyTable, time: LogTime = noTime): Promise<void> {
-    const own = this.time;
-    const inside = await postponed(table, time, own);
-    const outside = await postponed(this.records.table, own, time);
+    const localTime = this.time;
+    const inside = await withPostponedTimers(table, time, localTime);
+    const outside = await withPostponedTimers(this.records.table, localTime, time);
     if (outside !== undefined) this.records.adopt(outside);
     this.records.replace(recordRange(range), inside ?? table);
     inside?.abandon();
-    this.#time = joinedTime(own, time);
+    this.#time = joinedTime(localTime, time);
     this.#firstTimer = kinds.timer;
   }
 
@@ -218,8 +223,8 @@ export function recordRange(range: Pick<KeyRange, 'has'>): Pick<KeyRange, 'has'>
 
 /**
  * The time after a merge. The later of the two may be standing still ahead of clocks that were set
- * back, and would end the other side's keys early. So the earlier one counts, as far as that can
- * be the reason. If it is only old, the next entry brings it up to date.
+ * back, and would end the other side's keys early. So the earlier one counts, as far as such a
+ * standstill can explain the difference. If it is only old, the next entry brings it up to date.
  */
 function joinedTime(one: LogTime, other: LogTime): LogTime {
   const merged = mergedTime(one, other);
@@ -229,10 +234,10 @@ function joinedTime(one: LogTime, other: LogTime): LogTime {
 }
 
 /**
- * If a merge moves the time of a table ahead, a copy whose timers are later by as much. Otherwise a
- * clock that was wrong long ago would end all of them at once.
+ * If a merge moves the time of a table ahead, returns a copy whose timers are postponed by the same
+ * amount. Otherwise a clock that was wrong long ago would end all of them at once.
  */
-async function postponed(
+async function withPostponedTimers(
   table: KeyTable,
   time: LogTime,
   other: LogTime,
@@ -261,7 +266,7 @@ function putTimed(
 ): string {
   const name = timerName(dueMs, subject);
   records.put(subject, { value: noBytes, index: dueMs, term: ttlMs });
-  records.put(name, mark);
+  records.put(name, indexRecord);
   return name;
 }
 

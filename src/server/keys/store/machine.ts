@@ -1,7 +1,8 @@
 // The key-value state machine: one per partition, the same on every replica. It applies commands in
 // log order and answers reads from memory. The index of a key's last write is its version:
 // conditions compare it. Whether a read is linearizable is decided by the caller (`node.read`
-// first), not here.
+// first), not here. After a split or merge, a move (`table/move.ts`) copies the keys into a new
+// table in the background.
 
 import { assert } from '../../../base/assert.ts';
 import { decode, encode, encodeShared, flag } from '../../../base/codec.ts';
@@ -80,7 +81,7 @@ export interface RangeDeleteResult {
   readonly count: number;
   /** The last deleted key, if the range may have more. */
   readonly after?: string | undefined;
-  /** That of a `RangeDelete`. */
+  /** The `endHash` of the `RangeDelete` command. */
   readonly endHash?: number;
 }
 
@@ -97,7 +98,7 @@ type AnyResult = KeyValueResult | TransactionResult | RangeDeleteResult | LeaseR
 type KeyWrite = Partial<Pick<PutCommand, 'value' | 'lifetime'>> & Pick<Change, 'key' | 'isExpiry'>;
 
 /** What watches need of a machine. */
-interface Watching {
+interface WatchHooks {
   /**
    * Called for every change, and without one for an entry that has none. The changes of one entry
    * have the same version. The value is a view of the entry.
@@ -131,9 +132,9 @@ export class KeyValueMachine implements StateMachine {
   #machineVersion = 1;
   #writeCount = 0;
   #sample: { readonly keys: string[]; readonly count: number } | undefined;
-  readonly #watching: Watching | undefined;
+  readonly #watching: WatchHooks | undefined;
 
-  constructor(watching?: Watching) {
+  constructor(watching?: WatchHooks) {
     this.#watching = watching;
   }
 
@@ -168,7 +169,10 @@ export class KeyValueMachine implements StateMachine {
     });
   }
 
-  /** A cluster that uses no extended command stays at version 1, which earlier releases read. */
+  /**
+   * Tells the node the machine's versions and its next timer. A cluster that uses no extended
+   * command stays at version 1, which earlier releases read.
+   */
   agenda(): Agenda {
     const version = this.#machineVersion;
     return {
@@ -230,20 +234,20 @@ export class KeyValueMachine implements StateMachine {
     if (this.#restoring !== undefined) return this.#restoring.then(() => this.query(request));
     if (request[0] === watchFormat && this.#watching) return this.#watching.answer(request);
     if (request[0] !== requestFormat) return encodeAnswer(this.get(decodeQuery(request)));
-    const asked = decode(requestCodec, request);
-    if (asked.kind === 'value') return encodeShared(valueCodec, this.get(asked.key));
-    if (asked.kind === 'entries') return encode(entriesCodec, entriesIn(this, asked));
-    if (asked.kind === 'size') return this.#size();
-    if (asked.kind === 'switched') return encode(flag, this.#machineVersion === extendedVersion);
-    if (asked.kind === 'leases')
+    const parsed = decode(requestCodec, request);
+    if (parsed.kind === 'value') return encodeShared(valueCodec, this.get(parsed.key));
+    if (parsed.kind === 'entries') return encode(entriesCodec, entriesIn(this, parsed));
+    if (parsed.kind === 'size') return this.#size();
+    if (parsed.kind === 'switched') return encode(flag, this.#machineVersion === extendedVersion);
+    if (parsed.kind === 'leases')
       return encode(
         leasesCodec,
-        asked.leases.map((lease) => this.#lifetimes.leaseOf(lease)),
+        parsed.leases.map((lease) => this.#lifetimes.leaseOf(lease)),
       );
-    if (asked.kind === 'attached')
-      return encode(flag, this.#lifetimes.keysOf(asked.lease, 1).length > 0);
-    const limit = Math.min(asked.limit, answeredKeysMax);
-    return encode(keysCodec, this.list({ ...asked, limit }));
+    if (parsed.kind === 'attached')
+      return encode(flag, this.#lifetimes.keysOf(parsed.lease, 1).length > 0);
+    const limit = Math.min(parsed.limit, answeredKeysMax);
+    return encode(keysCodec, this.list({ ...parsed, limit }));
   }
 
   get(key: string): FoundValue | undefined {
@@ -298,8 +302,8 @@ export class KeyValueMachine implements StateMachine {
   }
 
   /**
-   * The whole state as bytes, in pieces; deterministic for equal states. Writes may continue while
-   * the pieces are taken.
+   * The whole state as bytes, in chunks; deterministic for equal states. Writes may continue while
+   * the chunks are read.
    */
   snapshot(): SnapshotBytes {
     return stateSnapshot(
@@ -309,7 +313,7 @@ export class KeyValueMachine implements StateMachine {
   }
 
   async snapshotRange(range: KeyRange): Promise<SnapshotBytes> {
-    await this.#settle();
+    await this.#awaitMoves();
     const tables = [
       await this.#keys.partIn(range),
       await this.#lifetimes.records.partIn(recordRange(range)),
@@ -326,7 +330,7 @@ export class KeyValueMachine implements StateMachine {
    * @throws SNAPSHOT_CORRUPT the checksum or the version does not match
    */
   async restore(data: SnapshotData): Promise<void> {
-    await this.#settle();
+    await this.#awaitMoves();
     const isKept = this.stateBytes <= keptBytesMax && this.#restoring === undefined;
     if (!isKept) for (const each of this.#tables) each.adopt(new KeyTable());
     const restoring = readState(data).then(
@@ -348,16 +352,16 @@ export class KeyValueMachine implements StateMachine {
     data: SnapshotData | undefined,
     sourceIndex = 0,
   ): Promise<void> {
-    const taken = data && (await readState(data));
-    await this.#settle();
-    const inside = taken?.table ?? new KeyTable();
-    if (taken !== undefined)
-      await this.#raiseFloor(range, inside, Math.max(taken.versionFloor, sourceIndex));
-    this.#machineVersion = Math.max(this.#machineVersion, taken?.machineVersion ?? 1);
+    const incoming = data && (await readState(data));
+    await this.#awaitMoves();
+    const inside = incoming?.table ?? new KeyTable();
+    if (incoming !== undefined)
+      await this.#raiseFloor(range, inside, Math.max(incoming.versionFloor, sourceIndex));
+    this.#machineVersion = Math.max(this.#machineVersion, incoming?.machineVersion ?? 1);
     this.#keys.replace(range, inside);
     inside.abandon();
-    const lifetimes = taken?.lifetimes ?? new KeyTable();
-    await this.#lifetimes.replace(range, lifetimes, taken?.time);
+    const lifetimes = incoming?.lifetimes ?? new KeyTable();
+    await this.#lifetimes.replace(range, lifetimes, incoming?.time);
     lifetimes.abandon();
   }
 
@@ -367,8 +371,8 @@ export class KeyValueMachine implements StateMachine {
    */
   async copyRange(range: KeyRange, source: StateMachine, sourceIndex?: LogIndex): Promise<void> {
     assert(source instanceof KeyValueMachine, 'all partitions of a server hold keys');
-    await this.#settle();
-    await source.#settle();
+    await this.#awaitMoves();
+    await source.#awaitMoves();
     // The log of a split continues that of its source.
     if (sourceIndex === undefined) this.#versionFloor = source.versionFloor;
     else
@@ -384,7 +388,7 @@ export class KeyValueMachine implements StateMachine {
   }
 
   /** Waits for the moves that are under way. */
-  async #settle(): Promise<void> {
+  async #awaitMoves(): Promise<void> {
     for (const each of this.#tables) await each.move?.done;
   }
 
@@ -400,14 +404,14 @@ export class KeyValueMachine implements StateMachine {
    * @param sourceFloor no version of the source was higher, not even that of a deleted key; 0 if
    *   that is not known
    */
-  async #raiseFloor(range: KeyRange, taken: KeyTable, sourceFloor: number): Promise<void> {
+  async #raiseFloor(range: KeyRange, incoming: KeyTable, sourceFloor: number): Promise<void> {
     const floor = Math.max(this.#versionFloor, sourceFloor);
-    const highest = taken.lastVersion <= floor ? floor : await highestVersion(taken, range);
+    const highest = incoming.lastVersion <= floor ? floor : await highestVersion(incoming, range);
     this.#versionFloor = Math.max(floor, highest);
   }
 
   async #size(): Promise<Uint8Array> {
-    await this.#settle();
+    await this.#awaitMoves();
     return encode(sizeCodec, this);
   }
 
@@ -433,7 +437,8 @@ export class KeyValueMachine implements StateMachine {
   }
 
   #applyExtended(command: ExtendedCommand, entry: CommittedEntry): AnyResult {
-    // The caller may have waited for the switch of a partition that had just given its key away.
+    // The caller may have waited for the version switch of another partition, which had just handed
+    // the key over to this one.
     this.#machineVersion = extendedVersion;
     if (command.kind === 'transaction') {
       this.#noteWrite(keysOf(command)[0] ?? '');

@@ -101,7 +101,7 @@ export const requestCodec: Codec<Request> = versioned(
 );
 
 /**
- * A varint: 0 for a key without an end, 1 for one of a lease, and otherwise the time of its end.
+ * A varint: 0 for a key that never expires, 1 for a key of a lease, and otherwise the expiry time.
  */
 const expiryCodec: Codec<Expiry | undefined> = {
   write: (writer, expiry) =>
@@ -115,7 +115,9 @@ const expiryCodec: Codec<Expiry | undefined> = {
 
 const storedCodec = record<StoredValue>({ index: whole, term: whole, value: block });
 
-/** An expiry follows only if there is one: earlier releases ask too, but never meet such a key. */
+/**
+ * An expiry follows only if there is one: earlier releases ask too, but never encounter such a key.
+ */
 export const valueCodec: Codec<FoundValue | undefined> = optional({
   write(writer, found) {
     storedCodec.write(writer, found);

@@ -1,5 +1,5 @@
-// Snapshots of a key-value machine: writes its state in pieces while writes to it continue, and
-// reads it back from pieces of any length. Format: version (u8), three zero bytes, number of keys
+// Snapshots of a key-value machine: writes its state in chunks while writes to it continue, and
+// reads it back from chunks of any length. Format: version (u8), three zero bytes, number of keys
 // (varint); for each key, ascending, the key (text), index, term, bytes of the value (varints), the
 // value; CRC-32 of everything before it (u32). Version 2 is written only with a version floor
 // (varint), which follows the number of keys. Version 3 is that of a machine of version 2, and
@@ -19,7 +19,7 @@ import { TableView } from './table/view.ts';
 const plainFormat = 1;
 const floorFormat = 2;
 const extendedFormat = 3;
-const footBytes = 4;
+const footerBytes = 4;
 /** No record is larger. It leaves room for nodes with a larger entry limit. */
 const recordBytesMax = 67_108_864;
 
@@ -37,7 +37,7 @@ interface ReadState extends StateHead {
 
 /**
  * The present state of the keys and the lifetimes. They may change, or be abandoned, while the
- * pieces are taken.
+ * chunks are read.
  */
 export function stateSnapshot(
   tables: readonly (KeyTable | TableMove)[],
@@ -45,13 +45,13 @@ export function stateSnapshot(
 ): SnapshotBytes {
   if (!tables.every((table) => table instanceof KeyTable)) return moveSnapshot(tables, head);
   const views = tables.map(viewOf);
-  const pieces = piecesOf(views, head);
-  // A generator that is ended before its first piece runs no `finally`.
+  const chunks = chunksOf(views, head);
+  // A generator that is ended before its first chunk runs no `finally`.
   const snapshot: IterableIterator<Uint8Array> = {
-    next: () => pieces.next(),
+    next: () => chunks.next(),
     return() {
       for (const view of views) view.close();
-      return pieces.return();
+      return chunks.return();
     },
     [Symbol.iterator]: () => snapshot,
   };
@@ -59,8 +59,8 @@ export function stateSnapshot(
 }
 
 /**
- * A snapshot of the state at the moment of its first piece. That piece is empty and comes at once,
- * because a node applies no entries while it waits for the first piece.
+ * A snapshot of the state at the moment of its first chunk. That chunk is empty and comes at once,
+ * because a node applies no entries while it waits for the first chunk.
  */
 async function* moveSnapshot(
   tables: readonly (KeyTable | TableMove)[],
@@ -73,7 +73,7 @@ async function* moveSnapshot(
   );
   try {
     yield new Uint8Array(0);
-    yield* piecesOf(await reached, head);
+    yield* chunksOf(await reached, head);
   } finally {
     for (const view of await reached) view.close();
   }
@@ -83,7 +83,7 @@ function viewOf(table: KeyTable): TableView {
   return new TableView(table);
 }
 
-function* piecesOf(views: readonly TableView[], head: StateHead): Generator<Uint8Array, void> {
+function* chunksOf(views: readonly TableView[], head: StateHead): Generator<Uint8Array, void> {
   const [keyCount = 0, lifetimeCount = 0] = views.map((view) => view.keyCount);
   const { versionFloor, machineVersion, time } = head;
   const firstFormat = versionFloor === 0 ? plainFormat : floorFormat;
@@ -99,10 +99,10 @@ function* piecesOf(views: readonly TableView[], head: StateHead): Generator<Uint
   let checksum = crc32(first);
   yield first;
   for (const view of views) {
-    for (let piece = view.nextPiece(); piece; piece = view.nextPiece()) {
+    for (let chunk = view.nextPiece(); chunk; chunk = view.nextPiece()) {
       // The CRC of a buffer without memory is 0, whatever it should continue.
-      if (piece.byteLength > 0) checksum = crc32(piece, checksum);
-      yield piece;
+      if (chunk.byteLength > 0) checksum = crc32(chunk, checksum);
+      yield chunk;
     }
   }
   writer.uint32(checksum);
@@ -116,7 +116,7 @@ export async function readState(data: SnapshotData): Promise<ReadState> {
   const [table, lifetimes] = [new KeyTable(), new KeyTable()];
   try {
     const reader = new StateReader(table, lifetimes, data.byteLength);
-    for await (const piece of data) reader.push(piece);
+    for await (const chunk of data) reader.push(chunk);
     return reader.finish();
   } catch (error) {
     table.abandon();
@@ -142,7 +142,7 @@ class StateReader {
   #rest: Uint8Array[] = [];
   #restBytes = 0;
   /**
-   * The rest is read again when it has this many bytes: otherwise every piece of a long record
+   * The rest is read again when it has this many bytes: otherwise every chunk of a long record
    * would copy it.
    */
   #wantedBytes = 0;
@@ -152,19 +152,19 @@ class StateReader {
   constructor(table: KeyTable, lifetimes: KeyTable, byteLength: number) {
     this.#lifetimes = lifetimes;
     this.#table = table;
-    this.#bodyBytes = byteLength - footBytes;
+    this.#bodyBytes = byteLength - footerBytes;
     if (this.#bodyBytes < 0) throw new MalformedBytesError('it is cut off');
   }
 
-  push(piece: Uint8Array): void {
-    const bodyBytes = Math.max(0, Math.min(piece.byteLength, this.#bodyBytes - this.#pushedBytes));
-    if (bodyBytes > 0) this.#checksum = crc32(piece.subarray(0, bodyBytes), this.#checksum);
-    this.#pushedBytes += piece.byteLength;
-    this.#restBytes += piece.byteLength;
+  push(chunk: Uint8Array): void {
+    const bodyBytes = Math.max(0, Math.min(chunk.byteLength, this.#bodyBytes - this.#pushedBytes));
+    if (bodyBytes > 0) this.#checksum = crc32(chunk.subarray(0, bodyBytes), this.#checksum);
+    this.#pushedBytes += chunk.byteLength;
+    this.#restBytes += chunk.byteLength;
     const isLast = this.#pushedBytes >= this.#bodyBytes;
     const isReadNow = isLast || this.#restBytes >= this.#wantedBytes;
-    // The next piece may overwrite this one.
-    this.#rest.push(isReadNow ? piece : new Uint8Array(piece));
+    // The next chunk may overwrite this one.
+    this.#rest.push(isReadNow ? chunk : new Uint8Array(chunk));
     if (isReadNow) this.#readRest();
   }
 
@@ -222,7 +222,7 @@ class StateReader {
   }
 
   finish(): ReadState {
-    if (this.#restBytes !== footBytes)
+    if (this.#restBytes !== footerBytes)
       throw new MalformedBytesError('it is cut off, damaged or of an unknown version');
     const checksum = new ByteReader(Buffer.concat(this.#rest)).uint32();
     if (checksum !== this.#checksum) throw new MalformedBytesError('the checksum does not match');

@@ -13,7 +13,10 @@ export interface StoredValue {
   readonly term: Term;
 }
 
-/** When a key ends. The id of its lease is not told, because whoever has it can end the lease. */
+/**
+ * When a key expires. The id of its lease is not revealed, because whoever has it can end the
+ * lease.
+ */
 export type Expiry =
   /** In milliseconds since 1970. */
   { readonly expiresAt: number } | { readonly leased: true };

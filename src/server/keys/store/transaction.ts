@@ -5,7 +5,7 @@ import { must, unreachable } from '../../../base/assert.ts';
 import type { Comparison, Condition, Step, Transaction } from './extended-command.ts';
 import type { Expiry, FoundValue } from './stored-value.ts';
 
-/** The values that one transaction reads. A session keeps them for repetitions. */
+/** The most bytes of values that one transaction may read. A session caches them for retries. */
 export const readBytesMax = 1_048_576;
 
 /** A step that changes its key. */
@@ -51,19 +51,19 @@ export function planTransaction(
   const found: StepResult[] = [];
   let bytes = 0;
   for (const step of isSuccess ? success : failure) {
-    const own = written.get(step.key);
+    const earlierWrite = written.get(step.key);
     if (step.kind !== 'get') written.set(step.key, step);
     if (step.kind === 'put') {
       found.push({});
       continue;
     }
-    const index = own ? (own.kind === 'put' ? version : 0) : state.versionOf(step.key);
+    const index = earlierWrite ? (earlierWrite.kind === 'put' ? version : 0) : state.versionOf(step.key);
     if (step.kind === 'delete' || index === 0) {
       found.push({ index });
       continue;
     }
     const { value, expiry }: Pick<FoundValue, 'value' | 'expiry'> =
-      own?.kind === 'put' ? own : must(state.get(step.key), 'a key with a version exists');
+      earlierWrite?.kind === 'put' ? earlierWrite : must(state.get(step.key), 'a key with a version exists');
     bytes += value.byteLength;
     if (bytes > readBytesMax) return { writes: [], result: { outcome: 'tooLarge', bytes } };
     found.push({ index, value: Buffer.from(value).toString('base64'), ...(expiry && { expiry }) });

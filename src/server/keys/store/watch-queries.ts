@@ -64,7 +64,7 @@ export const watchQueryCodec: Codec<WatchQuery> = versioned(
   }),
 );
 
-/** Earlier releases know the first two, and never meet the third. */
+/** Earlier releases know the first two, and never encounter the third. */
 const changeKind = choice(['delete', 'put', 'expiry']);
 
 const changeCodec: Codec<Change> = {

@@ -1,7 +1,8 @@
-// The latest changes of a node's replicas, in memory. The log cannot stand in for them: it does not
-// say which conditions held, and a merge deletes it. The history is not replicated state; a restart
-// rebuilds it from the entries that are applied again. Changes stay where they were made, and a
-// split or merge only records a handover that points to their partition.
+// The latest changes of a node's replicas, in memory, from which watches are served. The Raft log
+// cannot replace them: it does not say which conditions held, and a merge deletes it. The history
+// is not replicated state; a restart rebuilds it from the entries that are applied again. Changes
+// stay where they were made, and a split or merge only records a handover that points to their
+// partition.
 
 import { countBefore } from '../../../base/binary-search.ts';
 import type { KeyMove, PartitionId } from '../../../index.ts';
@@ -100,8 +101,8 @@ export class History {
     }
     this.trackOf(move.partitionId).version = version;
     const target = this.trackOf(move.targetId);
-    const isWhole = kind === 'split' || source.isSealed;
-    const handover = { range, rangeVersion, version, source: isWhole ? source : undefined };
+    const isSourceComplete = kind === 'split' || source.isSealed;
+    const handover = { range, rangeVersion, version, source: isSourceComplete ? source : undefined };
     // After a restart, the parent may pass its split later than the child passes a merge.
     if (kind === 'split') target.handovers.unshift(handover);
     else target.handovers.push(handover);

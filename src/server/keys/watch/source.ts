@@ -1,6 +1,6 @@
 // Gets changes by their hashes from the partitions that own them now, for all watchers of a server.
-// Watchers that ask for the same changes at the same time share the answer. One feed per partition
-// tells when there is more.
+// Watchers that ask for the same changes at the same time share the answer. For each partition, one
+// subscription to its log (an alarm) signals new changes.
 
 import { setMaxListeners } from 'node:events';
 import { must } from '../../../base/assert.ts';
@@ -60,7 +60,7 @@ export class ChangeSource {
   readonly #closing = new AbortController();
   readonly #keyRouting: KeyRouting;
   readonly #pending = new Map<string, Promise<ChangesPage>>();
-  /** The feeds that wait for an entry after `index`. */
+  /** The log subscriptions that wait for an entry after `index`. */
   readonly #alarms = new Map<PartitionId, Owner & { readonly index: number }>();
   #owners: readonly Owner[] | undefined;
   readonly #forgetOwners = (): void => {
@@ -214,9 +214,9 @@ export class ChangeSource {
       for await (const entry of node.entries(partitionId, options))
         if (!isRenewal(entry) || ++passedCount > passedRenewalsMax) break;
     } catch (error) {
-      const isNews =
+      const meansChange =
         isKommanderError(error, 'KEYS_MOVED') || isKommanderError(error, 'ENTRIES_COMPACTED');
-      if (!isNews && !signal.aborted) onFailure(error);
+      if (!meansChange && !signal.aborted) onFailure(error);
     }
     if (this.#alarms.get(partitionId) === alarm) this.#alarms.delete(partitionId);
     onChange(owner);

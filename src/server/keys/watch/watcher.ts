@@ -26,6 +26,7 @@ export interface Watcher {
    * revision.
    */
   readonly revision: Revision;
+  /** The hash ranges that may have changes which the watcher has not fetched yet. */
   readonly due: Ranges;
   /** The list is complete, and events have ids. */
   isReady: boolean;
@@ -54,7 +55,7 @@ export function checkKept(watcher: Watcher): Promise<void> {
   return visitAll(watcher, async (range) => (await nextPage(watcher, range)).endHash);
 }
 
-/** The text of the events, in pieces, some of them empty. It ends only by an error. */
+/** The text of the events, in chunks, some of them empty. It ends only by an error. */
 export async function* eventsOf(watcher: Watcher, isListing: boolean): AsyncGenerator<string> {
   if (isListing) yield* listEvents(watcher);
   watcher.isReady = true;
@@ -117,8 +118,8 @@ async function* changeEvents(watcher: Watcher, ranges: Ranges): AsyncGenerator<s
     const owner = source.ownerOf(dueHash);
     addRange(ranges, { fromHash: owner.endHash, endHash: dueEnd });
     const { fromHash, lowest, highest } = versionsIn(revision, owner);
-    const whole = await nextPage(watcher, { fromHash, endHash: owner.endHash });
-    const page = lowest < highest ? cutAt(whole, highest) : whole;
+    const fullPage = await nextPage(watcher, { fromHash, endHash: owner.endHash });
+    const page = lowest < highest ? cutAt(fullPage, highest) : fullPage;
     const isCovered = fromHash === owner.fromHash && page.endHash === owner.endHash;
     // A replica that has not reached the highest version has no news of the other hashes either.
     const isBehind =
@@ -159,9 +160,9 @@ function passPage(watcher: Watcher, range: Hashes, page: ChangesPage): string {
   let text = '';
   for (const [at, change] of changes.entries()) {
     // Only the last change of an entry has an id, so that no watch continues inside an entry.
-    const isWhole = (changes[at + 1] ?? last)?.version !== change.version;
-    if (isWhole) advance(revision, range, change.version);
-    const hasId = isWhole && revision.length <= shortRevisionSpansMax;
+    const isEndOfEntry = (changes[at + 1] ?? last)?.version !== change.version;
+    if (isEndOfEntry) advance(revision, range, change.version);
+    const hasId = isEndOfEntry && revision.length <= shortRevisionSpansMax;
     text += changeEvent(change, hasId ? idOf(watcher) : undefined);
   }
   advance(revision, range, page.through);

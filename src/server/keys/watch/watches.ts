@@ -21,7 +21,7 @@ export interface WatchRequest {
   readonly address?: string;
   /** Fires when the reader is gone. */
   readonly signal: AbortSignal;
-  /** Throws if the reader may no longer read. Called before every piece of the stream. */
+  /** Throws if the reader may no longer read. Called before every chunk of the stream. */
   readonly authorize: () => void | Promise<void>;
 }
 
@@ -74,7 +74,7 @@ export class Watches {
     // Each span costs a query, and ends where a partition ends now or did before a merge.
     if (revision.length > 2 * this.#node.partitionIds().length + handoversMax)
       throw revisionGone('too many partitions were merged since');
-    if (this.#watchers.size >= this.#watchesMax) this.#makeRoom(address);
+    if (this.#watchers.size >= this.#watchesMax) this.#evictOne(address);
     this.#source ??= this.#start();
     const watcher: Watcher = {
       ...{ source: this.#source, issuer, prefix, revision, due: new Map() },
@@ -89,7 +89,7 @@ export class Watches {
    * many.
    * @throws QUEUE_FULL
    */
-  #makeRoom(address: string): void {
+  #evictOne(address: string): void {
     const streamsMax = this.#watchesMax;
     const message = `${streamsMax} watches are open, the maximum; use another node`;
     const full = new KommanderError(message, { code: 'QUEUE_FULL', details: { streamsMax } });
@@ -137,7 +137,8 @@ export class Watches {
   }
 
   async *#streamOf(watcher: Watcher, request: WatchRequest): AsyncGenerator<Uint8Array> {
-    // The watcher's position is behind a piece that is withheld, so it must not be sent then.
+    // If authorization fails, a chunk is withheld that the watcher's revision has already passed.
+    // That revision must then not be sent.
     let isWithheld = false;
     try {
       for await (const text of eventsOf(watcher, request.isListing)) {

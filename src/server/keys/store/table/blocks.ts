@@ -1,7 +1,7 @@
-// Memory for the keys of all partitions, outside V8's heap. Blocks of one capacity lie side by side
-// without gaps: the last one moves into the place of one that is freed. They lie in resizable
-// buffers, which give memory back to the operating system as they shrink. Ordinary buffers would
-// wait for a collection, and then stay with `malloc`
+// A compacting slab allocator for the keys of all partitions, outside V8's heap. Blocks of one
+// capacity (a size class, here a shelf) lie side by side without gaps: the last one moves into the
+// slot of one that is freed. They lie in resizable buffers, which give memory back to the operating
+// system as they shrink. Ordinary buffers would wait for a collection, and then stay with `malloc`
 // (docs/internals/state-machines.md#the-servers-keys).
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
@@ -46,7 +46,7 @@ interface Shelf {
 
 const shelves = new Map<number, Shelf>();
 /** What `freeSoon` has not freed yet. */
-const unwanted: Block[][] = [];
+const pendingFrees: Block[][] = [];
 let freeing: Promise<void> | undefined;
 
 /** The segment of blocks without memory. */
@@ -63,7 +63,7 @@ export function resizeBlock(
   kept: { readonly headBytes: number; readonly tailBytes: number },
 ): void {
   const { segment, start, capacity, slot } = block;
-  // The margin keeps a block whose length wavers from moving back and forth.
+  // The margin keeps a block whose length fluctuates from moving back and forth.
   if (byteLength <= capacity && capacity <= capacityFor(byteLength + (byteLength >>> 4))) return;
   shelve(block, capacityFor(byteLength));
   if (capacity === 0) return;
@@ -88,8 +88,8 @@ export function freeBlock(block: Block): void {
  * array afterwards.
  */
 export function freeSoon(blocks: Block[]): void {
-  unwanted.push(blocks);
-  freeing ??= freeUnwanted();
+  pendingFrees.push(blocks);
+  freeing ??= freePending();
 }
 
 /** The memory of all blocks of this thread, once those of `freeSoon` are freed. */
@@ -99,14 +99,14 @@ export async function settledBlockBytes(): Promise<number> {
   return segments.reduce((sum, { buffer }) => sum + buffer.byteLength, 0);
 }
 
-async function freeUnwanted(): Promise<void> {
-  while (unwanted.length > 0) {
+async function freePending(): Promise<void> {
+  while (pendingFrees.length > 0) {
     await nextTurn();
-    for (let bytes = 0; bytes < freedBytesPerTurn && unwanted.length > 0; ) {
-      const block = unwanted.at(-1)?.pop();
+    for (let bytes = 0; bytes < freedBytesPerTurn && pendingFrees.length > 0; ) {
+      const block = pendingFrees.at(-1)?.pop();
       // Small blocks take time too.
       bytes += 512 + (block?.capacity ?? 0);
-      if (block === undefined) unwanted.pop();
+      if (block === undefined) pendingFrees.pop();
       else freeBlock(block);
     }
   }

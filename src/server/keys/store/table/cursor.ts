@@ -30,7 +30,7 @@ export class Cursor {
     return this.#key;
   }
 
-  /** Goes on by `count` records, at most to the beginning of the next page. */
+  /** Advances by `count` records, at most to the beginning of the next page. */
   skip(count: number): void {
     this.#key = undefined;
     this.position += count;

@@ -48,12 +48,15 @@ import {
 import { countRecord, type Totals } from './totals.ts';
 
 /**
- * In a table of differences from another one, this says that a key does not exist. No write has the
- * version 0.
+ * A tombstone: in a table of differences from another one, it says that a key does not exist. No
+ * write has the version 0.
  */
 export const absent: StoredValue = { value: new Uint8Array(0), index: 0, term: 0 };
 
-/** A snapshot or a move, which passes over a table in many turns of the event loop. */
+/**
+ * A snapshot or a move (the background copy after a split or merge), which passes over a table in
+ * many turns of the event loop.
+ */
 export interface Reader {
   /** The reader no longer needs any key before this one. */
   readonly from: string;
@@ -108,7 +111,7 @@ export class KeyTable {
 
   /** Copies the value. */
   put(key: string, stored: StoredValue): void {
-    this.#announce(key);
+    this.#notifyReaders(key);
     const probe = probeOf(key);
     const { page, position } = this.#makeRoom(key, probe, recordLength(probe, stored));
     writeRecord(page.segment.bytes, startOf(page, position), { key: probe, stored });
@@ -118,7 +121,7 @@ export class KeyTable {
 
   /** Puts the record that `key` has in another table. */
   copy(key: string, source: RecordLocation): void {
-    this.#announce(key);
+    this.#notifyReaders(key);
     const byteLength = lengthOf(source.page, source.position);
     const { page, position } = this.#makeRoom(key, probeOf(key), byteLength);
     const record = recordsOf(source.page, source.position, source.position + 1);
@@ -129,7 +132,7 @@ export class KeyTable {
 
   /** Does nothing if there is no such key. */
   remove(key: string): void {
-    this.#announce(key);
+    this.#notifyReaders(key);
     const path = pathOf(this.#index, key);
     const page = pageAt(this.#index, path);
     const position = page && findKey(page, probeOf(key));
@@ -177,7 +180,7 @@ export class KeyTable {
     dropPagesBefore(this.#index, key);
   }
 
-  #announce(key: string): void {
+  #notifyReaders(key: string): void {
     assert(!this.#isAbandoned, 'an abandoned table does not change');
     for (const reader of this.#readers) reader.noteChange?.(key);
   }

@@ -1,7 +1,8 @@
-// A sorted list of items, each of which has the keys from its low up to the next item's low. The
-// first item also has all keys before its low, which therefore means nothing. Comparing strings
-// misses the processor's cache at every step of a search, so the search compares numbers that lie
-// side by side, and strings only where those are equal.
+// One level of the page index, like an inner node of a B-tree: a sorted list of items. Each item
+// has the keys from its low (its lower bound) up to the next item's low. The first item also has
+// all keys before its low, which therefore means nothing. Comparing strings misses the processor's
+// cache at every step of a search, so the search compares heads (the first characters after the
+// common prefix, packed into a number), and strings only where the heads are equal.
 
 /** Characters in a head: at seven bits each, they fit into a safe integer. */
 const headLength = 7;
@@ -79,8 +80,8 @@ function renewHeads(level: Level<unknown>): void {
 }
 
 /**
- * A number that does not fall as the text from `start` on rises. Characters beyond ASCII are all
- * alike, and end it.
+ * Packs the characters from `start` on into a number that preserves their order: a later string
+ * never gets a smaller number. All characters beyond ASCII count as equal, and end the head.
  */
 function headOf(text: string, start: number): number {
   let head = 0;

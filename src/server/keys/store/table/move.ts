@@ -1,7 +1,8 @@
-// Lets a split or merge take effect at once, however many keys it concerns. The former tables no
-// longer change. A move serves reads from them and keeps the writes, while it fills a new table in
-// the background: first with the keys, then with the writes. The former tables free their pages as
-// it passes them, so the keys are not in memory twice.
+// A move copies keys into a new table in the background. It lets a split or merge take effect at
+// once, however many keys it concerns. The former tables no longer change. A move serves reads from
+// them and buffers the writes, while it fills a new table in the background: first with the keys,
+// then with the writes. The former tables free their pages as it passes them, so the keys are not
+// in memory twice.
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { KeyRange } from '../../../../index.ts';
@@ -10,7 +11,7 @@ import { type Cursor, lowestOf } from './cursor.ts';
 import { absent, KeyTable, versionOf } from './key-table.ts';
 import { lengthOf, type RecordLocation } from './page.ts';
 
-/** Keys and kept writes that a move handles in one turn of the event loop. */
+/** Keys and buffered writes that a move handles in one turn of the event loop. */
 export const stepsPerTurn = 512;
 /**
  * The steps that each write adds. So a move keeps at most one write for every seven keys, however
@@ -112,13 +113,13 @@ export class TableMove {
   }
 
   /**
-   * Calls `look` with the table once the table has the present state. Later writes stay in the move
-   * until `look` has returned.
+   * Calls `inspect` with the table once the table has the present state. Later writes stay in the
+   * move until `inspect` has returned.
    */
-  async whenReached<Result>(look: (table: KeyTable) => Result): Promise<Result> {
-    if (this.isDone) return look(this.table);
+  async whenReached<Result>(inspect: (table: KeyTable) => Result): Promise<Result> {
+    if (this.isDone) return inspect(this.table);
     const last = this.#layers.at(-1) ?? this.#openLayer();
-    return new Promise((resolve) => last.onReached.push(() => resolve(look(this.table))));
+    return new Promise((resolve) => last.onReached.push(() => resolve(inspect(this.table))));
   }
 
   /**
@@ -173,7 +174,7 @@ export class TableMove {
     if (left === undefined) return 0;
     this.#layers.shift();
     writes.abandon();
-    for (const look of onReached) look();
+    for (const inspect of onReached) inspect();
     return left;
   }
 

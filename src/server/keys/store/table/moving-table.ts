@@ -1,5 +1,6 @@
-// A table of a machine through splits, merges and restores. It decides whether reads and writes go
-// to the table itself or to the move that fills it, and copies a shared table before it changes.
+// Holds a state machine's table across splits, merges and restores. After a split or merge, a move
+// (`move.ts`) fills a new table in the background. This class sends reads and writes to the table
+// or to that move, and copies a shared table on write.
 
 import { KeyTable } from './key-table.ts';
 import { type FormerTables, TableMove } from './move.ts';
@@ -68,8 +69,8 @@ export class MovingTable {
     this.#isShared = false;
   }
 
-  /** Calls `look` with the present state as a whole table: at once, unless there is a move. */
-  whenWhole<Result>(look: (table: KeyTable) => Result): Result | Promise<Result> {
-    return this.#move?.whenReached(look) ?? look(this.#table);
+  /** Calls `inspect` with the present state as a whole table: at once, unless there is a move. */
+  whenWhole<Result>(inspect: (table: KeyTable) => Result): Result | Promise<Result> {
+    return this.#move?.whenReached(inspect) ?? inspect(this.#table);
   }
 }

@@ -1,4 +1,4 @@
-// Two surveys of all keys of a table, neither of which holds up the event loop: where the table's
+// Two scans over all keys of a table, neither of which blocks the event loop: where the table's
 // bytes are, for the choice of a split, and the highest version in a range, for a merge.
 
 import { setImmediate as nextTurn } from 'node:timers/promises';

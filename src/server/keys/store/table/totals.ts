@@ -1,7 +1,7 @@
-// What a table keeps up with every write, so that nobody has to pass over its keys: their number,
-// their bytes, and the sum of the hashes of their records. A sum does not depend on the order in
-// which the records came. Replicas compare the sum, also those of different releases, so the hash
-// must never change. It detects accidents, not forgeries.
+// Running totals that a table updates with every write, so that nobody has to scan its keys: their
+// number, their bytes, and the sum of the hashes of their records. A sum does not depend on the
+// order in which the records came. Replicas compare the sum, also those of different releases, so
+// the hash must never change. It detects accidents, not forgeries.
 
 import { crc32 } from 'node:zlib';
 import { ByteWriter } from '../../../../base/bytes.ts';

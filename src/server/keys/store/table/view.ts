@@ -1,6 +1,6 @@
-// The records of a table as they were at one moment, piece by piece, while writes to it continue.
-// Before a key that is still to come changes, the view saves its record. Copying its whole page
-// would double the table under random writes.
+// A point-in-time view of a table for snapshots, read in chunks (pieces) while writes to it
+// continue. Before a key that is still to come changes, the view saves its record. Copying its
+// whole page would double the table under random writes.
 
 import { lowestOf } from './cursor.ts';
 import { absent, KeyTable, type Reader, versionOf } from './key-table.ts';
