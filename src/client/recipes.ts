@@ -27,11 +27,11 @@ import { type Fields, fieldsIn } from './protocol/answers.ts';
 import { batchLimits, type RecipeOperation } from './protocol/batch.ts';
 
 /** A node holds a query for this share of `attemptMs`, so that its answer comes in time. */
-const heldShare = 2 / 3;
+const longPollShare = 2 / 3;
 /** Milliseconds for which a node holds a query, at most. */
-const heldMsMax = 4_000;
+const longPollMsMax = 4_000;
 /** A second one of these commands changes nothing that matters, so they need no session. */
-const repeatableKinds: ReadonlySet<string> = new Set(['lease.renew', 'lease.release']);
+const idempotentKinds: ReadonlySet<string> = new Set(['lease.renew', 'lease.release']);
 
 const upgradeCodes: ReadonlySet<string> = new Set(['UPGRADE_NEEDED', 'MACHINE_VERSION']);
 const outageCodes: ReadonlySet<string> = new Set(['TRANSPORT_FAILED', 'REPLICA_STOPPED']);
@@ -58,7 +58,7 @@ export function recipesOf(
 function linkOf(writer: Writer, ownerId: string): RemoteLink {
   const waits = new Waits(writer);
   async function send(request: Request<RecipeResponse>, limits: CallOptions): Promise<unknown> {
-    const { result, leader } = await callServers(writer, request, limits).catch(forRecipes);
+    const { result, leader } = await callServers(writer, request, limits).catch(rethrowForRecipes);
     const { keyLeaders } = writer.servers;
     if (keyLeaders) keyLeaders.recipesLeader = leader;
     return result;
@@ -70,12 +70,12 @@ function linkOf(writer: Writer, ownerId: string): RemoteLink {
     async write(call, options = {}) {
       checkOptions(options, writeRules);
       const json = jsonTextOf(call);
-      const write = (terms: RecipeCallOptions, limits: CallOptions): Promise<unknown> =>
-        send({ ...requestOf(json, terms), isWrite: true }, limits);
+      const write = (callOptions: RecipeCallOptions, limits: CallOptions): Promise<unknown> =>
+        send({ ...requestOf(json, callOptions), isWrite: true }, limits);
       // A renewal must not wait behind a burst of other calls. Its time is that of its lease, for
       // which a program that is about to end must not wait.
       const timeoutMs = Math.min(options.timeoutMs ?? Infinity, writer.timeoutMs);
-      if (repeatableKinds.has(call.kind)) return await write({}, { ...options, timeoutMs });
+      if (idempotentKinds.has(call.kind)) return await write({}, { ...options, timeoutMs });
       const { idempotencyKey } = options;
       const [waitedMs, elapsedMs] = [Math.ceil(waitedMsOf(webClock, options)), stopwatch()];
       const keyAgeMs = (): number => waitedMs + elapsedMs();
@@ -93,7 +93,7 @@ function linkOf(writer: Writer, ownerId: string): RemoteLink {
     },
     awaitChange(call, unlike, signal) {
       return waits.run(signal, (mayBeHeld) => {
-        const waitMs = mayBeHeld ? Math.ceil(Math.min(heldMsMax, heldShare * writer.attemptMs)) : 1;
+        const waitMs = mayBeHeld ? Math.ceil(Math.min(longPollMsMax, longPollShare * writer.attemptMs)) : 1;
         return send({ ...requestOf(jsonTextOf(call), { unlike, waitMs }), waitMs }, { signal });
       });
     },
@@ -135,7 +135,7 @@ function inQuery(text: string): string {
   return encodeURIComponent(text.toWellFormed());
 }
 
-function forRecipes(cause: unknown): never {
+function rethrowForRecipes(cause: unknown): never {
   // A renewal has no caller, so any other error would end the process.
   if (!isKommanderError(cause)) throw tokenThrew(cause);
   // To the recipes, NODE_CLOSED would mean that they themselves were closed.
@@ -149,20 +149,20 @@ interface RecipeResponse {
 }
 
 /** @param json of the call, so that all attempts send the same whatever the caller changes */
-function requestOf(json: string, terms: RecipeCallOptions): Request<RecipeResponse> {
+function requestOf(json: string, callOptions: RecipeCallOptions): Request<RecipeResponse> {
   const operation = (ageMs: number): RecipeOperation => ({
     op: 'recipe',
     call: JSON.parse(json) as OperationCall,
-    ...terms,
-    ageMs: terms.idempotencyKey === undefined ? undefined : ageMs,
+    ...callOptions,
+    ageMs: callOptions.idempotencyKey === undefined ? undefined : ageMs,
   });
-  const isSmall = 3 * (json.length + (terms.unlike?.length ?? 0)) <= batchLimits.valueBytesMax;
+  const isSmall = 3 * (json.length + (callOptions.unlike?.length ?? 0)) <= batchLimits.valueBytesMax;
   return {
     method: 'POST',
     key: recipesKey,
-    path: (ageMs) => `/v1/recipes${ageMs > 0 && terms.idempotencyKey ? `?age-ms=${ageMs}` : ''}`,
+    path: (ageMs) => `/v1/recipes${ageMs > 0 && callOptions.idempotencyKey ? `?age-ms=${ageMs}` : ''}`,
     headers: () => ({ 'content-type': 'application/json' }),
-    body: `{"call":${json},${JSON.stringify({ op: 'recipe', ...terms }).slice(1)}`,
+    body: `{"call":${json},${JSON.stringify({ op: 'recipe', ...callOptions }).slice(1)}`,
     take: async (reply) => outcomeIn(fieldsIn(await reply.text())),
     operation: isSmall ? operation : undefined,
     takeOutcome: outcomeIn,

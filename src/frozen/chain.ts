@@ -1,5 +1,6 @@
-// Links the definitions of frozen bundles into the versions of one service. A bundle knows neither
-// its number nor its predecessor, so that old bundles can be removed without changing the others.
+// Links the definitions of frozen bundles (code that `kommander freeze` has bundled) into the
+// versions of one service. A bundle knows neither its number nor its predecessor, so that old
+// bundles can be removed without changing the others.
 
 import { invalidOption } from '../base/errors.ts';
 import { sqlOfFiles } from '../base/migration-files.ts';
@@ -114,24 +115,24 @@ function linked(
  * The migration that runs the new SQL files and then the version's own `migrate`. It stays a string
  * if it can, because only SQL as text runs without blocking the event loop.
  */
-function afterSql(sql: string, own: AnyDefinition['migrate']): AnyDefinition['migrate'] {
-  if (sql === '') return own;
-  if (typeof own !== 'function') return own === undefined ? sql : `${sql}\n;\n${own}`;
+function afterSql(sql: string, migrate: AnyDefinition['migrate']): AnyDefinition['migrate'] {
+  if (sql === '') return migrate;
+  if (typeof migrate !== 'function') return migrate === undefined ? sql : `${sql}\n;\n${migrate}`;
   return (database) => {
     (database as Database).exec(sql);
-    own(database);
+    migrate(database);
   };
 }
 
 /** A field that is new in `initial` gets its initial value, unless `migrate` has given it one. */
 export function addingFields(
-  { initial, migrate: own, stateCodec }: AnyDefinition,
+  { initial, migrate: writtenMigrate, stateCodec }: AnyDefinition,
   previous: AnyDefinition,
 ): AnyDefinition['migrate'] {
   const added = (): AbsentField[] => absentFields(initial(), previous.initial());
-  if (added().length === 0 || typeof own === 'string') return own;
+  if (added().length === 0 || typeof writtenMigrate === 'string') return writtenMigrate;
   return (earlier) => {
-    const state = own?.(earlier) ?? earlier;
+    const state = writtenMigrate?.(earlier) ?? earlier;
     for (const { path, value } of added()) {
       let holder: unknown = state;
       for (const name of path.slice(0, -1)) holder = isObject(holder) && Reflect.get(holder, name);
@@ -154,8 +155,8 @@ export function draftOf(written: AnyDefinition, frozen: AnyDefinition): AnyDefin
   const { version, previous, migrate, migrateTimer, _code } = frozen;
   const isInMemory = storageOf(frozen) === undefined && storageOf(written) === undefined;
   const initial = isInMemory ? written.initial : frozen.initial;
-  const ofFrozen = { version, previous, initial, migrate, migrateTimer, _code };
-  return { ...withCodecs(written, codecsOf(frozen)), ...ofFrozen } as AnyDefinition;
+  const frozenFields = { version, previous, initial, migrate, migrateTimer, _code };
+  return { ...withCodecs(written, codecsOf(frozen)), ...frozenFields } as AnyDefinition;
 }
 
 /**

@@ -1,6 +1,6 @@
 // Reads a folder of SQL migrations: which files are migrations, in which order, and with which SQL.
 // Other tools write such folders, and keep in them what must never run here, such as the statements
-// that undo a migration. A file of which that cannot be told gets a `problem`.
+// that undo a migration. An ambiguous file gets a `problem`.
 
 import { isUtf8 } from 'node:buffer';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
@@ -15,7 +15,10 @@ export interface SqlFile extends Migration {
   readonly text: string;
   /** Whether the whole file undoes another one. */
   readonly isDown: boolean;
-  /** Why it cannot become a migration, and what to do. It continues the file's name. */
+  /**
+   * Why it cannot become a migration, and what to do. The text follows the file's name in a
+   * message.
+   */
   readonly problem: string | undefined;
 }
 
@@ -66,8 +69,8 @@ function filesIn(folder: string, frozenNames: ReadonlySet<string>): SqlFile[] {
   const hasSnapshots = names.some(
     (name) => name.includes('/') && existsSync(join(folder, name, '../snapshot.json')),
   );
-  const doubtOf = (name: string): string | undefined => {
-    if (journal === undefined) return doubtOfName(name, names, hasSnapshots);
+  const ambiguityOf = (name: string): string | undefined => {
+    if (journal === undefined) return ambiguityOfName(name, names, hasSnapshots);
     if (journal.includes(name)) return undefined;
     return `is not in ${journalName}, so drizzle-kit would not run it. Move it out of the folder, or put its SQL into a file from drizzle-kit generate --custom`;
   };
@@ -77,7 +80,7 @@ function filesIn(folder: string, frozenNames: ReadonlySet<string>): SqlFile[] {
     const text = asStored(bytes.toString());
     const { sql, problem } = upSectionOf(text);
     const isDown = !listed.includes(name) && undoesAnother(name, names);
-    return { name, sql, text, isDown, problem: doubtOf(name) ?? problemOfBytes(bytes) ?? problem };
+    return { name, sql, text, isDown, problem: ambiguityOf(name) ?? problemOfBytes(bytes) ?? problem };
   });
 }
 
@@ -121,7 +124,7 @@ function undoesAnother(name: string, names: readonly string[]): boolean {
 }
 
 /** For a folder without a journal. */
-function doubtOfName(
+function ambiguityOfName(
   name: string,
   names: readonly string[],
   hasSnapshots: boolean,

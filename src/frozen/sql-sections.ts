@@ -5,12 +5,12 @@
 export interface UpSection {
   /** The very text of the file, if that has no down section. */
   readonly sql: string;
-  /** It continues the file's name. */
+  /** Why the file is ambiguous. The text follows the file's name in a message. */
   readonly problem?: string;
 }
 
 /** A comment to the end of its line, or else what hides comments, or one other character. */
-const piece = /(--[^\n]*)|\/\*.*?(?:\*\/|$)|'[^']*'|"[^"]*"|`[^`]*`|\[[^\]]*\]|\S/gs;
+const sqlToken = /(--[^\n]*)|\/\*.*?(?:\*\/|$)|'[^']*'|"[^"]*"|`[^`]*`|\[[^\]]*\]|\S/gs;
 
 /** dbmate, goose and sql-migrate, which allow options after the word, and then Play. */
 const toolMarker = /^(?:migrate ?: ?|\+ ?goose |\+ ?migrate |!)(up|down)s?\b/;
@@ -28,9 +28,9 @@ export function upSectionOf(text: string): UpSection {
   let start: number | undefined = 0;
   let depth = 0;
   let doubtful: string | undefined;
-  for (const { 0: found, 1: comment, index } of text.matchAll(piece)) {
+  for (const { 0: found, 1: comment, index } of text.matchAll(sqlToken)) {
     if (comment === undefined) {
-      if (doubtful !== undefined && !found.startsWith('/*')) return doubted(text, doubtful);
+      if (doubtful !== undefined && !found.startsWith('/*')) return ambiguousSection(text, doubtful);
       if (found === '(') depth++;
       if (found === ')' || found === ';') depth = found === ';' ? 0 : depth - 1;
       continue;
@@ -65,7 +65,7 @@ function directionOf(words: string): string | undefined {
   return otherDownMarkers.includes(words) ? 'down' : plainMarker.exec(words)?.[1];
 }
 
-function doubted(sql: string, comment: string): UpSection {
+function ambiguousSection(sql: string, comment: string): UpSection {
   const problem = `has statements below "${comment}". If they undo the migration, make that line "-- Down"; otherwise reword it`;
   return { sql, problem };
 }

@@ -76,7 +76,7 @@ export interface HttpApi<Given = unknown> {
   /** As `TlsMaterial.followState`; without TLS, nothing is called. */
   followCertificates(listener: (state: CertificateState) => void): void;
   /**
-   * Answers a request that another server has taken. Never rejects.
+   * Answers a request that the application's own server has received. Never rejects.
    * @param isDirect no code of that server has seen the request
    */
   readonly take: (
@@ -186,7 +186,7 @@ async function openApi<Given>(
     clock,
     take: (request) => routes.takeCarried(request),
   });
-  const take: Take = (request, response, { invite, isBehindMiddleware = false } = {}) => {
+  const take: RequestHandler = (request, response, { invite, isBehindMiddleware = false } = {}) => {
     if (mounts.isClosing) response.setHeader('connection', 'close');
     if (asksForSocket(request))
       return sockets
@@ -247,7 +247,7 @@ async function openApi<Given>(
   };
 }
 
-type Take = (
+type RequestHandler = (
   request: IncomingMessage,
   response: ServerResponse,
   way?: { readonly invite?: () => void; readonly isBehindMiddleware?: boolean },
@@ -258,7 +258,7 @@ function newServer(parts: {
   readonly tls: TlsMaterial | undefined;
   readonly routes: Routes;
   readonly connections: HttpConnections;
-  readonly take: Take;
+  readonly take: RequestHandler;
 }): Server {
   const { limits, tls, connections, take } = parts;
   const options = {

@@ -1,4 +1,4 @@
-// The connections of the HTTP API, and their limit. At the limit, an idle connection makes room for
+// The connections of the HTTP API, and their limit. At the limit, an idle connection is evicted for
 // a new one: otherwise the connections that one client keeps after a burst would lock out all other
 // clients.
 

@@ -1,6 +1,7 @@
-// The port as a standard handler, from `Request` to `Response`. A request takes the same way
-// through the guard, the routes and their limits as any other. There is no connection here, so the
-// handler offers no WebSocket, and sees neither the caller's address nor a certificate.
+// Serves the HTTP API as a standard `fetch` handler, from `Request` to `Response`. A request takes
+// the same way through the guard, the routes and their limits as any other. There is no connection
+// here, so the handler offers no WebSocket, and sees neither the caller's address nor a
+// certificate.
 
 import type { IncomingHttpHeaders } from 'node:http';
 import { invalidArgument, KommanderError } from '../base/errors.ts';
@@ -67,7 +68,7 @@ export class FetchHandler {
       const location = `.${path.slice(path.lastIndexOf('/'))}${dashboardPath}`;
       respond(new Response(null, { status: 307, headers: { location } }));
     } else if (!shareWithOrigins(this.#options.sharing, head, respondingOf(exchange)))
-      void this.#take(exchange, head);
+      void this.#handle(exchange, head);
     return promise;
   }
 
@@ -90,7 +91,7 @@ export class FetchHandler {
     );
   }
 
-  async #take(exchange: FetchRequest, head: RequestHead): Promise<void> {
+  async #handle(exchange: FetchRequest, head: RequestHead): Promise<void> {
     const { request, clientGone } = exchange;
     const leave = (): void => clientGone.abort();
     request.signal.addEventListener('abort', leave);
@@ -123,11 +124,11 @@ export class FetchHandler {
 }
 
 function headOf(request: Request, { pathname, search, host }: URL, path: string): RequestHead {
-  const own = pathname.startsWith(`${path}/`) ? pathname.slice(path.length) : pathname;
+  const apiPath = pathname.startsWith(`${path}/`) ? pathname.slice(path.length) : pathname;
   const headers: IncomingHttpHeaders = { host, ...Object.fromEntries(request.headers) };
   // Compression is left to the framework: Next.js drops the header `content-encoding`.
   delete headers['accept-encoding'];
-  const url = (own === dashboardPath ? '/' : own) + search;
+  const url = (apiPath === dashboardPath ? '/' : apiPath) + search;
   return { method: request.method, url, headers, socket: {} };
 }
 

@@ -1,4 +1,4 @@
-// Reads what makes a write safe to repeat: the header `Idempotency-Key`
+// Parses what makes a write safe to retry: the header `Idempotency-Key`
 // (draft-ietf-httpapi-idempotency-key-header), and our additions to it, a sequence and an age. The
 // node does the rest.
 
@@ -27,7 +27,8 @@ const wholeNumbers = { min: 0, max: Number.MAX_SAFE_INTEGER };
 /** A string of RFC 8941 §3.3.3. */
 const quotedKey = /^"((?:[ !#-[\]-~]|\\["\\]){1,255})"$/;
 /**
- * A bare key has no space. Two headers arrive joined by a space, and must not be taken for one key.
+ * A bare key has no space. Two headers arrive joined by a space, and must not be mistaken for one
+ * key.
  */
 const bareKey = /^[!#-~]{1,255}$/;
 
@@ -102,7 +103,7 @@ function keyIn(header: string): string {
   );
 }
 
-/** Each step has a receipt of its own, so that concurrent repetitions agree on all of them. */
+/** Each step has a cached response of its own, so that concurrent retries agree on all of them. */
 export function stepOptions(options: WriteOptions, step: number): WriteOptions {
   if (options.idempotencyKey === undefined) return options;
   const hash = createHash('sha256').update(options.idempotencyKey).digest('base64url');

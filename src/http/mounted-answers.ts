@@ -1,7 +1,7 @@
 // Lets the server of an application close although our handler is mounted in it. That server's
 // `close` waits for all its connections, and a stream, or a client that repeats its waits, would
 // keep one open permanently. So once the server no longer listens, streams are cut, and every other
-// connection ends with its answer. Their clients go on elsewhere.
+// connection ends with its answer. Their clients continue on another node.
 
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import { hangUp } from '../net/index.ts';

@@ -32,7 +32,8 @@ export interface NodeBehindPort<Given> {
 }
 
 /**
- * @returns the node, which closes the API too, and its life, for further attachments
+ * @returns the node, which closes the API too, and its lifecycle, to which further hooks can be
+ * attached
  * @throws what `open` throws; the API is closed then
  */
 export async function openBehindPort<Given>(

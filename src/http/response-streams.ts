@@ -1,7 +1,7 @@
-// The streamed bodies of the standard handler's responses. A source is read only as fast as its
-// caller takes it. A framework that is told to stop waits for its open responses, and we cannot see
-// its server as `mounted-answers.ts` does. So streams of events end at the same signal, and their
-// clients go on elsewhere.
+// Streams the response bodies of the `fetch` handler (standard `Request` and `Response`), with
+// backpressure. A source is read only as fast as its caller takes it. A framework that is told to
+// stop waits for its open responses, and we cannot see its server as `mounted-answers.ts` does. So
+// streams of events end at the same signal, and their clients go on elsewhere.
 
 import process from 'node:process';
 import type { Clock } from '../ports/clock.ts';
@@ -9,7 +9,7 @@ import type { Clock } from '../ports/clock.ts';
 interface ActiveStream {
   /** Ends the work of the source. */
   readonly clientGone: AbortController;
-  /** It is a stream of events, whose client takes any end for a reason to reconnect. */
+  /** It is a stream of events, whose client reconnects whenever it ends. */
   readonly isEndless: boolean;
 }
 

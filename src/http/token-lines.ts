@@ -1,4 +1,4 @@
-// What the lines of a file of tokens mean. Any 16 or more printable characters are a token, so a
+// Parses the file of bearer tokens. Any 16 or more printable characters are a token, so a
 // line such as `"…"` or `TOKEN=…` may be in use exactly as it is written: it stays valid, and gets
 // a warning. No message contains a token.
 
@@ -66,10 +66,10 @@ export function parseTokens(text: string, origin: string): TokenLines {
     const grant = grantOf(whole, (problem) => badTokens(origin, `line ${at + 1} ${problem}`));
     if (written.push(grant) > tokensMax)
       throw badTokens(origin, `it has more than ${tokensMax} tokens`);
-    const doubt = doubtOf(grant.token);
-    if (doubt === undefined) continue;
-    warnings.push(`${origin}, line ${at + 1}: ${doubt.advice}`);
-    if (doubt.meant !== undefined) enclosed.push({ ...grant, token: doubt.meant });
+    const mistake = likelyMistakeIn(grant.token);
+    if (mistake === undefined) continue;
+    warnings.push(`${origin}, line ${at + 1}: ${mistake.advice}`);
+    if (mistake.meant !== undefined) enclosed.push({ ...grant, token: mistake.meant });
   }
   if (written.length === 0) throw badTokens(origin, `it has no token: expected ${tokenRule}`);
   checkPrefixedTokens([...written, ...enclosed], origin);
@@ -136,7 +136,7 @@ function checkPrefixedTokens(grants: readonly Grant[], origin: string): void {
     );
 }
 
-function doubtOf(token: string): { readonly advice: string; readonly meant?: string } | undefined {
+function likelyMistakeIn(token: string): { readonly advice: string; readonly meant?: string } | undefined {
   if (misplacedLimit.test(token)) return { advice: misplacedAdvice };
   // The part before the comma is not accepted as read-only: its holder could append the rest, and
   // would have full access.

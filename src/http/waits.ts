@@ -1,4 +1,4 @@
-// Bounds the requests that wait for a lock, a leader or a job, so that they leave room for the
+// Bounds the requests that wait for a lock, a leader or a job, so that they leave capacity for the
 // renewals and releases that end their waits.
 
 import { isKommanderError, KommanderError } from '../base/errors.ts';

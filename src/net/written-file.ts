@@ -20,7 +20,7 @@ export function readWrittenBytes(path: string, bytesMax: number = writtenBytesMa
   try {
     file = openSync(path, 'r');
   } catch (error) {
-    const hint = unmeantPath(path);
+    const hint = pathMistakeAdvice(path);
     if (!(error instanceof Error) || hint === undefined) throw error;
     throw new Error(`${error.message}; ${hint}`, { cause: error });
   }
@@ -52,7 +52,7 @@ function readUpTo(file: number, bytesMax: number): Uint8Array {
  * @throws INVALID_OPTION
  */
 export function checkDirectory(path: string, option: string): void {
-  const problem = unmeantPath(path);
+  const problem = pathMistakeAdvice(path);
   if (problem === undefined || existsSync(path)) return;
   throw usageError(`--${option}: there is no ${JSON.stringify(path)}, and ${problem}`, {
     option,
@@ -64,7 +64,7 @@ export function checkDirectory(path: string, option: string): void {
  * Advice if a path contains characters that a shell would remove or expand, and a file of variables
  * leaves in place.
  */
-function unmeantPath(path: string): string | undefined {
+function pathMistakeAdvice(path: string): string | undefined {
   if (path === '') return 'it is empty: name a path, or leave it out';
   if (/^~/.test(path)) return 'only a shell knows what ~ is: write the whole path';
   if (/^(["']).*\1$/.test(path)) return 'the quotes are a part of it: leave them out';

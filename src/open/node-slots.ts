@@ -1,5 +1,6 @@
-// The one node that a process has for a directory of `sharedNode`, and when it is opened again.
-// Nothing tells an edit from a further evaluation of the same code, so in development the newest
+// Hot reload for `sharedNode`: a slot holds the one node that a process has for a data directory,
+// and reopens it with edited code. A framework may evaluate the calling module several times, and
+// an edit looks the same as another evaluation of unchanged code. So in development the newest
 // evaluation always wins. A graceful close leaves no command to replay, so the edited code begins
 // with the state as it was. A member of a cluster never changes its code in this way.
 
@@ -41,9 +42,9 @@ export function slotFor(given: Omit<Evaluation, 'openNode'>): NodeSlot {
 }
 
 export class NodeSlot {
-  #wanted: Evaluation;
+  #latestEvaluation: Evaluation;
   /** The node that is open or opening. Undefined before the first use, and after a failure. */
-  #present: { readonly of: Evaluation; readonly node: Promise<KommanderNode> } | undefined;
+  #current: { readonly of: Evaluation; readonly node: Promise<KommanderNode> } | undefined;
   /** The calls that use the present node. */
   #calls = new Set<Promise<unknown>>();
   /** Resolves when every earlier node has released the directory. */
@@ -56,7 +57,7 @@ export class NodeSlot {
   #hasWarned = false;
 
   constructor(first: Evaluation) {
-    this.#wanted = first;
+    this.#latestEvaluation = first;
   }
 
   offer(evaluation: Evaluation): void {
@@ -68,9 +69,9 @@ export class NodeSlot {
     queueMicrotask(() => {
       this.#isJustNamed = false;
     });
-    const { options } = this.#present?.of ?? {};
-    const obstacle = options && obstacleIn(options);
-    if (options === undefined || obstacle === undefined) this.#wanted = evaluation;
+    const { options } = this.#current?.of ?? {};
+    const obstacle = options && optionPreventingReload(options);
+    if (options === undefined || obstacle === undefined) this.#latestEvaluation = evaluation;
     else if (process.env.NODE_ENV === 'development') this.#warnOnce(options, obstacle);
   }
 
@@ -80,9 +81,9 @@ export class NodeSlot {
    * meant for one directory must never reach another.
    */
   giveWayTo(next: StartOptions): Promise<void> | undefined {
-    const { options } = this.#wanted;
+    const { options } = this.#latestEvaluation;
     if (this.#isJustNamed || !isSameNode(options, next)) return undefined;
-    const obstacle = obstacleIn(options);
+    const obstacle = optionPreventingReload(options);
     if (obstacle !== undefined) {
       this.#warnOnce(options, obstacle);
       return undefined;
@@ -107,14 +108,14 @@ export class NodeSlot {
           : `, because sharedNode has moved its machines to ${this.#successor}; if these are two nodes, give their machines different names, or use openNode`;
       return Promise.reject(new KommanderError(`the node was closed${why}`, details));
     }
-    if (this.#present?.of === this.#wanted) return this.#present.node;
+    if (this.#current?.of === this.#latestEvaluation) return this.#current.node;
     // The failure of the earlier node to close shows in the opening of the next, if it matters.
     void this.#retire().catch(() => {});
-    const of = this.#wanted;
+    const of = this.#latestEvaluation;
     const present = { of, node: this.#released.then(() => opened(of)) };
-    this.#present = present;
+    this.#current = present;
     present.node.catch(() => {
-      if (this.#present === present) this.#present = undefined;
+      if (this.#current === present) this.#current = undefined;
     });
     return present.node;
   }
@@ -133,8 +134,8 @@ export class NodeSlot {
 
   /** Closes the present node after its calls. @throws what its `close` throws */
   #retire(): Promise<void> {
-    const [present, calls, released] = [this.#present, this.#calls, this.#released];
-    this.#present = undefined;
+    const [present, calls, released] = [this.#current, this.#calls, this.#released];
+    this.#current = undefined;
     this.#calls = new Set();
     const closed = released.then(async () => {
       const node = await present?.node.catch(() => undefined);
@@ -162,7 +163,7 @@ function isSameNode(one: StartOptions, other: StartOptions): boolean {
 }
 
 /** The option by which other nodes, or a restore, may run this node's log with their own code. */
-function obstacleIn(options: StartOptions): string | undefined {
+function optionPreventingReload(options: StartOptions): string | undefined {
   return (['nodeId', 'listen', 'backup'] as const).find((name) => options[name] !== undefined);
 }
 

@@ -91,7 +91,7 @@ function handleOf(slot: NodeSlot, machine: AnyService): object {
   return Object.freeze(Object.fromEntries(methods) as object);
 }
 
-/** A live query that goes on with the next node after a reload. */
+/** A live query that continues with the next node after a reload. */
 function answersOf(
   slot: NodeSlot,
   methodIn: MethodIn,

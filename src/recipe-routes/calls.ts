@@ -1,6 +1,7 @@
-// The commands and queries of the recipes as `kommander/client` sends them: in a batch, or alone to
-// `POST /v1/recipes`. The client runs the callers' side of the recipes itself, such as the renewal
-// of a lease. The routes for other programs are beside this file.
+// The commands and queries of the recipes (locks, elections, sequences, queues, schedules) as
+// `kommander/client` sends them: in a batch, or alone to `POST /v1/recipes`. The client runs the
+// callers' side of the recipes itself, such as the renewal of a lease. The routes for other
+// programs are beside this file.
 
 import { invalidArgument } from '../base/errors.ts';
 import { type Rule, timerMsMax } from '../base/option-table.ts';
@@ -25,7 +26,7 @@ import { addAll, type NewJob } from '../recipes/queues/add-commands.ts';
 import { checkNumbers } from './numbers.ts';
 import type { RecipeService } from './request.ts';
 
-/** Milliseconds for which a query is held, at most. */
+/** Milliseconds for which a long-polling query is held open, at most. */
 const heldMsMax = 10_000;
 
 const commandRules = new Map(Object.entries(onceRules));
@@ -91,8 +92,8 @@ async function runCall(
   const recipes = service.recipes.context();
   let result: unknown;
   if (isCommand) {
-    const once = scopedOptions(caller, call.name, onceOptions(operation, service));
-    result = await recipes.write(call, { timeoutMs: writeTimeoutMs, ...once });
+    const idempotency = scopedOptions(caller, call.name, onceOptions(operation, service));
+    result = await recipes.write(call, { timeoutMs: writeTimeoutMs, ...idempotency });
   } else if (unlike === undefined || waitMs === undefined) {
     result = await recipes.query(call, { consistency, maxStalenessMs } as ReadOptions);
   } else {

@@ -135,7 +135,10 @@ function pausing(isPaused: boolean): RecipeRoute {
   }));
 }
 
-/** With an idempotency key, a repetition gets the first step's result, and so spares later jobs. */
+/**
+ * With an idempotency key, a retry gets the first step's result, and so leaves later jobs in the
+ * queue.
+ */
 async function drain(request: RecipeRequest): Promise<object> {
   const { name, once } = request;
   const step = (fields: { throughId?: number }) =>

@@ -1,7 +1,7 @@
-// When a partition is split automatically, and which ones are merged; pure functions. One
-// margin keeps the two apart: each part of a split has at least a quarter of the limit, and a
-// merged partition less than that. So neither undoes the other, and one hot or huge key is never
-// split in vain.
+// Decides when a partition is split automatically, and which ones are merged; pure functions. One
+// margin gives hysteresis: each part of a split has at least a quarter of the limit, and a merged
+// partition less than that. So neither undoes the other, and one hot or huge key is never split in
+// vain.
 
 import type { PartitionInfo } from '../node/shared/api/map.ts';
 import type { PartitionId } from '../ports/wal.ts';

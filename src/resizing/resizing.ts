@@ -21,8 +21,8 @@ import {
 /** Milliseconds between two checks ("looks") of the partitions that this node leads. */
 export const lookMs = 5_000;
 /**
- * Looks between two surveys for merges, and until a split that failed or was useless is considered
- * again.
+ * Looks between two surveys (measurements of all partitions, to plan merges), and until a split
+ * that failed or was useless is considered again.
  */
 export const looksPerSurvey = 12;
 /** Splits, and merges, of one look. They are made one after the other. */
@@ -44,7 +44,8 @@ export interface ResizedMachine {
   sizeOf(info: PartitionInfo): Size | undefined;
   /**
    * Called at every look at a partition that this node leads.
-   * @returns what tells the hash at which a split lessens an excess, or else why none does
+   * @returns a function that gives the hash at which a split reduces an excess, or a string that
+   * says why no split does
    */
   splitterOf(info: PartitionInfo, usage: Usage): (excess: Excess) => number | string;
   /** The sizes by which this node plans merges. It leaves out those that it does not know. */

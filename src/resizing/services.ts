@@ -33,18 +33,18 @@ function resizedService({ node, limits, signal }: ServicesContext, name: string)
   const measuredVersions = new Map<PartitionId, number>();
 
   function sizeOf({ partitionId: id, rangeVersion }: PartitionInfo): Size | undefined {
-    const [own] = node.status({ fromPartition: id, limit: 1 }).partitions;
-    if (own?.partitionId !== id || !own.hasReplica) return undefined;
-    const { role, log, stateBytes: bytes = 0, lastApplied } = own;
+    const [partition] = node.status({ fromPartition: id, limit: 1 }).partitions;
+    if (partition?.partitionId !== id || !partition.hasReplica) return undefined;
+    const { role, log, stateBytes: bytes = 0, lastApplied } = partition;
     // A state in memory is measured when it is encoded, and may have grown or been split since. A
     // checkpoint has it measured again.
-    const isDoubted = bytes > splitBytes && measuredVersions.get(id) !== rangeVersion;
-    if (role === 'leader' && (isDoubted || margin * log.bytesSinceCheckpoint > splitBytes)) {
+    const isSizeStale = bytes > splitBytes && measuredVersions.get(id) !== rangeVersion;
+    if (role === 'leader' && (isSizeStale || margin * log.bytesSinceCheckpoint > splitBytes)) {
       const measuring = node.checkpoint(id, { signal });
-      // A checkpoint that fails is due again at the next look.
+      // A checkpoint that fails is due again at the next periodic check.
       measuring.then(() => measuredVersions.set(id, rangeVersion)).catch(() => {});
     }
-    return isDoubted ? undefined : { bytes, writeCount: lastApplied };
+    return isSizeStale ? undefined : { bytes, writeCount: lastApplied };
   }
 
   return {

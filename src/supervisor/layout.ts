@@ -67,7 +67,7 @@ export function hostOptionsAt<Options extends HostOptions>(
   const nodeId = index === 0 ? options.nodeId : `${options.nodeId}.${index + 1}`;
   if (!isNodeId(nodeId)) throw invalidOption('nodeId', `is too long to make "${nodeId}" of it`);
   const memoryBytes = Math.min(process.constrainedMemory() || Infinity, totalmem());
-  const own = {
+  const nodeOptions = {
     ...options,
     nodeId,
     data: options.data && join(options.data, nodeId),
@@ -75,7 +75,7 @@ export function hostOptionsAt<Options extends HostOptions>(
     // Each node would otherwise count on all the memory of the container.
     memoryBytesMax: options.memoryBytesMax ?? Math.floor(memoryBytes / count),
   };
-  if (index === 0) return own;
+  if (index === 0) return nodeOptions;
   const listen = shiftedEndpoint(options.listen, index, 'listen');
   const advertise = shiftedEndpoint(options.advertise, index, 'advertise');
   const { members = [] } = options;
@@ -88,13 +88,13 @@ export function hostOptionsAt<Options extends HostOptions>(
       `has "${other}", but this host needs the id ${nodeId} and the address ${advertise} for its ${count} nodes: list one member for each host, and leave ${count} ports for each`,
     );
   }
-  const leads = [
+  const seedAddresses = [
     options.advertise,
     ...listed.flatMap(([, endpoint]) => endpoint ?? []),
     ...(options.join === true ? [] : (options.join ?? [])),
   ];
-  const joining = { members: undefined, bootstrapExpect: undefined, join: [...new Set(leads)] };
-  return { ...own, ...joining, listen, advertise };
+  const joining = { members: undefined, bootstrapExpect: undefined, join: [...new Set(seedAddresses)] };
+  return { ...nodeOptions, ...joining, listen, advertise };
 }
 
 /** The endpoint `index` ports further. Port 0 stays. @throws INVALID_OPTION */

@@ -1,5 +1,5 @@
 // Limits repeated warnings in a log: a peer with a wrong clock causes a warning with every message,
-// and a busy machine with every tick. The first warning of a kind is reported at once. After that,
+// and a busy host with every tick. The first warning of a kind is reported at once. After that,
 // the latest warning is reported every few seconds, with the number of the omitted ones. Warnings
 // that unauthenticated callers can cause are also limited at their source, for observers without
 // this limit (`refusal-log.ts`); their counts are added up here.
@@ -75,8 +75,8 @@ export function limitRepeats(
   }
 
   function limit(event: ObservedEvent, subject: string): void {
-    const own = `${event.name} ${subject}`;
-    const name = kinds.has(own) || kinds.size < kindsMax ? own : otherKinds;
+    const kindKey = `${event.name} ${subject}`;
+    const name = kinds.has(kindKey) || kinds.size < kindsMax ? kindKey : otherKinds;
     const kind = kinds.get(name);
     if (kind === undefined) {
       const reportedMs = clock.monotonicMs();

@@ -42,36 +42,36 @@ interface SteadyClockOptions {
 }
 
 export function steadyClock({ clock, floorMs, onJump }: SteadyClockOptions): SteadyClock {
-  let machineMs = clock.wallMs();
-  let originMs = machineMs - clock.monotonicMs();
+  let hostMs = clock.wallMs();
+  let originMs = hostMs - clock.monotonicMs();
 
-  function readMachine(): number {
-    machineMs = clock.wallMs();
-    return machineMs - clock.monotonicMs() - originMs;
+  function readHostClock(): number {
+    hostMs = clock.wallMs();
+    return hostMs - clock.monotonicMs() - originMs;
   }
 
   const steady = {
     lastMs: 0,
     leadMs: 0,
     wallMs(): number {
-      let gainMs = readMachine();
+      let gainMs = readHostClock();
       // The process may have stood still between the two readings.
-      if (Math.abs(gainMs) > clockToleranceMs) gainMs = readMachine();
+      if (Math.abs(gainMs) > clockToleranceMs) gainMs = readHostClock();
       originMs += gainMs;
       if (Math.abs(gainMs) > clockToleranceMs) {
         steady.leadMs = significant(steady.leadMs - Math.round(gainMs));
         onJump(Math.round(gainMs));
       }
-      steady.lastMs = machineMs + steady.leadMs;
+      steady.lastMs = hostMs + steady.leadMs;
       return steady.lastMs;
     },
     set(wallMs: number): void {
       steady.wallMs();
-      steady.leadMs = significant(Math.round(wallMs) - machineMs);
-      steady.lastMs = machineMs + steady.leadMs;
+      steady.leadMs = significant(Math.round(wallMs) - hostMs);
+      steady.lastMs = hostMs + steady.leadMs;
     },
   };
-  steady.set(Math.max(isPlausible(machineMs) ? machineMs : timestampEpochMs, floorMs));
+  steady.set(Math.max(isPlausible(hostMs) ? hostMs : timestampEpochMs, floorMs));
   return steady;
 }
 

@@ -1,6 +1,6 @@
-// Calls between two threads. Calls, notices and answers arrive in the order in which they were
-// made, and those of a turn travel in one parcel. The channel knows nothing of nodes: `protocol.ts`
-// says what is called.
+// RPC between two threads. Calls, notices (one-way calls) and answers arrive in the order in which
+// they were made, and those of one turn of the event loop are batched into one parcel. The channel
+// knows nothing of nodes: `protocol.ts` says what is called.
 
 import { MessageChannel, type MessagePort, receiveMessageOnPort } from 'node:worker_threads';
 import { badArgument } from '../node/shared/bad-argument.ts';
@@ -61,7 +61,7 @@ export function channelEnds(): [ChannelEnd, ChannelEnd] {
  * call. The head names a handler, and the body has its arguments; in an answer, the head says
  * whether the body is a result or an error.
  */
-export class Channel<Own, Remote extends Record<keyof Remote, Handler>> {
+export class Channel<LocalHandlers, Remote extends Record<keyof Remote, Handler>> {
   readonly #end: ChannelEnd;
   readonly #schedule: (flush: () => void) => void;
   readonly #packer = new Packer();
@@ -90,7 +90,7 @@ export class Channel<Own, Remote extends Record<keyof Remote, Handler>> {
     return 1_024 * Atomics.load(this.#end.other, counters.unreadKib);
   }
 
-  serve<Name extends keyof Own>(handlers: Pick<Own, Name>): void {
+  serve<Name extends keyof LocalHandlers>(handlers: Pick<LocalHandlers, Name>): void {
     for (const [name, handler] of Object.entries(handlers))
       this.#handlers.set(name, handler as Handler);
   }
@@ -153,10 +153,10 @@ export class Channel<Own, Remote extends Record<keyof Remote, Handler>> {
     this.#send(id, name, given);
     this.#flush();
     for (;;) {
-      const mark = Atomics.load(own, counters.lastAnswer);
+      const answerCounter = Atomics.load(own, counters.lastAnswer);
       const received = receiveMessageOnPort(syncPort);
       if (received === undefined) {
-        if (mark < 0 || Atomics.wait(own, counters.lastAnswer, mark, timeoutMs) === 'timed-out')
+        if (answerCounter < 0 || Atomics.wait(own, counters.lastAnswer, answerCounter, timeoutMs) === 'timed-out')
           return undefined;
         continue;
       }
@@ -257,8 +257,8 @@ export class Channel<Own, Remote extends Record<keyof Remote, Handler>> {
     }
   }
 
-  #wake(mark: number): void {
-    Atomics.store(this.#end.other, counters.lastAnswer, mark);
+  #wake(answerCounter: number): void {
+    Atomics.store(this.#end.other, counters.lastAnswer, answerCounter);
     Atomics.notify(this.#end.other, counters.lastAnswer);
   }
 }

@@ -1,6 +1,7 @@
-// Packs the values that one thread sends to the other in a turn: numbers and bytes into one buffer,
-// which is transferred. Structured cloning would copy the whole buffer behind every view, drop the
-// code of an error, and see a value only when the turn is over and its owner may have changed it.
+// Serializes the values that one thread sends to the other in one turn of the event loop, as one
+// parcel: numbers and bytes into one buffer, which is transferred. Structured cloning would copy
+// the whole buffer behind every view, drop the code of an error, and see a value only when the turn
+// is over and its owner may have changed it.
 
 import { format } from 'node:util';
 import { FreeKommanderError, isKommanderError } from '../base/errors.ts';
@@ -9,10 +10,10 @@ export interface Parcel {
   /** `numberCount` doubles, then the bytes. */
   readonly buffer: ArrayBuffer;
   readonly numberCount: number;
-  /** The texts of all values, each text once. */
+  /** The strings of all values, each string once. */
   readonly texts: readonly string[];
   /**
-   * Large arrays of bytes, and the small ones that `buffer` has no room for. They are transferred
+   * Large arrays of bytes, and the small ones that `buffer` has no space for. They are transferred
    * by themselves.
    */
   readonly blocks: readonly ArrayBuffer[];

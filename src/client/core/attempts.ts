@@ -21,7 +21,10 @@ export interface Caller extends Batcher, Pick<ClientOptions, 'token'> {
   readonly admission: Admission;
   /** Absent in a client that makes no batches. */
   readonly joinBatch: typeof joinBatch | undefined;
-  /** Present if the option `token` is a function, also where `token` is what that has given. */
+  /**
+   * Present if the option `token` is a function, even in a copy whose `token` is that function's
+   * result.
+   */
   readonly renewToken: RenewToken | undefined;
 }
 
@@ -45,7 +48,7 @@ export interface Request<Result> {
   readonly isStream?: boolean;
   /** Default: by the method. */
   readonly isWrite?: boolean;
-  /** Milliseconds for which the server may hold the request, and is not taken for silent. */
+  /** Milliseconds for which the server may hold the request, without being treated as silent. */
   readonly waitMs?: number;
   /** Whether an error says that the server's release lacks this request. */
   readonly isUnknown?: ((error: KommanderError) => boolean) | undefined;
@@ -53,7 +56,10 @@ export interface Request<Result> {
   readonly key?: string | undefined;
   /** Instead of `key`, for a call of a service: the node that is asked first. */
   readonly leader?: () => string | undefined;
-  /** Present for a query of a service, with the same request for a brief attempt. */
+  /**
+   * Only for a query of a service: tracks the servers that it may block. `brief` returns the same
+   * request with a short time limit on the server (slow-query-failover.ts).
+   */
   readonly holding?: SlowQueryState | undefined;
   brief?(): Request<Result>;
   /** Reads a 2xx answer. @returns undefined if it is not that of a node */
@@ -77,7 +83,7 @@ export interface Attempts<Result> extends Pick<Limits, 'keyAgeMs'> {
   readonly open: readonly ServerAttempt[];
 }
 
-/** A call that is younger is like one that has only been on the network. */
+/** A smaller age is not reported, because it is no more than a network delay. */
 const notableAgeMs = 1_000;
 
 export class ServerAttempt {
@@ -120,16 +126,16 @@ export function makeAttempt<Result>(
   const { caller, credentials, signal } = call;
   const { server } = attempt;
   const request = requestOf(call, attempt);
-  if (!request.operation || !caller.joinBatch || !takesBatches(server) || isLone(call, server))
-    return void outcomeAlone(call, attempt, undefined).then(onOutcome);
-  const operation = request.operation(doubtAgeMs(call, attempt));
+  if (!request.operation || !caller.joinBatch || !takesBatches(server) || shouldSkipBatch(call, server))
+    return void attemptUnbatched(call, attempt, undefined).then(onOutcome);
+  const operation = request.operation(retryAgeMs(call, attempt));
   const part = { operation, credentials, limitMs: limitMsOf(call), signal };
   attempt.hangUp = caller.joinBatch(caller, server, part, (joined) => {
     if (joined === undefined || joined instanceof KommanderError)
-      void outcomeAlone(call, attempt, joined).then(onOutcome);
+      void attemptUnbatched(call, attempt, joined).then(onOutcome);
     else if ('tooLarge' in joined) {
       attempt.hasRun = true;
-      void outcomeAlone(call, attempt, undefined).then(onOutcome);
+      void attemptUnbatched(call, attempt, undefined).then(onOutcome);
     } else onOutcome(request.takeOutcome?.(joined) ?? strangeAnswer(server.url, 200));
   });
 }
@@ -138,13 +144,13 @@ export function makeAttempt<Result>(
  * Whether an attempt is not worth holding until the end of the turn, in case others join it. A
  * wrong guess costs one message on the socket, and the batch of the others corrects it.
  */
-function isLone<Result>({ caller, request }: Attempts<Result>, server: Server): boolean {
+function shouldSkipBatch<Result>({ caller, request }: Attempts<Result>, server: Server): boolean {
   if (server.wasBatched || caller.admission.callCount > 1) return false;
   return request.path !== undefined && server.sockets.shared?.isIdle === true;
 }
 
 /** Makes a request of its own where that can help. Never rejects. @param failure in a batch */
-async function outcomeAlone<Result>(
+async function attemptUnbatched<Result>(
   call: Attempts<Result>,
   attempt: ServerAttempt,
   failure: KommanderError | undefined,
@@ -152,13 +158,13 @@ async function outcomeAlone<Result>(
   const { request } = call;
   const { server } = attempt;
   let outcome: Result | KommanderError | undefined =
-    failure && isOfEarlierRelease(failure) ? earlierRelease(server.url, failure) : failure;
+    failure && isOfEarlierRelease(failure) ? upgradeNeededError(server.url, failure) : failure;
   if (request.path === undefined)
     return outcome === undefined || isUnknownOperation(outcome)
-      ? earlierRelease(server.url)
+      ? upgradeNeededError(server.url)
       : outcome;
   if (isUnknownOperation(outcome)) outcome = undefined;
-  const path = request.path(doubtAgeMs(call, attempt));
+  const path = request.path(retryAgeMs(call, attempt));
   outcome ??= await exchange(call, attempt, path, request.headers?.());
   // An earlier release makes no brief attempts.
   if (isKommanderError(outcome, 'INVALID_ARGUMENT') && outcome.details.argument === 'isBrief') {
@@ -175,7 +181,7 @@ async function outcomeAlone<Result>(
  * Milliseconds since the first other attempt that may have written; 0 if there is none. With a key
  * of the application, an earlier call may have written, so the whole time of this call counts.
  */
-function doubtAgeMs<Result>({ open, keyAgeMs }: Attempts<Result>, attempt: ServerAttempt): number {
+function retryAgeMs<Result>({ open, keyAgeMs }: Attempts<Result>, attempt: ServerAttempt): number {
   const callAgeMs = keyAgeMs?.() ?? 0;
   if (callAgeMs >= notableAgeMs) return callAgeMs;
   const first = open[0];
@@ -209,7 +215,7 @@ async function exchange<Result>(
   const { method, body, isStream, key, holding } = request;
   let limitMs = limitMsOf(call);
   const headers = { ...ownHeaders, ...credentials };
-  let isTimeOver = false;
+  let hasCallTimedOut = false;
   let isGivenUp = false;
   let probing: AbortController | undefined;
   const hangUp = (): void => {
@@ -218,7 +224,7 @@ async function exchange<Result>(
     sending.abort(timePassed(limitMs));
   };
   const giveUp = (): void => {
-    isTimeOver = limitMs < caller.attemptMs && signal?.aborted !== true;
+    hasCallTimedOut = limitMs < caller.attemptMs && signal?.aborted !== true;
     hangUp();
   };
   // The time of the attempt begins again with each sign of life.
@@ -245,10 +251,10 @@ async function exchange<Result>(
     if (reply.ok) return (await request.take?.(reply, server)) ?? strangeAnswer(url, reply.status);
     const error = errorIn(url, reply.status, await reply.text());
     return isOfEarlierRelease(error) || request.isUnknown?.(error)
-      ? earlierRelease(url, error)
+      ? upgradeNeededError(url, error)
       : error;
   } catch (thrown) {
-    if (holding && attempt.isWorking && isTimeOver) return tooSlow(holding);
+    if (holding && attempt.isWorking && hasCallTimedOut) return queryTimeoutError(holding);
     if (isGivenUp) return noAnswer(url, thrown);
     probing = new AbortController();
     return await explainedFailure(caller, server, { message, thrown, signal: probing.signal });
@@ -257,12 +263,12 @@ async function exchange<Result>(
   }
 }
 
-function tooSlow({ name }: SlowQueryState): KommanderError {
+function queryTimeoutError({ name }: SlowQueryState): KommanderError {
   const message = `the query ${name} had no answer in time, and was stopped; allow a longer timeoutMs, or see \`kommander explain\` for its slow statement`;
   return new FreeKommanderError(message, { code: 'READ_TIMEOUT', details: { query: name } });
 }
 
-function earlierRelease(url: string, cause?: KommanderError): KommanderError {
+function upgradeNeededError(url: string, cause?: KommanderError): KommanderError {
   // A node of release 0.4.0 that only lacks a machine says so in its message alone.
   const said = cause?.code === 'ROUTE_NOT_FOUND' ? `. It says: ${cause.message}` : '';
   const message = `${url} runs an earlier release, which cannot do this: upgrade it${said}`;

@@ -1,6 +1,6 @@
-// Attempts that begin in one turn of the event loop, for the same server and with the same token,
-// share a request. Each keeps its own outcome, time limit and signal. What to repeat is up to
-// call-attempts.ts.
+// Batches the client's requests. Attempts that begin in one turn of the event loop, for the same
+// server and with the same token, share a request. Each keeps its own outcome, time limit and
+// signal. Retries are decided in call-attempts.ts.
 
 import { utf8Text } from '../../base/bytes.ts';
 import { KommanderError } from '../../base/errors.ts';
@@ -33,7 +33,7 @@ export const lineCharsMax = 8_388_608;
  * With these statuses, an earlier release or a proxy refuses the batch as such. A proxy may
  * redirect its path to `/v1/kv/`.
  */
-const refusals: ReadonlySet<number> = new Set([
+const batchRefusalStatuses: ReadonlySet<number> = new Set([
   301, 302, 307, 308, 400, 401, 403, 404, 405, 413, 415, 501,
 ]);
 
@@ -120,7 +120,7 @@ function batchFor(
   const writes = operation.op === 'group' ? operation.writes : [operation];
   const count = operation.op === 'commands' ? operation.calls.length : writes.length;
   let bytes = 1_024;
-  for (const each of writes) bytes += bytesMostOf(each);
+  for (const each of writes) bytes += maxBytesOf(each);
   const open = batcher.gathering?.get(server);
   if (
     open !== undefined &&
@@ -146,17 +146,17 @@ function batchFor(
 }
 
 /** JSON takes up to six bytes for a character of a string, and UTF-8 three for one of JSON. */
-function bytesMostOf(operation: Exclude<Part, { op: 'group' }>): number {
+function maxBytesOf(operation: Exclude<Part, { op: 'group' }>): number {
   if (operation.op === 'recipe') return 3 * JSON.stringify(operation).length;
-  if (operation.op === 'service') return 1_024 + callBytesMostOf([operation.name, operation.input]);
+  if (operation.op === 'service') return 1_024 + maxCallBytesOf([operation.name, operation.input]);
   if (operation.op === 'commands')
-    return operation.calls.reduce((sum, call) => sum + callBytesMostOf(call), 0);
+    return operation.calls.reduce((sum, call) => sum + maxCallBytesOf(call), 0);
   const { key, value = '', valueBase64 = '' } = operation;
   return 128 + 6 * (key.length + value.length) + valueBase64.length;
 }
 
 /** An input is JSON already, so none of its characters needs more than three bytes. */
-function callBytesMostOf([name, input]: CommandGroup['calls'][number]): number {
+function maxCallBytesOf([name, input]: CommandGroup['calls'][number]): number {
   return 16 + 6 * name.length + 3 * input.length;
 }
 
@@ -181,10 +181,10 @@ async function exchange(batcher: Batcher, batch: Batch): Promise<KommanderError 
   if (members.some(({ operation }) => !('waitMs' in operation))) server.batchGate = promise;
   const cancelGate = alarm(gateMs, undefined, openGate);
   // Earlier releases take batches only at the path of the keys.
-  const isOfKeys = !server.isKeyless && !members.some(({ operation }) => 'service' in operation);
+  const usesKvPath = !server.isKeyless && !members.some(({ operation }) => 'service' in operation);
   const message = {
     method: 'POST',
-    path: isOfKeys ? '/v1/kv' : '/v1/batch',
+    path: usesKvPath ? '/v1/kv' : '/v1/batch',
     headers: { 'content-type': 'application/json', ...credentials },
     body: JSON.stringify(members.map(({ operation }) => operation)),
     onPiece: byLine((line) => {
@@ -206,9 +206,9 @@ async function exchange(batcher: Batcher, batch: Batch): Promise<KommanderError 
     if (reply.ok)
       return members.some(isWaiting) ? strangeAnswer(server.url, reply.status) : undefined;
     const error = errorIn(server.url, reply.status, await reply.text());
-    const isOfToken = error.code === 'NOT_AUTHENTICATED' || error.code === 'PERMISSION_DENIED';
-    if (isOfToken || !refusals.has(reply.status)) return error;
-    if (isOfKeys && error.code === 'ROUTE_NOT_FOUND') server.isKeyless = true;
+    const isAuthError = error.code === 'NOT_AUTHENTICATED' || error.code === 'PERMISSION_DENIED';
+    if (isAuthError || !batchRefusalStatuses.has(reply.status)) return error;
+    if (usesKvPath && error.code === 'ROUTE_NOT_FOUND') server.isKeyless = true;
     else server.batchRefusalAgeMs = stopwatch();
     return undefined;
   } catch (thrown) {
@@ -232,15 +232,15 @@ async function exchange(batcher: Batcher, batch: Batch): Promise<KommanderError 
 
 function byLine(onLine: (line: string) => void): (piece: Uint8Array) => void {
   let decoder: InstanceType<typeof TextDecoder> | undefined;
-  let begun = '';
+  let partialLine = '';
   return (piece) => {
     // A decoder is much faster if it never has to keep a part of a character.
     if ((piece.at(-1) ?? 0) > 0x7f) decoder ??= new TextDecoder('utf-8', { ignoreBOM: true });
     const lines = (decoder?.decode(piece, { stream: true }) ?? utf8Text(piece)).split('\n');
-    lines[0] = begun + lines[0];
-    begun = lines.pop() ?? '';
+    lines[0] = partialLine + lines[0];
+    partialLine = lines.pop() ?? '';
     for (const line of lines) onLine(line);
-    if (begun.length > lineCharsMax) throw new Error('a line of its answer has no end');
+    if (partialLine.length > lineCharsMax) throw new Error('a line of its answer has no end');
   };
 }
 

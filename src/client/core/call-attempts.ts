@@ -1,7 +1,8 @@
-// One call of the client: its attempts at one server after the other, the pauses between the
-// rounds, and the error with which it ends. An attempt that takes long goes on beside the next one,
-// so a silent server costs little time and a slow one can still answer. An error says
-// `mayHaveCommitted` if any attempt may have, not only the last one.
+// The retry and failover loop of one client call: its attempts at one server after the other, the
+// backoff between rounds (passes over all servers), and the error with which it ends. A slow
+// attempt is hedged: it keeps running beside the next one, so a silent server costs little time and
+// a slow one can still answer. An error says `mayHaveCommitted` if any attempt may have, not only
+// the last one.
 
 import { must } from '../../base/assert.ts';
 import { doubled } from '../../base/backoff.ts';
@@ -93,17 +94,20 @@ const smallBodyLengthMax = 65_536;
  * With more calls under way, silence may come from the client's own load, which further attempts
  * would multiply.
  */
-const impatientCallsMax = 64;
+const hedgingCallsMax = 64;
 /** An attempt that is aborted sooner says nothing about its server. */
 const hangMsMin = 50;
-/** Rounds in which a call of an unknown name hopes for the servers that cannot be reached. */
-const lackingRoundsMax = 3;
+/**
+ * After ROUTE_NOT_FOUND, the rounds for which unreachable servers are retried: one may know the
+ * name.
+ */
+const missingRouteRoundsMax = 3;
 /** Further tokens that a call tries, unless only an attempt can tell whether it has written. */
 export const renewalsMax = 2;
 
 const pathProblem = 'has a path, which works only in a web page. On a server, give whole URLs';
 
-/** Repeats a request until it has a final answer or the time is over. @throws KommanderError */
+/** Repeats a request until it has a final answer or times out. @throws KommanderError */
 export function callServers<Result>(
   caller: Caller,
   request: Request<Result>,
@@ -128,15 +132,15 @@ export function pauseMsOf(round: number): number {
 }
 
 /**
- * Takes a call on until it must wait: at its start, when an attempt has ended, and when its alarm
+ * Advances a call until it must wait: at its start, when an attempt has ended, and when its alarm
  * or signal fires. Asynchronous functions in its place would double the CPU time of a batched read.
  */
 function step<Result>(call: ClientCall<Result>, hasAttemptEnded: boolean): void {
   call.cancelAlarm?.();
   call.cancelAlarm = undefined;
   if (call.final !== undefined) return end(call);
-  let waitMs = call.awaited ? patienceFor(call, call.awaited, hasAttemptEnded) : 0;
-  while (waitMs === 0 && !call.isExhausted) waitMs = goOn(call);
+  let waitMs = call.awaited ? hedgeDelayMs(call, call.awaited, hasAttemptEnded) : 0;
+  while (waitMs === 0 && !call.isExhausted) waitMs = tryNextServer(call);
   if (waitMs === 0 && !call.open.some(isRunning)) end(call);
   else if (waitMs > 0 && waitMs < Infinity)
     call.cancelAlarm = alarm(waitMs, call.signal, () => step(call, false));
@@ -165,14 +169,14 @@ function errorOf<Result>({
   if (isKommanderError(final)) return final;
   const mayHaveCommitted = isWrite && open.length > 0;
   if (signal?.aborted) return aborted(signal, mayHaveCommitted);
-  return ending(must(reason, 'an attempt has failed'), mayHaveCommitted);
+  return finalErrorOf(must(reason, 'an attempt has failed'), mayHaveCommitted);
 }
 
 /**
  * Turns to the next server, or ends the round.
  * @returns the milliseconds to wait, unless an attempt ends sooner
  */
-function goOn<Result>(call: ClientCall<Result>): number {
+function tryNextServer<Result>(call: ClientCall<Result>): number {
   const { open, caller, request } = call;
   call.awaited = undefined;
   if (call.servers === none) {
@@ -190,11 +194,11 @@ function goOn<Result>(call: ClientCall<Result>): number {
   call.askedCount += 1;
   if (open.some((each) => each.isRunning && each.server === server)) return 0;
   const { holding } = request;
-  if (holding !== undefined) holding.silent ??= open.find(mayBeHeld)?.server;
+  if (holding !== undefined) holding.silent ??= open.find(mayBeBlockedByQuery)?.server;
   if (holding?.isSlow && holding.needsBrief(server)) return 0;
   call.awaited = begin(call, server);
   if (call.servers.length === 1) return Infinity;
-  return request.waitMs || patienceFor(call, call.awaited, false);
+  return request.waitMs || hedgeDelayMs(call, call.awaited, false);
 }
 
 /** @returns the pause */
@@ -202,9 +206,9 @@ function endRound<Result>(call: ClientCall<Result>): number {
   const pauseMs = pauseMsOf(call.round);
   call.round += 1;
   call.servers = none;
-  const hasHope = call.hasTransientError || call.open.some(isRunning);
+  const isWorthRetrying = call.hasTransientError || call.open.some(isRunning);
   // An attempt that the time-out cuts off would make the outcome of a write unknown.
-  return hasHope && call.restMs() >= 2 * pauseMs ? jittered(pauseMs) : giveUp(call);
+  return isWorthRetrying && call.restMs() >= 2 * pauseMs ? jittered(pauseMs) : giveUp(call);
 }
 
 function giveUp<Result>(call: ClientCall<Result>): 0 {
@@ -230,7 +234,7 @@ function isRunning(attempt: ServerAttempt): boolean {
 }
 
 /** Whether the query itself may be why the attempt has no answer yet. */
-function mayBeHeld(attempt: ServerAttempt): boolean {
+function mayBeBlockedByQuery(attempt: ServerAttempt): boolean {
   return !attempt.isBrief && !attempt.isWorking && attempt.ageMs() >= hangMsMin;
 }
 
@@ -308,7 +312,7 @@ async function tryRenewToken<Result>(
  * The milliseconds for which the next attempt still waits. 0 when this one has ended, its server is
  * silent, or it has had its share of the call's time.
  */
-function patienceFor<Result>(
+function hedgeDelayMs<Result>(
   call: ClientCall<Result>,
   attempt: ServerAttempt,
   hasOtherEnded: boolean,
@@ -316,7 +320,7 @@ function patienceFor<Result>(
   if (!attempt.isRunning || isOver(call)) return 0;
   if (attempt.isWorking) return patienceMs;
   const { server } = attempt;
-  const isBusy = attempt.isTransferring || call.caller.admission.callCount > impatientCallsMax;
+  const isBusy = attempt.isTransferring || call.caller.admission.callCount > hedgingCallsMax;
   let restMs = 0;
   if (attempt.shareMs === undefined) {
     restMs = Math.ceil(call.restMs() / call.servers.length);
@@ -336,18 +340,18 @@ function takeOutcome<Result>(
 ): void {
   const { server } = attempt;
   const { holding } = call.request;
-  if (holding !== undefined && tryTakeSlowness(call, holding, attempt, outcome)) return;
+  if (holding !== undefined && tryHandleSlowQuery(call, holding, attempt, outcome)) return;
   if (!isKommanderError(outcome) || isVerdict(outcome)) {
     server.failure = undefined;
     call.final = outcome;
     return;
   }
-  const isOfService = call.request.leader !== undefined;
+  const isServiceCall = call.request.leader !== undefined;
   // Whatever has answered so has no such route, and has passed nothing on.
-  const isAstray =
-    isOfService && (outcome.details.status === 404 || outcome.details.status === 405);
+  const isMisrouted =
+    isServiceCall && (outcome.details.status === 404 || outcome.details.status === 405);
   const mayHaveWritten =
-    call.isWrite && ((outcome.mayHaveCommitted && !isAstray) || attempt.hasRun);
+    call.isWrite && ((outcome.mayHaveCommitted && !isMisrouted) || attempt.hasRun);
   if (!mayHaveWritten) call.open = call.open.filter((each) => each !== attempt);
   if (call.signal?.aborted) {
     // A caller with a short time-out of its own must get past a server that hangs.
@@ -355,32 +359,32 @@ function takeOutcome<Result>(
     if (isLate && !attempt.isWorking) noteFailure(server);
     return;
   }
-  const mayPass = isTransient(outcome) && !(isOfService && isBlockedSwitch(outcome));
-  const isOfServer = mayPass || isSilence(outcome);
-  if (isOfServer) noteFailure(server, isSilence(outcome));
+  const isRetryable = isTransient(outcome) && !(isServiceCall && isBlockedSwitch(outcome));
+  const isServerFault = isRetryable || isSilence(outcome);
+  if (isServerFault) noteFailure(server, isSilence(outcome));
   if (call.isRefused) return;
-  call.hasTransientError ||= mayPass;
+  call.hasTransientError ||= isRetryable;
   // During a deployment, another node may have the machine or command that this one lacks.
-  const isLacking =
-    outcome.code === 'ROUTE_NOT_FOUND' && (isOfService || outcome.details.reason !== undefined);
-  if (isLacking && call.reason && call.reason.code !== outcome.code && !isSilence(call.reason))
+  const isRouteMissing =
+    outcome.code === 'ROUTE_NOT_FOUND' && (isServiceCall || outcome.details.reason !== undefined);
+  if (isRouteMissing && call.reason && call.reason.code !== outcome.code && !isSilence(call.reason))
     return;
-  const mayAskOthers = isLacking && (call.round < lackingRoundsMax || call.open.length > 0);
+  const mayAskOthers = isRouteMissing && (call.round < missingRouteRoundsMax || call.open.length > 0);
   call.isRefused =
-    (!isOfServer && !mayAskOthers && outcome.code !== 'UPGRADE_NEEDED') ||
+    (!isServerFault && !mayAskOthers && outcome.code !== 'UPGRADE_NEEDED') ||
     (attempt.isUnsafe && mayHaveWritten) ||
     (call.request.path === undefined && call.open.length === 0);
   // What a node has said explains more than the silence of another.
   if (call.isRefused || !call.reason || isSilence(call.reason) || !isSilence(outcome))
     call.reason = outcome;
-  if (call.isRefused && !call.isWrite) call.final = ending(outcome, false);
+  if (call.isRefused && !call.isWrite) call.final = finalErrorOf(outcome, false);
 }
 
 /**
  * Notes what the outcome of a query says about the servers that it may hold.
  * @returns true if the query was too slow, which is no failure of its server
  */
-function tryTakeSlowness<Result>(
+function tryHandleSlowQuery<Result>(
   call: ClientCall<Result>,
   holding: SlowQueryState,
   attempt: ServerAttempt,
@@ -389,7 +393,7 @@ function tryTakeSlowness<Result>(
   const error = isKommanderError(outcome) ? outcome : undefined;
   if (error?.code !== 'OUTCOME_UNKNOWN') holding.noteFree(attempt.server);
   // The signs of life also end when the node finds that the query must run on its event loop.
-  else if (mayBeHeld(attempt) || (attempt.isWorking && !attempt.isBrief))
+  else if (mayBeBlockedByQuery(attempt) || (attempt.isWorking && !attempt.isBrief))
     holding.silent ??= attempt.server;
   if (error === undefined && attempt.isBrief) holding.noteQuick();
   if (error?.code !== 'READ_TIMEOUT' || error.details.query === undefined) return false;
@@ -416,7 +420,7 @@ function isTransient({ code, details: { status }, retryable }: KommanderError): 
   return code !== 'UPGRADE_NEEDED' && (retryable || httpStatusOf[code] === 503);
 }
 
-function ending(cause: KommanderError, mayHaveCommitted: boolean): KommanderError {
+function finalErrorOf(cause: KommanderError, mayHaveCommitted: boolean): KommanderError {
   if (!mayHaveCommitted) {
     // A copy would lack the field by which a framework knows its error: see `noAnswer`.
     if ('digest' in cause) return cause;

@@ -22,19 +22,19 @@ export type RenewToken = (refused: string, limits: Limits) => Promise<string | u
 export function tokenOf({ token }: Bearer): string | PromiseLike<string> | undefined {
   if (typeof token !== 'function') return token;
   const present = token();
-  return isThenable(present) ? present : checked(present);
+  return isThenable(present) ? present : checkedToken(present);
 }
 
 /**
- * Waits for a token within the limits of a call. Then calls `go` with a copy of `caller` that has
- * this token, and with the time that is left.
+ * Waits for a token within the limits of a call. Then calls `proceed` with a copy of `caller` that
+ * has this token, and with the time that is left.
  * @throws TRANSPORT_FAILED, ABORTED, INVALID_OPTION
  */
-export async function withToken<Own extends Bearer, Result>(
-  caller: Own,
+export async function withToken<SomeCaller extends Bearer, Result>(
+  caller: SomeCaller,
   pending: PromiseLike<string>,
   { signal, timeoutMs = caller.timeoutMs, keyAgeMs }: Limits,
-  go: (caller: Own, rest: Limits & { readonly timeoutMs: number }) => Promise<Result>,
+  proceed: (caller: SomeCaller, rest: Limits & { readonly timeoutMs: number }) => Promise<Result>,
 ): Promise<Result> {
   const elapsedMs = stopwatch();
   const { promise, resolve, reject } = Promise.withResolvers<string>();
@@ -48,7 +48,7 @@ export async function withToken<Own extends Bearer, Result>(
     throw new KommanderError(message, { code: 'TRANSPORT_FAILED', cause });
   });
   const rest = { signal, timeoutMs: Math.max(1, timeoutMs - elapsedMs()), keyAgeMs };
-  return await go({ ...caller, token: checked(token) }, rest);
+  return await proceed({ ...caller, token: checkedToken(token) }, rest);
 }
 
 export function renewalOf(bearer: Bearer): RenewToken | undefined {
@@ -57,15 +57,15 @@ export function renewalOf(bearer: Bearer): RenewToken | undefined {
   // All calls under way are refused together, and share one answer.
   const pending = new Map<string, Promise<string>>();
   return async (refused, limits) => {
-    const asked = pending.get(refused) ?? (async () => await ask({ refused }))();
-    pending.set(refused, asked);
+    const pendingToken = pending.get(refused) ?? (async () => await ask({ refused }))();
+    pending.set(refused, pendingToken);
     try {
-      return await withToken(bearer, asked, limits, async ({ token }) => token as string);
+      return await withToken(bearer, pendingToken, limits, async ({ token }) => token as string);
     } catch {
       // The call then reports the node's refusal of the old token, which says more than this error.
       return undefined;
     } finally {
-      if (pending.get(refused) === asked) pending.delete(refused);
+      if (pending.get(refused) === pendingToken) pending.delete(refused);
     }
   };
 }
@@ -96,7 +96,7 @@ export function tokenThrew(cause: unknown): KommanderError {
   return new KommanderError('option token has thrown', { code: 'INVALID_OPTION', details, cause });
 }
 
-function checked(token: string): string {
+function checkedToken(token: string): string {
   if (isToken(token)) return token;
   throw invalidOption('token', 'must return printable ASCII without spaces or line ends');
 }

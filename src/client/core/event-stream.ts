@@ -19,7 +19,7 @@ export const silenceMsMax = 25_000;
  * Milliseconds between two checks of a quiet stream. One long timer would not do, because timers
  * stand still while a laptop sleeps.
  */
-const lookMs = 2_000;
+const checkIntervalMs = 2_000;
 /**
  * A stream that must free its connection for other tabs (long-requests.ts) ends once it has been
  * quiet for so long, because the node has then sent what was due.
@@ -100,17 +100,17 @@ export async function* sentEvents(
   let event: SentEvent = {};
   const ageMs = stopwatch();
   let cancelAlarm = (): void => {};
-  function look(silentMs: () => number): void {
+  function checkSilence(silentMs: () => number): void {
     const isDue = silentMs() >= quietMs || ageMs() >= busyMsMax;
     const isOver = isDue && unfinished === '' && mayEnd?.() === true;
     if (isOver) onEnded?.();
     if (isOver || silentMs() >= silenceMs) return hangUp();
-    const restMs = Math.min(mayEnd ? quietMs : lookMs, silenceMs - silentMs());
-    cancelAlarm = alarm(restMs, undefined, () => look(silentMs));
+    const restMs = Math.min(mayEnd ? quietMs : checkIntervalMs, silenceMs - silentMs());
+    cancelAlarm = alarm(restMs, undefined, () => checkSilence(silentMs));
   }
   try {
     while (!signal?.aborted) {
-      look(stopwatch());
+      checkSilence(stopwatch());
       const reading = reader.read().finally(() => cancelAlarm());
       const { value } = await reading.catch((error: unknown) =>
         Promise.reject(noAnswer(url, error)),

@@ -1,8 +1,8 @@
-// Finds the mistake behind a request that has failed without an answer. A browser hides every
-// answer that does not name the page's origin, such as the refusal of a preflight or of a proxy.
-// And a proxy that refuses a large body may cut the connection. Either looks like a lost network,
-// and would be repeated until the call's time is over. The probes that tell them apart have no
-// effect, and are made only where the mistake is likely.
+// Diagnoses a request that has failed without an answer, in case CORS or a proxy is misconfigured.
+// A browser hides every answer that does not name the page's origin, such as the refusal of a
+// preflight or of a proxy. And a proxy that refuses a large body may cut the connection. Either
+// looks like a lost network, and would be retried until the call times out. The probes that tell
+// them apart have no effect, and are made only where the mistake is likely.
 
 import { FreeKommanderError, type KommanderError } from '../../base/errors.ts';
 import type { ClientOptions } from '../api.ts';

@@ -1,5 +1,5 @@
-// Which node leads which keys of the key-value server, and which node leads the partition of the
-// recipes, as far as earlier answers have told.
+// The client's cache of leaders, filled from earlier answers: which node leads which keys of the
+// key-value server, and which node leads the partition of the recipes.
 
 import { type Hashes, hashEnd, hashOfKey, type KeyRouting } from '../../cluster/hash-ranges.ts';
 import type { LeaderHint } from '../protocol/batch.ts';
@@ -77,7 +77,7 @@ export class KeyLeaders {
     return range && hash >= range.fromHash && hash < range.endHash ? range : undefined;
   }
 
-  /** Until the next answer about the range, its writes go alone. */
+  /** Until the next answer about the range, its writes are not grouped. */
   forgetRange(range: KnownRange): void {
     const lastSlot = slotOf(Math.min(range.endHash, hashEnd) - 1);
     for (let slot = slotOf(range.fromHash); slot <= lastSlot; slot++)

@@ -1,7 +1,8 @@
-// A browser opens six connections to a server that speaks HTTP/1.1, for all its tabs together, and
-// a request that stays open takes one. So the tabs tell each other of such requests. Only the first
-// few stay open, those of visible tabs first. The others end once they have what is new, and ask
-// again after a pause. Nothing here is needed for a correct answer, so a lost message does no harm.
+// Shares a browser's connections among the streams and long polls of all tabs. A browser opens six
+// connections to a server that speaks HTTP/1.1, for all its tabs together, and a request that stays
+// open takes one. So the tabs tell each other of such requests. Only the first few stay open, those
+// of visible tabs first. The others end once they have what is new, and ask again after a pause.
+// Nothing here is needed for a correct answer, so a lost message does no harm.
 
 import { randomId, speaksHttp2, tab, wallMs } from './runtime.ts';
 
@@ -22,21 +23,21 @@ interface ConnectionClaim {
 
 /** A stream or a wait, through all the requests that it makes. It does nothing outside browsers. */
 export class LongRequest {
-  #own: ConnectionClaim = { id: randomId(), origin: undefined, rank: 0 };
-  readonly #others = new Map<string, ConnectionClaim>();
+  #ownClaim: ConnectionClaim = { id: randomId(), origin: undefined, rank: 0 };
+  readonly #otherClaims = new Map<string, ConnectionClaim>();
   #channel: InstanceType<typeof BroadcastChannel> | undefined;
   #stopListening: (() => void) | undefined;
 
   /** Whether its requests take a connection that tabs share. */
   get isLimited(): boolean {
-    return this.#own.origin !== undefined;
+    return this.#ownClaim.origin !== undefined;
   }
 
   get mayStayOpen(): boolean {
-    const own = this.#own;
+    const own = this.#ownClaim;
     const isAhead = ({ id, origin, rank }: ConnectionClaim): boolean =>
       origin === own.origin && (rank === own.rank ? id > own.id : rank > own.rank);
-    return [...this.#others.values()].filter(isAhead).length < openRequestsMax;
+    return [...this.#otherClaims.values()].filter(isAhead).length < openRequestsMax;
   }
 
   get pauseMs(): number {
@@ -46,36 +47,36 @@ export class LongRequest {
   /** Notes where its latest request has gone. */
   noteServer(origin: string, isOnSocket: boolean | undefined): void {
     if (!tab.hasOthers() || isOnSocket || speaksHttp2(origin)) return this.end();
-    if (origin === this.#own.origin) return;
-    this.#own = { ...this.#own, origin };
-    if (this.#channel !== undefined) return this.#channel.postMessage(this.#own);
+    if (origin === this.#ownClaim.origin) return;
+    this.#ownClaim = { ...this.#ownClaim, origin };
+    if (this.#channel !== undefined) return this.#channel.postMessage(this.#ownClaim);
     this.#channel = new BroadcastChannel(channelName);
-    this.#channel.onmessage = (event) => this.#hear((event as { data: ConnectionClaim }).data);
+    this.#channel.onmessage = (event) => this.#receiveClaim((event as { data: ConnectionClaim }).data);
     this.#stopListening = tab.onChange((isGone) => this.#claim(isGone));
     this.#claim(false);
   }
 
   /** Idempotent. */
   end(): void {
-    this.#own = { ...this.#own, origin: undefined };
-    this.#channel?.postMessage(this.#own);
+    this.#ownClaim = { ...this.#ownClaim, origin: undefined };
+    this.#channel?.postMessage(this.#ownClaim);
     this.#channel?.close();
     this.#channel = undefined;
     this.#stopListening?.();
-    this.#others.clear();
+    this.#otherClaims.clear();
   }
 
   #claim(isGone: boolean): void {
     // Hidden tabs rank below all visible ones, and among them the one that was hidden last comes
     // first.
     const rank = wallMs() / (tab.isHidden() ? 2 : 1);
-    this.#own = { ...this.#own, rank };
-    this.#channel?.postMessage(isGone ? { ...this.#own, origin: undefined } : this.#own);
+    this.#ownClaim = { ...this.#ownClaim, rank };
+    this.#channel?.postMessage(isGone ? { ...this.#ownClaim, origin: undefined } : this.#ownClaim);
   }
 
-  #hear(claim: ConnectionClaim): void {
-    if (claim.origin === undefined) return void this.#others.delete(claim.id);
-    if (!this.#others.has(claim.id)) this.#channel?.postMessage(this.#own);
-    this.#others.set(claim.id, claim);
+  #receiveClaim(claim: ConnectionClaim): void {
+    if (claim.origin === undefined) return void this.#otherClaims.delete(claim.id);
+    if (!this.#otherClaims.has(claim.id)) this.#channel?.postMessage(this.#ownClaim);
+    this.#otherClaims.set(claim.id, claim);
   }
 }

@@ -1,6 +1,6 @@
-// Which of its URLs a client asks: the leader of a key, as far as earlier answers have told, and
-// none that has just failed. Answers name leaders by node id, so a server cannot send the client,
-// and its token, to another address.
+// Ranks the servers of a client for a call: first the leader of the key, as far as earlier answers
+// have reported it, and last those that have just failed. Answers name leaders by node id, so a
+// server cannot send the client, and its token, to another address.
 
 import { doubled } from '../../base/backoff.ts';
 import type { KeyLeaders } from './key-leaders.ts';

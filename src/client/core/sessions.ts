@@ -1,6 +1,7 @@
-// Writes that take effect once (thesis 6.3). Each write or group uses a session of the client,
-// which is an idempotency key with a rising sequence. So a partition remembers only as many keys as
-// the client has writes under way at once, and not one key for each write.
+// Client sessions, which deduplicate retried writes (Raft thesis 6.3). Each write or group uses a
+// session of the client, which is an idempotency key with a rising sequence. So a partition
+// remembers only as many keys as the client has writes under way at once, and not one key for each
+// write.
 
 import { must } from '../../base/assert.ts';
 import { clientKeyPrefix } from '../../base/client-keys.ts';

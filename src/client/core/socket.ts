@@ -48,7 +48,7 @@ export class ClientSocket {
   isRetired = false;
   readonly #owner: SocketOwner;
   readonly #socket: WebSocket;
-  readonly #exchanges = new Map<number, SocketRequest>();
+  readonly #requests = new Map<number, SocketRequest>();
   readonly #settle: () => void;
   readonly #cancelOpening: () => void;
   readonly #handle: Handle;
@@ -70,19 +70,19 @@ export class ClientSocket {
       } catch {
         // No node sends this, so whatever else has answered gets no further request.
         this.#hasAnswered = false;
-        this.#break();
+        this.#fail();
       }
     };
     // Node.js 22 reports a refused upgrade only as an error.
-    this.#socket.onerror = () => this.#break();
-    this.#socket.onclose = ({ code }) => this.#break(code === unbegunCode);
+    this.#socket.onerror = () => this.#fail();
+    this.#socket.onclose = ({ code }) => this.#fail(code === unbegunCode);
     backgroundAlarm(openingWaitMs, resolve);
-    this.#cancelOpening = backgroundAlarm(openingMsMax, () => this.#break());
+    this.#cancelOpening = backgroundAlarm(openingMsMax, () => this.#fail());
   }
 
   /** It is open, and carries nothing. */
   get isIdle(): boolean {
-    return this.#heardMs > 0 && !this.isRetired && this.#exchanges.size === 0;
+    return this.#heardMs > 0 && !this.isRetired && this.#requests.size === 0;
   }
 
   /**
@@ -92,7 +92,7 @@ export class ClientSocket {
   trySend(message: Message, sendByHttp: () => SentRequest): SentRequest | undefined {
     if (this.#heardMs === 0) return undefined;
     if (wallMs() - this.#heardMs > socketSilenceMsMax) this.retire();
-    const isFull = this.#exchanges.size >= socketLimits.requestsMax;
+    const isFull = this.#requests.size >= socketLimits.requestsMax;
     if (this.isRetired || isFull || this.#socket.readyState !== WebSocket.OPEN) return undefined;
     const id = this.#lastId + 1;
     const data = requestData(id, message);
@@ -101,7 +101,7 @@ export class ClientSocket {
     const { promise: reply, resolve, reject } = Promise.withResolvers<Reply>();
     const abort = (reason: unknown): void => this.#cancel(id, reason);
     const exchange = { message, sendByHttp, reply, resolve, reject, abort, owedBytes: 0 };
-    this.#exchanges.set(id, exchange);
+    this.#requests.set(id, exchange);
     this.#handle.ref?.();
     this.#socket.send(data);
     return exchange;
@@ -109,7 +109,7 @@ export class ClientSocket {
 
   retire(): void {
     this.isRetired = true;
-    if (this.#exchanges.size > 0) return;
+    if (this.#requests.size > 0) return;
     const socket = this.#socket;
     socket.onmessage = socket.onerror = socket.onclose = null;
     socket.close();
@@ -119,8 +119,8 @@ export class ClientSocket {
   }
 
   #receive(data: string | Uint8Array): void {
-    const [given, body] = splitMessage(data);
-    const line = given as NodeLine;
+    const [header, body] = splitMessage(data);
+    const line = header as NodeLine;
     if (line[0] === 'hello') {
       this.#cancelOpening();
       this.#settle();
@@ -128,20 +128,20 @@ export class ClientSocket {
     } else if (this.#heardMs === 0) throw new Error('a node greets first');
     this.#heardMs = wallMs();
     const id = line[1] as number;
-    const exchange = this.#exchanges.get(id);
+    const exchange = this.#requests.get(id);
     if (exchange === undefined) return;
     this.#hasAnswered = true;
     // The pieces of an open stream do not count: they do not show that the node answers calls.
     if (exchange.stream === undefined) this.#owner.onHeard();
     try {
-      this.#take(id, exchange, line, body);
+      this.#handleMessage(id, exchange, line, body);
     } catch (error) {
       this.#cancel(id, error);
     }
   }
 
   /** @throws why the exchange has failed */
-  #take(id: number, exchange: SocketRequest, line: NodeLine, body: string | Uint8Array): void {
+  #handleMessage(id: number, exchange: SocketRequest, line: NodeLine, body: string | Uint8Array): void {
     const [kind] = line;
     if (kind === 'unbegun') {
       this.#resend(id, exchange);
@@ -180,14 +180,14 @@ export class ClientSocket {
 
   #giveCredit(id: number, exchange: SocketRequest): void {
     if (exchange.owedBytes < socketLimits.windowBytes / 2) return;
-    this.#tell(['credit', id, exchange.owedBytes]);
+    this.#sendControl(['credit', id, exchange.owedBytes]);
     exchange.owedBytes = 0;
   }
 
   #cancel(id: number, reason: unknown): void {
-    const exchange = this.#exchanges.get(id);
+    const exchange = this.#requests.get(id);
     if (exchange === undefined) return;
-    this.#tell(['cancel', id]);
+    this.#sendControl(['cancel', id]);
     exchange.reject(reason);
     exchange.stream?.error(reason);
     this.#remove(id);
@@ -201,22 +201,24 @@ export class ClientSocket {
   }
 
   #remove(id: number): void {
-    this.#exchanges.delete(id);
-    if (this.#exchanges.size > 0) return;
+    this.#requests.delete(id);
+    if (this.#requests.size > 0) return;
     this.#handle.unref?.();
     if (this.isRetired) this.retire();
   }
 
-  #tell(line: ClientLine): void {
+  #sendControl(line: ClientLine): void {
     if (this.#socket.readyState === WebSocket.OPEN) this.#socket.send(JSON.stringify(line));
   }
 
-  /** @param isUnbegun the node has said that it has begun none of the unanswered requests */
-  #break(isUnbegun = false): void {
-    const wasNeeded = this.#heardMs === 0 || this.#exchanges.size > 0;
+  /**
+   * @param isUnbegun the node has started none of the unanswered requests, so they can be resent
+   */
+  #fail(isUnbegun = false): void {
+    const wasNeeded = this.#heardMs === 0 || this.#requests.size > 0;
     if (wasNeeded && !this.#hasAnswered && !isUnbegun) this.#owner.onRefused();
     this.retire();
-    for (const [id, exchange] of this.#exchanges)
+    for (const [id, exchange] of this.#requests)
       if (isUnbegun && !exchange.answer) this.#resend(id, exchange);
       else this.#cancel(id, new Error('its WebSocket was closed'));
   }

@@ -1,8 +1,8 @@
 // Joins writes into groups. Writes that would share a batch, and whose keys are in one partition,
-// become one call with one session, which the partition takes as one list. A group can take effect
-// only in the version of the range that it names. Once it is certain that a group has had no effect
-// and never will, its writes are sent one by one. What is sent differs for keys and for services,
-// and is up to their `GroupKind`.
+// become one call with one session, which the partition appends as one list of entries. A group can
+// take effect only in the version of the hash range that it names. Once it is certain that a group
+// has had no effect and never will, its writes are sent one by one. What is sent differs for keys
+// and for services, and is up to their `GroupKind`.
 
 import { must } from '../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';

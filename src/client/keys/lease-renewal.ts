@@ -17,7 +17,7 @@ const renewalShare = 1 / 3;
 /** The share of its time for which a lease is trusted. The rest is for clocks that differ. */
 const trustedShare = 0.9;
 
-interface Held {
+interface HeldLease {
   readonly caller: Caller;
   readonly id: string;
   readonly ttlMs: number;
@@ -29,7 +29,7 @@ interface Held {
 /** The leases that a client renews. */
 export interface Lessee {
   readonly caller: Caller;
-  readonly renewed: Set<Held>;
+  readonly renewed: Set<HeldLease>;
   isClosed: boolean;
 }
 
@@ -46,7 +46,7 @@ export async function grantLease(lessee: Lessee, options: KeyLeaseOptions): Prom
   const { ttlMs = leaseTtlMsDefault } = options;
   const ageMs = stopwatch();
   const id = await callServers(caller, requestOf('POST', `?ttl-ms=${ttlMs}`), options);
-  const held: Held = { caller, id, ttlMs, ending: new AbortController(), ageMs };
+  const held: HeldLease = { caller, id, ttlMs, ending: new AbortController(), ageMs };
   // A grant that has waited for an election may be much younger than its call.
   if (ageMs() > renewalShare * ttlMs) await renew(held, options);
   if (lessee.isClosed)
@@ -65,7 +65,7 @@ export async function grantLease(lessee: Lessee, options: KeyLeaseOptions): Prom
 }
 
 /** Runs until the lease is revoked or lost, and never rejects. */
-async function keepRenewing(held: Held): Promise<void> {
+async function keepRenewing(held: HeldLease): Promise<void> {
   const { ttlMs, ending } = held;
   const { signal } = ending;
   const restMs = (): number => Math.floor(trustedShare * ttlMs) - held.ageMs();
@@ -77,7 +77,7 @@ async function keepRenewing(held: Held): Promise<void> {
       ? sleep(Math.max(0, renewalShare * ttlMs - held.ageMs()), signal)
       : pause(pauseMsOf(failureCount), signal));
     try {
-      // Timers do not count a suspension of the machine.
+      // Timers do not count a suspension of the host.
       if (restMs() <= 0) giveUp();
       if (!signal.aborted) await renew(held, { signal, timeoutMs: restMs() });
       failureCount = 0;
@@ -92,7 +92,7 @@ async function keepRenewing(held: Held): Promise<void> {
   }
 }
 
-async function renew(held: Held, options: CallOptions): Promise<void> {
+async function renew(held: HeldLease, options: CallOptions): Promise<void> {
   const ageMs = stopwatch();
   await callServers(held.caller, requestOf('POST', `/${held.id}/renew`, held.id), options);
   held.ageMs = ageMs;

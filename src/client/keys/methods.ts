@@ -26,13 +26,13 @@ export function keysOf(writer: Writer): KeyClient {
       try {
         return await getValue(writer, key, options);
       } catch (error) {
-        return absence(error);
+        return ignoreKeyNotFound(error);
       }
     },
     put: async (key, value, options = {}) =>
       await writeOnce(writer, key, checkedValue(value), options),
     delete: async (key, options = {}) =>
-      await writeOnce(writer, key, undefined, options).catch(absence),
+      await writeOnce(writer, key, undefined, options).catch(ignoreKeyNotFound),
     transaction: (transaction, options = {}) => transact(writer, transaction, options),
     list: ((options?: ListOptions) => listKeys(writer, options ?? {})) as Client['list'],
     deleteRange: (options) => deleteRange(writer, options),
@@ -48,6 +48,6 @@ export function keysOf(writer: Writer): KeyClient {
   };
 }
 
-function absence(error: unknown): undefined {
+function ignoreKeyNotFound(error: unknown): undefined {
   if (!isKommanderError(error, 'KEY_NOT_FOUND')) throw error;
 }

@@ -38,7 +38,7 @@ export async function transact(
   const request = { method: 'POST', body, key, take: transactedIn } as const;
   return await whenAdmitted(writer, options, (limits) => {
     const call = (id: string, sequence?: number): Promise<Transacted> =>
-      callServers(writer, { ...request, ...once('/v1/transaction', {}, id, sequence) }, limits);
+      callServers(writer, { ...request, ...idempotentRequestFields('/v1/transaction', {}, id, sequence) }, limits);
     const { idempotencyKey } = options;
     return idempotencyKey === undefined ? inSession(writer, call) : call(idempotencyKey);
   });
@@ -60,7 +60,7 @@ export async function deleteRange(
     const part = await inSession(writer, (id, sequence) =>
       callServers(
         writer,
-        { method: 'DELETE', take: deletedIn, ...once('/v1/kv', query, id, sequence) },
+        { method: 'DELETE', take: deletedIn, ...idempotentRequestFields('/v1/kv', query, id, sequence) },
         options,
       ),
     );
@@ -71,7 +71,7 @@ export async function deleteRange(
   return { deleted };
 }
 
-function once(
+function idempotentRequestFields(
   path: string,
   query: Query,
   idempotencyKey: string,

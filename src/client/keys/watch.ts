@@ -1,4 +1,4 @@
-// A watch that outlives its connections (docs/server/http-api.md#get-v1watch). It passes a
+// A watch of keys that reconnects after failures (docs/server/http-api.md#get-v1watch). It passes a
 // change on only when it has a revision that includes it, and continues from there on any node: so
 // none is missed or repeated.
 
@@ -86,11 +86,11 @@ async function* eventsOfAll(caller: Caller, watch: Watch): AsyncGenerator<WatchE
       }
     } catch (error) {
       if (!isKommanderError(error)) throw error;
-      const mayPass = connection
+      const isRetryable = connection
         ? !finalCodes.has(error.code)
         : wasOpen && awaitsToken(caller, error);
       if (error.code === 'REVISION_GONE' && list) watch.revision = undefined;
-      else if (!mayPass) throw error;
+      else if (!isRetryable) throw error;
       cause = error;
     }
     if (signal?.aborted) throw aborted(signal, false);
@@ -123,13 +123,13 @@ async function* eventsOf(
   watch: Watch,
   { server, body, isOnSocket }: OpenStream,
 ): AsyncGenerator<WatchEvent, void> {
-  const held: WatchEvent[] = [];
+  const heldEvents: WatchEvent[] = [];
   let heldChars = 0;
   const ageMs = stopwatch();
   const { request, options } = watch;
   request.noteServer(server.origin, isOnSocket);
   let hasRevision = false;
-  const mayEnd = (): boolean => hasRevision && held.length === 0 && !request.mayStayOpen;
+  const mayEnd = (): boolean => hasRevision && heldEvents.length === 0 && !request.mayStayOpen;
   const onEnded = (): void => {
     watch.hasMadeRoom = true;
   };
@@ -138,7 +138,7 @@ async function* eventsOf(
     const { event: type, id: revision, data = '' } = sent;
     if (type === 'failure') throw withoutEffect(errorIn(server.url, 200, data));
     const event = eventOf(watch, sent);
-    if (event !== undefined) held.push(event);
+    if (event !== undefined) heldEvents.push(event);
     heldChars += data.length;
     if (heldChars > heldCharsMax) throw malformedStream('too many changes without a revision');
     // A list does not wait: if it is cut off, the next one begins with `reset`.
@@ -148,11 +148,11 @@ async function* eventsOf(
     watch.isReady = revision !== undefined;
     hasRevision = watch.isReady;
     heldChars = 0;
-    yield* held.splice(0);
+    yield* heldEvents.splice(0);
   }
 }
 
-/** Undefined for what tells nothing new. @throws MALFORMED_MESSAGE */
+/** Undefined for an event that brings nothing new. @throws MALFORMED_MESSAGE */
 function eventOf(
   watch: Watch,
   { event: type, id: revision, data = '' }: SentEvent,

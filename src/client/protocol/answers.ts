@@ -1,5 +1,5 @@
-// What the answer of a server means, and what its silence means. Whatever does not look like a
-// node's answer may come from a proxy, after the node has done what was asked.
+// Turns a server's answer, or the lack of one, into a result or an error. Whatever does not look
+// like a node's answer may come from a proxy, after the node has done what was asked.
 
 import { tryWriteAscii, utf8Bytes } from '../../base/bytes.ts';
 import {

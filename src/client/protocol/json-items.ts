@@ -1,14 +1,14 @@
-// Cuts a stream of JSON documents into items, without keeping a whole document in memory. The items
-// of an array are its objects, and those of an answer of etcd are the objects in its `kvs`. Any
-// other object is an item itself. Only strings and brackets are followed here; `JSON.parse` checks
-// the rest.
+// For an import of keys: splits a stream of JSON documents into items, without keeping a whole
+// document in memory. The items of an array are its objects, and those of an answer of etcd are the
+// objects in its `kvs`. Any other object is an item itself. Only strings and brackets are followed
+// here; `JSON.parse` checks the rest.
 
 import { badLine, HeldText, type TextItem } from './text-lines.ts';
 
 const [lineFeed, carriageReturn, quote, backslash] = [10, 13, 34, 92];
 const blanks = ' \t\n\r';
 /** The bytes of a byte order mark, and the Ctrl-Z with which programs of Windows end a file. */
-const marks = '\u00ef\u00bb\u00bf\u001a';
+const ignoredMarkers = '\u00ef\u00bb\u00bf\u001a';
 
 /** The array whose items are being cut. */
 interface List {
@@ -51,17 +51,17 @@ export class JsonCutter {
         this.#isEscaped = !this.#isEscaped && byte === backslash;
         continue;
       }
-      const sign = String.fromCharCode(byte);
+      const char = String.fromCharCode(byte);
       if (!this.#isHolding()) {
         start = at;
-        this.#passBetween(sign);
+        this.#passBetween(char);
       } else if (byte === quote) this.#isInString = true;
-      else if (sign === '{' || sign === '[') {
+      else if (char === '{' || char === '[') {
         this.#depth += 1;
-        if (sign === '{' || this.#depth > 2 || this.#list || this.#head) continue;
+        if (char === '{' || this.#depth > 2 || this.#list || this.#head) continue;
         this.#openArray(piece.subarray(start, at));
         start = at;
-      } else if (sign === '}' || sign === ']') {
+      } else if (char === '}' || char === ']') {
         this.#depth -= 1;
         if (!this.#isHolding()) yield this.#itemEndingWith(piece.subarray(start, at + 1));
       }
@@ -80,17 +80,17 @@ export class JsonCutter {
   }
 
   /** Takes a character between documents, or between the items of a list. */
-  #passBetween(sign: string): void {
+  #passBetween(char: string): void {
     const list = this.#list;
-    if (blanks.includes(sign) || (list === undefined && marks.includes(sign))) return;
-    if (sign === '{' && list?.last !== 'item') {
+    if (blanks.includes(char) || (list === undefined && ignoredMarkers.includes(char))) return;
+    if (char === '{' && list?.last !== 'item') {
       this.#depth += 1;
       this.#firstLine = this.line;
-    } else if (sign === '[' && list === undefined) {
+    } else if (char === '[' && list === undefined) {
       this.#depth = 1;
       this.#list = { depth: 1, last: '[' };
-    } else if (sign === ',' && list?.last === 'item') list.last = ',';
-    else if (sign === ']' && list !== undefined && list.last !== ',') {
+    } else if (char === ',' && list?.last === 'item') list.last = ',';
+    else if (char === ']' && list !== undefined && list.last !== ',') {
       this.#depth -= 1;
       this.#list = undefined;
     } else {

@@ -1,6 +1,6 @@
 // Writes the keys of an import, for the client and for the server. One batch is written after the
 // other, so the last line of a key wins, and an error can say up to which line all is written. A
-// line whose time is over deletes its key, as it would have if it had been written a moment
+// line that has already expired deletes its key, as it would have if it had been written a moment
 // earlier. To cancel only earlier lines, an import would have to remember all its keys.
 
 import { FreeKommanderError, isKommanderError, type KommanderError } from '../../base/errors.ts';
@@ -30,7 +30,7 @@ export async function importKeys(
       const nowMs = importer.nowMs();
       const unleased = batch.filter(({ leased }) => !leased);
       await writeBatch(importer, unleased, nowMs);
-      const liveCount = unleased.filter((each) => !isOver(each, nowMs)).length;
+      const liveCount = unleased.filter((each) => !isExpired(each, nowMs)).length;
       last = batch.at(-1);
       written += liveCount;
       skipped += batch.length - liveCount;
@@ -52,7 +52,7 @@ async function writeBatch(
   const last = [...new Map(batch.map((each) => [each.key, each])).values()];
   const outcomes = await Promise.allSettled(
     last.map((each) =>
-      isOver(each, nowMs)
+      isExpired(each, nowMs)
         ? importer.delete(each.key).catch(ignoreAbsence)
         : importer.put(each, each.expiresAt && Math.min(each.expiresAt - nowMs, keyTtls.max)),
     ),
@@ -70,7 +70,7 @@ function unitOf({ item }: InputPosition): string {
   return item === undefined ? 'lines' : 'items';
 }
 
-function isOver({ expiresAt = Infinity }: KeyLine, nowMs: number): boolean {
+function isExpired({ expiresAt = Infinity }: KeyLine, nowMs: number): boolean {
   return expiresAt <= nowMs;
 }
 

@@ -1,5 +1,5 @@
 // The calls of services as the client and a node exchange them: in a batch, or alone with
-// `POST /v1/services`. Inputs and results are texts of `values.ts`.
+// `POST /v1/services`. Inputs and results are strings, encoded by `values.ts`.
 
 import type { HttpErrorBody } from '../../base/http-errors.ts';
 import type { GetOptions } from '../api.ts';
@@ -13,7 +13,7 @@ export const callBytesMax = 1_048_576;
  */
 export const originPath = '/v1/origin';
 
-interface Once {
+interface IdempotencyFields {
   readonly idempotencyKey?: string | undefined;
   readonly sequence?: number | undefined;
   readonly ageMs?: number | undefined;
@@ -23,7 +23,7 @@ interface Once {
  * A command or a query. A client has only the service's types and cannot tell which, so it treats
  * a name as a query until an answer says otherwise.
  */
-export interface ServiceOperation extends Once, Pick<GetOptions, 'consistency' | 'maxStalenessMs'> {
+export interface ServiceOperation extends IdempotencyFields, Pick<GetOptions, 'consistency' | 'maxStalenessMs'> {
   readonly op: 'service';
   readonly service: string;
   readonly name: string;
@@ -34,7 +34,7 @@ export interface ServiceOperation extends Once, Pick<GetOptions, 'consistency' |
 }
 
 /** Commands that take effect as one list, in one version of one range. */
-export interface CommandGroup extends Once {
+export interface CommandGroup extends IdempotencyFields {
   readonly op: 'commands';
   readonly service: string;
   readonly fromHash: number;
@@ -44,7 +44,8 @@ export interface CommandGroup extends Once {
 }
 
 /**
- * The result of a command or query, or how the command has failed. No further attempt follows it.
+ * The final outcome of a call, which is never retried. A string means success, and is the encoded
+ * result. An object is the error.
  */
 export type Verdict = string | (HttpErrorBody & { readonly cause?: string | undefined });
 

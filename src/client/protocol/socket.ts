@@ -1,6 +1,6 @@
 // The WebSocket of a client, which carries the same requests and answers as HTTP, many at a time.
-// A message is a line of JSON, and after it the bytes of a body. The contract is
-// docs/reference/websocket.md.
+// A message has a header, which is one line of JSON (`ClientLine`, `NodeLine`), and after it the
+// bytes of a body. The contract is docs/reference/websocket.md.
 
 import { utf8Text } from '../../base/bytes.ts';
 
@@ -10,7 +10,10 @@ export const socketProtocol = 'kommander.1';
 export const offerHeader = 'kommander-socket';
 /** A header of a stream's answer over HTTP: a pass with which to repeat the request on a socket. */
 export const passHeader = 'kommander-pass';
-/** A node that closes with this code has not begun any request that is still unanswered. */
+/**
+ * A node that closes with this code has started none of the unanswered requests, so they can be
+ * resent.
+ */
 export const unbegunCode = 4_000;
 
 export const socketLimits = {

@@ -27,7 +27,7 @@ export interface StreamSource {
   /** Encoded by `packValue`. */
   readonly input?: string | undefined;
   readonly key?: string | undefined;
-  /** For a live query, the cursor of the answer that the client has, or the empty text. */
+  /** For a live query, the cursor of the answer that the client has, or the empty string. */
   readonly after?: string | undefined;
   readonly from?: 'first' | 'oldest' | 'now' | undefined;
 }
@@ -51,8 +51,8 @@ export interface Notice {
   readonly value?: string;
   /**
    * For a subscription, where it stands. That also comes without an item, so that after a quiet
-   * time the subscription can go on at another node. For a live query, the digest of a long answer;
-   * the answer is left out if the client has it.
+   * time the subscription can continue at another node. For a live query, the digest of a long
+   * answer; the answer is left out if the client has it.
    */
   readonly cursor?: string;
   /** The source has ended. Only the refusal of a query has a `cause`. */

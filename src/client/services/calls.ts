@@ -1,4 +1,6 @@
-// One call of a service in a request or operation of its own, and what its answer means.
+// Sends one command or query of a service from the client, outside any group of commands
+// (`command-groups.ts`), and decodes its result. The client has only the service's types, so it
+// learns from the node's answers which names are commands and which are queries.
 
 import { FreeKommanderError, isKommanderError, type KommanderError } from '../../base/errors.ts';
 import type { CallOptions } from '../api.ts';
@@ -14,13 +16,16 @@ import type { CommandGroup, ServiceOperation, ServiceOutcome } from '../protocol
 import { unpackValue } from '../protocol/values.ts';
 import type { ServiceRanges } from './ranges.ts';
 
-/** One service of one client. */
+/** A client's state for one remote service. */
 export interface Remote {
   readonly writer: Writer;
   readonly service: string;
-  /** What answers have told of its commands and queries. It is a guess, which the node checks. */
+  /**
+   * By name, what earlier answers have reported: whether it is a query, and where its input has the
+   * key. It is only a hint, which the node checks.
+   */
   readonly names: Map<string, Pick<ServiceOutcome, 'isQuery' | 'keyPath'>>;
-  /** For each query that has had no answer, the server that it may be holding. */
+  /** For each query that has had no answer, the server whose event loop it may be blocking. */
   readonly suspicions: Map<string, SuspectServer>;
   /** These two are absent in a client that sends each call by itself, to any server. */
   readonly ranges?: ServiceRanges;
@@ -29,13 +34,15 @@ export interface Remote {
 
 export interface ServiceCall {
   readonly name: string;
-  /** Packed when the call began, so that all attempts send the same. */
+  /** Serialized when the call began, so that all attempts send the same. */
   readonly input: string;
   /** The hash of its key, if that can be guessed. */
   readonly hash: number | undefined;
 }
 
-/** A verdict that has been read. Its error is not that of an attempt, and must not be retried. */
+/**
+ * The decoded result of a call. An error here is the service's final answer, and is not retried.
+ */
 export type FinalResult =
   | { readonly value: unknown; readonly error?: undefined }
   | { readonly error: KommanderError };
@@ -45,38 +52,38 @@ export type OperationOptions = Omit<ServiceOperation, 'op' | 'service' | 'name' 
 export async function callAlone(
   remote: Remote,
   call: ServiceCall,
-  terms: OperationOptions,
+  callOptions: OperationOptions,
   limits: CallOptions,
 ): Promise<FinalResult> {
   const { writer, names } = remote;
   if (
-    terms.idempotencyKey !== undefined ||
-    (terms.consistency ?? terms.maxStalenessMs) !== undefined
+    callOptions.idempotencyKey !== undefined ||
+    (callOptions.consistency ?? callOptions.maxStalenessMs) !== undefined
   )
-    return await send(remote, call, terms, limits);
+    return await send(remote, call, callOptions, limits);
   const isQuery = names.get(call.name)?.isQuery;
-  let rest = limits;
+  let remainingLimits = limits;
   // An unknown name is first sent as a query, without an idempotency key. A node refuses a command
   // that is sent that way, so the attempt cannot write. Thus the caller of a query is never told
   // that it may have written.
-  if (isQuery ?? terms.waitForMessages === undefined) {
+  if (isQuery ?? callOptions.waitForMessages === undefined) {
     const elapsedMs = stopwatch();
-    const asQuery = isQuery ? terms : ({ consistency: 'linearizable' } as const);
-    const ending = await send(remote, call, asQuery, limits).catch((error: unknown) => {
-      if (saysCommand(error)) return { error: error as KommanderError };
+    const queryOptions = isQuery ? callOptions : ({ consistency: 'linearizable' } as const);
+    const finalResult = await send(remote, call, queryOptions, limits).catch((error: unknown) => {
+      if (isCommandSentAsQuery(error)) return { error: error as KommanderError };
       throw error;
     });
-    if (!saysCommand(ending.error)) return ending;
+    if (!isCommandSentAsQuery(finalResult.error)) return finalResult;
     const { timeoutMs = writer.timeoutMs } = limits;
-    rest = { ...limits, timeoutMs: Math.max(1, timeoutMs - elapsedMs()) };
+    remainingLimits = { ...limits, timeoutMs: Math.max(1, timeoutMs - elapsedMs()) };
   }
   return await inSession(writer, (idempotencyKey, sequence) =>
-    send(remote, call, { ...terms, idempotencyKey, sequence }, rest),
+    send(remote, call, { ...callOptions, idempotencyKey, sequence }, remainingLimits),
   );
 }
 
 /** Whether a node has refused a command that was sent as a query. */
-function saysCommand(error: unknown): boolean {
+function isCommandSentAsQuery(error: unknown): boolean {
   if (!isKommanderError(error, 'INVALID_ARGUMENT')) return false;
   return error.details.argument === 'options' || error.details.argument === 'idempotencyKey';
 }
@@ -84,11 +91,11 @@ function saysCommand(error: unknown): boolean {
 function send(
   remote: Remote,
   { name, input, hash }: ServiceCall,
-  terms: OperationOptions,
+  callOptions: OperationOptions,
   limits: CallOptions,
 ): Promise<FinalResult> {
   const { writer, service, names } = remote;
-  const operation = { op: 'service', service, name, input, ...terms } as const;
+  const operation = { op: 'service', service, name, input, ...callOptions } as const;
   const request = new ServiceRequest(remote, operation, hash, (fields) => {
     const { result, isQuery, keyPath } = fields as Partial<ServiceOutcome>;
     if (typeof isQuery !== 'boolean') return undefined;
@@ -105,36 +112,36 @@ export class ServiceRequest<Result> implements Request<Result> {
   readonly operation: Request<Result>['operation'];
   readonly holding: SlowQueryState | undefined;
   readonly #remote: Remote;
-  readonly #given: ServiceOperation | CommandGroup;
+  readonly #payload: ServiceOperation | CommandGroup;
   readonly #hash: number | undefined;
-  readonly #read: (fields: Fields) => Result | undefined;
+  readonly #decode: (fields: Fields) => Result | undefined;
   #body: string | undefined;
 
   constructor(
     remote: Remote,
-    given: ServiceOperation | CommandGroup,
+    payload: ServiceOperation | CommandGroup,
     hash: number | undefined,
-    read: (fields: Fields) => Result | undefined,
+    decode: (fields: Fields) => Result | undefined,
   ) {
     this.#remote = remote;
-    this.#given = given;
+    this.#payload = payload;
     this.#hash = hash;
-    this.#read = read;
-    this.isWrite = given.idempotencyKey !== undefined;
-    const isQuery = given.op === 'service' && !this.isWrite;
-    this.holding = isQuery ? new SlowQueryState(remote.suspicions, given.name) : undefined;
-    if (given.op === 'commands' || given.input.length <= batchLimits.valueBytesMax)
-      this.operation = (ageMs) => (ageMs > 0 && this.isWrite ? { ...given, ageMs } : given);
+    this.#decode = decode;
+    this.isWrite = payload.idempotencyKey !== undefined;
+    const isQuery = payload.op === 'service' && !this.isWrite;
+    this.holding = isQuery ? new SlowQueryState(remote.suspicions, payload.name) : undefined;
+    if (payload.op === 'commands' || payload.input.length <= batchLimits.valueBytesMax)
+      this.operation = (ageMs) => (ageMs > 0 && this.isWrite ? { ...payload, ageMs } : payload);
   }
 
   get body(): string {
-    this.#body ??= JSON.stringify(this.#given);
+    this.#body ??= JSON.stringify(this.#payload);
     return this.#body;
   }
 
   brief(): Request<Result> {
-    const given = { ...this.#given, isBrief: true };
-    return new ServiceRequest(this.#remote, given, this.#hash, this.#read);
+    const payload = { ...this.#payload, isBrief: true };
+    return new ServiceRequest(this.#remote, payload, this.#hash, this.#decode);
   }
 
   path(ageMs: number): string {
@@ -157,11 +164,14 @@ export class ServiceRequest<Result> implements Request<Result> {
 
   takeOutcome(fields: Fields): Result | undefined {
     this.#remote.ranges?.noteHint(fields.hint);
-    return this.#read(fields);
+    return this.#decode(fields);
   }
 }
 
-/** Undefined if it is not the verdict of a node. */
+/**
+ * Decodes the `result` of an answer: a string is the serialized value, and an object is the error.
+ * Undefined if it is malformed.
+ */
 export function endingOf(verdict: unknown): FinalResult | undefined {
   try {
     if (typeof verdict === 'string') return { value: unpackValue(verdict) };

@@ -56,14 +56,14 @@ async function callTogether(
   const calls = group.calls.map(({ name, input }) => [name, input] as const);
   const read = ({ result }: Fields): Outcomes<FinalResult> | undefined => {
     if (!Array.isArray(result) || result.length !== calls.length) return undefined;
-    const endings = result.map((each: unknown) => (each === null ? null : endingOf(each)));
-    return endings.includes(undefined) ? undefined : (endings as Outcomes<FinalResult>);
+    const finalResults = result.map((each: unknown) => (each === null ? null : endingOf(each)));
+    return finalResults.includes(undefined) ? undefined : (finalResults as Outcomes<FinalResult>);
   };
   try {
     return await inSession(writer, (idempotencyKey, sequence) => {
-      const place = { service, fromHash, endHash, rangeVersion };
-      const given = { op: 'commands', ...place, idempotencyKey, sequence, calls } as const;
-      return callServers(writer, new ServiceRequest(remote, given, fromHash, read), group.limits);
+      const target = { service, fromHash, endHash, rangeVersion };
+      const operation = { op: 'commands', ...target, idempotencyKey, sequence, calls } as const;
+      return callServers(writer, new ServiceRequest(remote, operation, fromHash, read), group.limits);
     });
   } catch (error) {
     // All calls fail, and none is sent again: the command that an operator had to skip would stop

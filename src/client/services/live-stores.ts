@@ -1,6 +1,6 @@
-// `follow`: a live query as a store that a page draws. Unlike an iterator, it can say that its
-// answer is out of date, and so it need never give up. Components ask for a store whenever they
-// render, so that must cost nothing, and all stores of one query and input share one reader.
+// `follow`: a live query as a store from which a web page renders. Unlike an iterator, it can say
+// that its answer is out of date, and so it need never give up. Components ask for a store whenever
+// they render, so that must cost nothing, and all stores of one query and input share one reader.
 
 import { must } from '../../base/assert.ts';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
@@ -26,7 +26,7 @@ type Listener = (state: State) => void;
  * @returns the function that releases it
  * @throws QUEUE_FULL, NODE_CLOSED
  */
-type Admit = (reader: Reader) => () => void;
+type RegisterReader = (reader: Reader) => () => void;
 
 const unanswered: State = {
   isCurrent: false,
@@ -38,22 +38,22 @@ const unanswered: State = {
 export class LiveStores {
   readonly #stream: ClientStream;
   /** Absent in server-side rendering, where a store shows what the browser's will at first. */
-  readonly #admit: Admit | undefined;
-  /** Those that have subscribers, by the JSON of what they want. */
+  readonly #admit: RegisterReader | undefined;
+  /** The stores that have subscribers, by the JSON of their requests. */
   readonly #followed = new Map<string, { store: LiveStore<unknown>; reader: StoreReader }>();
 
-  constructor(stream: ClientStream, admit: Admit | undefined) {
+  constructor(stream: ClientStream, admit: RegisterReader | undefined) {
     this.#stream = stream;
     this.#admit = admit;
   }
 
-  storeOf(wanted: StreamRequest): LiveStore<unknown> {
-    const id = JSON.stringify(wanted);
+  storeOf(request: StreamRequest): LiveStore<unknown> {
+    const id = JSON.stringify(request);
     const store: LiveStore<unknown> = this.#followed.get(id)?.store ?? {
       getSnapshot: () => this.#followed.get(id)?.reader.state ?? unanswered,
       subscribe: (listener) => {
         if (!this.#followed.has(id))
-          this.#followed.set(id, { store, reader: new StoreReader(this.#stream, wanted) });
+          this.#followed.set(id, { store, reader: new StoreReader(this.#stream, request) });
         return this.#subscribe(id, listener);
       },
     };
@@ -63,12 +63,12 @@ export class LiveStores {
   #subscribe(id: string, listener: Listener): () => void {
     const { reader } = must(this.#followed.get(id), 'a store is noted before its subscriber');
     // The listener is wrapped, so that one function that subscribes twice has two entries.
-    const own: Listener = (state) => listener(state);
+    const wrapper: Listener = (state) => listener(state);
     if (this.#admit !== undefined) reader.begin(this.#admit);
-    reader.listeners.add(own);
-    tell(own, reader.state);
+    reader.listeners.add(wrapper);
+    notify(wrapper, reader.state);
     return () => {
-      reader.listeners.delete(own);
+      reader.listeners.delete(wrapper);
       // The reader is stopped later, because React may subscribe again right after unsubscribing.
       queueMicrotask(() => {
         if (reader.listeners.size > 0 || this.#followed.get(id)?.reader !== reader) return;
@@ -84,7 +84,7 @@ class StoreReader implements Reader {
   readonly listeners = new Set<Listener>();
   state = unanswered;
   readonly #stream: ClientStream;
-  readonly #wanted: StreamRequest;
+  readonly #request: StreamRequest;
   /** The text and the cursor of the answer. */
   #text: string | undefined;
   #cursor = '';
@@ -94,13 +94,13 @@ class StoreReader implements Reader {
   /** Why it has no node. */
   #reason: KommanderError | undefined;
 
-  constructor(stream: ClientStream, wanted: StreamRequest) {
+  constructor(stream: ClientStream, request: StreamRequest) {
     this.#stream = stream;
-    this.#wanted = wanted;
+    this.#request = request;
   }
 
   /** Joins the stream, unless it is there. */
-  begin(admit: Admit): void {
+  begin(admit: RegisterReader): void {
     if (this.#release !== undefined) return;
     try {
       this.#release = admit(this);
@@ -118,7 +118,7 @@ class StoreReader implements Reader {
   }
 
   source(): StreamRequest {
-    return { ...this.#wanted, after: this.#cursor };
+    return { ...this.#request, after: this.#cursor };
   }
 
   onNotice(text: string | undefined, cursor: string | undefined): void {
@@ -165,12 +165,12 @@ class StoreReader implements Reader {
     this.state = state;
     // A listener may add or remove others, or change the state again.
     for (const listener of [...this.listeners])
-      if (this.listeners.has(listener) && this.state === state) tell(listener, state);
+      if (this.listeners.has(listener) && this.state === state) notify(listener, state);
   }
 }
 
 /** The error of a listener is uncaught, as in any event, and does not end the client's stream. */
-function tell(listener: Listener, state: State): void {
+function notify(listener: Listener, state: State): void {
   try {
     listener(state);
   } catch (error) {

@@ -38,7 +38,7 @@ export function servicesOf(
   equip = (remote: Remote): Remote => remote,
 ): ServiceClient {
   const readers = new StreamReaders(writer, packInput);
-  const proxyOf = remembering((service) =>
+  const proxyOf = memoized((service) =>
     newProxy(equip({ writer, service, names: new Map(), suspicions: new Map() }), readers),
   );
   return {
@@ -73,12 +73,12 @@ function isProbed(name: string): boolean {
 }
 
 function newProxy(remote: Remote, readers: StreamReaders): object {
-  const method = remembering((name) => {
+  const method = memoized((name) => {
     const call = methodOf(remote, name, readers);
     if (name !== 'getter') return call;
     // Fastify's `decorate` makes this method the getter of a property of its own instance.
-    function getter(this: unknown, ...given: unknown[]): unknown {
-      return this === undefined || this === proxy ? Reflect.apply(call, proxy, given) : proxy;
+    function getter(this: unknown, ...rawInput: unknown[]): unknown {
+      return this === undefined || this === proxy ? Reflect.apply(call, proxy, rawInput) : proxy;
     }
     return Object.assign(getter, call);
   });
@@ -96,19 +96,19 @@ function methodOf(
   remote: Remote,
   name: string,
   readers: StreamReaders,
-): (given: unknown, options?: Options) => unknown {
-  const method = (given: unknown, options?: Options) => call(remote, name, given, options);
-  const attempt: typeof method = (given, options) => attempted(method(given, options));
-  const live = (given: unknown, options?: FollowOptions) =>
-    readers.live({ service: remote.service, name }, given, options);
-  const follow = (given: unknown) => readers.follow({ service: remote.service, name }, given);
+): (rawInput: unknown, options?: Options) => unknown {
+  const method = (rawInput: unknown, options?: Options) => call(remote, name, rawInput, options);
+  const attempt: typeof method = (rawInput, options) => attempted(method(rawInput, options));
+  const live = (rawInput: unknown, options?: FollowOptions) =>
+    readers.live({ service: remote.service, name }, rawInput, options);
+  const follow = (rawInput: unknown) => readers.follow({ service: remote.service, name }, rawInput);
   return Object.assign(method, { attempt, live, follow });
 }
 
 async function call(
   remote: Remote,
   name: string,
-  given: unknown,
+  rawInput: unknown,
   options: Options | undefined,
 ): Promise<unknown> {
   if (options !== undefined) checkOptions(options, optionRules);
@@ -119,29 +119,29 @@ async function call(
   const isCommand = (): boolean => remote.names.get(name)?.isQuery === false;
   const isKnown = isCommand();
   if (isKnown) passGuards(name);
-  const input = packInput(given);
+  const input = packInput(rawInput);
   const packed = {
     name,
     input,
-    hash: remote.ranges?.hashOf(given, remote.names.get(name)?.keyPath),
+    hash: remote.ranges?.hashOf(rawInput, remote.names.get(name)?.keyPath),
   };
-  const terms = { idempotencyKey, sequence, consistency, maxStalenessMs, waitForMessages };
+  const callOptions = { idempotencyKey, sequence, consistency, maxStalenessMs, waitForMessages };
   const isPlain =
     (idempotencyKey ?? consistency ?? maxStalenessMs ?? waitForMessages) === undefined;
-  const ending = await whenAdmitted(remote.writer, options ?? {}, (limits) =>
+  const finalResult = await whenAdmitted(remote.writer, options ?? {}, (limits) =>
     remote.callInGroup && isPlain
       ? remote.callInGroup(packed, limits)
-      : callAlone(remote, packed, terms, limits),
+      : callAlone(remote, packed, callOptions, limits),
   );
   if (!isKnown && isCommand()) passGuards(name);
-  if (ending.error !== undefined) throw ending.error;
-  return ending.value;
+  if (finalResult.error !== undefined) throw finalResult.error;
+  return finalResult.value;
 }
 
 /** @throws INVALID_ARGUMENT */
-function packInput(given: unknown): string {
+function packInput(rawInput: unknown): string {
   try {
-    return packValue(given);
+    return packValue(rawInput);
   } catch (cause) {
     const { path = '' } = Object(cause) as { readonly path?: string };
     const problem = `the input is not data: ${messageOf(cause)}, at input${path}`;
@@ -149,7 +149,7 @@ function packInput(given: unknown): string {
   }
 }
 
-function remembering(make: (name: string) => object): (name: string) => object {
+function memoized(make: (name: string) => object): (name: string) => object {
   const made = new Map<string, object>();
   return (name) => {
     let value = made.get(name);

@@ -1,5 +1,5 @@
-// Who leads which range of one service, as the answers to its calls have told. It is a guess, which
-// the node checks.
+// The client's cache of which node leads which hash range of one service, filled from the answers
+// to its calls. It is a guess, which the node checks.
 
 import { type Hashes, hashEnd, hashOfKey, type KeyRouting } from '../../cluster/hash-ranges.ts';
 import { rangePattern } from '../core/key-leaders.ts';

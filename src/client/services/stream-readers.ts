@@ -49,7 +49,7 @@ export class StreamReaders {
   readonly #packInput: (given: unknown) => string;
   readonly #stores: LiveStores;
   readonly #open = new Set<Reader>();
-  /** What the open ones take in the request for a stream. */
+  /** The bytes that the open readers take up in the request for a stream. */
   #byteCount = 0;
   #closed: KommanderError | undefined;
 
@@ -92,9 +92,9 @@ export class StreamReaders {
     for (const reader of this.#open) reader.onEnd(this.#closed);
   }
 
-  #iterate(options: FollowOptions, wantedOf: () => StreamRequest): AsyncGenerator<unknown, void> {
+  #iterate(options: FollowOptions, requestOf: () => StreamRequest): AsyncGenerator<unknown, void> {
     const leaving = new AbortController();
-    const values = this.#values(options, wantedOf, leaving.signal);
+    const values = this.#values(options, requestOf, leaving.signal);
     const finish = values.return.bind(values);
     // By itself, `return` would wait for the next notice, which may never come.
     values.return = (value) => {
@@ -106,12 +106,12 @@ export class StreamReaders {
 
   async *#values(
     options: FollowOptions,
-    wantedOf: () => StreamRequest,
+    requestOf: () => StreamRequest,
     leaving: AbortSignal,
   ): AsyncGenerator<unknown, void> {
-    const wanted = wantedOf();
+    const request = requestOf();
     const { signal, timeoutMs = defaultTimeoutMs } = options;
-    const follower = new Follower(this.#stream, wanted, timeoutMs);
+    const follower = new BufferedReader(this.#stream, request, timeoutMs);
     const abort = (): void => follower.onEnd(aborted(signal ?? leaving, false));
     const release = this.#admit(follower);
     // A signal that is aborted already is handled below, once `onRelease` is set.
@@ -142,8 +142,8 @@ export class StreamReaders {
    */
   #admit(reader: Reader): () => void {
     const { sourcesMax, bodyBytesMax } = streamLimits;
-    const wanted = reader.source();
-    const byteCount = new TextEncoder().encode(JSON.stringify(wanted)).length;
+    const request = reader.source();
+    const byteCount = new TextEncoder().encode(JSON.stringify(request)).length;
     if (this.#closed !== undefined) throw this.#closed;
     // The rest of a request is for ids and cursors.
     const bytesMax = bodyBytesMax / 2;
@@ -160,15 +160,15 @@ export class StreamReaders {
 }
 
 /** One live query or subscription, with what it has got and its reader has not taken. */
-class Follower implements Reader {
+class BufferedReader implements Reader {
   /** From its first notice on. */
   isPatient = false;
   onRelease = (): void => {};
   readonly #stream: ClientStream;
-  readonly #wanted: StreamRequest;
+  readonly #request: StreamRequest;
   readonly #timeoutMs: number;
-  #untaken: { readonly value: string; readonly cursor: string | undefined }[] = [];
-  #untakenChars = 0;
+  #unread: { readonly value: string; readonly cursor: string | undefined }[] = [];
+  #unreadChars = 0;
   /** The position after the last item that has come, even if that item is still untaken. */
   #cursor: string | undefined;
   #lastTaken: string | undefined;
@@ -178,28 +178,28 @@ class Follower implements Reader {
   #cancelAlarm: (() => void) | undefined;
   #wake = (): void => {};
 
-  constructor(stream: ClientStream, wanted: StreamRequest, timeoutMs: number) {
+  constructor(stream: ClientStream, request: StreamRequest, timeoutMs: number) {
     this.#stream = stream;
-    this.#wanted = wanted;
+    this.#request = request;
     this.#timeoutMs = timeoutMs;
-    this.#cursor = wanted.kind === 'live' ? '' : wanted.after;
+    this.#cursor = request.kind === 'live' ? '' : request.after;
   }
 
   source(): StreamRequest {
-    return { ...this.#wanted, after: this.#cursor };
+    return { ...this.#request, after: this.#cursor };
   }
 
   onNotice(value: string | undefined, cursor: string | undefined): void {
     this.isPatient = true;
     this.#stopAlarm();
-    this.#cursor = cursor ?? (this.#wanted.kind === 'live' ? '' : this.#cursor);
+    this.#cursor = cursor ?? (this.#request.kind === 'live' ? '' : this.#cursor);
     if (value === undefined) return;
-    if (this.#wanted.kind === 'live')
-      this.#untaken = value === this.#lastTaken ? [] : [{ value, cursor }];
+    if (this.#request.kind === 'live')
+      this.#unread = value === this.#lastTaken ? [] : [{ value, cursor }];
     else {
-      this.#untaken.push({ value, cursor });
-      this.#untakenChars += value.length + 256;
-      this.#isPaused = this.#untakenChars >= untakenCharsMax;
+      this.#unread.push({ value, cursor });
+      this.#unreadChars += value.length + 256;
+      this.#isPaused = this.#unreadChars >= untakenCharsMax;
       if (this.#isPaused) this.#stream.remove(this);
     }
     this.#wake();
@@ -210,7 +210,7 @@ class Follower implements Reader {
     this.#cancelAlarm ??= alarm(this.#timeoutMs, undefined, () => {
       // Nodes were reached but refused the token, so the caller gets that error instead.
       if (this.#reason?.code === 'NOT_AUTHENTICATED') return this.onEnd(this.#reason);
-      const what = this.#wanted.kind === 'live' ? 'live query' : 'subscription';
+      const what = this.#request.kind === 'live' ? 'live query' : 'subscription';
       const why = this.#reason?.message ?? 'check the URLs, and that any proxy passes streams on';
       const message = `no node has served the ${what} for ${this.#timeoutMs} ms: ${why}`;
       this.onEnd(new KommanderError(message, { code: 'TRANSPORT_FAILED', cause: this.#reason }));
@@ -226,11 +226,11 @@ class Follower implements Reader {
   }
 
   async untilNews(): Promise<void> {
-    if (this.#isPaused && this.#untaken.length === 0 && this.#end === undefined) {
+    if (this.#isPaused && this.#unread.length === 0 && this.#end === undefined) {
       this.#isPaused = false;
       this.#stream.add(this);
     }
-    while (this.#untaken.length === 0 && this.#end === undefined)
+    while (this.#unread.length === 0 && this.#end === undefined)
       await new Promise<void>((resolve) => {
         this.#wake = resolve;
       });
@@ -238,13 +238,13 @@ class Follower implements Reader {
 
   /** @throws what has ended it, once all is taken */
   take(): unknown {
-    const { value, cursor } = this.#untaken.shift() ?? { value: undefined };
+    const { value, cursor } = this.#unread.shift() ?? { value: undefined };
     if (value === undefined) throw must(this.#end, 'without a value, the news is the end');
     this.#lastTaken = value;
-    this.#untakenChars -= value.length + 256;
+    this.#unreadChars -= value.length + 256;
     try {
       const taken = unpackValue(value);
-      return this.#wanted.kind === 'live' ? taken : { ...(taken as object), cursor };
+      return this.#request.kind === 'live' ? taken : { ...(taken as object), cursor };
     } catch (cause) {
       throw malformedStream('a value that cannot be read', cause);
     }

@@ -1,7 +1,8 @@
-// The one stream of a client, which outlives its connections. When readers are added or removed,
-// the node that has the stream is told. If that request or the node fails, another connection
-// begins with all readers. During a deployment, the readers whose services or queries that node
-// lacks share a further stream.
+// Multiplexes all live queries and subscriptions of a client (its readers) over one stream of
+// server-sent events, and reconnects after failures. When readers are added or removed, the node
+// that has the stream is told. If that request or the node fails, another connection begins with
+// all readers. During a deployment, the readers whose services or queries that node lacks share a
+// further stream.
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { Caller } from '../core/attempts.ts';
@@ -30,7 +31,7 @@ export interface Reader {
    * does not, because such a refusal then shows a mistake.
    */
   readonly isPatient: boolean;
-  /** Where it stands now. */
+  /** The request that resumes it from its current cursor. */
   source(): Omit<StreamSource, 'id'>;
   onNotice(value: string | undefined, cursor: string | undefined): void;
   /** It has lost its node, until the next notice. */
@@ -86,7 +87,7 @@ export class ClientStream {
   readonly #caller: Caller;
   readonly #readers = new Set<Reader>();
   #connection: Connection | undefined;
-  #further: ClientStream | undefined;
+  #fallbackStream: ClientStream | undefined;
   #isRunning = false;
   readonly #request = new LongRequest();
   /** Ends the pause between two connections. */
@@ -109,7 +110,7 @@ export class ClientStream {
 
   remove(reader: Reader): void {
     const connection = this.#connection;
-    if (!this.#readers.delete(reader)) return this.#further?.remove(reader);
+    if (!this.#readers.delete(reader)) return this.#fallbackStream?.remove(reader);
     const id = connection?.ids.get(reader);
     connection?.added.delete(reader);
     connection?.unserved.delete(reader);
@@ -148,7 +149,7 @@ export class ClientStream {
         for (const reader of this.#readers) reader.onGap(undefined);
         continue;
       }
-      if (!this.#takeFailure(connection, error)) continue;
+      if (!this.#reportFailure(connection, error)) continue;
       if (connection.server !== undefined) noteFailure(connection.server);
       failedCount = ageMs() < healthyMs ? failedCount + 1 : 0;
       const isCutOff = tab.isOffline() && connection.server === undefined;
@@ -167,7 +168,7 @@ export class ClientStream {
   }
 
   /** Tells the readers why a connection has ended. @returns whether the next one needs a pause */
-  #takeFailure({ server, firstNames }: Connection, error: unknown): boolean {
+  #reportFailure({ server, firstNames }: Connection, error: unknown): boolean {
     const readers = [...this.#readers];
     const reason = isKommanderError(error) ? error : undefined;
     // An error of a stream that was open (it has a `server`) is not final. If its token has
@@ -220,16 +221,16 @@ export class ClientStream {
       if (event.event === 'open') {
         connection.stream = event.data ?? '';
         void this.#change();
-      } else if (event.event === undefined) takeNotice(connection, event, this.#passOn);
+      } else if (event.event === undefined) takeNotice(connection, event, this.#moveToFallback);
     }
     const message = `the stream from ${server.url} has ended or fallen silent: check the node, and that any proxy passes streams on`;
     throw new KommanderError(message, { code: 'TRANSPORT_FAILED' });
   }
 
-  readonly #passOn = (reader: Reader): void => {
+  readonly #moveToFallback = (reader: Reader): void => {
     this.remove(reader);
-    this.#further ??= new ClientStream(this.#caller);
-    this.#further.add(reader);
+    this.#fallbackStream ??= new ClientStream(this.#caller);
+    this.#fallbackStream.add(reader);
   };
 
   /** Never rejects. */
@@ -243,12 +244,12 @@ export class ClientStream {
       const change = { stream, add: sourcesOf(connection, added), remove: connection.removed };
       added.clear();
       connection.removed = [];
-      if (!(await this.#tryTell(connection, change))) ending.abort();
+      if (!(await this.#trySendChange(connection, change))) ending.abort();
     }
     connection.isChanging = false;
   }
 
-  async #tryTell(
+  async #trySendChange(
     connection: Connection,
     change: StreamRequest,
     caller = this.#caller,
@@ -262,7 +263,7 @@ export class ClientStream {
       const limits = { signal: ending.signal, timeoutMs: changeMsMax };
       if (typeof token === 'object')
         return await withToken(caller, token, limits, (own) =>
-          this.#tryTell(connection, change, own),
+          this.#trySendChange(connection, change, own),
         );
       for (let count = 0; count <= tryCount; count++) {
         const message = { method: 'POST', path: streamPath, body };

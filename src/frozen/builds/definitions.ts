@@ -1,5 +1,6 @@
-// Makes definitions of builds: that of a version, with the tables that all its migrations lead to,
-// and that of the step from one version to another.
+// Turns builds (a service's bundled code with its migrations) into service definitions. One kind is
+// the definition of a version, with the tables that all its migrations lead to. The other is that
+// of an upgrade step, which migrates the state from one version to another.
 
 import { hasFiles, sqlOfFiles } from '../../base/migration-files.ts';
 import type { KnownMigration, NumberedBuild } from '../../ports/builds.ts';
@@ -141,12 +142,12 @@ export function stepOf(
     ...alone,
     version: Number(to.version) - 1,
   });
-  const migrate = storageOf(to) === undefined ? inMemory(from, to, due) : inSqlite(due);
-  const ofTimers = due.flatMap((each) =>
+  const migrate = storageOf(to) === undefined ? memoryMigration(from, to, due) : sqliteMigration(due);
+  const timerMigrations = due.flatMap((each) =>
     'code' in each ? (each.code.written.migrateTimer ?? []) : [],
   );
-  if (keepsTimers(own.written)) ofTimers.push(() => undefined);
-  const migrateTimer = ofTimers.length === 0 ? undefined : inTurn(ofTimers);
+  if (keepsTimers(own.written)) timerMigrations.push(() => undefined);
+  const migrateTimer = timerMigrations.length === 0 ? undefined : chainTimerMigrations(timerMigrations);
   return define({ ...to, previous, migrate, migrateTimer }).definition;
 }
 
@@ -159,7 +160,7 @@ function lostOptionOf(from: AnyDefinition, to: AnyDefinition): string | undefine
 type Migrate = (state: object) => object | void;
 
 /** It stays a string if it can, because only SQL as text runs without blocking the event loop. */
-function inSqlite(due: readonly Due[]): AnyDefinition['migrate'] {
+function sqliteMigration(due: readonly Due[]): AnyDefinition['migrate'] {
   const steps = due.flatMap((each) =>
     'sql' in each ? sqlOfFiles([each]) : (migrateOf(each.code) ?? []),
   );
@@ -172,7 +173,7 @@ function inSqlite(due: readonly Due[]): AnyDefinition['migrate'] {
 }
 
 /** Each `migrate` finds the fields that its predecessor had, even if that was never deployed. */
-function inMemory(
+function memoryMigration(
   from: AnyDefinition,
   to: AnyDefinition,
   due: readonly Due[],
@@ -208,7 +209,7 @@ function migrateOf({ written: { migrate }, locate }: Loaded): AnyDefinition['mig
 
 type MigrateTimer = NonNullable<AnyDefinition['migrateTimer']>;
 
-function inTurn(steps: readonly MigrateTimer[]): MigrateTimer {
+function chainTimerMigrations(steps: readonly MigrateTimer[]): MigrateTimer {
   return (first) => {
     let changed: Exclude<ReturnType<MigrateTimer>, 'cancel'>;
     for (const step of steps) {

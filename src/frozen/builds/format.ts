@@ -1,6 +1,7 @@
-// The file `builds.json`, in which `kommander freeze` keeps the recent builds of a service. It
-// lives in the application's repository, and a node stores its builds in the same form, so every
-// later release must read it. It is a list with one item on each line, which Git can merge.
+// The file `builds.json`, in which `kommander freeze` keeps the recent builds of a service (its
+// bundled code with its migrations). It lives in the application's repository, and a node stores
+// its builds in the same form, so every later release must read it. It is a list with one item on
+// each line, which Git can merge.
 
 import { exactHash } from '../hashes.ts';
 import type { Migration, Origin } from '../record.ts';
@@ -12,13 +13,13 @@ export const buildsFormat = 2;
 export interface Build {
   /** A hash of the code and the migrations. Comments and layout do not count. */
   readonly id: string;
-  /** The option `version`, if the definition has earlier versions by hand. */
+  /** The option `version`, if the definition has hand-written earlier versions. */
   readonly version?: number | undefined;
   /** Whether the tables come from a folder of SQL files. */
   readonly hasFolder: boolean;
   /** In the order in which a new cluster runs them. */
   readonly migrations: readonly BuildMigration[];
-  /** The entries of Kommander that `text` requires. */
+  /** The entry points of Kommander that `text` requires. */
   readonly imports: readonly string[];
   /** For `freeze` alone: see `FrozenVersion`. */
   readonly made: { readonly esbuild: string; readonly code: string; readonly inputs: string };
@@ -43,7 +44,7 @@ export interface BuildMigration {
   readonly replaces?: readonly string[] | undefined;
 }
 
-/** Where the lines of a bundle come from, if that is not a package. */
+/** A reduced source map: the origin of each line of a bundle that does not come from a package. */
 export interface Places {
   readonly files: readonly string[];
   /** Three numbers for each: its line in the bundle, the index of its file, and its line there. */
@@ -57,7 +58,7 @@ export interface Head extends Origin {
   readonly serial: number;
   /** The other builds that the folder carries, the latest first. */
   readonly earlier: readonly string[];
-  /** The build that a cluster is taken to run if it has recorded none. */
+  /** The build that a cluster is assumed to run if it has recorded none. */
   readonly first?: string | undefined;
 }
 

@@ -1,5 +1,6 @@
-// The builds of a service that one node can get at: those of its image, and those that it has kept.
-// A bundle runs only when a state needs it.
+// Finds and loads the builds (bundled versions) of a service on one node: those of its image, which
+// is the folder of builds that it was deployed with, and those that it has stored on its disk. A
+// bundle runs only when a state needs it.
 
 import { assert } from '../../base/assert.ts';
 import type { AnyDefinition } from '../../services/definition.ts';
@@ -43,11 +44,11 @@ export class Library {
     return this.#loaded.has(id) || this.#image.builds.has(id) || this.#store?.has(id) === true;
   }
 
-  /** Undefined if the build is lacking or damaged. */
+  /** Undefined if the build is missing or damaged. */
   find(id: string): Build | undefined {
     const carried = this.#image.builds.get(id);
-    const isWhole = carried !== undefined && carried.checksum === checksumOf(carried);
-    return isWhole ? carried : (this.#loaded.get(id)?.build ?? this.#store?.read(id));
+    const isIntact = carried !== undefined && carried.checksum === checksumOf(carried);
+    return isIntact ? carried : (this.#loaded.get(id)?.build ?? this.#store?.read(id));
   }
 
   /** A build that is used is kept, since the next image may not carry it. */

@@ -1,5 +1,6 @@
-// Works out what a build would be as the next version of a cluster, or why it cannot be one. These
-// functions are pure, so all nodes with the same build and the same history agree.
+// During a deployment, works out the proposal that makes a build (a service's bundled code and
+// migrations) the cluster's next version, or why it cannot become one. These functions are pure, so
+// all nodes with the same build and the same history agree.
 
 import {
   type BuildHistory,
@@ -14,20 +15,23 @@ import type { Build, BuildMigration } from './format.ts';
 /** The comment by which a file says that it changes the meaning of data. */
 const irreversible = /^--\s*kommander:\s*irreversible\s*$/m;
 
-const forward =
+const rollbackAdvice =
   'To undo a deployment, keep its migrations and its folder of builds, put the earlier source back, and freeze that';
 
-/** Why the build must never run on a state with this history. It continues "the build". */
+/**
+ * Why the build must never run on a state with this history. The text completes a sentence that
+ * begins with "the build".
+ */
 export function refusalOf(build: Build, { migrations }: BuildHistory): string | undefined {
-  const own = new Map(build.migrations.map((each) => [each.name, each]));
-  const run = new Set(migrations.map(({ name }) => name));
+  const buildMigrations = new Map(build.migrations.map((each) => [each.name, each]));
+  const appliedNames = new Set(migrations.map(({ name }) => name));
   for (const { name, hash, isReversible } of migrations) {
-    const found = own.get(name);
-    const renamed = !found && build.migrations.find((it) => it.hash === hash && !run.has(it.name));
+    const found = buildMigrations.get(name);
+    const renamed = !found && build.migrations.find((it) => it.hash === hash && !appliedNames.has(it.name));
     if (renamed)
       return `has ${renamed.name}, which the cluster has run as ${name} and would run again. Give it that name back`;
     if (found === undefined && !isReversible)
-      return `lacks the migration ${name}, which has changed the data in a way that this build does not know. ${forward}`;
+      return `lacks the migration ${name}, which has changed the data in a way that this build does not know. ${rollbackAdvice}`;
     if (found !== undefined && found.hash !== hash && !found.replaces?.includes(hash))
       return `has another ${name} than the cluster has run. Put that back, and make the change in a new migration`;
   }
@@ -46,21 +50,21 @@ export interface Ground {
  * @returns the proposal, without `keys` and with any `since`; undefined if it needs the last build
  * @throws Error the SQL that only other builds have is too long
  */
-export function proposalOf(build: Build, ground: Ground): BuildProposal | undefined {
-  const { history, number } = ground;
+export function proposalOf(build: Build, basis: Ground): BuildProposal | undefined {
+  const { history, number } = basis;
   const known = history?.migrations ?? [];
-  const own = new Set(build.migrations.map(({ name }) => name));
+  const buildMigrations = new Set(build.migrations.map(({ name }) => name));
   const changed: KnownMigration[] = [];
   // Each migration of the history has its SQL there, or else is in the last build.
-  for (const each of known.filter(({ name, sql }) => !own.has(name) && sql === undefined)) {
-    const sql = ground.lastBuild()?.migrations.find(({ name }) => name === each.name)?.sql;
+  for (const each of known.filter(({ name, sql }) => !buildMigrations.has(name) && sql === undefined)) {
+    const sql = basis.lastBuild()?.migrations.find(({ name }) => name === each.name)?.sql;
     if (sql === undefined) return undefined;
     changed.push({ ...each, sql });
   }
   const length = [...known, ...changed].reduce((sum, { sql = '' }) => sum + sql.length, 0);
   if (length > historyLimits.sqlLengthMax)
     throw new Error(
-      `it lacks migrations of ${length} characters, of which the cluster can keep ${historyLimits.sqlLengthMax}. ${forward}`,
+      `it lacks migrations of ${length} characters, of which the cluster can keep ${historyLimits.sqlLengthMax}. ${rollbackAdvice}`,
     );
   const names = new Set(known.map(({ name }) => name));
   const added = build.migrations.filter(({ name }) => !names.has(name)).map(knownOf);
@@ -95,7 +99,7 @@ export function cancelledFor({ id }: Build, history: BuildHistory | undefined): 
   return history?.cancelling?.build === id ? history.cancelling.commands : [];
 }
 
-/** Tells a version from all others that might get its number. */
+/** Distinguishes a version from all others that might get its number. */
 export function idOf({ build, cancelled }: Pick<NumberedBuild, 'build' | 'cancelled'>): string {
   return cancelled.length === 0 ? build : `${build}-${exactHash(JSON.stringify(cancelled))}`;
 }

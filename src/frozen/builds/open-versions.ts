@@ -15,7 +15,9 @@ import { BuildVersions } from './versions.ts';
 export interface BuildsFolder {
   readonly url?: string | undefined;
   readonly builds: BuildsFile;
-  /** The entries of Kommander that the builds require, imported so that a bundler finds them. */
+  /**
+   * The entry points of Kommander that the builds require, imported so that a bundler finds them.
+   */
   readonly modules: Readonly<Record<string, object>>;
   /** The versions that release 0.5.0 has frozen, while the folder keeps them. */
   readonly numbered?: Omit<VersionParts, 'sqlite'> | undefined;
@@ -60,13 +62,13 @@ export function imageOf(
   require: Require,
 ): Image {
   const builds = buildsIn(file);
-  const own = builds.get(current);
-  if (own === undefined || own.checksum !== checksumOf(own))
+  const currentBuild = builds.get(current);
+  if (currentBuild === undefined || currentBuild.checksum !== checksumOf(currentBuild))
     throw invalidOption(
       'version',
       `is missing: build ${current} is not as it was frozen; restore builds.json from your version control`,
     );
-  const image = { own: load(own, require), builds, require, first };
+  const image = { own: load(currentBuild, require), builds, require, first };
   const last = numbered?.record.versions.at(-1);
   if (numbered === undefined || last === undefined) return image;
   const { migrations, migrationsFolder } = numbered.record;
@@ -83,7 +85,7 @@ function machineOf(image: Image, source?: AnyDefinition): Defined {
   return define({ ...definition, _code: { ...definition._code, versions } });
 }
 
-/** A build that a node has kept may need an entry that none in this folder does. */
+/** A build that a node has kept may need an entry point that none in this folder does. */
 function requireOf(modules: BuildsFolder['modules']): Require {
   return (name) =>
     modules[name] ??

@@ -15,7 +15,7 @@ export interface Loaded {
   readonly build: Build;
   /** The definition as it was written. */
   readonly written: Partial<AnyDefinition>;
-  /** Replaces the places of the bundle in an error's stack by those of the source. */
+  /** Rewrites the bundle's locations in an error's stack to those of the source. */
   readonly locate: (error: unknown) => void;
 }
 
@@ -35,7 +35,7 @@ export function load(build: Build, require: Require): Loaded {
     const { value, get } = Reflect.getOwnPropertyDescriptor(error, 'stack') ?? {};
     const stack: unknown = get === nativeStack ? error.stack : value;
     if (typeof stack !== 'string') return;
-    const located = stack.replace(frame, (all, line) => placeOf(build, Number(line)) ?? all);
+    const located = stack.replace(frame, (all, line) => sourceLocationOf(build, Number(line)) ?? all);
     if (located !== stack) Reflect.set(error, 'stack', located);
   };
   return { build, written, locate };
@@ -43,7 +43,7 @@ export function load(build: Build, require: Require): Loaded {
 
 const nativeStack = Reflect.getOwnPropertyDescriptor(new Error(), 'stack')?.get;
 
-function placeOf({ places: { files, lines } }: Build, line: number): string | undefined {
+function sourceLocationOf({ places: { files, lines } }: Build, line: number): string | undefined {
   for (let at = 0; at < lines.length; at += 3)
     if (lines[at] === line) return `${files[lines[at + 1] as number]}:${lines[at + 2]}`;
   return undefined;

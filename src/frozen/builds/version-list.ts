@@ -1,6 +1,7 @@
-// The versions of a service on one node, as of one history: those that the cluster has numbered,
-// those before its first number, and the one that this node's build would be. Nothing here changes;
-// a new history makes a new `Numbering`.
+// Maps the version numbers of a service to its builds (bundled code) on one node, for one state of
+// the cluster's build history. It covers the versions that the cluster has numbered, the "base"
+// versions from before its first recorded number, and the "candidate": the version that this node's
+// build would become. A `Numbering` is immutable; a new history makes a new one.
 
 import { must } from '../../base/assert.ts';
 import { messageOf } from '../../base/thrown.ts';
@@ -39,7 +40,7 @@ export interface Setting {
 }
 
 /** The versions that a cluster may be in without having recorded them. */
-interface Base {
+interface BaseVersions {
   readonly oldest: Pick<Version, 'number' | 'isPlain'>;
   readonly number: number;
   readonly build: string;
@@ -53,14 +54,14 @@ interface Base {
 interface Candidate {
   readonly meaning: Meaning;
   readonly proposal?: BuildProposal | undefined;
-  /** It continues "the build". */
+  /** Why it cannot become a version; completes a sentence that begins with "the build". */
   readonly refusal?: string;
   readonly cause?: unknown;
 }
 
 export class Numbering {
   readonly history: BuildHistory | undefined;
-  readonly base: Base | undefined;
+  readonly base: BaseVersions | undefined;
   readonly lastNumber: number;
   readonly lastBuild: string;
   readonly candidate: Candidate | undefined;
@@ -70,18 +71,18 @@ export class Numbering {
 
   /** @throws INVALID_OPTION the node's own build is no valid definition */
   constructor(setting: Setting, history: BuildHistory | undefined) {
-    const { build: own } = setting.image.own;
+    const { build: ownBuild } = setting.image.own;
     const last = history?.versions.at(-1);
     this.#setting = setting;
     this.history = history;
     this.base = this.#baseOf(history?.versions[0]);
     this.lastNumber = last?.number ?? this.base?.number ?? 0;
     this.lastBuild = last?.build ?? this.base?.build ?? '';
-    const isNumbered = this.lastBuild === own.id && cancelledFor(own, history).length === 0;
+    const isNumbered = this.lastBuild === ownBuild.id && cancelledFor(ownBuild, history).length === 0;
     this.candidate = isNumbered ? undefined : this.#candidateOf();
     this.newest = must(this.at(this.lastNumber + Number(!isNumbered)), 'a node has its own build');
     // A new cluster has no state, and `freeze` has compared the build with the one before it.
-    if (last === undefined || this.candidate?.proposal === undefined || !this.#hasLast()) return;
+    if (last === undefined || this.candidate?.proposal === undefined || !this.#hasLastBuild()) return;
     const step = this.#step(last.number, this.newest.number);
     if (step instanceof Error) this.candidate = this.#refused(this.candidate.meaning, step);
   }
@@ -127,7 +128,7 @@ export class Numbering {
   }
 
   /** A stored build may be damaged, which only reading it shows. */
-  #hasLast(): boolean {
+  #hasLastBuild(): boolean {
     return this.#setting.library.find(this.lastBuild) !== undefined;
   }
 
@@ -158,7 +159,7 @@ export class Numbering {
   }
 
   /** What the cluster has recorded as its first build goes before what the folder says. */
-  #baseOf(recorded: NumberedBuild | undefined): Base | undefined {
+  #baseOf(recorded: NumberedBuild | undefined): BaseVersions | undefined {
     const { image, library } = this.#setting;
     const leadsTo = (number: number): boolean =>
       recorded === undefined || recorded.number === number + Number(!recorded.isFirst);
@@ -198,19 +199,19 @@ export class Numbering {
     const { build } = image.own;
     const cancelled = cancelledFor(build, history);
     // It serves the node's own calls with their schemas, but no partition ever gets it.
-    const alone = {
+    const unproposed = {
       version: { ...plainVersion(build, lastNumber + 1), cancelled },
       migrations: build.migrations.map(knownOf),
     };
     const refusal = history && refusalOf(build, history);
-    if (refusal !== undefined) return { meaning: alone, refusal };
+    if (refusal !== undefined) return { meaning: unproposed, refusal };
     try {
       const lastBuild = () => library.find(this.lastBuild);
       const found = proposalOf(build, { history, number: lastNumber + 1, lastBuild });
       const all = [...(history?.migrations ?? []), ...(found?.migrations ?? [])];
       const migrations = [...new Map(all.map((each) => [each.name, each])).values()];
       const isForeign = migrations.length > build.migrations.length;
-      if (found === undefined || (isForeign && !this.#hasLast())) return { meaning: alone };
+      if (found === undefined || (isForeign && !this.#hasLastBuild())) return { meaning: unproposed };
       const last = (): AnyDefinition | undefined => this.at(lastNumber)?.definition;
       const keys = foreignKeysOf(linker, image.own, { migrations, last });
       const proposal = { ...found, version: { ...found.version, keys } };
@@ -218,7 +219,7 @@ export class Numbering {
       this.#versionOf(meaning);
       return { meaning, proposal };
     } catch (error) {
-      return this.#refused(alone, error);
+      return this.#refused(unproposed, error);
     }
   }
 
@@ -251,20 +252,20 @@ export class Numbering {
         ? this.base?.migrationNames
         : this.#meaningAt(from)?.migrations.map(({ name }) => name),
     );
-    const own = this.#loaded(meaning.version.build);
-    const due = meaning.migrations.flatMap(({ name, sql: known }): Due[] => {
+    const ownBuild = this.#loaded(meaning.version.build);
+    const dueMigrations = meaning.migrations.flatMap(({ name, sql: known }): Due[] => {
       if (done.has(name)) return [];
       const {
         sql = known,
         build,
         before,
-      } = own.build.migrations.find((it) => it.name === name) ?? {};
+      } = ownBuild.build.migrations.find((it) => it.name === name) ?? {};
       if (sql !== undefined) return [{ name, sql }];
-      const code = build === undefined ? own : this.#loaded(build);
+      const code = build === undefined ? ownBuild : this.#loaded(build);
       return [{ code, before: before === undefined ? undefined : this.#loaded(before) }];
     });
-    const ends = { from: former.definition, to: target.definition, own };
-    const definition = stepOf(this.#setting.linker, ends, due);
+    const ends = { from: former.definition, to: target.definition, own: ownBuild };
+    const definition = stepOf(this.#setting.linker, ends, dueMigrations);
     const passed = this.history?.versions.filter(({ number }) => number > from && number < to);
     const cancelled = [...(passed ?? []), meaning.version].flatMap((each) => each.cancelled);
     return { ...target, definition, former, ...(cancelled.length > 0 && { cancelled }) };

@@ -1,5 +1,6 @@
-// The `Versions` of a service with builds on one node (docs/internals/builds.md). They follow the
-// history that the node tells them, and keep the builds that the node needs.
+// The `Versions` of a service with builds on one node (docs/internals/builds.md). A build is the
+// service's bundled code with its migrations. The versions follow the cluster's build history,
+// which the node passes to `hear`, and store the builds that the node needs.
 
 import { isDeepStrictEqual } from 'node:util';
 import { assert } from '../../base/assert.ts';
@@ -18,18 +19,18 @@ export class BuildVersions implements Versions, Builds {
   readonly #source: AnyDefinition | undefined;
   readonly #home: BuildsHome | undefined;
   #numbering: Numbering;
-  /** That of the service, once a node has told it. */
+  /** The id of the service's hash space, once the node has reported it. */
   #space: number | undefined;
   /** The version that was last asked for, besides the newest. */
   #last: { readonly numbering: Numbering; readonly version: Version } | undefined;
-  #isKept = false;
-  #whyUnkept: string | undefined;
+  #isOwnBuildStored = false;
+  #storeFailure: string | undefined;
   /** What is derived from the numbering, once it was asked for. */
   #derived: { all?: readonly Version[]; oldest?: Versions['oldest']; ids?: string[] } = {};
 
   /**
    * @param source the definition as it is now, if there is one
-   * @param home without a node, the build is taken to have its number
+   * @param home without a node, the build is assumed to be numbered already
    * @throws INVALID_OPTION
    */
   constructor(image: Image, source?: AnyDefinition, home?: BuildsHome) {
@@ -95,10 +96,10 @@ export class BuildVersions implements Versions, Builds {
 
   at(number: number): Version | undefined {
     // Every entry and every query asks.
-    return number === this.newest.number ? this.newest : this.#remembered(number);
+    return number === this.newest.number ? this.newest : this.#cachedVersionAt(number);
   }
 
-  #remembered(number: number): Version | undefined {
+  #cachedVersionAt(number: number): Version | undefined {
     const numbering = this.#numbering;
     if (this.#last?.numbering === numbering && this.#last.version.number === number)
       return this.#last.version;
@@ -131,7 +132,7 @@ export class BuildVersions implements Versions, Builds {
       lastNumber,
       lastBuild,
       lackedBuild: oldest > this.#since ? this.buildAt(oldest - 1) : undefined,
-      problem: candidate?.refusal ?? this.#whyUnkept,
+      problem: candidate?.refusal ?? this.#storeFailure,
       isRefused: candidate?.refusal !== undefined,
       proposal: candidate?.proposal,
       adoption: meaning && { after: 0, ...meaning },
@@ -146,7 +147,7 @@ export class BuildVersions implements Versions, Builds {
     // A machine that was made in a dry run, or whose partition is gone, may have lost its space.
     if (space !== this.#space) return;
     if (history !== undefined && history !== this.#numbering.history) this.#adopt(history);
-    if (!this.#isKept) this.#keepOwn();
+    if (!this.#isOwnBuildStored) this.#storeOwnBuild();
     if (neededVersion === undefined) return;
     const from = Math.min(neededVersion, this.#since);
     const needed = history?.versions.filter(({ number }) => number >= from) ?? [];
@@ -170,13 +171,13 @@ export class BuildVersions implements Versions, Builds {
   }
 
   /** The next image may not carry this build, so the node offers it only once it is stored. */
-  #keepOwn(): void {
+  #storeOwnBuild(): void {
     try {
       this.#setting.library.keep(this.#setting.image.own.build.id);
-      this.#isKept = true;
-      this.#whyUnkept = undefined;
+      this.#isOwnBuildStored = true;
+      this.#storeFailure = undefined;
     } catch (error) {
-      this.#whyUnkept = `cannot store its build: ${messageOf(error)}; see to its disk`;
+      this.#storeFailure = `cannot store its build: ${messageOf(error)}; see to its disk`;
     }
   }
 }

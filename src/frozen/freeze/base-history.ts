@@ -1,5 +1,6 @@
-// A service before its code is looked at: what its folder has, what `--replace` takes back of that,
-// and the files of SQL that it has now.
+// The first step of `kommander freeze` for a service, before its code is bundled: reads what its
+// folder has frozen so far, drops what `--replace` withdraws, and adds the SQL files as they are
+// now.
 
 import { resolve } from 'node:path';
 import type { Build, BuildMigration } from '../builds/format.ts';

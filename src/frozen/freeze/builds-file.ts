@@ -48,11 +48,11 @@ export function parseBuilds(text: string): BuildsFile | undefined {
   const lines = stored.split('\n').filter((line) => line.startsWith('{'));
   const items = jsonIn(stored) ?? jsonIn(`[${lines.join('')}null]`);
   if (!Array.isArray(items) || !items.some((item) => v.is(headSchema, item))) return undefined;
-  const isWhole = (item: unknown): boolean =>
+  const isIntact = (item: unknown): boolean =>
     item === null ||
     v.is(headSchema, item) ||
     (v.is(buildSchema, item) && item.checksum === checksumOf(item));
-  return items.every(isWhole) ? (items as BuildsFile) : undefined;
+  return items.every(isIntact) ? (items as BuildsFile) : undefined;
 }
 
 function jsonIn(text: string): unknown {

@@ -43,14 +43,14 @@ const pureModules = new Set([
 ]);
 
 /** What esbuild would only warn of, but a frozen version must not do, by the id of the warning. */
-const unfrozenThings: Readonly<Record<string, string>> = {
+const forbiddenConstructs: Readonly<Record<string, string>> = {
   'empty-import-meta': 'uses import.meta, which would point elsewhere',
   'unsupported-dynamic-import': 'imports a module whose name is computed',
   'unsupported-require-call': 'requires a module whose name is computed',
 };
 
 /** The same for the application's own modules alone: esbuild does not warn of packages. */
-const differences: Readonly<Record<string, string>> = {
+const forbiddenInOwnModules: Readonly<Record<string, string>> = {
   'direct-eval': 'calls eval, which would not find its variables in a bundle',
   'ignored-bare-import':
     'imports a module that a bundle would lack, because its package.json says that it has no side effects; list it there in "sideEffects"',
@@ -109,7 +109,7 @@ export async function scriptOf(
       outputFiles.find(({ path }) => path.endsWith(ending)),
       'a build has its outputs',
     ).text;
-  const text = withoutPlaces(fileOf('.cjs'), Object.keys(metafile.inputs));
+  const text = withoutPackagePaths(fileOf('.cjs'), Object.keys(metafile.inputs));
   const imported = Object.values(metafile.outputs).flatMap((each) => each.imports);
   const imports = imported.flatMap(({ path }) => (/^kommander\b/.test(path) ? path : []));
   return {
@@ -193,7 +193,7 @@ async function build(
       legalComments: 'eof',
       ...options,
       plugins: [{ name: namespace, setup }],
-      logOverride: Object.fromEntries(Object.keys(unfrozenThings).map((id) => [id, 'error'])),
+      logOverride: Object.fromEntries(Object.keys(forbiddenConstructs).map((id) => [id, 'error'])),
       logLevel: 'silent',
       metafile: true,
       write: false,
@@ -203,21 +203,21 @@ async function build(
     if (message === undefined) throw error;
     const { id, text, location } = message;
     const place = location ? `${shown(resolve(base, location.file))}:${location.line}` : 'it';
-    const problem = unfrozenThings[id] ? ` ${unfrozenThings[id]}` : `: ${text}`;
+    const problem = forbiddenConstructs[id] ? ` ${forbiddenConstructs[id]}` : `: ${text}`;
     throw refusal(`"${service.name}" cannot be frozen: ${place}${problem}. ${advice}`);
   }
 }
 
 function refusalOf({ name, module }: Service, { warnings }: Built): Error | undefined {
-  const { id = '', location } = warnings.find((each) => each.id in differences) ?? {};
+  const { id = '', location } = warnings.find((each) => each.id in forbiddenInOwnModules) ?? {};
   if (!location) return undefined;
   const place = `${shown(resolve(dirname(module), location.file))}:${location.line}`;
-  return refusal(`"${name}" cannot be frozen: ${place} ${differences[id]}`);
+  return refusal(`"${name}" cannot be frozen: ${place} ${forbiddenInOwnModules[id]}`);
 }
 
 function textOf(built: Built): string {
   const { text } = must(built.outputFiles[0], 'a build has an output');
-  return headOf(built) + withoutPlaces(text, Object.keys(built.metafile.inputs));
+  return headOf(built) + withoutPackagePaths(text, Object.keys(built.metafile.inputs));
 }
 
 /** Looks only at what is left after unused code was dropped. */
@@ -272,7 +272,7 @@ function headOf({ metafile }: Built): string {
  * Removes the location of packages, which differs between hosts, from the file names that
  * esbuild writes into comments and into the wrappers of CommonJS modules.
  */
-function withoutPlaces(text: string, files: readonly string[]): string {
+function withoutPackagePaths(text: string, files: readonly string[]): string {
   const inputs = new Set(files);
   const short = (path: string): string =>
     inputs.has(path) ? path.replace(/^.*node_modules\//, '') : path;

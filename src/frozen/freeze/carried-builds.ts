@@ -1,5 +1,6 @@
-// Decides which builds a folder carries. A node keeps the builds that it was deployed with, so the
-// earlier ones serve only a node with an empty disk, and a restore.
+// Retention for `kommander freeze`: decides which builds (bundled versions of a service) stay in
+// its folder. A node keeps the builds that it was deployed with, so the earlier ones serve only a
+// node with an empty disk, and a restore.
 
 import { type Build, type Head, pinnedBy } from '../builds/format.ts';
 import type { Contents, FolderContents } from './folder.ts';

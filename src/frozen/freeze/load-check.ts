@@ -112,7 +112,9 @@ export async function tryBuild(start: Start, { head, builds, record }: Contents)
   }
 }
 
-/** Tells the options `migrate` and `migrateTimer` from others; undefined without a migration. */
+/**
+ * A hash that identifies the options `migrate` and `migrateTimer`; undefined without a migration.
+ */
 export function migrationHashOf(definition: Partial<AnyDefinition>): string | undefined {
   const steps = migrationStepsOf(definition);
   return steps.some(Boolean) ? exactHash(JSON.stringify(steps.map(wordsOf))) : undefined;

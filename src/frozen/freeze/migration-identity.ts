@@ -1,5 +1,5 @@
-// Tells whether the options `migrate` and `migrateTimer` of the source are a new migration, or the
-// last one in other words. A new one runs, and a migration that runs twice ruins the data.
+// Tells whether the options `migrate` and `migrateTimer` of the source are a new migration, or only
+// a reformatting of the last one. A new one runs, and a migration that runs twice ruins the data.
 
 import { createRequire } from 'node:module';
 import type { AnyDefinition } from '../../services/definition.ts';
@@ -29,18 +29,18 @@ export async function sourceMigrationOf(
   if (isReplaced(last) || migrations.some((each) => each.hash === hash)) return hash;
   const definitionOf = (build: Build) => load(build, createRequire(order.module)).written;
   const [earlier, present] = await Promise.all(
-    [definitionOf(pinned), next].map((each) => meaningOf(esbuild, each)),
+    [definitionOf(pinned), next].map((each) => normalizedMigrationOf(esbuild, each)),
   );
   if (earlier === present) return last.hash;
-  const lasted = currents.find((each) => each !== pinned && migrationHashOf(definitionOf(each)));
-  if (lasted === undefined) return hash;
+  const laterBuildWithMigration = currents.find((each) => each !== pinned && migrationHashOf(definitionOf(each)));
+  if (laterBuildWithMigration === undefined) return hash;
   throw refusal(
     `the migration ${last.name} of "${order.name}" has changed, and would run again. To correct it, freeze with --replace ${last.name}. For a further migration, first delete this one and freeze`,
   );
 }
 
 /** It depends on the release of esbuild, so it is only compared, and never stored. */
-async function meaningOf(esbuild: Esbuild, definition: Partial<AnyDefinition>): Promise<string> {
+async function normalizedMigrationOf(esbuild: Esbuild, definition: Partial<AnyDefinition>): Promise<string> {
   const meanings = migrationStepsOf(definition).map(async (step) => {
     if (typeof step !== 'function') return sqlWordsOf(step ?? '');
     const source = withoutNaming(String(step));

@@ -34,7 +34,7 @@ export function inheritedFromRecord({ migrations, versions }: VersionsRecord): B
 export interface Inheritance {
   readonly frozen: readonly BuildMigration[];
   readonly isReplaced: (migration: BuildMigration) => boolean;
-  /** That of the new build. */
+  /** The serial number of the new build. */
   readonly serial: number;
 }
 
@@ -75,7 +75,8 @@ export function withFiles(
 
 /**
  * Adds the options `migrate` and `migrateTimer` of the source, unless they are frozen already.
- * Their text names them, so they run once however long they stay in the source.
+ * They are identified by the hash of their text, so they run once however long they stay in the
+ * source.
  *
  * @param code `hash` is undefined if the source has neither
  */

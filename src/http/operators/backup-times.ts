@@ -9,10 +9,10 @@ import type { HttpContext, Served } from '../group.ts';
 export interface BackupTimesJson {
   /**
    * Milliseconds since 1970, both inclusive. The list is empty without a backup, and before its
-   * first cut.
+   * first recovery point.
    */
   readonly periods: readonly { readonly fromMs: number; readonly untilMs: number }[];
-  /** The newest records are damaged, so that their cuts are not listed. */
+  /** The newest records are damaged, so that their recovery points are not listed. */
   readonly isDamaged: boolean;
 }
 

@@ -1,6 +1,6 @@
 // The route that serves a stretch of a partition's stored log, for a node that is being repaired:
-// committed entries as the bytes of runs, each with its checksum. Only applied entries are served,
-// because those are both stored here and committed.
+// committed entries as encoded runs (contiguous entries of one term), each with its checksum. Only
+// applied entries are served, because those are both stored here and committed.
 
 import { invalidArgument, KommanderError } from '../../base/errors.ts';
 import { type HttpAnswer, parseInteger, parseQuery, type RouteContext } from '../../net/index.ts';

@@ -25,7 +25,7 @@ export async function optionsOf<Fields extends v.ObjectEntries>(
   parseQuery(context.query, []);
   const body = await context.readBody(bytesMax);
   const given = body.byteLength === 0 ? {} : jsonOf(body);
-  // The schema would take an empty list for an object.
+  // The schema would accept an empty list as an object.
   const parsed = v.safeParse(v.strictObject(fields), Array.isArray(given) ? undefined : given);
   if (parsed.success) return { ...parsed.output, signal: context.signal };
   const [{ type, path, message }] = parsed.issues;

@@ -1,6 +1,6 @@
-// Finds out the members of partitions, also of those that this node does not hold. A
-// survey is for operators and must work without a quorum, so it leaves out the partitions that do
-// not answer in time.
+// Finds out the members of partitions, also of those that this node does not hold. This survey (a
+// best-effort query of the partitions' leaders) is for operators and must work without a quorum, so
+// it leaves out the partitions that do not answer in time.
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { isKommanderError } from '../../base/errors.ts';
@@ -27,29 +27,29 @@ export async function surveyMembers(
   { state, roster, partitions }: NodeStatus,
   signal: AbortSignal,
 ): Promise<{ members: ReadonlyMap<PartitionId, Members>; unconfirmed: readonly PartitionId[] }> {
-  const known = new Map<PartitionId, Record<keyof Members, string[]>>(
+  const localMembers = new Map<PartitionId, Record<keyof Members, string[]>>(
     partitions
       .filter(({ hasReplica }) => hasReplica && state !== 'refused')
       .map(({ partitionId }) => [partitionId, { voters: [], learners: [], readmitting: [] }]),
   );
   for (const { nodeId, voterOf, learnerOf, readmittingIn } of roster) {
-    for (const id of voterOf) known.get(id)?.voters.push(nodeId);
-    for (const id of learnerOf) known.get(id)?.learners.push(nodeId);
-    for (const id of readmittingIn) known.get(id)?.readmitting.push(nodeId);
+    for (const id of voterOf) localMembers.get(id)?.voters.push(nodeId);
+    for (const id of learnerOf) localMembers.get(id)?.learners.push(nodeId);
+    for (const id of readmittingIn) localMembers.get(id)?.readmitting.push(nodeId);
   }
-  const doubted = partitions.filter((each) => !each.hasReplica || each.leader === undefined);
+  const needConfirmation = partitions.filter((each) => !each.hasReplica || each.leader === undefined);
   // Without a majority, the operator would wait for every partition in vain.
   const hasMajority = 2 * roster.filter(({ reachable }) => reachable).length > roster.length;
-  const asked = doubted.flatMap((each) =>
+  const idsToAsk = needConfirmation.flatMap((each) =>
     each.hasReplica && !hasMajority ? [] : each.partitionId,
   );
-  const told = await survey(state === 'running' ? asked : [], signal, async (id, limits) => {
+  const confirmed = await survey(state === 'running' ? idsToAsk : [], signal, async (id, limits) => {
     const plan = await node.setMembers({}, { ...limits, plan: true, partitions: [id] });
     return plan.partitions[0];
   });
   return {
-    members: new Map<PartitionId, Members>([...known, ...told].sort(([a], [b]) => a - b)),
-    unconfirmed: doubted.flatMap(({ partitionId }) => (told.has(partitionId) ? [] : partitionId)),
+    members: new Map<PartitionId, Members>([...localMembers, ...confirmed].sort(([a], [b]) => a - b)),
+    unconfirmed: needConfirmation.flatMap(({ partitionId }) => (confirmed.has(partitionId) ? [] : partitionId)),
   };
 }
 

@@ -155,7 +155,7 @@ function changeAnswer(
   } satisfies ChangeJson);
 }
 
-/** Programs that read a key-value server take every range for one of its keys. */
+/** Programs that read a key-value server assume that every range is a range of its keys. */
 function partitionJson(
   { partitionId, ...info }: PartitionInfo,
   { keyCounts }: Served,

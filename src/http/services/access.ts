@@ -1,6 +1,6 @@
-// Who may call what. `admitCall` is the one way from the names in a request to a command or query:
-// it finds what is public, checks the input, computes the key, and asks the token and the service's
-// hook `authorize`.
+// Validates and authorizes the calls of services that come over HTTP. `admitCall` is the one way
+// from the names in a request to a command or query: it finds what is public, checks the input,
+// computes the key, and asks the token and the service's hook `authorize`.
 
 import { invalidArgument, KommanderError } from '../../base/errors.ts';
 import { shownJson } from '../../base/shown-json.ts';
@@ -44,7 +44,7 @@ export interface ServedServices extends Served {
   openApi?: string;
 }
 
-/** A call that its caller may make. */
+/** A call that has been validated and authorized. */
 export interface Admitted {
   readonly service: ServedService;
   readonly caller: Caller;
@@ -119,8 +119,8 @@ export function admitCall(
   const admit = ({ value: input }: Parsed): Admitted | Promise<Admitted> => {
     const key = validKey(method.operation, input);
     const { id } = caller;
-    const own = id === undefined ? method : { ...method, caller: id };
-    const admitted = { service, caller, method: own, given, input, key };
+    const callerMethod = id === undefined ? method : { ...method, caller: id };
+    const admitted = { service, caller, method: callerMethod, given, input, key };
     return checkAdmitted(admitted)?.then(() => admitted) ?? admitted;
   };
   const parsing = parsedInput(method.operation, given);
@@ -144,8 +144,8 @@ const tokenKey = Symbol.for('kommander.tokenKey');
 function tokenKeyOf({ method, input, key }: Admitted): string | undefined {
   const { options } = method.operation;
   if (options?.key === undefined) return undefined;
-  const own = Reflect.get(options, tokenKey) as ((input: unknown) => string) | undefined;
-  return own === undefined ? key : own(input);
+  const tokenKeyFromInput = Reflect.get(options, tokenKey) as ((input: unknown) => string) | undefined;
+  return tokenKeyFromInput === undefined ? key : tokenKeyFromInput(input);
 }
 
 /** @throws PERMISSION_DENIED, WAIT_TIMEOUT */

@@ -1,5 +1,5 @@
-// Runs a call that is admitted, with the very input that the token's check and `authorize` have
-// seen.
+// Runs a call of a service that has been validated and authorized (`access.ts`), with the very
+// input that the token's check and `authorize` have seen.
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { errorFields, type HttpErrorBody } from '../../base/http-errors.ts';
@@ -22,7 +22,7 @@ export function givenIn(text: string): unknown {
 /** @returns the commit, whose result may be a `Failure` @throws as `replicate` */
 export function runCommand(
   admitted: Admitted,
-  once: WriteOptions,
+  idempotency: WriteOptions,
   waitForMessages: boolean | undefined,
 ): Promise<RoutedCommit> {
   const { caller, given, input, key } = admitted;
@@ -32,7 +32,7 @@ export function runCommand(
   };
   const options = {
     timeoutMs: writeTimeoutMs,
-    ...scopedOptions(caller, key, once),
+    ...scopedOptions(caller, key, idempotency),
     ...(waitForMessages && { waitForMessages }),
   };
   const startMs = method.counter.begin();
@@ -51,8 +51,8 @@ export function countOutcome(
 }
 
 /**
- * @param isRepeated whether the client repeats the call after this error; such a call is counted
- *   only at its repetition
+ * @param isRepeated whether the client retries the call after this error; only the retry is then
+ * counted
  * @throws REQUEST_REFUSED, and as `read`
  */
 export async function runQuery(
@@ -92,7 +92,10 @@ export function answerText(answer: unknown, pack: (value: unknown) => string): s
   }
 }
 
-/** The result of a command as text, or its error. Only a refusal has its details as `cause`. */
+/**
+ * A string on success, which is the encoded result of the command; otherwise its error. Only a
+ * refusal has its details as `cause`.
+ */
 export function verdictOf(
   outcome: unknown,
   { partitionId, index }: RoutedCommit,

@@ -1,6 +1,6 @@
-// Finds the queries that have had no answer for one beat (`slow-queries.ts`). Nearly all are
-// answered long before that, and a timer for each would cost more than the query itself, so all
-// share one timer.
+// Finds the queries that have had no answer for one beat, the keep-alive interval of
+// `slow-queries.ts`. Nearly all are answered long before that, and a timer for each would cost more
+// than the query itself, so all share one timer.
 
 import type { Clock } from '../../ports/clock.ts';
 

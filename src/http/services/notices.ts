@@ -1,5 +1,6 @@
-// The texts that a stream sends. The answer of a live query is encoded once for all its viewers,
-// and one that is far too large is refused before anything has been made of it.
+// Encodes notices: the server-sent events of live queries and subscriptions. The answer of a live
+// query is encoded once for all its viewers, and one that is far too large is refused before
+// anything has been made of it.
 
 import { hash } from 'node:crypto';
 import { isJson } from '../../base/json-flaws.ts';
@@ -77,7 +78,7 @@ export function noticeText(notice: Notice): string {
 
 /** Refuses what would certainly be too long as text, and allocates nothing for it. */
 export function checkAnswerSize(answer: unknown): void {
-  const fits = (charsMax: number): boolean => roomAfter(answer, charsMax, new Set()) >= 0;
+  const fits = (charsMax: number): boolean => charsLeftAfter(answer, charsMax, new Set()) >= 0;
   if (!fits(noticeCharsMax) && (!fits(repetitionsMax * noticeCharsMax) || isJson(answer)))
     throw tooLarge();
 }
@@ -85,27 +86,27 @@ export function checkAnswerSize(answer: unknown): void {
 /**
  * What is left of `room` after the fewest characters that the value takes. Counting stops once the
  * rest is negative.
- * @param around the objects that contain the value, by which a cycle is detected
+ * @param ancestors the objects that contain the value, by which a cycle is detected
  */
-function roomAfter(value: unknown, room: number, around: Set<object>): number {
-  if (typeof value === 'string') return room - value.length - 2;
-  if (ArrayBuffer.isView(value)) return room - value.byteLength;
-  if (typeof value !== 'object' || value === null || around.has(value)) return room - 1;
-  around.add(value);
-  let rest = room - 2;
+function charsLeftAfter(value: unknown, budget: number, ancestors: Set<object>): number {
+  if (typeof value === 'string') return budget - value.length - 2;
+  if (ArrayBuffer.isView(value)) return budget - value.byteLength;
+  if (typeof value !== 'object' || value === null || ancestors.has(value)) return budget - 1;
+  ancestors.add(value);
+  let rest = budget - 2;
   if (Array.isArray(value) || value instanceof Set || value instanceof Map) {
     for (const item of value) {
       if (rest < 0) break;
-      rest = roomAfter(item, rest, around);
+      rest = charsLeftAfter(item, rest, ancestors);
     }
   } else {
     for (const name in value) {
       const item: unknown = value[name as keyof object];
       if (rest < 0) break;
-      if (item !== undefined) rest = roomAfter(item, rest - name.length - 3, around);
+      if (item !== undefined) rest = charsLeftAfter(item, rest - name.length - 3, ancestors);
     }
   }
-  around.delete(value);
+  ancestors.delete(value);
   return rest;
 }
 

@@ -1,5 +1,5 @@
-// What all streams of a port may hold together. The last quarter of each limit is kept for callers
-// that have little, so that one caller cannot lock out the others.
+// Quotas that all event streams of an HTTP port share. The last quarter of each limit is kept for
+// callers that have little, so that one caller cannot lock out the others.
 
 import { KommanderError } from '../../base/errors.ts';
 
@@ -21,7 +21,7 @@ export const portLimits = {
 export const sourcesPerTurnMax = 64;
 
 /** Sources of one stream whose schemas and hooks run at a time. */
-const admittedCountMax = 64;
+const concurrencyMax = 64;
 
 /** Calls `admit` for all items, a few at a time. `admit` must not reject. */
 export async function admitEach<Each>(
@@ -32,30 +32,30 @@ export async function admitEach<Each>(
   const work = async (): Promise<void> => {
     for (const each of rest) await admit(each);
   };
-  await Promise.all(Array.from({ length: Math.min(all.length, admittedCountMax) }, work));
+  await Promise.all(Array.from({ length: Math.min(all.length, concurrencyMax) }, work));
 }
 
 /** A resource that `portLimits` bounds. */
 export type Good = keyof typeof portLimits;
 
 export class StreamBudget {
-  /** By good, and by good and caller. */
+  /** By resource, and by resource and caller. */
   readonly #used = new Map<string, number>();
 
   /** @throws QUEUE_FULL */
-  take(good: Good, holder: string, amount: number): void {
-    const max = portLimits[good];
-    const isModest = (this.#used.get(`${good} ${holder}`) ?? 0) + amount <= max / 100;
+  take(resource: Good, holder: string, amount: number): void {
+    const max = portLimits[resource];
+    const isModest = (this.#used.get(`${resource} ${holder}`) ?? 0) + amount <= max / 100;
     const allowed = isModest ? max : (max * 3) / 4;
-    if ((this.#used.get(good) ?? 0) + amount > allowed) {
-      const message = `this node has no room beyond ${allowed} ${good}; end some, or use another node`;
+    if ((this.#used.get(resource) ?? 0) + amount > allowed) {
+      const message = `this node has no room beyond ${allowed} ${resource}; end some, or use another node`;
       throw new KommanderError(message, { code: 'QUEUE_FULL' });
     }
-    this.giveBack(good, holder, -amount);
+    this.giveBack(resource, holder, -amount);
   }
 
-  giveBack(good: Good, holder: string, amount: number): void {
-    for (const name of [good, `${good} ${holder}`]) {
+  giveBack(resource: Good, holder: string, amount: number): void {
+    for (const name of [resource, `${resource} ${holder}`]) {
       const rest = (this.#used.get(name) ?? 0) - amount;
       if (rest === 0) this.#used.delete(name);
       else this.#used.set(name, rest);

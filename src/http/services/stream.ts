@@ -1,7 +1,7 @@
 // One open answer with server-sent events, and the live queries and subscriptions that write to it,
-// which are its sources. A source is asked for its next notice only when the reader is ready for
-// one, so neither many readers nor a slow one make copies pile up. Just before a notice leaves, its
-// caller is checked again.
+// which are its sources. For backpressure, a source is asked for its next notice (event) only when
+// the reader is ready for one, so neither many readers nor a slow one make copies pile up. Just
+// before a notice leaves, its caller is checked again.
 
 import { assert } from '../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';

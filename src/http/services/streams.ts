@@ -1,5 +1,6 @@
 // The routes of live queries and subscriptions: the stream of `kommander/client`, and one live
-// query with plain JSON. Each live query or subscription (a source) is admitted like a call.
+// query with plain JSON. Each live query or subscription (a source) is validated and authorized
+// like a call.
 
 import { invalidArgument, isKommanderError, KommanderError } from '../../base/errors.ts';
 import { errorFields } from '../../base/http-errors.ts';
@@ -111,9 +112,9 @@ export async function openOrChange(
 ): Promise<HttpAnswer> {
   parseQuery(context.query, []);
   const body = await context.readBody(streamLimits.bodyBytesMax);
-  const { stream: known, add, remove = [] } = parseStreamRequest(body);
-  if (known !== undefined) {
-    const stream = state.streams.get(known);
+  const { stream: streamId, add, remove = [] } = parseStreamRequest(body);
+  if (streamId !== undefined) {
+    const stream = state.streams.get(streamId);
     // While a stream lasts, only its own token is checked again. So a change must come with that
     // same token.
     const isChanged =
@@ -150,7 +151,7 @@ async function addAll(adding: Adding, sources: readonly StreamSource[]): Promise
     try {
       return { source, feeder: stream.add(id, [service, name, input, key, after].join('').length) };
     } catch (error) {
-      tellError(stream, id, error);
+      sendError(stream, id, error);
       return [];
     }
   });
@@ -158,19 +159,19 @@ async function addAll(adding: Adding, sources: readonly StreamSource[]): Promise
     const fail = (error: unknown): void => {
       if (!stream.has(feeder)) return;
       stream.remove(feeder.id);
-      tellError(stream, feeder.id, error);
+      sendError(stream, feeder.id, error);
     };
     feeder.onRefused = fail;
     // Sources are opened a few per turn. Otherwise even the head of the answer would wait for all
-    // of them, and the client would take the node for silent and burden the next one too.
+    // of them, and the client would treat the node as silent and burden the next one too.
     if (stream.has(feeder)) await state.pace();
     if (!stream.has(feeder)) return;
-    const admit = source.kind === 'live' ? admitLive : admitSubscription;
+    const admit = source.kind === 'live' ? authorizeLive : authorizeSubscription;
     await admit(adding, source, feeder).then((run) => void run().catch(fail), fail);
   });
 }
 
-function tellError(stream: Stream, id: number, thrown: unknown): void {
+function sendError(stream: Stream, id: number, thrown: unknown): void {
   try {
     // After MEMORY_FULL, a client would ask for the same large result again and again.
     const isTooLarge = isQueryError(thrown) && thrown.code === 'MEMORY_FULL';
@@ -195,7 +196,7 @@ function serviceOf(state: ServedStreams, source: StreamSource): ServedService {
 
 type StreamRunner = () => Promise<void>;
 
-async function admitLive(
+async function authorizeLive(
   adding: Adding,
   source: StreamSource,
   feeder: Feeder,
@@ -203,12 +204,12 @@ async function admitLive(
   const { state, stream, caller } = adding;
   const { name = '', input = '' } = source;
   const service = serviceOf(state, source);
-  const admitted = await admitQuery(service, caller, { name, given: givenIn(input) });
+  const admitted = await authorizeQuery(service, caller, { name, given: givenIn(input) });
   return () => runLive({ stream, feeder, admitted }, state.encodings.noticesOf(source));
 }
 
 /** @throws INVALID_ARGUMENT, and as `admitCall` */
-async function admitQuery(...[service, caller, call]: Parameters<typeof admitCall>) {
+async function authorizeQuery(...[service, caller, call]: Parameters<typeof admitCall>) {
   if (service.methods.get(call.name)?.kind !== 'commands')
     return await admitCall(service, caller, call);
   throw invalidArgument('name', `${call.name} is a command, and only a query can be followed`);
@@ -235,7 +236,7 @@ function combineError(error: unknown): KommanderError {
   return isKommanderError(error) ? error : queryFailed(`combine has thrown: ${reasonOf(error)}`);
 }
 
-async function admitSubscription(
+async function authorizeSubscription(
   adding: Adding,
   source: StreamSource,
   feeder: Feeder,
@@ -245,14 +246,14 @@ async function admitSubscription(
   const service = serviceOf(state, source);
   const { publicEvents = [] } = service.definition;
   const call = { kind: 'subscription', name: '', input: undefined, key } as const;
-  const ofEvents: Sender = { feeder, check: (caller) => checkAllowed(service, caller, call) };
-  await ofEvents.check(caller);
+  const eventSender: Sender = { feeder, check: (caller) => checkAllowed(service, caller, call) };
+  await eventSender.check(caller);
   const given = givenIn(source.input ?? '');
-  const first = name === undefined ? undefined : await admitQuery(service, caller, { name, given });
-  const ofState: Sender = {
+  const first = name === undefined ? undefined : await authorizeQuery(service, caller, { name, given });
+  const stateSender: Sender = {
     feeder,
     async check(caller) {
-      await ofEvents.check(caller);
+      await eventSender.check(caller);
       if (first !== undefined) await checkAdmitted({ ...first, caller });
     },
   };
@@ -264,7 +265,7 @@ async function admitSubscription(
   const _onBegun: InnerOptions['_onBegun'] = (cursorNow) => {
     feeder.onKeepAlive = () => {
       const cursor = cursorNow();
-      if (cursor !== sentCursor) stream.write(noticeText({ id, cursor }), ofEvents);
+      if (cursor !== sentCursor) stream.write(noticeText({ id, cursor }), eventSender);
       sentCursor = cursor;
     };
     feeder.onKeepAlive();
@@ -277,7 +278,7 @@ async function admitSubscription(
       const item = part ? { state: { ...part, answer: combined(first, part.answer) } } : { event };
       sentCursor = cursor;
       if (part) checkAnswerSize(item);
-      await stream.send(part ? ofState : ofEvents, () => [
+      await stream.send(part ? stateSender : eventSender, () => [
         noticeText({ id, value: answerText(item, packValue), cursor }),
       ]);
     }
@@ -310,7 +311,7 @@ export async function livePlainly(state: ServedStreams, context: HttpContext): P
   const name = percentDecoded(further[0] ?? '') ?? '';
   const { input = '' } = parseQuery(query, ['input']);
   const admitted = await admitPlain(inputIn(Buffer.from(input), 'input'), (given) =>
-    admitQuery(service, caller, { name, given }),
+    authorizeQuery(service, caller, { name, given }),
   );
   if (context.method === 'HEAD') return { status: 200, body: '' };
   const stream = new Stream(state, context);

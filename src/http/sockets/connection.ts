@@ -1,6 +1,8 @@
-// One open socket: gives its requests to the routes, and sends their answers. A browser reads a
-// socket as fast as it can, so TCP cannot slow the node down. Instead, each long answer has a
-// credit of bytes that its reader renews. An answer without credit waits, and the others go on.
+// The node's side of one client WebSocket, which multiplexes HTTP-like requests: passes them to the
+// routes, and sends their answers. Each message begins with its "line", a header that is one line
+// of JSON (client/protocol/socket.ts), and may have a body after it. A browser reads a socket as
+// fast as it can, so TCP gives no backpressure. Instead, each long answer has a credit of bytes
+// that its reader renews. An answer without credit waits, and the others continue.
 
 import type { IncomingHttpHeaders } from 'node:http';
 import type { Socket } from 'node:net';
@@ -31,13 +33,14 @@ const violationCode = 1_008;
 export type RequestLine = ClientLine & { 0: 'request' };
 
 export interface SocketTerms {
+  /** Whether the socket carries all calls, or only one stream. */
   readonly carried: Carried;
   readonly limits: HttpLimits;
   /** Headers of the upgrade. They hold for every request, and override the request's own. */
   readonly headers: IncomingHttpHeaders;
   /** Whether the socket may carry a request. @param count how many requests the socket has begun */
   readonly mayCarry: (line: RequestLine, count: number) => boolean;
-  /** Never rejects. */
+  /** Passes a request to the routes, which answer it with its `send`. Never rejects. */
   readonly take: (request: CarriedRequest) => Promise<void>;
   readonly onIdle: (isIdle: boolean) => void;
 }
@@ -61,10 +64,10 @@ class OpenRequest {
 export class SocketConnection {
   readonly #webSocket: WebSocket;
   readonly #socket: Socket;
-  readonly #terms: SocketTerms;
-  readonly #exchanges = new Map<number, OpenRequest>();
+  readonly #options: SocketTerms;
+  readonly #openRequests = new Map<number, OpenRequest>();
   #lastId = 0;
-  #begunCount = 0;
+  #startedCount = 0;
   #isClosing = false;
   /** Pings since the client was last heard. */
   #unansweredCount = 0;
@@ -73,10 +76,10 @@ export class SocketConnection {
   #usedMs = this.#pingedMs;
 
   /** @param socket the one beneath `webSocket`; `webSocket` writes to it without its own queue */
-  constructor(webSocket: WebSocket, socket: Socket, terms: SocketTerms) {
+  constructor(webSocket: WebSocket, socket: Socket, options: SocketTerms) {
     this.#webSocket = webSocket;
     this.#socket = socket;
-    this.#terms = terms;
+    this.#options = options;
     webSocket.on('message', (data) => this.#receive(data as Buffer));
     webSocket.on('ping', () => this.#checkUnsent());
     webSocket.on('pong', () => {
@@ -87,21 +90,21 @@ export class SocketConnection {
     webSocket.on('close', () => this.#dropAll());
     socket.on('drain', () => {
       if (webSocket.isPaused) webSocket.resume();
-      for (const { stall } of this.#exchanges.values()) stall?.wake();
+      for (const { stall } of this.#openRequests.values()) stall?.wake();
     });
-    this.#send(['hello', terms.carried]);
-    terms.onIdle(true);
+    this.#send(['hello', options.carried]);
+    options.onIdle(true);
   }
 
   /** Begins no further request, and closes after the last answer. */
   drain(): void {
     this.#isClosing = true;
-    if (this.#exchanges.size === 0) this.#webSocket.close(unbegunCode);
+    if (this.#openRequests.size === 0) this.#webSocket.close(unbegunCode);
   }
 
-  /** Drains, and breaks off the streams, whose clients go on elsewhere. */
+  /** Drains, and aborts the event streams, whose clients reconnect to another node. */
   leave(): void {
-    for (const exchange of this.#exchanges.values()) if (exchange.isEndless) this.#abort(exchange);
+    for (const request of this.#openRequests.values()) if (request.isEndless) this.#abort(request);
     this.drain();
   }
 
@@ -111,11 +114,11 @@ export class SocketConnection {
 
   /** Ends what has waited too long, and shows the client and its proxies that the socket lives. */
   sweep(nowMs: number): void {
-    const { keepAliveTimeoutMs, headersTimeoutMs, stalledAnswerMs, pingMs } = this.#terms.limits;
-    for (const exchange of this.#exchanges.values())
-      if (exchange.stall && nowMs - exchange.stall.sinceMs > stalledAnswerMs) this.#abort(exchange);
-    const idleMsMax = this.#begunCount === 0 ? headersTimeoutMs : keepAliveTimeoutMs;
-    if (this.#exchanges.size === 0 && nowMs - this.#usedMs > idleMsMax) this.drain();
+    const { keepAliveTimeoutMs, headersTimeoutMs, stalledAnswerMs, pingMs } = this.#options.limits;
+    for (const request of this.#openRequests.values())
+      if (request.stall && nowMs - request.stall.sinceMs > stalledAnswerMs) this.#abort(request);
+    const idleMsMax = this.#startedCount === 0 ? headersTimeoutMs : keepAliveTimeoutMs;
+    if (this.#openRequests.size === 0 && nowMs - this.#usedMs > idleMsMax) this.drain();
     if (nowMs - this.#pingedMs < pingMs || !this.#isOpen) return;
     // Pings are counted, and not time, which also passes while this process stands still.
     if (this.#unansweredCount === unansweredPingsMax) {
@@ -150,94 +153,95 @@ export class SocketConnection {
       return;
     }
     // The answer may have ended meanwhile.
-    const exchange = this.#exchanges.get(line[1]);
-    if (exchange === undefined) return;
-    if (line[0] === 'cancel') this.#drop(exchange);
+    const request = this.#openRequests.get(line[1]);
+    if (request === undefined) return;
+    if (line[0] === 'cancel') this.#drop(request);
     else {
-      exchange.credit = Math.min(exchange.credit + line[2], socketLimits.windowBytes);
-      exchange.stall?.wake();
+      request.credit = Math.min(request.credit + line[2], socketLimits.windowBytes);
+      request.stall?.wake();
     }
   }
 
   #begin(line: RequestLine, body: Uint8Array, lineBytes: number): void {
-    const [, id, method, url, own] = line;
-    const terms = this.#terms;
+    const [, id, method, url, requestHeaders] = line;
+    const options = this.#options;
     if (id <= this.#lastId) {
       this.#closeFor('the ids of requests must grow');
       return;
     }
     this.#lastId = id;
-    const hasRoom = this.#exchanges.size < socketLimits.requestsMax && lineBytes <= lineBytesMax;
+    const hasRoom = this.#openRequests.size < socketLimits.requestsMax && lineBytes <= lineBytesMax;
     // If the request has a token, and a proxy has added another to the upgrade, the request must go
     // over HTTP. Only there can the proxy decide which of the two counts.
-    const hasTwoTokens = 'authorization' in own && 'authorization' in terms.headers;
-    if (this.#isClosing || !hasRoom || hasTwoTokens || !terms.mayCarry(line, this.#begunCount)) {
+    const hasTwoTokens = 'authorization' in requestHeaders && 'authorization' in options.headers;
+    if (this.#isClosing || !hasRoom || hasTwoTokens || !options.mayCarry(line, this.#startedCount)) {
+      // The request was not started, so the client can safely resend it over HTTP.
       this.#send(['unbegun', id]);
       return;
     }
-    assert(!this.#exchanges.has(id), 'each open request of a socket has its own id');
-    const exchange = new OpenRequest(id);
-    this.#begunCount += 1;
-    this.#exchanges.set(id, exchange);
-    if (this.#exchanges.size === 1) terms.onIdle(false);
-    void terms.take({
+    assert(!this.#openRequests.has(id), 'each open request of a socket has its own id');
+    const request = new OpenRequest(id);
+    this.#startedCount += 1;
+    this.#openRequests.set(id, request);
+    if (this.#openRequests.size === 1) options.onIdle(false);
+    void options.take({
       method,
       url,
-      headers: Object.assign(own, terms.headers),
+      headers: Object.assign(requestHeaders, options.headers),
       socket: this.#socket,
       body,
-      clientGone: exchange.clientGone,
-      send: (answer) => this.#answer(exchange, method === 'HEAD' ? headOf(answer) : answer),
+      clientGone: request.clientGone,
+      send: (answer) => this.#answer(request, method === 'HEAD' ? headOf(answer) : answer),
     });
   }
 
-  #answer(exchange: OpenRequest, answer: HttpAnswer): Promise<void> | undefined {
-    if ('stream' in answer) return this.#answerInPieces(exchange, answer, answer.stream);
+  #answer(request: OpenRequest, answer: HttpAnswer): Promise<void> | undefined {
+    if ('stream' in answer) return this.#answerInPieces(request, answer, answer.stream);
     const { status, headers = {}, body } = answer;
     if (body.length > pieceBytesMax)
-      return this.#answerInPieces(exchange, answer, [
+      return this.#answerInPieces(request, answer, [
         typeof body === 'string' ? Buffer.from(body) : body,
       ]);
-    if (!this.#exchanges.has(exchange.id)) return undefined;
-    this.#send(['answer', exchange.id, status, headers], body);
-    this.#remove(exchange);
+    if (!this.#openRequests.has(request.id)) return undefined;
+    this.#send(['answer', request.id, status, headers], body);
+    this.#remove(request);
     return undefined;
   }
 
   /** @throws what the stream throws; the client is told that the answer is not whole */
   async #answerInPieces(
-    exchange: OpenRequest,
+    request: OpenRequest,
     { status, headers = {} }: HttpAnswer,
     pieces: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
   ): Promise<void> {
-    const { id } = exchange;
-    const { signal } = exchange.clientGone;
-    exchange.isEndless = headers['content-type'] === 'text/event-stream';
+    const { id } = request;
+    const { signal } = request.clientGone;
+    request.isEndless = headers['content-type'] === 'text/event-stream';
     if (!signal.aborted) this.#send(['head', id, status, headers]);
     try {
       for await (const piece of pieces) {
         for (let at = 0; at < piece.length && !signal.aborted; ) {
-          if (exchange.credit === 0 || this.#socket.writableNeedDrain) {
-            await stalled(exchange);
+          if (request.credit === 0 || this.#socket.writableNeedDrain) {
+            await stalled(request);
             continue;
           }
-          const part = piece.subarray(at, at + Math.min(exchange.credit, pieceBytesMax));
-          assert(part.length > 0 && part.length <= exchange.credit, 'a piece is within its credit');
+          const part = piece.subarray(at, at + Math.min(request.credit, pieceBytesMax));
+          assert(part.length > 0 && part.length <= request.credit, 'a piece is within its credit');
           this.#send(['piece', id], part);
-          exchange.credit -= part.length;
-          exchange.stall = undefined;
+          request.credit -= part.length;
+          request.stall = undefined;
           at += part.length;
         }
         if (signal.aborted) return;
       }
     } catch (error) {
       if (signal.aborted) return;
-      this.#abort(exchange);
+      this.#abort(request);
       throw error;
     }
     if (signal.aborted) return;
     this.#send(['end', id]);
-    this.#remove(exchange);
+    this.#remove(request);
   }
 
   #send(line: NodeLine, body: string | Uint8Array = ''): void {
@@ -253,9 +257,9 @@ export class SocketConnection {
     if (this.#socket.writableLength > unsentBytesMax) this.#webSocket.pause();
   }
 
-  #abort(exchange: OpenRequest): void {
-    this.#send(['abort', exchange.id]);
-    this.#drop(exchange);
+  #abort(request: OpenRequest): void {
+    this.#send(['abort', request.id]);
+    this.#drop(request);
   }
 
   #closeFor(violation: string): void {
@@ -264,29 +268,29 @@ export class SocketConnection {
   }
 
   #dropAll(): void {
-    for (const exchange of this.#exchanges.values()) this.#drop(exchange);
+    for (const request of this.#openRequests.values()) this.#drop(request);
   }
 
-  #drop(exchange: OpenRequest): void {
-    this.#remove(exchange);
-    exchange.clientGone.abort();
-    exchange.stall?.wake();
+  #drop(request: OpenRequest): void {
+    this.#remove(request);
+    request.clientGone.abort();
+    request.stall?.wake();
   }
 
   #remove({ id }: OpenRequest): void {
-    this.#exchanges.delete(id);
+    this.#openRequests.delete(id);
     // A socket that has failed must not be drained: `unbegunCode` would tell the client that its
     // unanswered requests were never begun, although they may have had an effect.
-    if (this.#exchanges.size > 0 || !this.#isOpen) return;
+    if (this.#openRequests.size > 0 || !this.#isOpen) return;
     this.#usedMs = systemClock.monotonicMs();
-    this.#terms.onIdle(true);
+    this.#options.onIdle(true);
     if (this.#isClosing) this.drain();
   }
 }
 
-function stalled(exchange: OpenRequest): Promise<void> {
+function stalled(request: OpenRequest): Promise<void> {
   return new Promise((wake) => {
-    exchange.stall = { sinceMs: exchange.stall?.sinceMs ?? systemClock.monotonicMs(), wake };
+    request.stall = { sinceMs: request.stall?.sinceMs ?? systemClock.monotonicMs(), wake };
   });
 }
 

@@ -5,7 +5,7 @@ import { MalformedBytesError } from '../../base/bytes.ts';
 import { invalidArgument } from '../../base/errors.ts';
 import { type ClientLine, splitMessage } from '../../client/protocol/socket.ts';
 
-/** Bytes of the line of a message: what Node.js allows the head of a request. */
+/** Bytes of a message's JSON header line: what Node.js allows the head of a request. */
 export const lineBytesMax = 16_384;
 
 const aMethod = /^[A-Z]{1,16}$/;

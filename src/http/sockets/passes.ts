@@ -1,7 +1,8 @@
-// Passes tie a socket to a request that was admitted over HTTP. An upgrade is a GET without a
-// token, so middleware and proxies may let it through although they would refuse the request that
-// follows on its socket. A socket for a stream therefore only takes over a request that has already
-// passed those layers over HTTP. The answer to that request gives the client a pass as proof.
+// A pass is a one-time nonce that ties a WebSocket to a request that was authorized over HTTP. An
+// upgrade is a GET without a token, so middleware and proxies may let it through although they
+// would refuse the request that follows on its socket. A socket for a stream therefore only takes
+// over a request that has already passed those layers over HTTP. The answer to that request gives
+// the client a pass as proof.
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { passHeader } from '../../client/protocol/socket.ts';

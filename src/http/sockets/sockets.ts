@@ -1,6 +1,6 @@
-// The sockets of one port: who gets one, what it may carry, and when all of them end. The guard
-// checks each request on a socket as it does over HTTP. But a proxy or middleware in front of the
-// node sees only the upgrade. So wherever such a layer may be what keeps callers out, a socket
+// The WebSockets of one HTTP port: who gets one, what it may carry, and when all of them end. The
+// guard checks each request on a socket as it does over HTTP. But a proxy or middleware in front of
+// the node sees only the upgrade. So wherever such a layer may be what keeps callers out, a socket
 // carries only one stream.
 
 import type { IncomingHttpHeaders, IncomingMessage, Server, ServerResponse } from 'node:http';
@@ -27,7 +27,7 @@ const streamPaths: readonly string[] = [streamPath, '/v1/watch'];
  * The headers of an upgrade that hold for all requests on its socket: those by which the guard
  * recognizes a page, and a token that a proxy or middleware has added.
  */
-const lastingHeaders = [
+const inheritedHeaders = [
   'host',
   'origin',
   'sec-fetch-site',
@@ -65,7 +65,7 @@ export class Sockets {
   /** Tells the sender of a request over HTTP which socket it can have. */
   offer(request: IncomingMessage, response: ServerResponse, isBehindMiddleware: boolean): void {
     response.setHeader(offerHeader, this.#carriedFor(request, isBehindMiddleware));
-    if (isOfStream(request)) this.#passes.issue(request, response);
+    if (isStreamRequest(request)) this.#passes.issue(request, response);
   }
 
   /**
@@ -83,7 +83,7 @@ export class Sockets {
     const scope = this.#scopeOf(request, isBehindMiddleware);
     this.#upgrader ??= openUpgrader();
     const upgrader = await this.#upgrader;
-    this.#checkRoom();
+    this.#checkCapacity();
     const { socket } = request;
     const webSocket = upgrade(upgrader, request, response);
     if (webSocket === undefined) return;
@@ -91,7 +91,7 @@ export class Sockets {
       ...scope,
       limits,
       take,
-      headers: lastingHeadersOf(request),
+      headers: inheritedHeadersOf(request),
       onIdle: (isIdle) => connections.noteSocket(socket, isIdle),
     });
     const server = serverOf(socket);
@@ -126,7 +126,7 @@ export class Sockets {
   ): Pick<SocketTerms, 'carried' | 'mayCarry'> {
     const { url = '', headers } = request;
     const { pathHeads, carried: chosen } = this.#options;
-    if (isOfStream(request))
+    if (isStreamRequest(request))
       return {
         carried: 'streams',
         mayCarry: (line, count) => line[3] === url && count === 0 && this.#passes.redeem(line),
@@ -141,7 +141,7 @@ export class Sockets {
   }
 
   /** @throws SERVER_CLOSING, QUEUE_FULL */
-  #checkRoom(): void {
+  #checkCapacity(): void {
     const { connectionsMax } = this.#options.limits;
     if (this.#isClosing)
       throw new KommanderError('the server is shutting down', { code: 'SERVER_CLOSING' });
@@ -165,7 +165,7 @@ export class Sockets {
   }
 }
 
-function isOfStream({ url = '' }: IncomingMessage): boolean {
+function isStreamRequest({ url = '' }: IncomingMessage): boolean {
   return streamPaths.includes(url.replace(/\?.*/s, ''));
 }
 
@@ -178,8 +178,8 @@ function mayHavePassedGuard(headers: IncomingHttpHeaders): boolean {
   return cookie !== undefined && (origin === undefined || URL.parse(origin)?.host === host);
 }
 
-function lastingHeadersOf({ headers }: IncomingMessage): IncomingHttpHeaders {
+function inheritedHeadersOf({ headers }: IncomingMessage): IncomingHttpHeaders {
   return Object.fromEntries(
-    lastingHeaders.flatMap((name) => (headers[name] === undefined ? [] : [[name, headers[name]]])),
+    inheritedHeaders.flatMap((name) => (headers[name] === undefined ? [] : [[name, headers[name]]])),
   );
 }

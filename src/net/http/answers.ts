@@ -52,7 +52,7 @@ export function errorAnswer(error: KommanderError): WholeAnswer {
  * connection and the source of a stream.
  *
  * @throws what a stream throws before it has ended; the connection is closed then, so that the
- *   answer is not taken for whole
+ *   answer is not mistaken for a complete one
  */
 export async function sendAnswer(
   request: HttpRequest,
@@ -117,7 +117,7 @@ function writeHead(response: HttpResponse, answer: HttpAnswer): void {
 
 /** All headers with which an answer is sent over HTTP. */
 export function headersOf(answer: HttpAnswer): AnswerHeaders {
-  // A cache would take a type or a length for those of what it has stored.
+  // A cache would apply a content type or length to the response that it has stored.
   if (answer.status === 304) return { 'cache-control': 'no-store', ...answer.headers };
   const body = 'body' in answer ? answer.body : undefined;
   const headers: Record<string, string | number> = {

@@ -1,6 +1,6 @@
-// Takes requests of one API from their arrival to the end of their answer: authentication, route,
-// body, answer, failure. It bounds what they hold meanwhile, and ends the work for clients that are
-// gone. What the routes do is in their tables.
+// Handles the HTTP requests of one API from their arrival to the end of their answer:
+// authentication, route, body, answer, failure. It bounds what they hold meanwhile, and ends the
+// work for clients that are gone. What the routes do is in their tables.
 
 import type { Socket } from 'node:net';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
@@ -32,8 +32,8 @@ import type { Router } from './router.ts';
 
 export interface RequestLimits {
   /**
-   * Requests being worked on; one more is answered with QUEUE_FULL. The last eighth is not for the
-   * parts of requests.
+   * Requests being worked on; one more is answered with QUEUE_FULL. The parts of requests, such as
+   * the operations of a batch, may use only seven eighths of it.
    */
   readonly requestsMax: number;
   /** Bytes of request bodies held by requests being worked on; more is answered with QUEUE_FULL. */
@@ -59,9 +59,9 @@ export interface RouteContext<Caller = unknown> {
   /** What `authorize` has returned for the request. */
   readonly caller: Caller;
   readonly method: string;
-  /** The text of the path's first parameter, still percent-encoded. */
+  /** The path's first parameter, such as `{service}`, still percent-encoded. */
   readonly captured: string;
-  /** The texts of its further parameters, likewise. */
+  /** The path's parameters after the first, also still percent-encoded. */
   readonly further: readonly string[];
   readonly query: URLSearchParams | undefined;
   readonly headers: HttpRequest['headers'];
@@ -134,7 +134,7 @@ export class RouteServer<Route extends BoundedRoute, Caller = void> {
     begin: () => {
       this.#requestCount += 1;
       // A few requests with many parts must leave room for other clients.
-      this.#checkRoom(Math.ceil((this.#options.limits.requestsMax * 7) / 8));
+      this.#checkCapacity(Math.ceil((this.#options.limits.requestsMax * 7) / 8));
     },
     end: () => {
       this.#requestCount -= 1;
@@ -278,18 +278,18 @@ export class RouteServer<Route extends BoundedRoute, Caller = void> {
       authorize: () => authorize(request, readBody),
     });
     try {
-      if (!route.isForOperators) this.#checkRoom(limits.requestsMax);
+      if (!route.isForOperators) this.#checkCapacity(limits.requestsMax);
       const preconditions = route.hasTags ? undefined : parsePreconditions(headers);
       if (preconditions === undefined) return await answer(route, context);
-      return await withoutTags(preconditions, method, () => answer(route, context));
+      return await answerWithoutEntityTags(preconditions, method, () => answer(route, context));
     } catch (error) {
-      const own = isKommanderError(error) ? route.answerError?.(error, request) : undefined;
-      if (own === undefined) throw error;
-      return own;
+      const routeAnswer = isKommanderError(error) ? route.answerError?.(error, request) : undefined;
+      if (routeAnswer === undefined) throw error;
+      return routeAnswer;
     }
   }
 
-  #checkRoom(requestsMax: number): void {
+  #checkCapacity(requestsMax: number): void {
     if (this.#requestCount <= requestsMax) return;
     const message = `more than ${requestsMax} requests are being worked on; the call had no effect`;
     throw new KommanderError(message, { code: 'QUEUE_FULL', details: { requestsMax } });
@@ -339,7 +339,7 @@ function isEndedBy({ aborted, reason }: AbortSignal, thrown: unknown): boolean {
  * Evaluates the preconditions of a request to a route without entity tags.
  * @throws CONDITION_FAILED
  */
-async function withoutTags(
+async function answerWithoutEntityTags(
   preconditions: Preconditions,
   method: string,
   answer: () => HttpAnswer | Promise<HttpAnswer>,

@@ -1,5 +1,6 @@
-// Keeps what is wrong with the certificates in use, and when they expire, for the log and the
-// diagnosis. Nothing here decides whom a connection accepts.
+// Tracks the problems and expiry dates ("ends") of the TLS certificates in use, for the log and the
+// diagnosis. A "loss" is a name or a trusted CA that the previous files had, and the new ones lack.
+// Nothing here decides whom a connection accepts.
 
 import { X509Certificate } from 'node:crypto';
 import type { DetailedPeerCertificate, TLSSocket } from 'node:tls';
@@ -51,7 +52,7 @@ interface Caller {
 
 export class CertificateChecks implements PeerCertificates {
   readonly #context: ChecksContext;
-  #present: Inspection;
+  #current: Inspection;
   /**
    * The last files that had lost neither a name nor their CA. New files are compared with
    * these.
@@ -60,7 +61,7 @@ export class CertificateChecks implements PeerCertificates {
   #losses: readonly CertificateProblem[] = [];
   #lostAtMs = 0;
   /** Why the files could not be used at the last read. */
-  #unread: string | undefined;
+  #readError: string | undefined;
   /** By the fingerprint of the certificate. */
   readonly #callers: Map<string, Caller> = new Map();
   #loggedTexts: readonly string[] = [];
@@ -68,23 +69,23 @@ export class CertificateChecks implements PeerCertificates {
    * The expiry that the last warning was about, and when the warning was logged, on the monotonic
    * clock.
    */
-  #endWarning: { readonly endsAtMs: number; readonly atMs: number } | undefined;
+  #expiryWarning: { readonly endsAtMs: number; readonly atMs: number } | undefined;
 
   constructor(context: ChecksContext, first: Inspection) {
     this.#context = context;
-    this.#present = first;
+    this.#current = first;
     this.#baseline = first;
   }
 
   get isUnread(): boolean {
-    return this.#unread !== undefined;
+    return this.#readError !== undefined;
   }
 
   /** These files are in use from now on. */
   take(next: Inspection): void {
     const { clock } = this.#context;
-    this.#unread = undefined;
-    this.#present = next;
+    this.#readError = undefined;
+    this.#current = next;
     this.#losses = lossesOf({ former: this.#baseline, next }, this.#context, clock.wallMs());
     this.#lostAtMs = clock.monotonicMs();
     if (this.#losses.length === 0) this.#baseline = next;
@@ -92,8 +93,8 @@ export class CertificateChecks implements PeerCertificates {
   }
 
   noteUnread(message: string): void {
-    if (message === this.#unread) return;
-    this.#unread = message;
+    if (message === this.#readError) return;
+    this.#readError = message;
     this.#context.observer({ level: 'warn', name: 'certificate-not-read', fields: { message } });
   }
 
@@ -124,7 +125,7 @@ export class CertificateChecks implements PeerCertificates {
     const { clock, observer, isForClients } = this.#context;
     if (isForClients && clock.monotonicMs() - this.#lostAtMs >= checkLimits.clientLossMs) {
       this.#losses = [];
-      this.#baseline = this.#present;
+      this.#baseline = this.#current;
     }
     const state = this.state();
     const texts = state.problems.flatMap(({ kind, text }) => (kind === 'unread' ? [] : text));
@@ -132,26 +133,26 @@ export class CertificateChecks implements PeerCertificates {
       observer({ level: 'warn', name: 'certificate-unusable', fields: { message } });
     this.#loggedTexts = texts;
     const first = firstEnd([state.end, state.othersEnd]);
-    if (first !== undefined) this.#warnOfEnd(first);
+    if (first !== undefined) this.#warnOfExpiry(first);
     return state;
   }
 
   state(): CertificateState {
-    const { path, usageProblem } = this.#present;
+    const { path, usageProblem } = this.#current;
     const verdicts = [...this.#callers.values()].map(({ verdict }) => verdict);
     const refused = verdicts.flatMap(({ problem }) => problem ?? []);
     const problems: (CertificateProblem | undefined)[] = [
-      this.#unread === undefined ? undefined : { kind: 'unread', text: this.#unread },
+      this.#readError === undefined ? undefined : { kind: 'unread', text: this.#readError },
       ...this.#losses,
       usageProblem,
-      path && this.#earlyProblem(path.certificates),
+      path && this.#notYetValidProblem(path.certificates),
       ...refused.slice(0, checkLimits.namedCallersMax).map(({ text }) => ({
         kind: 'caller' as const,
         text: `an open connection could not be made again: ${text}`,
       })),
     ];
     return {
-      end: path && this.#ownEnd(path.certificates),
+      end: path && this.#ownExpiry(path.certificates),
       othersEnd: firstEnd([this.#lastAuthority(), ...verdicts.map(({ end }) => end)]),
       problems: problems.flatMap((problem) => problem ?? []),
     };
@@ -159,58 +160,58 @@ export class CertificateChecks implements PeerCertificates {
 
   /** The chain as PEM. It is not the file's text, because the file may also hold the key. */
   shownChain(): string {
-    return this.#present.contents.shown.slice(0, checkLimits.chainLengthMax).join('');
+    return this.#current.contents.shown.slice(0, checkLimits.chainLengthMax).join('');
   }
 
   judgePeer(nodeId: NodeId, pem: string): CertificateVerdict {
     try {
-      const [own, ...others] = certificatesOf('certificateFile', `the chain of ${nodeId}`, pem);
-      return this.#judge([own, ...others.slice(0, checkLimits.chainLengthMax - 1)], nodeId);
+      const [leaf, ...others] = certificatesOf('certificateFile', `the chain of ${nodeId}`, pem);
+      return this.#judge([leaf, ...others.slice(0, checkLimits.chainLengthMax - 1)], nodeId);
     } catch (error) {
       if (!isKommanderError(error, 'INVALID_OPTION')) throw error;
       return refusal('untrusted', error.message);
     }
   }
 
-  #warnOfEnd({ file, endsAtMs }: CertificateEnd): void {
+  #warnOfExpiry({ file, endsAtMs }: CertificateEnd): void {
     const { clock, observer } = this.#context;
     if (endsAtMs - clock.wallMs() > thresholds.certificateRestMs) return;
-    const last = this.#endWarning;
+    const last = this.#expiryWarning;
     if (last?.endsAtMs === endsAtMs && clock.monotonicMs() - last.atMs < dayMs) return;
-    this.#endWarning = { endsAtMs, atMs: clock.monotonicMs() };
+    this.#expiryWarning = { endsAtMs, atMs: clock.monotonicMs() };
     const fields = { file, endsOn: dayOf(endsAtMs) };
     observer({ level: 'warn', name: 'certificate-ends-soon', fields });
   }
 
   #judge(chain: Chain, nodeId?: NodeId): CertificateVerdict {
-    const { files, contents } = this.#present;
-    const [own] = chain;
+    const { files, contents } = this.#current;
+    const [leaf] = chain;
     const pinned = pinnedKeys(files);
     if (pinned !== undefined) {
-      const key = fingerprintOf(own);
+      const key = fingerprintOf(leaf);
       // The node's own key counts too, because a node that joins may call its own address.
       const isKnown = pinned.has(key) || key === fingerprintOf(contents.certificate);
-      if (nodeId === undefined ? isKnown : belongsTo(own, nodeId, pinned))
+      if (nodeId === undefined ? isKnown : belongsTo(leaf, nodeId, pinned))
         return { problem: undefined, end: undefined };
       return refusal('untrusted', `the key ${key} is not in pins${nodeId ? ` for ${nodeId}` : ''}`);
     }
-    const owner = nodeId ?? ownerNames(own, undefined)[0];
+    const owner = nodeId ?? ownerNames(leaf, undefined)[0];
     const path = signerPath(chain, contents.trusted, this.#context.clock.wallMs());
     if (!path.isTrusted)
       return refusal(
         'untrusted',
         `the certificate of ${owner} leads to no CA in ${files.caFile}: ${gapText(path, contents.trusted)}`,
       );
-    if (nodeId !== undefined && !belongsTo(own, nodeId, undefined))
+    if (nodeId !== undefined && !belongsTo(leaf, nodeId, undefined))
       return refusal('names', `the certificate of ${nodeId} lacks the DNS name ${nodeId}`);
     const authorities = path.certificates.filter((each) => includes(contents.trusted, each));
     return {
-      problem: this.#earlyProblem(path.certificates),
+      problem: this.#notYetValidProblem(path.certificates),
       end: firstEnd(authorities.map((each) => endOf(each, 'authority', files.caFile))),
     };
   }
 
-  #earlyProblem(certificates: Chain): CertificateProblem | undefined {
+  #notYetValidProblem(certificates: Chain): CertificateProblem | undefined {
     const latestMs = this.#context.clock.wallMs() + clockSlackMs;
     const early = certificates.find(({ validFromDate }) => validFromDate.getTime() > latestMs);
     if (early === undefined) return undefined;
@@ -218,10 +219,10 @@ export class CertificateChecks implements PeerCertificates {
     return { kind: 'early', text };
   }
 
-  #ownEnd([own, ...signers]: Chain): CertificateEnd | undefined {
-    const { files, contents, caFile } = this.#present;
+  #ownExpiry([leaf, ...signers]: Chain): CertificateEnd | undefined {
+    const { files, contents, caFile } = this.#current;
     return firstEnd([
-      endOf(own, 'own', files.certificateFile),
+      endOf(leaf, 'own', files.certificateFile),
       ...signers.map((signer) =>
         includes(contents.shown, signer) && !includes(contents.trusted, signer)
           ? endOf(signer, 'intermediate', files.certificateFile)
@@ -236,7 +237,7 @@ export class CertificateChecks implements PeerCertificates {
    */
   #lastAuthority(): CertificateEnd | undefined {
     const { mode, isForClients } = this.#context;
-    const { files, contents } = this.#present;
+    const { files, contents } = this.#current;
     const [last] = contents.trusted.toSorted((a, b) => endMsOf(b) - endMsOf(a));
     const checksOthers = mode === 'mtls' || !isForClients;
     return last && checksOthers ? endOf(last, 'authority', files.caFile) : undefined;

@@ -72,7 +72,7 @@ export function lossesOf(
 ): CertificateProblem[] {
   const { path, caFile, files } = next;
   if (path === undefined || former.path === undefined) return [];
-  // Returning here spares a starting node the reading of all public CAs.
+  // The early return saves a starting node from reading all public CAs.
   if (former.contents.chain === next.contents.chain && !former.path.isTrusted) return [];
   const losses: CertificateProblem[] = [];
   const isTrusted = (each: Inspection): boolean =>

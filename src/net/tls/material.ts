@@ -29,7 +29,7 @@ import {
 import { type Inspection, inspect } from './inspection.ts';
 import { endMsOf } from './signers.ts';
 
-const lookMs = 1_000;
+const pollMs = 1_000;
 /** Timeout of the TLS handshake on the called side, in milliseconds. */
 const handshakeMsMax = 10_000;
 
@@ -58,11 +58,11 @@ export class TlsMaterial {
   /** The node that the certificate must belong to; undefined until `checkOwner`. */
   #owner: NodeId | undefined;
   #contents: TlsContents;
-  /** The files' stamp at the last check. */
+  /** The files' stamp (inodes, sizes and modification times) at the last check. */
   #stamp: string | undefined;
   /** Whether the files were read since their stamp stopped changing: see `stampOf`. */
   #isRead = false;
-  #follower:
+  #stateListener:
     | { readonly listener: (state: CertificateState) => void; told: CertificateState | undefined }
     | undefined;
   #timer: Timer | undefined;
@@ -77,7 +77,7 @@ export class TlsMaterial {
     this.#contents = first.contents;
     this.#reportRead();
     this.#review();
-    this.#lookLater();
+    this.#schedulePoll();
   }
 
   /**
@@ -125,7 +125,7 @@ export class TlsMaterial {
    * in mode `tls`. Without `nodeId` any valid certificate will do.
    */
   peerProblem(socket: TLSSocket, nodeId: NodeId | undefined): KommanderError | undefined {
-    const certificate = shownBy(socket);
+    const certificate = peerCertificateOf(socket);
     if (certificate === undefined && this.#context.mode === 'tls') return undefined;
     return this.#proofProblem(socket, certificate) ?? this.#ownerProblem(certificate, nodeId);
   }
@@ -136,7 +136,7 @@ export class TlsMaterial {
    */
   callerProblem(socket: TLSSocket): KommanderError | undefined {
     if (this.#context.mode === 'tls') return undefined;
-    return this.#proofProblem(socket, shownBy(socket));
+    return this.#proofProblem(socket, peerCertificateOf(socket));
   }
 
   /**
@@ -153,7 +153,7 @@ export class TlsMaterial {
 
   /** The names in the other side's certificate, for logs; empty if the certificate is not valid. */
   callerNames(socket: TLSSocket): readonly string[] {
-    const certificate = shownBy(socket);
+    const certificate = peerCertificateOf(socket);
     if (this.#proofProblem(socket, certificate) !== undefined || certificate === undefined)
       return [];
     return ownerNames(certificate, this.#pinned);
@@ -161,7 +161,7 @@ export class TlsMaterial {
 
   /** Calls `listener` at once, and whenever the state of `checks` has changed. */
   followState(listener: (state: CertificateState) => void): void {
-    this.#follower = { listener, told: undefined };
+    this.#stateListener = { listener, told: undefined };
     this.#review();
   }
 
@@ -192,7 +192,7 @@ export class TlsMaterial {
     this.#isClosed = true;
     this.#timer?.cancel();
     this.#listeners.clear();
-    this.#follower = undefined;
+    this.#stateListener = undefined;
   }
 
   #checkOwned({ certificate }: TlsContents): void {
@@ -240,14 +240,14 @@ export class TlsMaterial {
     );
   }
 
-  #lookLater(): void {
+  #schedulePoll(): void {
     if (this.#isClosed) return;
-    this.#timer = this.#context.clock.setTimer(lookMs, () => {
-      void this.#look().finally(() => this.#lookLater());
+    this.#timer = this.#context.clock.setTimer(pollMs, () => {
+      void this.#poll().finally(() => this.#schedulePoll());
     });
   }
 
-  async #look(): Promise<void> {
+  async #poll(): Promise<void> {
     this.#review();
     const stamp = await stampOf(this.#files);
     if (stamp !== this.#stamp) {
@@ -296,7 +296,7 @@ export class TlsMaterial {
 
   #review(): void {
     const state = this.checks.review();
-    const follower = this.#follower;
+    const follower = this.#stateListener;
     if (follower === undefined || isDeepStrictEqual(state, follower.told)) return;
     follower.told = state;
     follower.listener(state);
@@ -314,7 +314,7 @@ export class TlsMaterial {
  * The other side's certificate. `getPeerX509Certificate` would be simpler, but on the calling side
  * it returns each certificate of the chain once: the second call returns the CA's.
  */
-function shownBy(socket: TLSSocket): X509Certificate | undefined {
+function peerCertificateOf(socket: TLSSocket): X509Certificate | undefined {
   // The result is empty without a certificate, and null when the socket is closed.
   const { raw } = (socket.getPeerCertificate() ?? {}) as Partial<PeerCertificate>;
   return raw === undefined ? undefined : new X509Certificate(raw);

@@ -8,22 +8,22 @@ import type { ChannelToThread, SentAuthenticate } from '../protocol.ts';
  * The function of a request that turns out to be malformed is never asked, so the oldest are
  * forgotten. A port has far fewer calls under way, and a forgotten function refuses.
  */
-const unaskedMax = 4_096;
+const pendingAuthorizersMax = 4_096;
 
 export function sentAuthenticate(channel: ChannelToThread, hook: Authenticate): SentAuthenticate {
-  const unasked = new Map<number, Authorize>();
+  const pendingAuthorizers = new Map<number, Authorize>();
   let lastId = 0;
   return {
     authenticate: channel.register(async (credentials) => {
       const verdict = await hook(credentials);
       if (typeof verdict !== 'function') return verdict === true;
-      unasked.set(++lastId, verdict);
-      unasked.delete(lastId - unaskedMax);
+      pendingAuthorizers.set(++lastId, verdict);
+      pendingAuthorizers.delete(lastId - pendingAuthorizersMax);
       return lastId;
     }),
     authorize: channel.register(async (id, call) => {
-      const authorize = unasked.get(id);
-      unasked.delete(id);
+      const authorize = pendingAuthorizers.get(id);
+      pendingAuthorizers.delete(id);
       return (await authorize?.(call)) === true;
     }),
   };

@@ -125,7 +125,7 @@ export function nodeProxy(parts: ProxyParts): KommanderNode {
       streamOf<Uint8Array>(thread, options?.signal, (sink, signal) =>
         thread.call('backup', [sink, { signal }]),
       ),
-    retain: (...given) => holdOf(thread, given),
+    retain: (...given) => logHoldProxy(thread, given),
     forgetLeader: (id) => void thread.ask('ask', 'forgetLeader', [id]),
     timestamp: () => thread.ask('ask', 'timestamp', []) as Timestamp,
 
@@ -218,7 +218,7 @@ function write<Name extends keyof WritingMethods>(
       (step, ...facts) => void Reflect.apply(trace[step], trace, facts),
     );
   const batch = results.beginWrite();
-  const sent = given.map((each) => dated(settings.clock, each)) as typeof given;
+  const sent = given.map((each) => withStartTime(settings.clock, each)) as typeof given;
   const sending: Promise<SentCommit> = thread.call(name, sent, steps);
   const outcome = sending.then(
     (sent) => {
@@ -242,7 +242,7 @@ function write<Name extends keyof WritingMethods>(
  * Notes in the options of a write when it began, because its idempotency key may be forgotten while
  * the node's thread is busy. The threads of a process share their monotonic clock.
  */
-function dated(clock: Clock, argument: unknown): unknown {
+function withStartTime(clock: Clock, argument: unknown): unknown {
   const options = argument as HandleOptions | undefined;
   if (options?.idempotencyKey === undefined) return argument;
   return { _beganMs: clock.monotonicMs(), ...options, signal: options.signal };
@@ -314,7 +314,7 @@ async function* streamOf<Item>(
   }
 }
 
-function holdOf(thread: Thread, given: Parameters<KommanderNode['retain']>): LogHold {
+function logHoldProxy(thread: Thread, given: Parameters<KommanderNode['retain']>): LogHold {
   const id = thread.ask('retain', ...given);
   const [partitionId, , owner] = given;
   let [, fromIndex] = given;

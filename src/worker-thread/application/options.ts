@@ -1,5 +1,6 @@
-// Divides the options of a node into those that go to its thread, as data or blueprints, and those
-// that stay with the application. An option that can neither go nor stay is refused.
+// Divides the options of a node into those that go to its thread, as data or as blueprints (the
+// module, factory and options that make an adapter again), and those that stay with the
+// application. An option that can neither go nor stay is refused.
 
 import { invalidOption } from '../../base/errors.ts';
 import type { NodeEvents } from '../../node/shared/api/node.ts';

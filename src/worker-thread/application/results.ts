@@ -75,13 +75,13 @@ export class Results {
 
   #resultOf(sent: unknown, index: number): unknown {
     if (isPrimitive(sent)) return sent;
-    // A view would keep its parcel in memory.
+    // A view would keep the whole buffer of its inter-thread message in memory.
     if (sent instanceof Uint8Array) return sent.slice();
     const [partitionId, packed, batchId, at = 0] = sent as ResultReference;
     const batch = batchId === undefined ? undefined : this.#batches.get(batchId);
     if (batch !== undefined) return batch.results[at];
     const machine = this.#machineOf(partitionId);
-    // Without the codec of a machine that is gone, bytes would pass for the result.
+    // Without the codec of a machine that is gone, bytes would be mistaken for the result.
     const isUsable = typeof packed === 'string' || (packed !== undefined && machine !== undefined);
     return unpackResults(machine, isUsable ? [packed] : undefined, { partitionId, index })[0];
   }

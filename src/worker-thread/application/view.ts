@@ -1,5 +1,6 @@
-// Answers the synchronous getters of a node: the frequent ones from copies, and the others by
-// asking the node's thread. After that thread has ended, its last `Picture` answers.
+// In the application's thread, answers the synchronous getters of a node that runs in a worker: the
+// frequent ones from copies, and the others by asking the node's thread. After that thread has
+// ended, they answer from its last `Picture`, a copy of its status, metrics and partition map.
 
 import { isKommanderError } from '../../base/errors.ts';
 import { unknownPartition } from '../../cluster/map-commands.ts';

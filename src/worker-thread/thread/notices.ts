@@ -81,7 +81,7 @@ class Backlog {
   readonly #channel: ChannelToApplication;
   readonly #max: number;
   #sent = 0;
-  #asked = 0;
+  #sentAtLastPing = 0;
   #handled = 0;
   #droppedCount = 0;
 
@@ -97,16 +97,16 @@ class Backlog {
   add(amount: number): void {
     this.#sent += amount;
     const sent = this.#sent;
-    if (sent - this.#asked < this.#max / 4) return;
-    this.#asked = sent;
+    if (sent - this.#sentAtLastPing < this.#max / 4) return;
+    this.#sentAtLastPing = sent;
     void this.#channel.call('ping').then(() => {
       this.#handled = sent;
     });
   }
 
   /**
-   * Counts one notice. If there is no room, the log later says how many notices of this kind were
-   * dropped.
+   * Counts one notice. If the backlog is full, the log later says how many notices of this kind
+   * were dropped.
    */
   tryAdd(kind: 'log' | 'events'): boolean {
     if (!this.isFull) {

@@ -53,7 +53,7 @@ export function sentCommit(commit: CommitResult): SentCommit {
 function sentResult(result: unknown): unknown {
   if (result instanceof StandInResult) return result.reference;
   if (result instanceof Uint8Array) return result;
-  // Any other object was parsed from the JSON of a receipt or a peer, and needs no machine.
+  // Any other object was parsed from the JSON of a cached response or a peer, and needs no machine.
   return typeof result === 'object'
     ? ([0, JSON.stringify(result)] satisfies ResultReference)
     : result;

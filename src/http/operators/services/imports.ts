@@ -1,6 +1,6 @@
 // `POST /v1/sql/imports` tells `kommander sql --import` all that it needs before it writes: the
-// columns of a table, the ranges of its service, and the marks that say how far earlier imports
-// have come in each range. The batches are written by `changes.ts`.
+// columns of a table, the ranges of its service, and the marks (progress watermarks) that say how
+// far earlier imports have come in each range. The batches are written by `changes.ts`.
 
 import { KommanderError } from '../../../base/errors.ts';
 import type { KeyRouting } from '../../../cluster/hash-ranges.ts';

@@ -16,9 +16,9 @@ export function serviceFor({ node, namedMachines }: Served, name = ''): ServiceA
     const { definition } = machine as { readonly definition?: AnyDefinition };
     return definition?.commands !== undefined && definition.builtIn !== true;
   });
-  const machine = services.find(([own]) => own === name)?.[1];
+  const machine = services.find(([machineName]) => machineName === name)?.[1];
   if (machine !== undefined) return accessOf(node.service(machine as never));
-  const names = services.map(([own]) => own).join(', ') || 'none in its option machines';
+  const names = services.map(([machineName]) => machineName).join(', ') || 'none in its option machines';
   throw invalidArgument(
     'service',
     `this node has no service ${shownJson(name, 64)}; it has ${names}`,
@@ -32,7 +32,7 @@ export async function askOwn<Value>(
   options: ReadOptions,
 ): Promise<{ readonly version: number; readonly value: Value }> {
   const call = { name, key: '', firstVersion: 1, lastVersion: 1, inputs: [input] };
-  const { partitionId, answer } = await ask(access, route, call, options).catch(withOwnWords);
+  const { partitionId, answer } = await ask(access, route, call, options).catch(rethrowWithReasonOnly);
   if (answer.length > 1) return { version: answer[0], value: answer[1] as Value };
   throw new KommanderError(
     `the leader of partition ${partitionId} runs an earlier release; upgrade all nodes first`,
@@ -44,7 +44,7 @@ export async function askOwn<Value>(
  * Leaves only the reason of a refusal. The node's message would blame the service, which has had no
  * part in it.
  */
-function withOwnWords(error: unknown): never {
+function rethrowWithReasonOnly(error: unknown): never {
   if (!(error instanceof KommanderError) || error.code !== 'REQUEST_REFUSED') throw error;
   const reason = String(error.details.reason);
   throw new KommanderError(reason, { code: 'REQUEST_REFUSED', details: { reason } });

@@ -34,7 +34,7 @@ export type { SqlCell, TableDescription } from '../../../services/service/tables
  */
 export const statementsMax = 2;
 /** How often a read begins again because ranges or versions have changed. */
-const roundsMax = 3;
+const attemptsMax = 3;
 /**
  * The extra time in which a partition can report its own timeout, whose message is clearer than the
  * caller's.
@@ -96,10 +96,10 @@ export interface Statement extends SqlReading {
 /** The answer has a line with the names of the columns, and then one for each row. */
 export async function selectRows(served: Served, context: HttpContext): Promise<HttpAnswer> {
   const flags = { eachPartition: someFlag, describe: someFlag };
-  const asked = await optionsOf(context, { ...fields, ...flags }, bodyBytesMax);
-  const { sql, describe, eachPartition = asked.partition !== undefined } = asked;
+  const request = await optionsOf(context, { ...fields, ...flags }, bodyBytesMax);
+  const { sql, describe, eachPartition = request.partition !== undefined } = request;
   if (describe && sql !== undefined) throw invalidArgument('body', 'give either sql or describe');
-  return await withStatement(served, asked, async (statement) => {
+  return await withStatement(served, request, async (statement) => {
     const { tools, version } = statement;
     if (describe) return jsonAnswer(200, { tables: tools.describeTables(version) });
     if (sql === undefined) return jsonAnswer(200, { definitions: tools.definitionsOf(version) });
@@ -113,10 +113,10 @@ export async function selectRows(served: Served, context: HttpContext): Promise<
 }
 
 export async function planRows(served: Served, context: HttpContext): Promise<HttpAnswer> {
-  const asked = await optionsOf(context, fields, bodyBytesMax);
-  return await withStatement(served, asked, async (statement) => {
+  const request = await optionsOf(context, fields, bodyBytesMax);
+  return await withStatement(served, request, async (statement) => {
     const { access, tools, ranges, version } = statement;
-    const { rows, isByRow, ...kind } = await tools.planChanges(statement, asked.sql ?? '');
+    const { rows, isByRow, ...kind } = await tools.planChanges(statement, request.sql ?? '');
     // A row that exists is changed where it is, even if its key belongs elsewhere.
     const isInPlace = ranges.length === 1 && kind.verb !== 'insert';
     const byOwner = Map.groupBy(rows, ({ key }) =>
@@ -133,10 +133,10 @@ export async function planRows(served: Served, context: HttpContext): Promise<Ht
       const part = { partition, ...range, version: version.number, changes };
       return changes.rows.length > 0 ? [part] : [];
     });
-    if (byOwner.size > 0 && asked.partition !== undefined)
+    if (byOwner.size > 0 && request.partition !== undefined)
       throw invalidArgument(
         'sql',
-        `a new row has a key that is not in partition ${asked.partition}`,
+        `a new row has a key that is not in partition ${request.partition}`,
       );
     return jsonAnswer(200, {
       verb: kind.verb,
@@ -150,16 +150,16 @@ export async function planRows(served: Served, context: HttpContext): Promise<Ht
 /** Calls `run`, and again if the ranges in this node's map have changed while it ran. */
 export async function withStatement(
   served: Served,
-  asked: StatementScope,
+  request: StatementScope,
   run: (statement: Statement) => Promise<HttpAnswer>,
 ): Promise<HttpAnswer> {
   const { clock, closing } = served;
-  const access = serviceFor(served, asked.service);
+  const access = serviceFor(served, request.service);
   const load = storageOf(access.versions.newest.definition)?.tools;
   if (load === undefined)
     throw invalidArgument(
       'service',
-      `"${asked.service}" keeps its state in memory, and has no tables; use kommander inspect`,
+      `"${request.service}" keeps its state in memory, and has no tables; use kommander inspect`,
     );
   const runningCount = served.statementCount ?? 0;
   if (runningCount >= statementsMax)
@@ -168,8 +168,8 @@ export async function withStatement(
       { code: 'QUEUE_FULL' },
     );
   served.statementCount = runningCount + 1;
-  const signal = AbortSignal.any([asked.signal, closing]);
-  const deadlineMs = clock.monotonicMs() + (asked.timeoutMs ?? 30_000);
+  const signal = AbortSignal.any([request.signal, closing]);
+  const deadlineMs = clock.monotonicMs() + (request.timeoutMs ?? 30_000);
   const time = {
     restMs: () => deadlineMs - clock.monotonicMs(),
     check() {
@@ -180,14 +180,14 @@ export async function withStatement(
     await access.keys.whenPlaced({ signal });
     for (let round = 1; ; round++) {
       const all = access.keys.ranges();
-      const ranges = rangesAmong(all, asked.partition);
+      const ranges = rangesAmong(all, request.partition);
       try {
         const found = await partitionsOf(access, { ranges, signal });
         const answer = await run({ ...found, ...time, access, ranges, tools: await load() });
         if (JSON.stringify(access.keys.ranges()) === JSON.stringify(all)) return answer;
-        throw changing(ranges[0]?.partitionId ?? 0, 'it is being split or merged');
+        throw partitionBusyError(ranges[0]?.partitionId ?? 0, 'it is being split or merged');
       } catch (error) {
-        if (!isKommanderError(error, 'PARTITION_BUSY') || round === roundsMax) throw error;
+        if (!isKommanderError(error, 'PARTITION_BUSY') || round === attemptsMax) throw error;
       }
     }
   } finally {
@@ -221,10 +221,10 @@ async function partitionsOf(
         { signal, ...limit },
       );
       if (page.version === number) return page.value;
-      throw changing(partitionId, 'it is switching to another version');
+      throw partitionBusyError(partitionId, 'it is switching to another version');
     };
     if (version !== 0 && version !== number)
-      throw changing(partitionId, 'its partitions are in different versions');
+      throw partitionBusyError(partitionId, 'its partitions are in different versions');
     partitions.push({ partitionId, ask: version === 0 ? undefined : ask });
   }
   const version = number === 0 ? versions.newest : findVersion(versions, number);
@@ -232,7 +232,7 @@ async function partitionsOf(
   throw invalidArgument('service', `this node lacks version ${number} of the service; ask another`);
 }
 
-function changing(partitionId: number, reason: string): KommanderError {
+function partitionBusyError(partitionId: number, reason: string): KommanderError {
   return new KommanderError(`the service was not read, because ${reason}; try again`, {
     code: 'PARTITION_BUSY',
     details: { partitionId, reason },

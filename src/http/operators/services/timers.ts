@@ -1,5 +1,5 @@
-// `POST /v1/upgrade/cancel-timers`: has the pending switch of a service cancel the timers of one
-// command.
+// `POST /v1/upgrade/cancel-timers`: makes the pending switch of a service (the entry that migrates
+// it to a new version) cancel the timers of one command.
 
 import { must } from '../../../base/assert.ts';
 import { invalidArgument } from '../../../base/errors.ts';
