@@ -60,7 +60,7 @@ const advice: readonly Advice[] = [
 ];
 
 /** The shortest time after which Consul removes an instance with a failed check. */
-const forgottenAfter = '1m';
+const deregisterAfter = '1m';
 
 function consulRegistry({ urls, settings, context }: RegistryParts, token?: string): Registry {
   const { nodeId, endpoint } = context.self;
@@ -84,7 +84,7 @@ function consulRegistry({ urls, settings, context }: RegistryParts, token?: stri
    * The endpoint of the instance with this id. Undefined if there is none (status 404), or if it is
    * another node's and fails its check (503).
    */
-  function holder(signal: AbortSignal): Promise<Endpoint | undefined> {
+  function registeredEndpoint(signal: AbortSignal): Promise<Endpoint | undefined> {
     return http.call({
       method: 'GET',
       path: `/v1/agent/health/service/id/${serviceId}`,
@@ -125,12 +125,12 @@ function consulRegistry({ urls, settings, context }: RegistryParts, token?: stri
       Check: {
         TTL: `${Math.ceil(settings.ttlMs / 1_000)}s`,
         Status: 'passing',
-        DeregisterCriticalServiceAfter: forgottenAfter,
+        DeregisterCriticalServiceAfter: deregisterAfter,
       },
     });
   }
 
-  function ask<Result>(call: Pick<HttpCall<Result>, 'read' | 'isWatch' | 'signal'>, wait = '') {
+  function queryInstances<Result>(call: Pick<HttpCall<Result>, 'read' | 'isWatch' | 'signal'>, wait = '') {
     const path = `/v1/health/service/${service}?passing=true${wait}`;
     return http.call({ method: 'GET', path, headers, ...call });
   }
@@ -142,9 +142,9 @@ function consulRegistry({ urls, settings, context }: RegistryParts, token?: stri
     whyIncomplete: () => (isFiltered ? nodeReadAdvice : undefined),
     announcer: {
       async announce(signal) {
-        const held = await holder(signal);
-        if (held === undefined) await register(signal);
-        else if (held !== endpoint) return held;
+        const registered = await registeredEndpoint(signal);
+        if (registered === undefined) await register(signal);
+        else if (registered !== endpoint) return registered;
         else {
           const path = `/v1/agent/check/pass/${encodeURIComponent('service:')}${serviceId}`;
           // The agent may have removed the instance since the last request.
@@ -153,12 +153,12 @@ function consulRegistry({ urls, settings, context }: RegistryParts, token?: stri
         return endpoint;
       },
       async withdraw(signal) {
-        if ((await holder(signal)) !== endpoint) return;
+        if ((await registeredEndpoint(signal)) !== endpoint) return;
         await change(`/v1/agent/service/deregister/${serviceId}`, signal);
       },
     },
     list: (signal) =>
-      ask({
+      queryInstances({
         signal,
         read(answer) {
           index = indexOf(answer);
@@ -168,7 +168,7 @@ function consulRegistry({ urls, settings, context }: RegistryParts, token?: stri
       }),
     // At least 1: with 0 every query would return at once.
     awaitChange: (signal) =>
-      ask({ signal, isWatch: true, read: () => {} }, `&index=${Math.max(1, index)}&wait=60s`),
+      queryInstances({ signal, isWatch: true, read: () => {} }, `&index=${Math.max(1, index)}&wait=60s`),
     close: () => http.close(),
   };
 }

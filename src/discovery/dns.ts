@@ -36,7 +36,7 @@ export function dnsDiscovery(options: DnsDiscoveryOptions): Discovery {
   });
 }
 
-const wholeNames: SearchRules = { domains: [], dotsMin: 1 };
+const noSearchRules: SearchRules = { domains: [], dotsMin: 1 };
 
 function dnsRegistry(parts: Omit<DnsSettings, 'holdMs'>): Registry {
   const { name, port, servers, pollMs, timeoutMs } = parts;
@@ -53,8 +53,8 @@ function dnsRegistry(parts: Omit<DnsSettings, 'holdMs'>): Registry {
       const cancel = (): void => used.cancel();
       signal.addEventListener('abort', cancel);
       try {
-        const rules = servers === undefined ? await machineSearchRules() : wholeNames;
-        return await firstFound(searchedNames(name, rules), askedOf(used, rules), (each) =>
+        const rules = servers === undefined ? await machineSearchRules() : noSearchRules;
+        return await firstFound(searchedNames(name, rules), describeServers(used, rules), (each) =>
           port === undefined ? servicesOf(used, each) : addressesOf(used, each, port),
         );
       } finally {
@@ -66,7 +66,7 @@ function dnsRegistry(parts: Omit<DnsSettings, 'holdMs'>): Registry {
 }
 
 /** The name servers, for messages. */
-function askedOf(resolver: Resolver, { zonedServer }: SearchRules): string {
+function describeServers(resolver: Resolver, { zonedServer }: SearchRules): string {
   const asked = `asked ${resolver.getServers().join(', ')}`;
   if (zonedServer === undefined) return asked;
   return `${asked}, not ${zonedServer}: Node.js asks none with a zone`;

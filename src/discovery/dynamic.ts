@@ -73,9 +73,9 @@ function checkNode(known: ReadonlyMap<NodeId, Endpoint>, nodeId: NodeId, endpoin
       `"${String(nodeId).slice(0, 128)}" is no node id: use ${nodeIdRule}`,
     );
   }
-  const place = normalized(endpoint);
+  const address = normalized(endpoint);
   for (const [otherId, other] of known) {
-    if (otherId === nodeId || normalized(other) !== place) continue;
+    if (otherId === nodeId || normalized(other) !== address) continue;
     throw invalidNode('endpoint', `${endpoint} is that of "${otherId}": remove that node first`);
   }
   if (known.has(nodeId) || known.size < dynamicNodesMax) return;

@@ -74,13 +74,13 @@ function etcdRegistry({ urls, settings, context }: RegistryParts): Registry {
   /** Keeps the lease alive, or requests a new one when it has expired. */
   async function lease(signal: AbortSignal): Promise<string> {
     if (leaseId !== undefined) {
-      const kept = await ask({
+      const keepAliveAnswer = await ask({
         path: '/v3/lease/keepalive',
         body: { ID: leaseId },
         signal,
         lines: 1,
       });
-      if (numberOf(fieldOf(kept, 'result', 'TTL')) > 0) return leaseId;
+      if (numberOf(fieldOf(keepAliveAnswer, 'result', 'TTL')) > 0) return leaseId;
       leaseId = undefined;
     }
     const body = { TTL: String(Math.ceil(settings.ttlMs / 1_000)) };
@@ -91,13 +91,13 @@ function etcdRegistry({ urls, settings, context }: RegistryParts): Registry {
   }
 
   async function announce(signal: AbortSignal): Promise<Endpoint> {
-    const own = await lease(signal);
+    const ownLeaseId = await lease(signal);
     const [entry] = listOf(
       fieldOf(await ask({ path: '/v3/kv/range', body: { key }, signal }), 'kvs'),
     );
     const holder = textFrom(fieldOf(entry, 'value'));
     if (entry !== undefined && holder !== endpoint) return holder;
-    if (fieldOf(entry, 'lease') === own) return endpoint;
+    if (fieldOf(entry, 'lease') === ownLeaseId) return endpoint;
     // Write only if the key is unchanged since it was read. A missing key has revision 0.
     const written = await ask({
       path: '/v3/kv/txn',
@@ -110,7 +110,7 @@ function etcdRegistry({ urls, settings, context }: RegistryParts): Registry {
             mod_revision: textOf(fieldOf(entry, 'mod_revision')) || '0',
           },
         ],
-        success: [{ request_put: { key, value: base64(endpoint), lease: own } }],
+        success: [{ request_put: { key, value: base64(endpoint), lease: ownLeaseId } }],
       },
       signal,
     });
@@ -191,27 +191,27 @@ function authenticated(
     });
   }
 
-  async function call(asked: EtcdCall, isSecondTime = false): Promise<unknown> {
+  async function call(request: EtcdCall, isSecondTime = false): Promise<unknown> {
     if (user !== undefined && token === undefined) {
       const granted = await post({
         path: '/v3/auth/authenticate',
         body: user,
-        signal: asked.signal,
+        signal: request.signal,
         isAnswer: ({ text }) => text.includes('authentication is not enabled'),
       });
       token = textOf(fieldOf(granted, 'token'));
     }
     try {
-      return await post(asked);
+      return await post(request);
     } catch (error) {
       if (user === undefined || !staleToken.test(String(error))) throw error;
       token = undefined;
       if (isSecondTime) throw error;
-      return call(asked, true);
+      return call(request, true);
     }
   }
 
-  return (asked) => call(asked);
+  return (request) => call(request);
 }
 
 function base64(text: string): string {

@@ -66,7 +66,7 @@ interface Session {
   readonly table: AnnouncedNodes;
   sockets: MulticastSockets | undefined;
   timer: Timer | undefined;
-  /** The stamp of our last announcement. */
+  /** The timestamp of our last announcement; it increases with each one. */
   stamp: number;
   isReportDue: boolean;
   /** It was reported that there are more interfaces than are used. */
@@ -232,10 +232,10 @@ function announce(session: Session, kind: Announcement['kind']): void {
   const at = now(session);
   // Our clock was far ahead and has been corrected. Nodes with correct clocks rejected the later
   // stamps, so start again.
-  const isBeyond = session.table.isSigned && session.stamp - at.wallMs > replayWindowMs;
-  session.stamp = isBeyond ? at.wallMs : Math.max(at.wallMs, session.stamp + 1);
+  const isStampTooFarAhead = session.table.isSigned && session.stamp - at.wallMs > replayWindowMs;
+  session.stamp = isStampTooFarAhead ? at.wallMs : Math.max(at.wallMs, session.stamp + 1);
   const announcement = { kind, nodeId, startId, endpoint, stamp: session.stamp };
-  // Our own announcement counts when it is sent; its copy from the network is a repetition.
+  // Our own announcement counts when it is sent; its copy from the network is a duplicate.
   hear(session.table, announcement, at);
   session.sockets?.send(encodeAnnouncement(session.settings, announcement));
 }

@@ -1,6 +1,7 @@
-// The inputs of a core as plain JSON values without payloads. Each verb of `raft.ts` that changes
-// the state has one kind with the same name. Recordings and replays consist of these inputs, so a
-// verb without a kind cannot be recorded; a test compares the two lists.
+// The inputs of a Raft core as plain JSON values without payloads ("hollow"). Each verb (exported
+// function) of `raft.ts` that changes the state has one kind with the same name. Recordings and
+// replays consist of these inputs, so a verb without a kind cannot be recorded; a test compares the
+// two lists.
 
 import type {
   EntryRun,

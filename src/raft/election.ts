@@ -166,9 +166,9 @@ export function handleRequestVote(state: RaftState, message: RequestVote): void 
     state.config.trace?.({ type: 'ignored', message, reason: 'leaseHeld' });
     return;
   }
-  const isFree = state.votedFor === undefined && state.leader === undefined;
+  const isFreeToVote = state.votedFor === undefined && state.leader === undefined;
   const isEarlyPreVote = preVote && term > state.currentTerm;
-  const canVote = state.votedFor === from || isFree || isEarlyPreVote;
+  const canVote = state.votedFor === from || isFreeToVote || isEarlyPreVote;
   const position = { index: message.lastLogIndex, term: message.lastLogTerm };
   if (!canVote || !isUpToDate(state.log, position)) {
     sendVote(state, { to: from, term: state.currentTerm, preVote, rejected: true });
@@ -209,8 +209,8 @@ export function sendVote(
 /** Counts a vote of the current campaign. */
 export function handleRequestVoteResponse(state: RaftState, message: RequestVoteResponse): void {
   learnCommitted(state, { index: message.commitIndex, term: message.commitTerm });
-  const counts = message.preVote ? Role.preCandidate : Role.candidate;
-  if (state.role !== counts) return;
+  const countingRole = message.preVote ? Role.preCandidate : Role.candidate;
+  if (state.role !== countingRole) return;
   const voter = { index: message.lastLogIndex, term: message.lastLogTerm };
   if (!message.rejected && !covers(state.log, voter)) {
     // The vote answers a campaign from before a crash, in which this replica lost the end of its
@@ -307,8 +307,8 @@ function becomeCandidate(state: RaftState): void {
 }
 
 /**
- * Leads the term of a seeded log without an election
- * (docs/internals/raft.md#differences-from-the-paper).
+ * Becomes leader, without an election, of the term of a seeded log: one that starts from a snapshot
+ * which all first members share (docs/internals/raft.md#differences-from-the-paper).
  */
 export function leadSeededTerm(state: RaftState): void {
   if (!isPromotable(state)) return;
@@ -377,9 +377,9 @@ export function setLeader(state: RaftState, leader: ReplicaId | undefined): void
 
 /** The other active voters, as targets of a leadership transfer: most complete logs first. */
 export function successors(state: RaftState): ReplicaId[] {
-  const { confState, progress, id: own } = state;
+  const { confState, progress, id: ownId } = state;
   const progressOf = (id: ReplicaId): Progress => must(progress.get(id), 'voters are members');
   return confState.voters
-    .filter((id) => id !== own && progressOf(id).isRecentlyActive)
+    .filter((id) => id !== ownId && progressOf(id).isRecentlyActive)
     .sort((a, b) => progressOf(b).matchIndex - progressOf(a).matchIndex);
 }

@@ -1,7 +1,8 @@
-// Messages and entries without their payloads, as plain JSON values, for the recording of a core.
-// The core uses only the size of a normal entry's payload. It reads the payloads of configuration
-// changes, so those are kept, as hexadecimal text. Snapshots are kept without the state of the
-// state machine.
+// Converts messages and entries to and from a "hollow" form: plain JSON values without payloads,
+// used to record and replay the inputs of a Raft core. A run stands for consecutive entries of the
+// same size. The core uses only the size of a normal entry's payload. It reads the payloads of
+// configuration changes, so those are kept, as hexadecimal text. Snapshots are kept without the
+// state of the state machine.
 
 import { assert } from '../base/assert.ts';
 import {

@@ -100,7 +100,7 @@ export interface Recording {
   /** Absent until the first input, and from `forgetInputs` until the next input. */
   begin: CoreCopy | undefined;
   objects: RecordedObject[];
-  /** Where the current cycle and the previous one begin. */
+  /** Where the current cycle (the inputs from one tick to the next) and the previous one begin. */
   cycleAt: number;
   previousCycleAt: number;
   /** Words saved by counting repeated cycles. */
@@ -236,12 +236,12 @@ export function recordPropose(raft: Raft, entries: readonly ProposedEntry[]): vo
   const first = entries[0];
   const bytes = first === undefined ? 0 : first.end - first.start;
   // This loop visits every entry of the log, so it avoids a branch per entry.
-  let unlike = 0;
+  let mismatchBits = 0;
   for (let i = 0; i < entries.length; i++) {
     const { kind, start, end } = entries[i] as ProposedEntry;
-    unlike |= (end - start - bytes) | (kind ^ EntryKind.normal);
+    mismatchBits |= (end - start - bytes) | (kind ^ EntryKind.normal);
   }
-  if (unlike !== 0) {
+  if (mismatchBits !== 0) {
     put(recording, Code.proposeMixed | (entries.length << codeBits));
     putProposed(recording, entries);
     return;
@@ -303,7 +303,7 @@ export function recordAcknowledgement(raft: Raft, message: AppendEntriesResponse
   const { from } = message;
   const index = message.index - recording.baseIndex;
   const isPlain = !message.rejected && (message.hintIndex | message.hintTerm) === 0;
-  if (!isPlain || !isForWords(raft, from, message.to) || (index | 0) !== index) {
+  if (!isPlain || !isAddressEncodable(raft, from, message.to) || (index | 0) !== index) {
     return recordMessage(raft, message);
   }
   words[at] = Code.acknowledgement | (from << codeBits);
@@ -320,7 +320,7 @@ export function recordHeartbeat(raft: Raft, message: Heartbeat): void {
   const { words, at } = recording;
   const { from, readRound: round = noRound } = message;
   const commit = message.leaderCommit - recording.baseIndex;
-  if (!isForWords(raft, from, message.to) || (commit | 0) !== commit || (round | 0) !== round) {
+  if (!isAddressEncodable(raft, from, message.to) || (commit | 0) !== commit || (round | 0) !== round) {
     return recordMessage(raft, message);
   }
   words[at] = Code.heartbeat | (from << codeBits);
@@ -337,7 +337,7 @@ export function recordHeartbeatResponse(raft: Raft, message: HeartbeatResponse):
   }
   const { words, at } = recording;
   const { from, readRound: round = noRound } = message;
-  if (!isForWords(raft, from, message.to) || (round | 0) !== round) {
+  if (!isAddressEncodable(raft, from, message.to) || (round | 0) !== round) {
     return recordMessage(raft, message);
   }
   words[at] = Code.heartbeatResponse | (from << codeBits);
@@ -355,19 +355,19 @@ export function recordAppend(raft: Raft, message: AppendEntries): void {
   const { words, at, baseIndex } = recording;
   const prevIndex = prevLogIndex - baseIndex;
   const commit = message.leaderCommit - baseIndex;
-  const isOfWords = (prevIndex | 0) === prevIndex && (commit | 0) === commit;
-  if (!isForWords(raft, from, message.to) || !isOfWords) return recordMessage(raft, message);
+  const fitsInWords = (prevIndex | 0) === prevIndex && (commit | 0) === commit;
+  if (!isAddressEncodable(raft, from, message.to) || !fitsInWords) return recordMessage(raft, message);
   const first = entries[0];
   const bytes = first === undefined ? 0 : first.end - first.start;
-  let unlike = message.prevLogTerm - term;
+  let mismatchBits = message.prevLogTerm - term;
   let index = prevLogIndex;
   for (let i = 0; i < entries.length; i++) {
     const entry = entries[i] as Entry;
     index += 1;
-    unlike |= (entry.end - entry.start - bytes) | (entry.kind ^ EntryKind.normal);
-    unlike |= (entry.term - term) | (entry.index - index);
+    mismatchBits |= (entry.end - entry.start - bytes) | (entry.kind ^ EntryKind.normal);
+    mismatchBits |= (entry.term - term) | (entry.index - index);
   }
-  if (unlike !== 0 || bytes < 0) return recordMixedAppend(raft, recording, message);
+  if (mismatchBits !== 0 || bytes < 0) return recordMixedAppend(raft, recording, message);
   words[at] = Code.appendEntries | (from << codeBits);
   words[at + 1] = prevIndex;
   words[at + 2] = commit;
@@ -410,7 +410,7 @@ function tryPrepare(raft: Raft, recording: Recording, term: Term): boolean {
 }
 
 /** Whether the message is for this replica, and the sender's id fits in the first word. */
-function isForWords(raft: Raft, from: ReplicaId, to: ReplicaId): boolean {
+function isAddressEncodable(raft: Raft, from: ReplicaId, to: ReplicaId): boolean {
   return to === raft.id && (from & numberMax) === from;
 }
 

@@ -71,7 +71,7 @@ export function changeSimple(conf: ConfState, changes: readonly SingleChange[]):
   if (symmetricDifference(conf.voters, draft.voters) > 1) {
     throw new ConfChangeError('more than one voter changed without entering joint config');
   }
-  return settled(draft);
+  return confStateOf(draft);
 }
 
 /**
@@ -90,7 +90,7 @@ export function enterJoint(
   draft.votersOutgoing = new Set(conf.voters);
   draft.autoLeave = autoLeave;
   applyChanges(draft, changes);
-  return settled(draft);
+  return confStateOf(draft);
 }
 
 /**
@@ -106,7 +106,7 @@ export function leaveJoint(conf: ConfState): ConfState {
   draft.learnersNext.clear();
   draft.votersOutgoing.clear();
   draft.autoLeave = false;
-  return settled(draft);
+  return confStateOf(draft);
 }
 
 /** Checks the invariants of a configuration. */
@@ -164,7 +164,7 @@ function applyChange(draft: MembershipDraft, kind: ConfChangeKind, replica: Repl
   }
 }
 
-function settled(draft: MembershipDraft): ConfState {
+function confStateOf(draft: MembershipDraft): ConfState {
   const conf: ConfState = {
     voters: ascending(draft.voters),
     votersOutgoing: ascending(draft.votersOutgoing),

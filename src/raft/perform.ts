@@ -1,4 +1,5 @@
-// Carries out recorded inputs (`core-input.ts`) on a core.
+// Replays recorded inputs (`core-input.ts`) on a Raft core, by calling the verb (the function of
+// `raft.ts`) that each one names.
 
 import { decodeConfChange } from './conf-change.ts';
 import type { CoreInput, PlainVerb } from './core-input.ts';

@@ -144,8 +144,8 @@ export function freeAcknowledged(progress: Progress): void {
  * Handles the rejection of an append whose `prevLogIndex` was `refusedIndex`.
  *
  * @param hintIndex the highest index at which the logs may match
- * @returns false when there is nothing new to send: the rejection answers an earlier message, or
- *   denies an acknowledgement
+ * @returns false when there is nothing new to send: the rejection is stale, or contradicts an
+ * earlier acknowledgement
  */
 export function tryRetreat(
   progress: Progress,

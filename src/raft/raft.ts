@@ -1,5 +1,5 @@
 // One replica of a Raft group, as its node drives it: ticks, messages and proposals go in, a
-// `Ready` comes out. Every verb here that changes the state first records its input. The core
+// `Ready` comes out. Every function here that changes the state first records its input. The core
 // performs no I/O, reads no clock and awaits nothing.
 
 import { assert } from '../base/assert.ts';
@@ -181,8 +181,8 @@ export function applyConfChange(raft: Raft, change: ConfChange, index: LogIndex)
   raft.confIndex = index;
   raft.config.trace?.({ type: 'confChanged', confState });
   if (raft.role !== Role.leader) return confState;
-  const own = raft.progress.get(raft.id);
-  if (own === undefined || own.isLearner) {
+  const ownProgress = raft.progress.get(raft.id);
+  if (ownProgress === undefined || ownProgress.isLearner) {
     if (raft.config.stepDownOnRemoval) becomeFollower(raft, raft.currentTerm, undefined);
     return confState;
   }
@@ -251,11 +251,11 @@ export function skipElectionTimeout(raft: Raft): void {
 export function scaleElectionTimeout(raft: Raft, scale: number): void {
   recordInput(raft, { kind: 'scaleElectionTimeout', scale });
   assert(Number.isSafeInteger(scale) && scale >= 1, 'the scale is a positive integer');
-  const restTicks = campaignTicks(raft) - raft.electionElapsed;
+  const remainingTicks = campaignTicks(raft) - raft.electionElapsed;
   raft.electionScale = scale;
   const isLeaderless = raft.role === Role.follower && raft.leader === undefined;
-  if (isLeaderless && restTicks <= hurriedTicksMax(raft))
-    raft.electionElapsed = campaignTicks(raft) - restTicks;
+  if (isLeaderless && remainingTicks <= hurriedTicksMax(raft))
+    raft.electionElapsed = campaignTicks(raft) - remainingTicks;
 }
 
 /**
@@ -353,8 +353,9 @@ export function seedLog(raft: Raft, snapshot: Snapshot): void {
 }
 
 /**
- * Makes a voter the leader of the term of its stored seed. Every campaign is for a later term, so
- * this is safe if the node makes sure that at most one replica ever does it, and only once.
+ * Makes a voter the leader of the term of its stored seed (the snapshot given to `seedLog`). Every
+ * campaign is for a later term, so this is safe if the node makes sure that at most one replica
+ * ever does it, and only once.
  */
 export function inheritLeadership(raft: Raft): void {
   recordInput(raft, { kind: 'inheritLeadership' });

@@ -59,7 +59,7 @@ class DivergedError extends Error {
 
 /** Replays all recorded inputs. `visit` is called after each one, even if it failed. */
 export function replay(record: CoreRecord, visit: (step: ReplayedStep) => void): ReplayOutcome {
-  const run = openRun(record);
+  const run = openReplay(record);
   let number = 0;
   let error: Error | undefined;
   for (const [cycle, { times, steps }] of record.cycles.entries()) {
@@ -67,7 +67,7 @@ export function replay(record: CoreRecord, visit: (step: ReplayedStep) => void):
       for (const step of steps) {
         number += 1;
         const before = summaryOf(run.raft);
-        error = failureOf(run, step);
+        error = tryReplayStep(run, step);
         const { input, answers = [] } = step;
         const changes = changesBetween(before, summaryOf(run.raft));
         visit({ number, cycle, round, input, answers, events: run.events, changes });
@@ -96,7 +96,7 @@ interface ReplayState {
   events: TraceEvent[];
 }
 
-function openRun(record: CoreRecord): ReplayState {
+function openReplay(record: CoreRecord): ReplayState {
   const config: RaftConfig = {
     ...record.config,
     // Unused: the state comes from the recording.
@@ -137,7 +137,7 @@ function answer<Kind extends CoreAnswer['kind']>(
   throw new DivergedError(`the core asked for "${kind}", but the recorded core for ${recorded}`);
 }
 
-function failureOf(run: ReplayState, { input, answers = [] }: RecordedStep): Error | undefined {
+function tryReplayStep(run: ReplayState, { input, answers = [] }: RecordedStep): Error | undefined {
   run.answers = [...answers];
   run.events = [];
   try {

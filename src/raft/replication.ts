@@ -177,15 +177,15 @@ export function handleAppendEntriesResponse(
     state.config.trace?.({ type: 'ignored', message, reason: 'impossibleAck' });
     return;
   }
-  if (message.rejected) retreat(state, progress, message);
-  else advance(state, progress, message);
+  if (message.rejected) handleRejection(state, progress, message);
+  else handleAcknowledgement(state, progress, message);
 }
 
 /**
  * The follower's log does not match at the probed index: probe lower, past all entries that cannot
  * match (§5.3).
  */
-function retreat(state: RaftState, progress: Progress, message: AppendEntriesResponse): void {
+function handleRejection(state: RaftState, progress: Progress, message: AppendEntriesResponse): void {
   const { hintIndex, hintTerm } = message;
   if (progress.state === 'snapshot') {
     // The snapshot was refused, so another is sent once the peer responds again. Any other refusal
@@ -202,11 +202,11 @@ function retreat(state: RaftState, progress: Progress, message: AppendEntriesRes
   trySendAppend(state, message.from, progress, true);
 }
 
-function advance(state: RaftState, progress: Progress, message: AppendEntriesResponse): void {
-  const isNews = tryAdvanceMatch(progress, message.index);
+function handleAcknowledgement(state: RaftState, progress: Progress, message: AppendEntriesResponse): void {
+  const hasMatchAdvanced = tryAdvanceMatch(progress, message.index);
   // A known match still ends a probe: the replica was unreachable and is back.
   const endsProbe = progress.matchIndex === message.index && progress.state === 'probe';
-  if (!isNews && !endsProbe) return;
+  if (!hasMatchAdvanced && !endsProbe) return;
   switch (progress.state) {
     case 'probe':
       becomeReplicate(progress);

@@ -50,7 +50,7 @@ export function newReady(state: RaftState): Ready {
   const mustKeepCommit = mustKeepCommitIndex(state);
   const stored = storageAppended(state, snapshot);
   const applied = committed.length > 0 ? storageApplied(committed) : undefined;
-  const messages = taken(state.messages);
+  const messages = detachedList(state.messages);
   const { messagesAfterAppend: afterAppend } = state;
   const ready: Ready = {
     softState: hasSoftStateChanged(state) ? { leader: state.leader, role: state.role } : undefined,
@@ -61,7 +61,7 @@ export function newReady(state: RaftState): Ready {
     messages: config.asyncStorageWrites
       ? messages
       : [...messages, ...afterAppend.filter((message) => message.to !== state.id)],
-    readStates: taken(state.readStates),
+    readStates: detachedList(state.readStates),
     mustSync,
     mustKeepCommit,
     storageAppend: config.asyncStorageWrites
@@ -81,23 +81,23 @@ export function newReady(state: RaftState): Ready {
         : undefined,
   };
   if (!config.asyncStorageWrites) {
-    const own: Message[] = afterAppend.filter((message) => message.to === state.id);
-    if (stored !== undefined) own.push(stored);
-    if (applied !== undefined) own.push(applied);
-    state.stepsOnAdvance = own;
+    const localMessages: Message[] = afterAppend.filter((message) => message.to === state.id);
+    if (stored !== undefined) localMessages.push(stored);
+    if (applied !== undefined) localMessages.push(applied);
+    state.stepsOnAdvance = localMessages;
   }
-  accept(state, ready, applied);
+  markHandedOver(state, ready, applied);
   return ready;
 }
 
 const nothing: readonly never[] = [];
 
 /** The core keeps writing to a list that is empty, so the `Ready` must not share it. */
-function taken<T>(list: readonly T[]): readonly T[] {
+function detachedList<T>(list: readonly T[]): readonly T[] {
   return list.length === 0 ? nothing : list;
 }
 
-function accept(state: RaftState, ready: Ready, applied: StorageApplied | undefined): void {
+function markHandedOver(state: RaftState, ready: Ready, applied: StorageApplied | undefined): void {
   if (ready.softState !== undefined) state.prevSoftState = ready.softState;
   if (ready.hardState !== undefined) state.prevHardState = ready.hardState;
   if (state.messages.length > 0) state.messages = [];
@@ -138,7 +138,7 @@ function responsesOf(
   afterAppend: Message[],
   stored: StorageAppended | undefined,
 ): readonly Message[] {
-  if (stored === undefined) return taken(afterAppend);
+  if (stored === undefined) return detachedList(afterAppend);
   if (afterAppend.length === 0) return [stored];
   afterAppend.push(stored);
   return afterAppend;

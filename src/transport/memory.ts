@@ -1,7 +1,7 @@
 // A network inside one process, for tests: transports of the same `memoryNetwork` connect by
-// endpoint. Delivery is asynchronous and in order per lane; links can be cut or made lossy in one
-// or both directions. By default frames are encoded and decoded, so that tests notice what the wire
-// format does not carry.
+// endpoint. Delivery is asynchronous and in order per lane (traffic class); links can be cut or
+// made lossy in one or both directions. By default frames (batches of messages) are encoded and
+// decoded, so that tests notice what the wire format does not carry.
 
 import { assert } from '../base/assert.ts';
 import { isKommanderError, KommanderError } from '../base/errors.ts';
@@ -87,9 +87,9 @@ export function memoryNetwork(options: MemoryNetworkOptions = {}): MemoryNetwork
   const network: Network = {
     limits: {
       encode: options.encode ?? true,
-      outboxFramesMax: positive(options.outboxFramesMax ?? 4_096, 'outboxFramesMax'),
-      outboxBytesMax: positive(options.outboxBytesMax ?? 67_108_864, 'outboxBytesMax'),
-      frameBytesMax: positive(options.frameBytesMax ?? 20_971_520, 'frameBytesMax'),
+      outboxFramesMax: checkedPositive(options.outboxFramesMax ?? 4_096, 'outboxFramesMax'),
+      outboxBytesMax: checkedPositive(options.outboxBytesMax ?? 67_108_864, 'outboxBytesMax'),
+      frameBytesMax: checkedPositive(options.frameBytesMax ?? 20_971_520, 'frameBytesMax'),
     },
     members: new Map(),
     links: new Map(),
@@ -305,7 +305,7 @@ function connect(member: Member, peer: Peer): void {
   if (wanted === undefined || isRefused(member, peer, wanted)) return;
   const queues = { control: emptyQueue(), bulk: emptyQueue(), snapshot: emptyQueue() };
   peer.connection = { target: wanted, queues, isDue: false };
-  tellReachable(member, peer, true);
+  reportReachable(member, peer, true);
 }
 
 function disconnect(member: Member, peer: Peer): void {
@@ -315,7 +315,7 @@ function disconnect(member: Member, peer: Peer): void {
     queue.frames = [];
   }
   peer.connection = undefined;
-  tellReachable(member, peer, false);
+  reportReachable(member, peer, false);
 }
 
 function isRefused(member: Member, peer: Peer, target: Member): boolean {
@@ -354,7 +354,7 @@ function rivalOf(member: Member, target: Member): Member | undefined {
   return undefined;
 }
 
-function tellReachable(member: Member, peer: Peer, isReachable: boolean): void {
+function reportReachable(member: Member, peer: Peer, isReachable: boolean): void {
   const { context } = member;
   context.clock.defer(() => {
     if (member.isOpen) context.reachable(peer.nodeId, isReachable);
@@ -481,7 +481,7 @@ function emptyQueue(): SendQueue {
   return { frames: [], bytes: 0 };
 }
 
-function positive(value: number, option: string): number {
+function checkedPositive(value: number, option: string): number {
   if (Number.isSafeInteger(value) && value >= 1) return value;
   throw new KommanderError(`${option} is ${value}; give a whole number of at least 1`, {
     code: 'INVALID_OPTION',

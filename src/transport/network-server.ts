@@ -1,7 +1,7 @@
-// The listening side of a node: hands each request to the part that answers it. Frames of peers
-// come over a plain socket (socket/socket-stream.ts), gRPC (grpc/grpc-stream.ts) or REST
-// (rest/rest-handler.ts), direct requests of other nodes go to direct/request-handler.ts; every
-// other path is a call of a client, which calls/caller-gate.ts admits.
+// The listening side of a node: hands each request to the part that answers it. Frames (batches of
+// messages) of peers come over a plain socket (socket/socket-stream.ts), gRPC (grpc/grpc-stream.ts)
+// or REST (rest/rest-handler.ts), direct requests of other nodes go to direct/request-handler.ts;
+// every other path is a call of a client, which calls/caller-gate.ts admits.
 
 import {
   Http2ServerRequest,

@@ -1,5 +1,6 @@
-// The default transport: frames take a plain socket where both nodes and the network between them
-// allow it, and gRPC elsewhere (docs/internals/wire-format.md#the-plain-socket).
+// The default transport: frames (batches of messages) are sent over a plain socket where both nodes
+// and the network between them allow it, and gRPC elsewhere
+// (docs/internals/wire-format.md#the-plain-socket).
 
 import { portable } from '../ports/portable.ts';
 import { type NetworkTransport, networkTransport } from './network-transport.ts';

@@ -1,6 +1,7 @@
-// The durable log store on RocksDB. It has one key per run and one per record of a partition
-// (`rocksdb/keys.ts`), and one atomic write per batch (`rocksdb/write.ts`), which is all that is
-// ever synced. `open` checks the headers and the order of all runs, `read` checks checksums.
+// The durable log store on RocksDB. It has one key per run (contiguous entries of one term,
+// encoded) and one per record of a partition (`rocksdb/keys.ts`), and one atomic write per batch
+// (`rocksdb/write.ts`), which is all that is ever synced. `open` checks the headers and the order
+// of all runs, `read` checks checksums.
 //
 // When the disk is nearly full, batches are refused, except those that a node needs to start, vote
 // and lead. If RocksDB itself finds the disk full, it refuses all writes until it is opened again.
@@ -88,7 +89,7 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
   const { directory = fileDirectory(path), snapshotFiles = directoryFiles(path, 'snapshots') } =
     options;
   const { reserveBytes } = settingsOf(optionTable, { reserveBytes: options.reserveBytes });
-  const place: StorePlace = { path, directory, reserveBytes };
+  const location: StorePlace = { path, directory, reserveBytes };
   let lock: WriterLock | undefined;
 
   async function claim(): Promise<RocksDbLibrary> {
@@ -102,7 +103,7 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
     lock = await directory.lock?.();
     try {
       const end = await directory.unreadableEnd?.();
-      const opened = await openStore(library, place);
+      const opened = await openStore(library, location);
       if (end !== undefined) events.cut?.(end);
       return opened;
     } catch (error) {
@@ -112,7 +113,7 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
   }
 
   /** @throws DISK_FULL */
-  function checkRoom(neededBytes: number): void {
+  function checkFreeSpace(neededBytes: number): void {
     const freeBytes = directory.freeBytes();
     if (freeBytes < neededBytes) throw noRoom(path, { freeBytes, neededBytes });
   }
@@ -121,7 +122,7 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
   async function resume(store: OpenStore, interruption: Interruption): Promise<void> {
     // The logs are removed only after they are written to tables, which in the worst case are a
     // little larger.
-    checkRoom(Math.ceil((await directory.logBytes()) * 1.25));
+    checkFreeSpace(Math.ceil((await directory.logBytes()) * 1.25));
     if (!interruption.isClosed) {
       interruption.isClosed = true;
       await Promise.allSettled([...store.reading]);
@@ -129,7 +130,7 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
     }
     const before = store.lastBatch;
     const library = await claim();
-    const { handle, partitions, lastBatch, syncedBatch } = (await openStore(library, place)).store;
+    const { handle, partitions, lastBatch, syncedBatch } = (await openStore(library, location)).store;
     Object.assign(store, { handle, partitions, lastBatch, syncedBatch, openedBatch: lastBatch });
     Object.assign(store, { loggedBytes: 0, keptBytes: 0 });
     interruption.isClosed = false;
@@ -145,12 +146,12 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
     blockedMs: ({ handle }) => handle.blockedMs?.(),
     path,
     isOnDisk: options.directory === undefined,
-    snapshots: fileSnapshots(snapshotFiles, (byteLength) => checkRoom(reserveBytes + byteLength)),
+    snapshots: fileSnapshots(snapshotFiles, (byteLength) => checkFreeSpace(reserveBytes + byteLength)),
     open,
     checkLock: () => lock?.check(),
     stored: ({ partitions }, partitionId) => partitions.get(partitionId)?.stored,
     async prepareWrite(store, batch) {
-      if (!isEssential(batch)) checkRoom(reserveBytes + contentBytes(batch));
+      if (!isEssential(batch)) checkFreeSpace(reserveBytes + contentBytes(batch));
       if (store.interruption !== undefined) await resume(store, store.interruption);
     },
     async write(store, batch, after) {
@@ -158,7 +159,7 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
       try {
         const byteLength = await store.putting;
         store.loggedBytes += byteLength ?? 0;
-        if (isShortOfRoom(store, reserveBytes) && !isEssential(batch)) keepRoom(store, place);
+        if (isShortOfRoom(store, reserveBytes) && !isEssential(batch)) keepRoom(store, location);
         return byteLength;
       } finally {
         store.putting = undefined;
@@ -166,7 +167,7 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
     },
     read: readLog,
     unblockReads: ({ interruption }) => interruption?.end(),
-    close: (store, isSound) => closeStore(store, isSound).finally(() => lock?.unlock()),
+    close: (store, isHealthy) => closeStore(store, isHealthy).finally(() => lock?.unlock()),
   });
   return portable(wal, { module: import.meta.url, factory: 'rocksdbWal', options: known });
 }

@@ -72,12 +72,12 @@ export function segmentWal(options: SegmentWalOptions): Wal {
     checkLock: () => files.checkClaim?.(),
     write: writeBatch,
     read: ({ segments }, range) => readEntries(segments, range),
-    async close({ segments, cleaner }, isSound) {
+    async close({ segments, cleaner }, isHealthy) {
       await cleaner.reading;
       await segments.preparing?.catch(() => {});
       await segments.directoryChanges;
       try {
-        if (isSound) await endInOrder(segments);
+        if (isHealthy) await endInOrder(segments);
       } finally {
         // Everything that matters is synced, so an error while closing a file loses nothing.
         await Promise.allSettled(segments.segments.map((segment) => closeFile(segments, segment)));

@@ -24,8 +24,8 @@ export interface DnsDiscoveryOptions {
   /** Milliseconds between two lookups. Range: 100 to 3,600,000. Default: 5,000. */
   readonly pollMs?: number;
   /**
-   * Milliseconds that a node which is missing in the answers is still trusted. Range: 1,000 to
-   * 3,600,000. Default: 15,000.
+   * Milliseconds for which a node stays known after it has disappeared from the answers. Range:
+   * 1,000 to 3,600,000. Default: 15,000.
    */
   readonly holdMs?: number;
   /** Milliseconds after which a lookup has failed. Range: 10 to 60,000. Default: 3,000. */

@@ -1,5 +1,6 @@
 // The table of announced nodes: which are present, which have expired, and which claim an id that
-// another process has. Time is an argument; `multicast.ts` sends and reports.
+// another process has. A stamp is the sender's timestamp, and a start id identifies one start of
+// its process. Time is an argument; `multicast.ts` sends and reports.
 
 import type { DiscoveredNode } from '../../ports/discovery.ts';
 import type { Endpoint, NodeId } from '../../ports/transport.ts';

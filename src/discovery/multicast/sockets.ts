@@ -167,6 +167,7 @@ interface SocketsState {
   unjoined: ReadonlySet<string>;
 }
 
+/** The sending socket of one interface. */
 interface Speaker {
   readonly name: string;
   /** The address used to join. */

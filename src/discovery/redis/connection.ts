@@ -47,6 +47,7 @@ interface Connection {
   isConnected: boolean;
   /** The connection has ended, for example because Redis closed it. */
   isBroken: boolean;
+  /** We have abandoned the connection: it is closed, or will be once it is established. */
   isLeft: boolean;
 }
 
@@ -69,11 +70,11 @@ export function redisConnection(binding: RedisBinding, servers: RedisServers): R
 
   function problemOf(error: unknown, { url }: Connection): Error {
     // Redis repeats an unknown command with the beginning of its arguments.
-    const said = connectionProblem(error).replace(/,? with args beginning.*/s, '');
-    const problem = withoutSecrets(said, secrets);
+    const rawProblem = connectionProblem(error).replace(/,? with args beginning.*/s, '');
+    const problem = withoutSecrets(rawProblem, secrets);
     const isSilent = url.protocol === 'rediss:' && /timeout/i.test(problem);
-    const asked = isSilent ? 'where it does not speak TLS, write redis://' : undefined;
-    return new Error(`${url.host}: ${advised(problem, asked ?? adviceFor(advice, problem))}`);
+    const tlsAdvice = isSilent ? 'where it does not speak TLS, write redis://' : undefined;
+    return new Error(`${url.host}: ${advised(problem, tlsAdvice ?? adviceFor(advice, problem))}`);
   }
 
   return {
@@ -91,10 +92,10 @@ export function redisConnection(binding: RedisBinding, servers: RedisServers): R
           return await Promise.race([answerOf(used, command), used.broken]);
         } catch (error) {
           const wasLeft = used.isLeft && !signal.aborted;
-          const movedTo = placeOfKeys(error, used.url);
+          const movedTo = redirectTargetOf(error, used.url);
           leave(used, movedTo);
-          const isOver = count === connectionsPerRequestMax;
-          if (isOver || (movedTo === undefined && !wasLeft)) throw problemOf(error, used);
+          const isLastAttempt = count === connectionsPerRequestMax;
+          if (isLastAttempt || (movedTo === undefined && !wasLeft)) throw problemOf(error, used);
         } finally {
           signal.removeEventListener('abort', giveUp);
         }
@@ -132,10 +133,10 @@ function connect(binding: RedisBinding, url: URL, timeoutMs: number): Connection
   const { promise: broken, reject } = Promise.withResolvers<never>();
   broken.catch(() => {});
   client.on('error', (error) => {
-    made.isBroken = true;
+    connection.isBroken = true;
     reject(error);
   });
-  const made: Connection = {
+  const connection: Connection = {
     url,
     client,
     ready: client.connect(),
@@ -144,12 +145,12 @@ function connect(binding: RedisBinding, url: URL, timeoutMs: number): Connection
     isBroken: false,
     isLeft: false,
   };
-  made.ready.catch(() => {});
+  connection.ready.catch(() => {});
   client.on('connect', () => {
-    made.isConnected = true;
-    if (made.isLeft) leaveConnection(made);
+    connection.isConnected = true;
+    if (connection.isLeft) leaveConnection(connection);
   });
-  return made;
+  return connection;
 }
 
 /**
@@ -165,7 +166,7 @@ function leaveConnection(connection: Connection): void {
  * The server of a Redis cluster that has the keys: `MOVED slot host:port`, without a host when it
  * is its own.
  */
-function placeOfKeys(error: unknown, from: URL): URL | undefined {
+function redirectTargetOf(error: unknown, from: URL): URL | undefined {
   const [, host = '', port = ''] = /^MOVED \d+ ([^ ]*):(\d+)$/.exec(messageOf(error)) ?? [];
   if (port === '' || host === '?') return undefined;
   const url = new URL(from);

@@ -50,11 +50,11 @@ export function takeAnswer(
 ): AnswerOutcome {
   const { self } = at;
   const { endpoints, refused } = endpointsByNode(answer);
-  const own = endpoints.get(self.nodeId) ?? [];
+  const ownEndpoints = endpoints.get(self.nodeId) ?? [];
   endpoints.delete(self.nodeId);
   endpoints.delete(`@${self.endpoint}`);
   const doubles = new Map<NodeId, readonly Endpoint[]>();
-  if (own.length > 1) doubles.set(self.nodeId, own);
+  if (ownEndpoints.length > 1) doubles.set(self.nodeId, ownEndpoints);
   const changes: Changes = { isChanged: false, dues: [], refused };
   for (const [key, found] of endpoints) {
     const before = known.get(key);
@@ -69,7 +69,7 @@ export function takeAnswer(
   const { isChanged, dues } = changes;
   return {
     isChanged,
-    hasSelf: own.includes(self.endpoint),
+    hasSelf: ownEndpoints.includes(self.endpoint),
     refused,
     doubles,
     dueMs: dues.length === 0 ? undefined : Math.min(...dues),
@@ -111,9 +111,9 @@ function noteFound(
   }
   before.missingSinceMs = undefined;
   if (before.node.endpoint === endpoint) return;
-  const calmMs = (before.changedAtMs ?? Number.NEGATIVE_INFINITY) + holdMs;
-  if (calmMs > nowMs) {
-    changes.dues.push(calmMs);
+  const changeAllowedAtMs = (before.changedAtMs ?? Number.NEGATIVE_INFINITY) + holdMs;
+  if (changeAllowedAtMs > nowMs) {
+    changes.dues.push(changeAllowedAtMs);
     return;
   }
   before.node = { nodeId, endpoint };
@@ -129,9 +129,9 @@ function noteMissing(
 ): void {
   const missing = must(known.get(key), 'only known nodes can be missing');
   missing.missingSinceMs ??= nowMs;
-  const goneMs = missing.missingSinceMs + holdMs;
-  if (goneMs > nowMs) {
-    changes.dues.push(goneMs);
+  const removalAtMs = missing.missingSinceMs + holdMs;
+  if (removalAtMs > nowMs) {
+    changes.dues.push(removalAtMs);
     return;
   }
   known.delete(key);

@@ -1,4 +1,5 @@
-// The options of the registries in which nodes announce themselves, and the URLs of their servers.
+// Declares and validates the options of discovery through a service registry (Redis, etcd or
+// Consul), and parses the URLs of the registry's servers.
 
 import { encodingRule } from '../../base/endpoint.ts';
 import { invalidOption } from '../../base/errors.ts';
@@ -14,9 +15,9 @@ export interface RegistryOptions {
   /** Nodes with another cluster name are ignored. Default: `'kommander'`. */
   readonly cluster?: string;
   /**
-   * Milliseconds that an entry lives without renewal, and that a missing one is still trusted. A
-   * node renews its entry three times in that time; etcd and Consul use whole seconds. Range: 1,000
-   * to 3,600,000. Default: 15,000.
+   * Milliseconds after which a node's entry expires unless it is renewed. When an entry disappears,
+   * the other nodes keep using its endpoint for the same time. A node renews its entry three times
+   * in that time; etcd and Consul use whole seconds. Range: 1,000 to 3,600,000. Default: 15,000.
    */
   readonly ttlMs?: number;
   /** Milliseconds after which a request has failed. Range: 10 to 60,000. Default: 3,000. */
@@ -66,13 +67,13 @@ const registryOptionTable: OptionTable<RegistrySettings> = {
 };
 
 export const redisOptionTable: OptionTable<WithDefaults<RedisDiscoveryOptions>> = {
-  url: urlRow(['redis', 'rediss']),
+  url: urlOptionRule(['redis', 'rediss']),
   ...registryOptionTable,
   pollMs: { min: 100, max: 600_000, byDefault: 2_000 },
 };
 
 export const etcdOptionTable: OptionTable<WithDefaults<EtcdDiscoveryOptions>> = {
-  url: urlRow(['http', 'https']),
+  url: urlOptionRule(['http', 'https']),
   ...registryOptionTable,
 };
 
@@ -90,11 +91,14 @@ export function urlsOf(texts: string | readonly string[]): readonly URL[] {
   return [texts].flat().map((text) => new URL(text));
 }
 
-/** No message quotes a URL, which may contain a password. */
-function urlRow(protocols: readonly string[]): TestRule & { isRequired: true; isSecret: true } {
+/**
+ * The validation rule for the option `url`. Its errors never quote the URL, which may contain a
+ * password.
+ */
+function urlOptionRule(protocols: readonly string[]): TestRule & { isRequired: true; isSecret: true } {
   const form = protocols.map((protocol) => `${protocol}://host:port`).join(' or ');
-  function accepts(given: unknown): boolean {
-    const texts: readonly unknown[] = [given].flat();
+  function accepts(value: unknown): boolean {
+    const texts: readonly unknown[] = [value].flat();
     for (const text of texts) {
       const url = typeof text === 'string' ? URL.parse(text) : null;
       if (url === null || url.hostname === '' || !protocols.includes(url.protocol.slice(0, -1))) {

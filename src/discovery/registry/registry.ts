@@ -58,7 +58,10 @@ export interface RegistryParts {
 }
 
 export interface RegistryRules {
-  /** Milliseconds until an entry expires, and until a missing one is given up. */
+  /**
+   * Milliseconds until an entry expires. A node whose entry has disappeared stays known for the
+   * same time.
+   */
   readonly ttlMs: number;
   /** Milliseconds after which a request counts as failed. */
   readonly timeoutMs: number;
@@ -198,7 +201,7 @@ async function closeRegistry(open: OpenRegistry): Promise<void> {
   const { announcer } = registry;
   if (announcer !== undefined && open.mayBeAnnounced) {
     try {
-      await bounded(open, { timeoutMs: rules.timeoutMs }, (signal) => announcer.withdraw(signal));
+      await callWithTimeout(open, { timeoutMs: rules.timeoutMs }, (signal) => announcer.withdraw(signal));
     } catch (error) {
       // The entry will expire.
       observe(open, 'warn', 'registry-withdraw-failed', { error });
@@ -214,7 +217,7 @@ async function keepAnnounced(open: OpenRegistry): Promise<void> {
     let pauseMs = renewalMs(open);
     try {
       open.mayBeAnnounced = true;
-      noteHolder(open, await requested(open, (signal) => announcer.announce(signal)));
+      noteHolder(open, await request(open, (signal) => announcer.announce(signal)));
       noteSuccess(open, 'announce');
     } catch (error) {
       pauseMs = noteFailure(open, 'announce', error);
@@ -234,12 +237,12 @@ async function keepReading(open: OpenRegistry): Promise<void> {
     let operation: Operation = 'list';
     try {
       const askedAtMs = open.context.clock.monotonicMs();
-      const answer = await requested(open, (signal) => open.registry.list(signal));
+      const answer = await request(open, (signal) => open.registry.list(signal));
       if (open.ending.signal.aborted) return;
       const waitMs = noteAnswer(open, answer, askedAtMs);
       noteSuccess(open, operation);
       operation = 'watch';
-      if (await changeAwaited(open, waitMs)) noteSuccess(open, operation);
+      if (await tryAwaitChange(open, waitMs)) noteSuccess(open, operation);
       else pauseMs = Math.min(pauseMs, waitMs);
     } catch (error) {
       pauseMs = noteFailure(open, operation, error);
@@ -249,12 +252,12 @@ async function keepReading(open: OpenRegistry): Promise<void> {
 }
 
 /** Waits up to `waitMs` for a change. @returns false when the registry cannot report changes */
-async function changeAwaited(open: OpenRegistry, waitMs: number): Promise<boolean> {
+async function tryAwaitChange(open: OpenRegistry, waitMs: number): Promise<boolean> {
   const { registry } = open;
   if (registry.awaitChange === undefined) return false;
   const late = new Error(`nothing changed within ${waitMs} ms`);
   try {
-    await bounded(open, { timeoutMs: waitMs, late, ending: open.ending.signal }, async (signal) =>
+    await callWithTimeout(open, { timeoutMs: waitMs, late, ending: open.ending.signal }, async (signal) =>
       registry.awaitChange?.(signal),
     );
   } catch (error) {
@@ -282,14 +285,14 @@ function noteAnswer(
     open.changed([...known.values()].map(({ node }) => node));
   }
   reportInvalidEntries(open, outcome);
-  const gap = open.registry.whyIncomplete?.() ?? '';
-  reportState(open, 'registry-entries-hidden', gap, () => ({ reason: gap }));
+  const whyIncomplete = open.registry.whyIncomplete?.() ?? '';
+  reportState(open, 'registry-entries-hidden', whyIncomplete, () => ({ reason: whyIncomplete }));
   if (outcome.hasSelf) open.reported.delete('registry-entry-lost');
-  const isMissing = !outcome.hasSelf && gap === '';
+  const isMissing = !outcome.hasSelf && whyIncomplete === '';
   const dueMs = Math.min(
     nowMs + Math.min(changeWaitMs, 2 * rules.ttlMs),
     outcome.dueMs ?? Number.POSITIVE_INFINITY,
-    isMissing ? ownEntryMissing(open, askedAtMs) : Number.POSITIVE_INFINITY,
+    isMissing ? handleMissingOwnEntry(open, askedAtMs) : Number.POSITIVE_INFINITY,
   );
   return Math.max(0, dueMs - nowMs);
 }
@@ -316,7 +319,7 @@ function reportInvalidEntries(open: OpenRegistry, { refused, doubles }: AnswerOu
  *
  * @returns when to read again, if the answer may be older than the entry
  */
-function ownEntryMissing(open: OpenRegistry, askedAtMs: number): number {
+function handleMissingOwnEntry(open: OpenRegistry, askedAtMs: number): number {
   if (open.announcedAtMs === undefined) return Number.POSITIVE_INFINITY;
   const againMs = open.announcedAtMs + announceAgainMs;
   if (askedAtMs < againMs) return againMs;
@@ -364,19 +367,19 @@ function renewalMs({ rules }: OpenRegistry): number {
 }
 
 /** Makes a request that fails after `timeoutMs`. */
-function requested<Result>(
+function request<Result>(
   open: OpenRegistry,
   call: (signal: AbortSignal) => Promise<Result>,
 ): Promise<Result> {
   const { timeoutMs } = open.rules;
-  return bounded(open, { timeoutMs, ending: open.ending.signal }, call);
+  return callWithTimeout(open, { timeoutMs, ending: open.ending.signal }, call);
 }
 
 /**
  * Makes a call that ends in time, whatever the registry does. A call that timed out may still take
  * effect.
  */
-async function bounded<Result>(
+async function callWithTimeout<Result>(
   { context, registry }: OpenRegistry,
   limits: {
     readonly timeoutMs: number;
@@ -389,7 +392,7 @@ async function bounded<Result>(
   const { timeoutMs, ending } = limits;
   const { late = new Error(`${registry.name} did not answer within ${timeoutMs} ms`) } = limits;
   const controller = new AbortController();
-  const { promise: cut, reject } = Promise.withResolvers<never>();
+  const { promise: interrupted, reject } = Promise.withResolvers<never>();
   const stop = (reason: Error): void => {
     controller.abort(reason);
     reject(reason);
@@ -399,7 +402,7 @@ async function bounded<Result>(
   ending?.addEventListener('abort', end);
   if (ending?.aborted === true) end();
   try {
-    return await Promise.race([call(controller.signal), cut]);
+    return await Promise.race([call(controller.signal), interrupted]);
   } finally {
     timer.cancel();
     ending?.removeEventListener('abort', end);

@@ -1,6 +1,6 @@
-// Loads the calls of other programs (`client-calls.ts`) when the first such call arrives. The RPC
-// library is a third of all that a node would load at its start, and many nodes never get such a
-// call.
+// Lazily loads the handlers for RPC calls of clients (`client-calls.ts`) when the first such call
+// arrives. The RPC library is a third of all that a node would load at its start, and many nodes
+// never get such a call.
 
 import type { HttpRequest, HttpResponse } from '../../net/index.ts';
 import type { ClientCalls, ClientCallsContext, ClientCallsOptions } from './client-calls.ts';

@@ -26,7 +26,10 @@ export interface PermittedCalls extends Pick<NodeCalls, 'propose' | 'read' | 'ch
   ): Promise<{ readonly nodeId: NodeId; readonly endpoint: Endpoint | undefined }>;
 }
 
-/** Gets the whole body, which a signature covers. Throws the error that the caller gets. */
+/**
+ * Authenticates a request and returns the calls that it may make. Takes the whole body, because a
+ * signature covers it. A thrown error is sent to the caller.
+ */
 export type Admit = (
   request: RequestHead,
   body: Uint8Array,
@@ -53,7 +56,7 @@ export function callerGate(node: GateNode): Admit {
     node.context.observer({ level: 'warn', name: 'peers-not-authenticated', fields: { advice } });
   }
   const allCalls = permittedCalls(calls);
-  const decide = decider(node);
+  const decide = hookRunner(node);
   return async (request, body) => {
     const { method = '', url: path = '', headers } = request;
     // The secret would let a program act as a node, so the hook takes the place of a signature.
@@ -118,7 +121,7 @@ export function permittedCalls(
 }
 
 /** Runs functions of the application within the bounds. Their errors go to the log alone. */
-function decider({ context: { clock, observer }, refusals }: GateNode) {
+function hookRunner({ context: { clock, observer }, refusals }: GateNode) {
   let awaitedCount = 0;
   return async <Verdict>(code: RefusalCode, hook: () => Verdict): Promise<Awaited<Verdict>> => {
     if (awaitedCount >= hooksMax) {

@@ -1,7 +1,7 @@
-// The calls of other programs, through the RPC library: gRPC, gRPC-web and Connect, as protobuf or
-// JSON, over HTTP/2 and HTTP/1.1. They share the port with the stream of frames. This file bounds
-// what clients can make a node hold, and authorizes calls before anything of a request is parsed.
-// What the calls do is in the services.
+// Serves the RPC calls of clients, through the RPC library: gRPC, gRPC-web and Connect, as protobuf
+// or JSON, over HTTP/2 and HTTP/1.1. They share the port with the traffic between nodes. This file
+// bounds what clients can make a node hold, and authorizes calls before anything of a request is
+// parsed. What the calls do is in the services.
 
 import {
   type ConnectRouter,
@@ -68,7 +68,7 @@ const defaultLimits: CallLimits = {
  */
 const plainRequestBytesMax = 65_536;
 /** Milliseconds for which answers may still be sent when the port closes. */
-const farewellMsMax = 1_000;
+const drainMsMax = 1_000;
 /** Longer deadlines than timers can count are refused. */
 const deadlineMsMax = 2_147_483_647;
 
@@ -151,7 +151,7 @@ export function clientCalls(
       if (state.callCount === 0) return;
       const { promise, resolve } = Promise.withResolvers<void>();
       state.idle = resolve;
-      const timer = context.clock.setTimer(farewellMsMax, resolve);
+      const timer = context.clock.setTimer(drainMsMax, resolve);
       await promise;
       timer.cancel();
     },
@@ -195,8 +195,8 @@ async function answerCall(state: CallsState, call: PendingRequest): Promise<void
   const { request, response, handler } = call;
   const { held, limits } = state;
   const timeout = { clock: state.context.clock, timeoutMs: limits.clientMsMax };
-  const given = universalRequestOf(call);
-  const gone = closeOf(response);
+  const universalRequest = universalRequestOf(call);
+  const responseClosed = closeOf(response);
   state.callCount += 1;
   const body =
     state.callCount > limits.callsMax
@@ -204,37 +204,37 @@ async function answerCall(state: CallsState, call: PendingRequest): Promise<void
       : wholeBody(request, { bytesMax: requestBytesMax(state.context, handler), held });
   const contextValues = createContextValues();
   const admitted = admittedBody(state, { ...call, contextValues }, body);
-  const answering = handler({ ...given, contextValues, body: admitted });
+  const answering = handler({ ...universalRequest, contextValues, body: admitted });
   // The node may work for a client that is gone, and a client may still be there when the node is
   // done.
-  void Promise.allSettled([body, answering, gone]).then(([read]) => {
+  void Promise.allSettled([body, answering, responseClosed]).then(([read]) => {
     state.callCount -= 1;
     if (read.status === 'fulfilled') held.bytes -= read.value.byteLength;
     if (state.callCount === 0) state.idle();
   });
   hangUpUnless(body, request, timeout);
   const answer = await answering;
-  hangUpUnless(gone, request, timeout);
+  hangUpUnless(responseClosed, request, timeout);
   // A client that writes before it reads would get a reset instead of the answer.
   if (closesBeforeBody(response) && request.listenerCount('data') > 0)
-    await Promise.race([gone, new Promise((resolve) => request.once('end', resolve))]);
+    await Promise.race([responseClosed, new Promise((resolve) => request.once('end', resolve))]);
   await universalResponseToNodeResponse(withPlainMessage(answer), response);
 }
 
 async function answerStream(state: CallsState, call: PendingRequest): Promise<void> {
   const { request, response, handler } = call;
   const { streamsMax, clientMsMax } = state.limits;
-  const given = universalRequestOf(call);
-  const gone = closeOf(response);
+  const universalRequest = universalRequestOf(call);
+  const responseClosed = closeOf(response);
   state.streamCount += 1;
-  void gone.then(() => {
+  void responseClosed.then(() => {
     state.streamCount -= 1;
   });
   if (state.streamCount > streamsMax) {
-    hangUpUnless(gone, request, { clock: state.context.clock, timeoutMs: clientMsMax });
-    given.body = refusedBody(tooMany('streams', streamsMax));
+    hangUpUnless(responseClosed, request, { clock: state.context.clock, timeoutMs: clientMsMax });
+    universalRequest.body = refusedBody(tooMany('streams', streamsMax));
   }
-  const answer = await handler(given);
+  const answer = await handler(universalRequest);
   await universalResponseToNodeResponse(withPlainMessage(answer), response);
 }
 

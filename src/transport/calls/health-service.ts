@@ -22,21 +22,21 @@ export function healthService(
   services: readonly string[],
 ): Implementation<typeof Health> {
   const names = ['', ...services];
-  const present = (): ServingStatus =>
+  const currentStatus = (): ServingStatus =>
     calls.isReady() ? ServingStatus.SERVING : ServingStatus.NOT_SERVING;
   return {
     check({ service }) {
-      if (names.includes(service)) return { status: present() };
+      if (names.includes(service)) return { status: currentStatus() };
       throw new ConnectError('there is no such service', Code.NotFound);
     },
     list: () => ({
-      statuses: Object.fromEntries(names.map((name) => [name, { status: present() }])),
+      statuses: Object.fromEntries(names.map((name) => [name, { status: currentStatus() }])),
     }),
     async *watch({ service }, { signal }) {
       const isKnown = names.includes(service);
       let sent: ServingStatus | undefined;
       while (!signal.aborted) {
-        const status = isKnown ? present() : ServingStatus.SERVICE_UNKNOWN;
+        const status = isKnown ? currentStatus() : ServingStatus.SERVICE_UNKNOWN;
         if (status !== sent) yield { status };
         sent = status;
         await pause(clock, watchMs, { signal });

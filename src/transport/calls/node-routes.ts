@@ -63,7 +63,7 @@ export interface NodeRouteContext {
 export function nodeRouteServer(context: NodeRouteContext): RouteServer<NodeRoute, PermittedCalls> {
   const { clock, observer, admit } = context;
   return new RouteServer<NodeRoute, PermittedCalls>({
-    router: advising(openRouter(nodeRoutes, { partition: '[^/]*' })),
+    router: withPortAdvice(openRouter(nodeRoutes, { partition: '[^/]*' })),
     errorHeaders: () => ({ [nodePortHeader]: 'true' }),
     limits: requestLimits,
     clock,
@@ -82,7 +82,7 @@ export function nodeRouteServer(context: NodeRouteContext): RouteServer<NodeRout
 }
 
 /** A path outside `/v1/raft/` was most likely meant for the HTTP API. */
-function advising(router: Router<NodeRoute>): Router<NodeRoute> {
+function withPortAdvice(router: Router<NodeRoute>): Router<NodeRoute> {
   return (method, path) => {
     try {
       return router(method, path);

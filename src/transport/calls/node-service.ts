@@ -1,5 +1,6 @@
-// The services of our own that clients call: from messages to the node's answers and back. This
-// file checks the values that the message types leave open. The node checks what a request means.
+// Implements Kommander's gRPC services for clients: converts protobuf requests to calls of the
+// node, and its results to responses. This file checks the values that the message types leave
+// open. The node checks what a request means.
 
 import type {
   ContextKey,

@@ -1,5 +1,6 @@
-// What all transports do alike with direct requests (`Transport.ask`): the limits on size, number
-// and time, and the errors. How a request travels is decided in memory.ts and request-client.ts.
+// The limits on size, number and time, and the errors, that all transports share for direct
+// requests (`Transport.ask`). A direct request goes to an address that need not be a peer, for
+// example to join a cluster. How a request travels is decided in memory.ts and request-client.ts.
 
 import { endpointProblem } from '../../base/endpoint.ts';
 import { invalidArgument, isKommanderError, KommanderError } from '../../base/errors.ts';
@@ -37,7 +38,7 @@ export class PendingRequests {
    * Checks a request, lets `send` send it, and waits for the outcome.
    *
    * @throws INVALID_ARGUMENT the endpoint is malformed, or the request too large
-   * @throws TRANSPORT_FAILED too many are open, the time is over, or the transport was closed
+   * @throws TRANSPORT_FAILED too many are open, the request timed out, or the transport was closed
    */
   async ask(
     endpoint: Endpoint,

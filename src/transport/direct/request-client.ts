@@ -1,6 +1,7 @@
-// The asking side of a direct request (request-wire.ts): how the answering node is authenticated,
-// and what the user is told about a failure. Nothing is logged here, since a node that joins
-// repeats its request until it is answered.
+// The client side of a direct request, which a node sends to an address that need not be its peer,
+// for example to join (request-wire.ts): how the answering node is authenticated, and what the user
+// is told about a failure. Nothing is logged here, since a node that joins repeats its request
+// until it is answered.
 
 import type { ClientHttp2Session, IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2';
 import { withNotes } from '../../base/error-notes.ts';
@@ -96,7 +97,7 @@ export class DirectClient {
     if (this.#addresses.size >= pendingRequestsMax) this.#addresses.clear();
     this.#addresses.set(endpoint, addresses);
     const [secret] = node.security.secrets?.current() ?? [];
-    const fail = (error: Error): void => settle(explained(endpoint, error));
+    const fail = (error: Error): void => settle(toTransportError(endpoint, error));
     const target = { peer: undefined, endpoint, addresses };
     const session = openPeerSession(node, target, {
       connected: () =>
@@ -163,7 +164,7 @@ async function introduce({
 }
 
 /**
- * A node of an earlier release takes the request for a client's call, and answers that the path is
+ * A node of an earlier release treats the request as a client's call, and answers that the path is
  * unknown or the signature is missing.
  */
 function isOfEarlierVersion({ body }: Reply): boolean {
@@ -201,8 +202,8 @@ function post(
   });
 }
 
-/** The error of the port `Transport` for a failure on the way. */
-function explained(endpoint: Endpoint, error: Error): KommanderError {
+/** Converts a network or TLS failure to the error that `Transport.ask` throws. */
+function toTransportError(endpoint: Endpoint, error: Error): KommanderError {
   const code = 'code' in error ? String(error.code) : '';
   // The whole message of OpenSSL includes file names and lines of its source.
   const reason = ('reason' in error ? String(error.reason) : error.message) || code;

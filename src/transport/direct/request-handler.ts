@@ -1,6 +1,7 @@
-// The called side of a direct request (request-wire.ts). The caller is authenticated from its
-// headers, before the request is read: a caller that fails the authentication takes neither memory
-// nor a place from other nodes, and gets no proof to test guesses on.
+// The server side of a direct request, which comes from a node that need not be a peer, for example
+// to join (request-wire.ts). The caller is authenticated from its headers, before the request is
+// read: a caller that fails the authentication takes neither memory nor a request slot from other
+// nodes, and gets no proof to test guesses on.
 
 import type { Http2Session, IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2';
 import { must } from '../../base/assert.ts';

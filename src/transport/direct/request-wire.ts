@@ -1,6 +1,7 @@
-// A direct request on the network, for the gRPC and the REST transport alike: two HTTP requests on
-// a connection of their own. In the first one the nodes introduce themselves, so that the request
-// is sent, and read, only once the other side can be checked. See "Direct requests" in
+// The wire format of a direct request, which a node sends to an address that need not be its peer,
+// for example to join. In the gRPC and the REST transport alike, it is two HTTP requests on a
+// connection of their own. In the first one the nodes introduce themselves, so that the request is
+// sent, and read, only once the other side can be checked. See "Direct requests" in
 // docs/internals/wire-format.md.
 
 import { createHash } from 'node:crypto';

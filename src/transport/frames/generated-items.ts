@@ -1,7 +1,8 @@
-// Items of a frame that are rare enough for the code generated from
-// `proto/kommander/v1/raft.proto`. `FrameEncoder` and `FrameDecoder` write and read by hand what
-// every write, read or tick may need, several times as fast. The fields of a message have the same
-// names here and in the .proto, so a new message needs no code but its case in `decodeItem`.
+// Encodes and decodes those items (the messages in a frame, the batch that is sent to a peer) that
+// are rare enough for the code generated from `proto/kommander/v1/raft.proto`. `FrameEncoder` and
+// `FrameDecoder` write and read by hand what every write, read or tick may need, several times as
+// fast. The fields of a message have the same names here and in the .proto, so a new message needs
+// no code but its case in `decodeItem`.
 
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import { MalformedBytesError } from '../../base/bytes.ts';

@@ -1,5 +1,6 @@
-// Heartbeats of many partitions in one item of a frame (protocol 2). A node with thousands of idle
-// partitions sends little else, and packed columns take a few bytes per heartbeat instead of a
+// Packs the heartbeats of many partitions into a "run": one item (message) of a frame (the batch
+// that is sent to a peer), with a row per heartbeat. Since protocol 2. A node with thousands of
+// idle partitions sends little else, and packed columns take a few bytes per heartbeat instead of a
 // whole message. Only consecutive heartbeats are combined, so that the order of messages is kept.
 
 import { assert } from '../../base/assert.ts';

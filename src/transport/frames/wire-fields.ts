@@ -1,5 +1,6 @@
-// Numbers of the fields that are written and read by hand, as `proto/kommander/v1/raft.proto`
-// publishes them. Tags are field * 8 + wire type.
+// Protobuf field numbers of frames (batches of messages between nodes) and their items, for the
+// hand-written encoder and decoder, as `proto/kommander/v1/raft.proto` publishes them. Tags are
+// field * 8 + wire type.
 
 export const wireType = { varint: 0, fixed64: 1, bytes: 2, fixed32: 5 } as const;
 

@@ -77,12 +77,12 @@ export class WireReader {
 }
 
 /** This many elements of a message may be as short as the format allows. */
-const shortListedMax = 65_536;
+const shortElementsMax = 65_536;
 /**
  * Every further element must take this many bytes, as each entry with a type, each item and each
  * acceptance does.
  */
-const listedBytesMin = 8;
+const elementBytesMin = 8;
 
 /**
  * Checks the number of elements in a message. In memory each takes many times the two bytes that it
@@ -92,7 +92,7 @@ const listedBytesMin = 8;
  * @throws MalformedBytesError
  */
 export function checkListed(count: number, byteLength: number): void {
-  if (count > shortListedMax + byteLength / listedBytesMin)
+  if (count > shortElementsMax + byteLength / elementBytesMin)
     throw new MalformedBytesError(`${count} elements in ${byteLength} bytes`);
 }
 
@@ -110,8 +110,9 @@ export function ownedBytes(view: Uint8Array): Uint8Array {
 }
 
 /**
- * Like `ownedBytes`, for a run. The copy of a run may share a buffer with other runs. Bytes for a
- * caller must not share one, because the caller may transfer their buffer.
+ * Like `ownedBytes`, for a run (contiguous entries of one term, encoded). The copy of a run may
+ * share a buffer with other runs. Bytes for a caller must not share one, because the caller may
+ * transfer their buffer.
  *
  * @param keptBytes how many bytes of the same buffer are kept equally long, including `view`
  */

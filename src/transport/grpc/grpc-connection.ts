@@ -1,5 +1,6 @@
-// The calling side of gRPC: an HTTP/2 session with one stream. Its request carries our frames, and
-// its response the peer's answers to the handshake (stream/stream-sender.ts).
+// The calling side of gRPC: an HTTP/2 session with one stream. Its request carries our frames
+// (batches of messages), and its response the peer's answers to the handshake
+// (stream/stream-sender.ts).
 
 import type { IncomingHttpHeaders } from 'node:http2';
 import { ConnectionFault, foreignAnswer, withFaultCode } from '../../base/connection-faults.ts';

@@ -1,5 +1,5 @@
-// The called side of gRPC: an HTTP/2 stream carries a stream of frames (stream/stream-receiver.ts),
-// and ends with a status in its trailers.
+// The server side of gRPC between nodes: an HTTP/2 stream carries a peer's frames (batches of
+// messages; see stream/stream-receiver.ts), and ends with a status in its trailers.
 
 import {
   type Http2Session,
@@ -18,8 +18,8 @@ import { receiveStream } from '../stream/stream-receiver.ts';
 
 /**
  * Streams of frames on one connection, with or without a handshake. Nodes use one stream. Other
- * programs may use one connection for all lanes, and open new streams before the old ones have
- * ended.
+ * programs may use one connection for all lanes (traffic classes), and open new streams before the
+ * old ones have ended.
  */
 const sessionStreamsMax = 4;
 

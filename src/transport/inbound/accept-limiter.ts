@@ -42,7 +42,7 @@ export class AcceptLimiter {
    * it is removed first.
    */
   enter(connection: WaitingConnection): void {
-    this.#count();
+    this.#refillAllowance();
     if (this.#waitingCount === 0 && this.#allowance >= 1) {
       this.#allowance -= 1;
       connection.begin();
@@ -58,12 +58,12 @@ export class AcceptLimiter {
 
   /** Removes a connection from the queue, if it is waiting. */
   leave(connection: WaitingConnection): void {
-    const line = this.#waiting.get(connection.address);
-    const at = line?.indexOf(connection) ?? -1;
-    if (line === undefined || at < 0) return;
-    line.splice(at, 1);
+    const queue = this.#waiting.get(connection.address);
+    const at = queue?.indexOf(connection) ?? -1;
+    if (queue === undefined || at < 0) return;
+    queue.splice(at, 1);
     this.#waitingCount -= 1;
-    if (line.length === 0) this.#waiting.delete(connection.address);
+    if (queue.length === 0) this.#waiting.delete(connection.address);
   }
 
   /** Forgets all waiting connections. */
@@ -76,14 +76,14 @@ export class AcceptLimiter {
 
   #turn(): void {
     this.#timer = undefined;
-    this.#count();
+    this.#refillAllowance();
     while (this.#allowance >= 1) {
       const [next] = this.#waiting;
       if (next === undefined) return;
-      const [address, line] = next;
-      const connection = line.shift();
+      const [address, queue] = next;
+      const connection = queue.shift();
       this.#waiting.delete(address);
-      if (line.length > 0) this.#waiting.set(address, line);
+      if (queue.length > 0) this.#waiting.set(address, queue);
       this.#waitingCount -= 1;
       this.#allowance -= 1;
       connection?.begin();
@@ -97,14 +97,14 @@ export class AcceptLimiter {
    */
   #rejectOne(): void {
     let longest: WaitingConnection[] = [];
-    for (const line of this.#waiting.values()) if (line.length > longest.length) longest = line;
+    for (const queue of this.#waiting.values()) if (queue.length > longest.length) longest = queue;
     const connection = longest.at(-1);
     if (connection === undefined) return;
     this.leave(connection);
     connection.reject();
   }
 
-  #count(): void {
+  #refillAllowance(): void {
     const nowMs = this.#clock.monotonicMs();
     const earned = ((nowMs - this.#countedMs) * this.#perSecondMax) / 1_000;
     this.#allowance = Math.min(this.#perSecondMax, this.#allowance + earned);

@@ -1,6 +1,7 @@
-// The peers that are connected to this node, by lane. A newer connection of the same process
-// replaces the older one, which may still deliver what is in flight. When a second process connects
-// with the identity of a connected one, the older one is asked whether it is alive.
+// Tracks the inbound connections of peers, one per peer and lane (traffic class: control, bulk or
+// snapshot). A newer connection of the same process replaces the older one, which may still deliver
+// what is in flight. When a second process connects with the identity of a connected one, the older
+// one is asked whether it is alive.
 
 import { assert } from '../../base/assert.ts';
 import type { KommanderError } from '../../base/errors.ts';
@@ -120,16 +121,16 @@ export class InboundLanes {
    * A process that is gone does not answer, and the new one takes its place. If it answers, two
    * processes have the same identity and could vote twice, so the new one is refused.
    */
-  #challenge(rival: InboundLane, tell: (isAlive: boolean) => void): void {
+  #challenge(rival: InboundLane, onResult: (isAlive: boolean) => void): void {
     const present = this.#challenges.get(rival);
     // A session allows only a few PINGs at a time and fails the others, so all waiting callers
     // share one PING.
     if (present !== undefined) {
-      present.asking.push(tell);
+      present.asking.push(onResult);
       return;
     }
     const timer = setDeadline(this.#clock, challengeMsMax, () => this.#settle(rival, false));
-    this.#challenges.set(rival, { asking: [tell], timer });
+    this.#challenges.set(rival, { asking: [onResult], timer });
     // A failed PING means nothing: the lane closes, or the time runs out.
     rival.link.ping((error) => {
       if (error === null) this.#settle(rival, true);
@@ -141,7 +142,7 @@ export class InboundLanes {
     if (challenge === undefined) return;
     this.#challenges.delete(rival);
     challenge.timer.cancel();
-    for (const tell of challenge.asking) tell(isAlive);
+    for (const onResult of challenge.asking) onResult(isAlive);
   }
 }
 

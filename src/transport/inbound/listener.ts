@@ -159,10 +159,10 @@ class Connections {
 
   keep(socket: Socket): void {
     const key = keyOf(socket);
-    const stranger = this.#unauthenticated.get(key);
-    if (stranger === undefined) return;
+    const tcpSocket = this.#unauthenticated.get(key);
+    if (tcpSocket === undefined) return;
     this.#unauthenticated.delete(key);
-    this.#peers.set(key, stranger);
+    this.#peers.set(key, tcpSocket);
   }
 
   endUnauthenticated(): void {
@@ -171,7 +171,7 @@ class Connections {
   }
 
   #enter(socket: Socket): void {
-    if (!this.#makeRoom()) return dropConnection(this.#node, socket);
+    if (!this.#tryFreeSlot()) return dropConnection(this.#node, socket);
     const key = keyOf(socket);
     this.#unauthenticated.set(key, socket);
     socket.on('close', () => {
@@ -181,7 +181,7 @@ class Connections {
     this.#begin(socket);
   }
 
-  #makeRoom(): boolean {
+  #tryFreeSlot(): boolean {
     const { settings } = this.#node;
     if (this.#unauthenticated.size + this.#peers.size < settings.inboundSessionsMax) return true;
     const [oldest] = this.#unauthenticated;
@@ -209,16 +209,16 @@ function sniff(node: NetworkNode, socket: Socket, servers: HttpServers): void {
   );
   socket.on('close', () => deadline.cancel());
   let first: Buffer = Buffer.alloc(0);
-  socket.on('readable', look);
+  socket.on('readable', inspectFirstBytes);
 
-  function look(): void {
+  function inspectFirstBytes(): void {
     const chunk = socket.read() as Buffer | null;
     if (chunk === null) return;
     first = Buffer.concat([first, chunk]);
     const compared = Math.min(first.length, http2Beginning.length);
     const isHttp2 = first.subarray(0, compared).equals(http2Beginning.subarray(0, compared));
     if (isHttp2 && compared < http2Beginning.length) return;
-    socket.off('readable', look);
+    socket.off('readable', inspectFirstBytes);
     deadline.cancel();
     socket.unshift(first);
     (isHttp2 ? servers.http2 : servers.http1).emit('connection', socket);

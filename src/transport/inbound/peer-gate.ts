@@ -1,5 +1,6 @@
 // Decides which peers are admitted, passes on what they send, and closes the connections of callers
-// that are refused or send malformed data.
+// that are refused or send malformed data. A peer sends frames (batches of messages) over one
+// connection per lane (traffic class).
 
 import type { Http2Session, ServerHttp2Stream } from 'node:http2';
 import type { KommanderError } from '../../base/errors.ts';

@@ -13,12 +13,12 @@ type Resolve = (host: string) => Promise<readonly LookupAddress[]>;
 export class PeerAddresses {
   readonly #resolve: Resolve;
   /** The last result with an address. */
-  #known: readonly LookupAddress[] | undefined;
+  #lastAddresses: readonly LookupAddress[] | undefined;
   /**
    * There is at most one lookup at a time: a lookup cannot be cancelled, and without an answer it
    * takes longer than an attempt to connect.
    */
-  #underWay: Promise<readonly LookupAddress[]> | undefined;
+  #pendingLookup: Promise<readonly LookupAddress[]> | undefined;
   /** Failed attempts to connect. */
   #failureCount = 0;
 
@@ -35,7 +35,7 @@ export class PeerAddresses {
    * after the other.
    */
   readonly lookup: LookupFunction = (host, _options, callback) => {
-    callbackify(async () => this.#inTurn(await this.#addressesOf(host)))(callback);
+    callbackify(async () => this.#rotated(await this.#addressesOf(host)))(callback);
   };
 
   /**
@@ -48,25 +48,25 @@ export class PeerAddresses {
 
   async #addressesOf(host: string): Promise<readonly LookupAddress[]> {
     // A lookup that is still running was too slow for the previous attempt.
-    const isSlow = this.#underWay !== undefined;
-    if (isSlow && this.#known !== undefined) return this.#known;
-    this.#underWay ??= this.#ask(host);
-    return this.#underWay;
+    const isSlow = this.#pendingLookup !== undefined;
+    if (isSlow && this.#lastAddresses !== undefined) return this.#lastAddresses;
+    this.#pendingLookup ??= this.#ask(host);
+    return this.#pendingLookup;
   }
 
   async #ask(host: string): Promise<readonly LookupAddress[]> {
     try {
-      this.#known = await this.#resolve(host);
-      return this.#known;
+      this.#lastAddresses = await this.#resolve(host);
+      return this.#lastAddresses;
     } catch (error) {
-      if (this.#known === undefined) throw error;
-      return this.#known;
+      if (this.#lastAddresses === undefined) throw error;
+      return this.#lastAddresses;
     } finally {
-      this.#underWay = undefined;
+      this.#pendingLookup = undefined;
     }
   }
 
-  #inTurn(addresses: readonly LookupAddress[]): LookupAddress[] {
+  #rotated(addresses: readonly LookupAddress[]): LookupAddress[] {
     const first = this.#failureCount % addresses.length;
     return [...addresses.slice(first), ...addresses.slice(0, first)];
   }

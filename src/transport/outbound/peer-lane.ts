@@ -1,6 +1,7 @@
-// One lane to one peer. It connects, does the handshake, and reconnects with growing pauses until
-// it is closed. When the node's credentials change, a new connection replaces the present one
-// without a gap. A connection sends the frames (socket/socket-connection.ts,
+// Maintains the outbound connection of one lane (traffic class: control, bulk or snapshot) to one
+// peer. It connects, does the handshake, and reconnects with growing pauses until it is closed.
+// When the node's credentials change, a new connection replaces the present one without a gap. A
+// connection sends the frames, which are batches of messages (socket/socket-connection.ts,
 // grpc/grpc-connection.ts, rest/rest-connection.ts).
 
 import { KommanderError } from '../../base/errors.ts';
@@ -78,7 +79,7 @@ export interface LaneOptions {
 export class PeerLane {
   readonly #node: NetworkNode;
   readonly #options: LaneOptions;
-  #present: ConnectAttempt | undefined;
+  #current: ConnectAttempt | undefined;
   /** Replaces the present connection once it is accepted. */
   #successor: ConnectAttempt | undefined;
   #isClosed = false;
@@ -86,7 +87,7 @@ export class PeerLane {
   #failureCount = 0;
   #retry: Timer | undefined;
   readonly #begin = (): void => {
-    this.#present = this.#connect();
+    this.#current = this.#connect();
   };
 
   constructor(node: NetworkNode, options: LaneOptions) {
@@ -95,12 +96,12 @@ export class PeerLane {
   }
 
   get isReady(): boolean {
-    return this.#present?.accepted !== undefined;
+    return this.#current?.accepted !== undefined;
   }
 
   /** Chosen by the peer; undefined while the lane is not ready. */
   get protocolVersion(): number | undefined {
-    return this.#present?.accepted?.protocolVersion;
+    return this.#current?.accepted?.protocolVersion;
   }
 
   /**
@@ -108,7 +109,7 @@ export class PeerLane {
    * attempt.
    */
   wake(): void {
-    if (this.#isClosed || this.#present !== undefined) return;
+    if (this.#isClosed || this.#current !== undefined) return;
     this.#retry?.cancel();
     this.#retry = undefined;
     this.#node.connects.enter(this.#begin);
@@ -120,13 +121,13 @@ export class PeerLane {
    * already is finished first, since it uses the old credentials.
    */
   renew(): void {
-    const attempt = this.isReady ? this.#successor : this.#present;
+    const attempt = this.isReady ? this.#successor : this.#current;
     if (attempt !== undefined) attempt.isOutdated = true;
     else if (this.isReady) this.#successor = this.#connect();
   }
 
   trySend(frame: Frame, sent?: () => void): boolean {
-    const sender = this.#present?.accepted?.sender;
+    const sender = this.#current?.accepted?.sender;
     if (sender !== undefined) return sender.trySend(frame, sent);
     this.#node.counters.framesDropped += 1;
     return false;
@@ -137,22 +138,22 @@ export class PeerLane {
     this.#node.connects.leave(this.#begin);
     this.#retry?.cancel();
     this.#retry = undefined;
-    for (const attempt of [this.#present, this.#successor])
+    for (const attempt of [this.#current, this.#successor])
       if (attempt !== undefined) this.#forget(attempt);
-    this.#present = undefined;
+    this.#current = undefined;
     this.#successor = undefined;
   }
 
   #connect(): ConnectAttempt {
     const { context, settings } = this.#node;
     const deadline = setDeadline(context.clock, settings.connectTimeoutMs, () =>
-      this.#lose(attempt, `no answer within ${settings.connectTimeoutMs} ms`),
+      this.#handleLoss(attempt, `no answer within ${settings.connectTimeoutMs} ms`),
     );
     const connection = this.#options.openConnection(this.#node, this.#options.target, {
       accepted: (answer, sender) => this.#accept(attempt, answer, sender),
       refused: (error) => this.#refuse(attempt, error),
       retiring: () => this.#replace(attempt),
-      lost: (reason) => this.#lose(attempt, reason),
+      lost: (reason) => this.#handleLoss(attempt, reason),
     });
     const attempt: ConnectAttempt = {
       connection,
@@ -168,17 +169,17 @@ export class PeerLane {
     const { context, counters } = this.#node;
     const error = this.#mismatch(answer);
     if (error !== undefined) return this.#refuse(attempt, error);
-    const former = attempt === this.#successor ? this.#present : undefined;
+    const former = attempt === this.#successor ? this.#current : undefined;
     if (former !== undefined && former.accepted?.incarnation !== answer.incarnation) {
-      this.#lose(former, 'another process of the peer has taken its place');
+      this.#handleLoss(former, 'another process of the peer has taken its place');
       if (!this.#isCurrent(attempt)) return;
     }
     attempt.deadline.cancel();
     attempt.accepted = { ...answer, sender, atMs: context.clock.monotonicMs() };
     counters.connectsSucceeded += 1;
     if (attempt === this.#successor) {
-      this.#present?.connection.finish();
-      this.#present = attempt;
+      this.#current?.connection.finish();
+      this.#current = attempt;
       this.#successor = undefined;
     } else this.#options.onChange({ isReady: true, reason: undefined });
     if (attempt.isOutdated) this.renew();
@@ -186,7 +187,7 @@ export class PeerLane {
 
   /** Events of replaced connections are ignored. */
   #isCurrent(attempt: ConnectAttempt): boolean {
-    return attempt === this.#present || attempt === this.#successor;
+    return attempt === this.#current || attempt === this.#successor;
   }
 
   /**
@@ -197,7 +198,7 @@ export class PeerLane {
     const { context, settings } = this.#node;
     const readySinceMs = attempt.accepted?.atMs ?? Number.POSITIVE_INFINITY;
     const ageMs = context.clock.monotonicMs() - readySinceMs;
-    if (attempt === this.#present && ageMs >= settings.backoffMsMax) this.renew();
+    if (attempt === this.#current && ageMs >= settings.backoffMsMax) this.renew();
   }
 
   /** Checks the peer, as the peer has checked us. */
@@ -225,17 +226,17 @@ export class PeerLane {
 
   #refuse(attempt: ConnectAttempt, error: KommanderError): void {
     if (!this.#isCurrent(attempt)) return;
-    if (isPostponed(error.details.code)) return this.#lose(attempt, error.message);
+    if (isPostponed(error.details.code)) return this.#handleLoss(attempt, error.message);
     const { context, counters, refusals } = this.#node;
     const { peer, endpoint } = this.#options.target;
     counters.peersRefused += 1;
     refusals.report({ direction: 'outbound', peer, endpoint }, error);
-    this.#lose(attempt, `${error.code}: ${error.message}`);
+    this.#handleLoss(attempt, `${error.code}: ${error.message}`);
     context.refused(peer, error);
   }
 
   /** Called for every sign that a connection is lost; only the first one counts. */
-  #lose(attempt: ConnectAttempt, reason: string): void {
+  #handleLoss(attempt: ConnectAttempt, reason: string): void {
     if (!this.#isCurrent(attempt)) return;
     const { context, settings, counters } = this.#node;
     const readySinceMs = attempt.accepted?.atMs;
@@ -251,7 +252,7 @@ export class PeerLane {
       if (attempt.isOutdated) this.renew();
       return;
     }
-    this.#present = successor;
+    this.#current = successor;
     if (successor !== undefined) return this.#options.onChange({ isReady: false, reason });
     this.#failureCount = lastedMs >= settings.backoffMsMax ? 0 : this.#failureCount + 1;
     const { backoffMsMin: msMin, backoffMsMax: msMax } = settings;

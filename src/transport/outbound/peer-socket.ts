@@ -26,7 +26,7 @@ export interface SocketTarget extends Pick<LaneTarget, 'endpoint' | 'addresses'>
  * The part of `connectTimeoutMs` after which the next address is tried. So one attempt reaches four
  * addresses, and the next attempt begins with another address.
  */
-const silentPart = 1 / 4;
+const addressTimeoutFraction = 1 / 4;
 
 /**
  * Begins to connect. Check `certificateProblem` before anything is sent.
@@ -41,7 +41,7 @@ export function openPeerSocket(
   const { host, port } = parseEndpoint(endpoint, { option: 'endpoint' });
   const where = {
     ...{ host, port, lookup: addresses.lookup, autoSelectFamily: true },
-    autoSelectFamilyAttemptTimeout: Math.ceil(settings.connectTimeoutMs * silentPart),
+    autoSelectFamilyAttemptTimeout: Math.ceil(settings.connectTimeoutMs * addressTimeoutFraction),
   };
   if (tls === undefined) return connectTcp({ ...where, noDelay: true });
   // For proxies that choose the node by the name in the TLS handshake.
@@ -70,9 +70,9 @@ export function destroyWithSecret(
 ): void {
   const [secret] = secrets?.current() ?? [];
   if (secrets === undefined || secret === undefined) return;
-  const unfollow = secrets.onChange(() => {
+  const unsubscribe = secrets.onChange(() => {
     if (!secrets.current().includes(secret))
       connection.destroy(new Error('the secret that it was authenticated with was removed'));
   });
-  connection.on('close', unfollow);
+  connection.on('close', unsubscribe);
 }

@@ -1,5 +1,5 @@
-// What both sides of the REST transport need to know of requests with items: how many may be
-// unanswered, and how they are signed with a shared secret.
+// What both sides of the REST transport need to know of the requests that carry items (messages
+// between nodes): how many may be unanswered, and how they are signed with a shared secret.
 
 import { createHmac } from 'node:crypto';
 

@@ -1,5 +1,6 @@
-// The called side of the REST transport: after the handshake a connection is the lane of a peer,
-// and every request brings items of one kind. rest-lane.ts puts the requests in order.
+// The called side of the REST transport: after the handshake a connection carries one lane (traffic
+// class) of a peer, and every request brings items (messages) of one kind. rest-lane.ts puts the
+// requests in order.
 
 import type { Http2Session, IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2';
 import { must } from '../../base/assert.ts';
@@ -94,11 +95,11 @@ export class RestHandler {
     );
     readWhole(stream, mayHold, (body) => {
       arrived();
-      this.#greet(exchange, body);
+      this.#handleHandshake(exchange, body);
     });
   }
 
-  #greet(exchange: HandshakeRequest, body: Uint8Array): void {
+  #handleHandshake(exchange: HandshakeRequest, body: Uint8Array): void {
     const { session, stream } = exchange;
     const { secrets } = this.#gate.node.security;
     const challenge = this.#challenges.get(session);
@@ -113,9 +114,9 @@ export class RestHandler {
       const { nonce, ...handshake } = decodeHandshake(body);
       if (secrets === undefined) return this.#judge(exchange, handshake);
       if (nonce === undefined) throw withoutNonce();
-      const asked = new Challenge(session, handshake, Buffer.from(nonce, 'hex'));
-      this.#challenges.set(session, asked);
-      answerJson(stream, 200, encodeAnswer({ challenged: { nonce: hexOf(asked.nonce) } }));
+      const newChallenge = new Challenge(session, handshake, Buffer.from(nonce, 'hex'));
+      this.#challenges.set(session, newChallenge);
+      answerJson(stream, 200, encodeAnswer({ challenged: { nonce: hexOf(newChallenge.nonce) } }));
     } catch (error) {
       if (!isKommanderError(error)) throw error;
       this.#refuse(exchange, error, challenge?.handshake);

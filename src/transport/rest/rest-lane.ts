@@ -1,5 +1,6 @@
-// The requests with items of one peer on one connection. HTTP/2 does not keep requests in order, so
-// they are numbered. A peer that skips a number, exceeds a limit or signs wrongly is disconnected.
+// Receives the REST requests of one peer on one connection (a lane), and delivers their items
+// (messages) in order. HTTP/2 does not keep requests in order, so they are numbered. A peer that
+// skips a number, exceeds a limit or signs wrongly is disconnected.
 
 import {
   type Http2Session,
@@ -27,7 +28,7 @@ import {
 import { answerJson, readWhole } from './streams.ts';
 
 /** A request that was received completely. */
-interface Arrived {
+interface ReceivedRequest {
   readonly stream: ServerHttp2Stream;
   readonly request: ItemRequest;
   readonly signature: string;
@@ -41,7 +42,7 @@ export class RestLane implements InboundLane {
   readonly #gate: PeerGate;
   readonly #key: Uint8Array | undefined;
   /** Requests that arrived before an earlier one, by number. */
-  readonly #early: Map<number, Arrived> = new Map();
+  readonly #early: Map<number, ReceivedRequest> = new Map();
   #next = 0;
   /** The size of the bodies that are not delivered yet. */
   #heldBytes = 0;
@@ -80,22 +81,22 @@ export class RestLane implements InboundLane {
     if (!isDue || this.#early.has(sequence))
       return this.#fail(stream, malformed('kommander-sequence is missing, or not the next number'));
     const bytesMax = bodyBytesMax(this.#gate.node.settings.frameBytesMax);
-    const mayHold = (pieceBytes: number, bytes: number): boolean => {
+    const mayHold = (chunkBytes: number, bytes: number): boolean => {
       if (this.#isStopped) return false;
-      this.#heldBytes += pieceBytes;
-      // Only a further piece shows that the body takes time to arrive.
-      if (bytes > pieceBytes) this.#gate.noteReceiving(this.link, this.handshake);
+      this.#heldBytes += chunkBytes;
+      // Only a further chunk shows that the body takes time to arrive.
+      if (bytes > chunkBytes) this.#gate.noteReceiving(this.link, this.handshake);
       if (bytes <= bytesMax && this.#heldBytes <= bytesMax + bytesUnderWayMax) return true;
       this.#fail(stream, malformed('the unanswered requests exceed their size limit'));
       return false;
     };
-    const whole = (body: Uint8Array): void => {
+    const onBody = (body: Uint8Array): void => {
       const request = { sequence, route: String(headers[':path']), body };
       const signature = String(headers['kommander-signature'] ?? '');
       this.#early.set(sequence, { stream, request, signature });
       this.#deliverDue();
     };
-    readWhole(stream, mayHold, whole);
+    readWhole(stream, mayHold, onBody);
   }
 
   #deliverDue(): void {
@@ -109,7 +110,7 @@ export class RestLane implements InboundLane {
     }
   }
 
-  #deliver({ stream, request, signature }: Arrived): void {
+  #deliver({ stream, request, signature }: ReceivedRequest): void {
     const { route, body } = request;
     try {
       if (this.#key !== undefined) checkSignature(this.#key, request, signature);

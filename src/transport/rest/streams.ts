@@ -13,16 +13,16 @@ import { malformed } from '../protocol/errors.ts';
  */
 export function readWhole(
   stream: Http2Stream,
-  mayHold: (pieceBytes: number, bytes: number) => boolean,
+  mayHold: (chunkBytes: number, bytes: number) => boolean,
   take: (body: Uint8Array) => void,
 ): void {
   // Chunks are copied: a buffer for each would cost up to a hundred times its bytes.
   const body = new ByteWriter();
   let isWanted = true;
-  stream.on('data', (piece: Uint8Array) => {
+  stream.on('data', (chunk: Uint8Array) => {
     if (!isWanted) return;
-    isWanted = mayHold(piece.byteLength, body.length + piece.byteLength);
-    if (isWanted) body.raw(piece);
+    isWanted = mayHold(chunk.byteLength, body.length + chunk.byteLength);
+    if (isWanted) body.raw(chunk);
     else body.finish();
   });
   stream.on('end', () => {
@@ -38,7 +38,7 @@ export function atMost(
   bytesMax: number,
   what: string,
   refuse: (error: KommanderError) => void,
-): (pieceBytes: number, bytes: number) => boolean {
+): (chunkBytes: number, bytes: number) => boolean {
   return (_, bytes) => {
     if (bytes > bytesMax) refuse(malformed(`${what} has at most ${bytesMax} bytes`));
     return bytes <= bytesMax;

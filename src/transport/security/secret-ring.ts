@@ -20,7 +20,7 @@ const secretsMax = 4;
 export const secretFileBytesMax = 16_384;
 
 /** Milliseconds between two checks of the file. */
-const lookMs = 1_000;
+const pollMs = 1_000;
 /** A changed file is read again after this many milliseconds, and used if it is still the same. */
 const settleMs = 100;
 
@@ -74,9 +74,9 @@ export async function openSecretRing(
 ): Promise<SecretRing> {
   if (secrets !== undefined) {
     if (secretFile !== undefined) throw invalid('secretFile', 'give it or secrets, not both');
-    const found = keysOf(secrets);
-    if (found.problem !== undefined) throw invalid('secrets', found.problem);
-    const fixed = found.keys.map(secretOf);
+    const loaded = keysOf(secrets);
+    if (loaded.problem !== undefined) throw invalid('secrets', loaded.problem);
+    const fixed = loaded.keys.map(secretOf);
     return { current: () => fixed, onChange: () => () => {}, close() {} };
   }
   if (secretFile === undefined) throw invalid('secretFile', 'give it or secrets');
@@ -84,9 +84,9 @@ export async function openSecretRing(
 }
 
 async function validKeys(file: string): Promise<LoadedSecrets> {
-  const found = await findKeys(file);
-  if (found.problem !== undefined) throw invalid('secretFile', `${file}: ${found.problem}`);
-  return found;
+  const loaded = await loadKeys(file);
+  if (loaded.problem !== undefined) throw invalid('secretFile', `${file}: ${loaded.problem}`);
+  return loaded;
 }
 
 class FileRing implements SecretRing {
@@ -103,13 +103,13 @@ class FileRing implements SecretRing {
   #timer: Timer | undefined;
   #isClosed = false;
 
-  constructor(file: string, found: LoadedSecrets, context: SecretContext) {
+  constructor(file: string, loaded: LoadedSecrets, context: SecretContext) {
     this.#file = file;
     this.#context = context;
-    this.#last = found;
-    this.#secrets = found.keys.map(secretOf);
-    this.#reportExposure(found);
-    this.#lookIn(lookMs);
+    this.#last = loaded;
+    this.#secrets = loaded.keys.map(secretOf);
+    this.#reportExposure(loaded);
+    this.#schedulePoll(pollMs);
   }
 
   current(): readonly Secret[] {
@@ -122,11 +122,11 @@ class FileRing implements SecretRing {
   }
 
   async prepare(file: string): Promise<() => void> {
-    const found = await validKeys(file);
+    const loaded = await validKeys(file);
     return () => {
       this.#file = file;
-      this.#last = found;
-      this.#take(found);
+      this.#last = loaded;
+      this.#adopt(loaded);
     };
   }
 
@@ -137,38 +137,38 @@ class FileRing implements SecretRing {
     this.#listeners.clear();
   }
 
-  #lookIn(delayMs: number): void {
+  #schedulePoll(delayMs: number): void {
     assert(this.#timer === undefined, 'the file is read once at a time');
     this.#timer = this.#context.clock.setTimer(delayMs, () => {
       this.#timer = undefined;
-      void this.#look();
+      void this.#poll();
     });
   }
 
-  async #look(): Promise<void> {
-    const found = await findKeys(this.#file);
+  async #poll(): Promise<void> {
+    const loaded = await loadKeys(this.#file);
     if (this.#isClosed) return;
     // A file that is being rewritten can be empty or incomplete for a moment.
-    const isSettled = isSame(found, this.#last);
-    this.#last = found;
-    if (isSettled) this.#take(found);
+    const isSettled = isSame(loaded, this.#last);
+    this.#last = loaded;
+    if (isSettled) this.#adopt(loaded);
     // A listener may have called `close`.
-    if (!this.#isClosed) this.#lookIn(isSettled ? lookMs : settleMs);
+    if (!this.#isClosed) this.#schedulePoll(isSettled ? pollMs : settleMs);
   }
 
-  #take(found: LoadedSecrets): void {
-    this.#reportExposure(found);
-    if (found.problem !== undefined) return this.#reportProblem(found.problem);
+  #adopt(loaded: LoadedSecrets): void {
+    this.#reportExposure(loaded);
+    if (loaded.problem !== undefined) return this.#reportProblem(loaded.problem);
     this.#isProblemReported = false;
     const present = this.#secrets;
-    if (isSameKeys(found.keys, present.map(keyOf))) return;
-    this.#secrets = found.keys.map(
+    if (isSameKeys(loaded.keys, present.map(keyOf))) return;
+    this.#secrets = loaded.keys.map(
       (key) => present.find((secret) => secret.key.equals(key)) ?? secretOf(key),
     );
     this.#context.observer({
       level: 'info',
       name: 'secrets-read',
-      fields: { secretFile: this.#file, count: found.keys.length },
+      fields: { secretFile: this.#file, count: loaded.keys.length },
     });
     for (const listener of [...this.#listeners]) listener();
   }
@@ -224,7 +224,7 @@ function secretOf(key: KeyObject): Secret {
   return { id: `secret-${secretCount}`, key };
 }
 
-async function findKeys(file: string): Promise<LoadedSecrets> {
+async function loadKeys(file: string): Promise<LoadedSecrets> {
   let handle: FileHandle | undefined;
   try {
     // Without O_NONBLOCK, opening a pipe without a writer would block one of the few threads for

@@ -97,10 +97,10 @@ export function tlsFilesOf(options: SecurityOptions | undefined): TlsFiles | und
 export function checkListen(listen: Endpoint, options: SecurityOptions | undefined): void {
   const { host } = parseEndpoint(listen, { option: 'listen', portMin: 0 });
   if (isLoopbackHost(host) || mayBeReached(options)) return;
-  const today =
+  const weakness =
     options === undefined ? 'nothing is authenticated' : 'callers are not authenticated';
   throw new KommanderError(
-    `option listen: ${listen} can be reached by other hosts and ${today}: set security to mode mtls or shared-secret, listen on 127.0.0.1, or say that it is insecure`,
+    `option listen: ${listen} can be reached by other hosts and ${weakness}: set security to mode mtls or shared-secret, listen on 127.0.0.1, or say that it is insecure`,
     { code: 'INVALID_OPTION', details: { option: 'listen' } },
   );
 }

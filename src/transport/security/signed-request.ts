@@ -1,6 +1,6 @@
 // Signatures of client calls with a shared secret: three headers that cover method, path, called
 // node and body. A signature is valid for one call within a minute. The node remembers the nonces
-// of valid calls, and refuses further calls when it has no room for more.
+// of valid calls, and refuses further calls when it cannot store more nonces.
 
 import { hash } from 'node:crypto';
 import { KommanderError } from '../../base/errors.ts';

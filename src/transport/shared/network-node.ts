@@ -1,4 +1,5 @@
-// What the parts of an open network transport share.
+// The state, counters and HTTP/2 settings that the parts of an open network transport share. A
+// frame is a batch of messages (items) for one peer.
 
 import type { Http2Session, Settings } from 'node:http2';
 import type { Random } from '../../base/random.ts';
@@ -86,7 +87,7 @@ export function sessionMemory(waitingBytesMax: number): { readonly maxSessionMem
   return { maxSessionMemory: 10 + Math.ceil(waitingBytesMax / 1_000_000) };
 }
 
-/** Flow-control windows for a peer's frames. 16 MiB was fastest in measurements. */
+/** Enlarges the flow-control windows for a peer's frames. 16 MiB was fastest in measurements. */
 export function widen(session: Http2Session, { windowBytes }: NetworkSettings): void {
   if (session.destroyed) return;
   session.settings({ initialWindowSize: windowBytes });

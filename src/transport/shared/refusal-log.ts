@@ -37,10 +37,10 @@ export class RefusalLog {
   }
 
   /**
-   * Calls `tell` with the number of events of this kind since the last call, or counts this event
+   * Calls `report` with the number of events of this kind since the last call, or counts this event
    * for the next call.
    */
-  reportOnce(kind: string, tell: (unreportedCount: number) => void): void {
+  reportOnce(kind: string, report: (unreportedCount: number) => void): void {
     const nowMs = this.#clock.monotonicMs();
     const last = this.#reported.get(kind);
     if (last !== undefined && nowMs - last.atMs < quietMs) {
@@ -53,6 +53,6 @@ export class RefusalLog {
       if (oldest !== undefined) this.#reported.delete(oldest);
     }
     this.#reported.set(kind, { atMs: nowMs, unreportedCount: 0 });
-    tell(last?.unreportedCount ?? 0);
+    report(last?.unreportedCount ?? 0);
   }
 }

@@ -1,8 +1,8 @@
 // Keep-alive for HTTP/2 sessions and plain sockets, with one timer for all: it sends PINGs, and
 // closes connections whose PINGs are not answered and inbound sessions without a stream. It counts
-// its own turns, not time, so that a process that was suspended reads what arrived before it closes
-// a connection. A destroyed session first sends GOAWAY, and over TLS it can wait forever for a peer
-// that is gone: then the TCP connection is closed.
+// the ticks of that timer ("turns"), not time, so that a process that was suspended reads what
+// arrived before it closes a connection. A destroyed session first sends GOAWAY, and over TLS it
+// can wait forever for a peer that is gone: then the TCP connection is closed.
 
 import type { EventEmitter } from 'node:events';
 import type { Http2Session, Http2Stream } from 'node:http2';
@@ -21,14 +21,15 @@ const unansweredMessage = `${unansweredMax} PINGs are unanswered`;
  */
 export const idleTurnsMax = 60;
 /**
- * A PING and its answer cannot overtake a frame, which on a slow network takes seconds. So the
- * receiver of a frame sends PINGs with this payload, which tell the sender that its bytes arrive.
+ * A PING and its answer cannot overtake a frame (a batch of messages), which on a slow network
+ * takes seconds. So the receiver of a frame sends PINGs with this payload, which tell the sender
+ * that its bytes arrive.
  */
 const receivingPayload: Buffer = Buffer.from('receives');
 /** The PINGs that may wait for their answers meanwhile: one for each turn. */
 export const outstandingPingsMax = 1_000;
 /** Milliseconds that sessions have to close when the transport closes. */
-const farewellMsMax = 1_000;
+const closeGraceMsMax = 1_000;
 
 /** A plain socket, which notes the answers to its PINGs itself. */
 interface WatchedSocket extends Link {
@@ -113,7 +114,7 @@ export class SessionMonitor {
     this.#timer?.cancel();
     if (this.#sessions.size === 0) return;
     for (const session of this.#sessions.keys()) session.destroy();
-    this.#timer = this.#clock.setTimer(Math.min(this.#intervalMs, farewellMsMax), () => {
+    this.#timer = this.#clock.setTimer(Math.min(this.#intervalMs, closeGraceMsMax), () => {
       for (const { connection } of this.#sessions.values()) connection?.destroy();
     });
   }
@@ -190,7 +191,8 @@ function probeSession(session: Http2Session, watched: Watched): void {
 }
 
 /**
- * `writableLength` does not tell: it leaves out what HTTP/2 writes, and falls only after a write.
+ * The bytes in the socket's write queue. `writableLength` cannot be used: it leaves out what HTTP/2
+ * writes, and falls only after a write.
  */
 function unsentBytesOf(connection: Socket | undefined): number {
   const handle = (connection as { _handle?: { writeQueueSize?: number } } | undefined)?._handle;

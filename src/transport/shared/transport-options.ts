@@ -1,4 +1,5 @@
-// Options of the network transports: ranges and defaults.
+// Options of the network transports: ranges and defaults. A frame is a batch of messages for one
+// peer. A lane is a traffic class (control, bulk or snapshot) with its own connection.
 
 import { randomInt } from 'node:crypto';
 import {

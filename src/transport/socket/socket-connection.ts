@@ -1,5 +1,6 @@
-// The calling side of a plain socket: connects, asks whoever answers to take the socket, and then
-// carries a stream of frames (stream/stream-sender.ts).
+// The calling side of a plain socket: connects, asks the server with HTTP CONNECT to take over the
+// socket, and then carries a stream of frames, which are batches of messages
+// (stream/stream-sender.ts).
 
 import { request as requestHttp } from 'node:http';
 import { ConnectionFault, withFaultCode } from '../../base/connection-faults.ts';
@@ -19,7 +20,7 @@ import { isForSocket, socketHeaders } from './socket-wire.ts';
  * The part of `connectTimeoutMs` within which the request must be answered. The rest is for gRPC,
  * if a proxy keeps silent about what it does not understand.
  */
-const answerPart = 1 / 4;
+const answerTimeoutFraction = 1 / 4;
 
 export interface SocketEvents extends ConnectionEvents {
   /** Something listens at the endpoint, but has not taken the socket. No other event follows. */
@@ -59,7 +60,7 @@ export function connectSocket(
   function ask(): void {
     const problem = certificateProblem(node, socket, target.peer);
     if (problem !== undefined) return fail(problem);
-    const answerMs = settings.connectTimeoutMs * answerPart;
+    const answerMs = settings.connectTimeoutMs * answerTimeoutFraction;
     deadline = setDeadline(context.clock, answerMs, () => lose(`no answer within ${answerMs} ms`));
     const request = requestHttp({
       method: 'CONNECT',

@@ -1,5 +1,5 @@
-// A plain socket between two nodes, once HTTP/1.1 has let go of it: sends and answers PINGs, and
-// hands over what it reads. Which side sends frames is not decided here.
+// A plain socket between two nodes, after the HTTP CONNECT exchange: sends and answers PINGs, and
+// hands over what it reads. Which side sends frames (batches of messages) is not decided here.
 
 import type { Socket } from 'node:net';
 import { malformed } from '../protocol/errors.ts';

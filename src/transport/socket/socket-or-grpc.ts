@@ -1,7 +1,8 @@
-// Chooses between a plain socket and gRPC, for one lane. The socket is tried first. If it is
-// declined, the same attempt goes on over gRPC, and later attempts begin with gRPC. A node that
-// takes plain sockets says so when it answers over gRPC, and that offer is tried once for each
-// start of that node. If the socket is declined again, a proxy stands between the nodes.
+// Chooses between a plain socket and gRPC, for one lane (a traffic class with its own connection to
+// a peer). The socket is tried first. If it is declined, the same attempt continues over gRPC, and
+// later attempts begin with gRPC. A node that takes plain sockets says so when it answers over
+// gRPC, and that offer is tried once for each start of that node. If the socket is declined again,
+// a proxy stands between the nodes.
 //
 // The choice is made before a connection is ready, so it never changes the order of frames.
 
@@ -52,7 +53,7 @@ function connect(lane: ChoosingLane, events: ConnectionEvents): Connection {
       ...events,
       accepted(answer, sender) {
         choice.triedOffer = undefined;
-        tell(lane, 'socket');
+        logTransportChange(lane, 'socket');
         events.accepted(answer, sender);
       },
       refused(error) {
@@ -74,7 +75,7 @@ function connect(lane: ChoosingLane, events: ConnectionEvents): Connection {
         const reason = isOffered
           ? `something between the nodes does not pass a plain socket: ${choice.declinedFor}`
           : 'the peer runs an earlier release, or was told to use gRPC or REST';
-        tell(lane, 'grpc', reason);
+        logTransportChange(lane, 'grpc', reason);
         events.accepted(answer, sender);
       },
       offered(offer) {
@@ -90,8 +91,8 @@ function connect(lane: ChoosingLane, events: ConnectionEvents): Connection {
   }
 }
 
-/** Logs a change. One lane speaks for all, since they take the same way. */
-function tell(lane: ChoosingLane, transport: Choice['told'], reason?: string): void {
+/** Logs a change. Only the control lane logs, since all lanes take the same network path. */
+function logTransportChange(lane: ChoosingLane, transport: Choice['told'], reason?: string): void {
   const { node, target, choice } = lane;
   if (target.lane !== Lane.control || choice.told === transport) return;
   choice.told = transport;

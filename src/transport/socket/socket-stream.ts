@@ -1,5 +1,5 @@
 // The called side of a plain socket: answers the request that opens it, and then carries a stream
-// of frames (stream/stream-receiver.ts).
+// of frames, which are batches of messages (stream/stream-receiver.ts).
 
 import type { IncomingHttpHeaders } from 'node:http';
 import type { Socket } from 'node:net';

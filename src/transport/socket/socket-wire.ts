@@ -1,5 +1,6 @@
-// What a plain socket has that gRPC has not: the request that opens it, the answer, and PINGs. The
-// handshake's headers and all messages are those of gRPC (stream/grpc-framing.ts).
+// The parts of the plain-socket protocol that differ from gRPC: the request that opens it, the
+// answer, and PINGs. The handshake's headers and all messages are those of gRPC
+// (stream/grpc-framing.ts).
 //
 // The request is a CONNECT of HTTP/1.1, because programs that know no plain sockets refuse that
 // quietly. Earlier releases close the connection without a word in their logs, and HTTP proxies

@@ -1,7 +1,7 @@
-// Signs and checks the frames of a stream with a shared secret. The signature is the last field of
-// a frame: an HMAC-SHA256 over the frame's number on the stream and all bytes before the field.
-// Both sides count the number and do not send it, so that a frame that is repeated, missing or out
-// of order fails like a changed one.
+// Signs and checks the frames (batches of messages) of a stream with a shared secret. The signature
+// is the last field of a frame: an HMAC-SHA256 over the frame's number on the stream and all bytes
+// before the field. Both sides count the number and do not send it, so that a frame that is
+// repeated, missing or out of order fails like a changed one.
 //
 // For small frames the two hashes of HMAC are computed here, without allocating: 1.1 µs to sign or
 // check a frame of 16 to 200 bytes, where `createHmac` takes 1.8 µs. Above 16 KiB it makes no

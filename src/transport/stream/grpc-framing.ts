@@ -121,8 +121,8 @@ export class MessageSplitter {
   push(chunk: Uint8Array): void {
     const length = chunk.byteLength - prefixBytes;
     const isBetween = this.#partial === undefined && this.#prefixLength === 0 && !this.#isStopped;
-    // The usual chunk is exactly one message. `ReadBuffer` takes a chunk that it was not shown for
-    // one that somebody keeps.
+    // The usual chunk is exactly one message. `ReadBuffer` need not be told: it treats a chunk that
+    // it has not seen as still in use.
     if (isBetween && length >= 0 && chunk[0] === 0 && this.#lengthAt(chunk, 0) === length)
       this.#onMessage(new Uint8Array(chunk.buffer, chunk.byteOffset + prefixBytes, length));
     else this.#split(chunk);
@@ -185,7 +185,7 @@ export class MessageSplitter {
 
   #fill(chunk: Uint8Array, at: number): number {
     const length = Math.min(this.#messageLength - this.#partialLength, chunk.byteLength - at);
-    const partial = this.#roomFor(this.#partialLength + length);
+    const partial = this.#ensureCapacity(this.#partialLength + length);
     partial.set(chunk.subarray(at, at + length), this.#partialLength);
     this.#partialLength += length;
     assert(this.#partialLength <= this.#messageLength, 'a message is not overfilled');
@@ -197,7 +197,7 @@ export class MessageSplitter {
   }
 
   /** Grows with the bytes that arrive: announcing a large message must not cost memory. */
-  #roomFor(length: number): Uint8Array {
+  #ensureCapacity(length: number): Uint8Array {
     const partial = must(this.#partial, 'a message is being filled');
     if (length <= partial.byteLength) return partial;
     const grown = Buffer.allocUnsafeSlow(

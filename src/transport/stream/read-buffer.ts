@@ -1,6 +1,7 @@
-// Frees the buffers of a socket as soon as their bytes are copied into a large frame. `node:http2`
-// allocates a buffer for every read and cannot be given one, and a frame must be in one piece. Left
-// to the collector, those buffers double the memory that V8 counts, and so its full collections.
+// Frees the buffers of a socket as soon as their bytes are copied into a large frame (a batch of
+// messages from a peer). `node:http2` allocates a buffer for every read and cannot be given one,
+// and a frame must be contiguous. Left to the collector, those buffers double the memory that V8
+// counts, and so its full collections.
 
 /** The header of an HTTP/2 frame. No payload fits between chunks that are this close. */
 const headerBytes = 9;

@@ -1,6 +1,6 @@
-// Sends the frames of one stream: encodes and signs them, and writes them or lets them wait, with a
-// limit of frames and bytes. Frames beyond the limit are dropped, and Raft sends their content
-// again. Bytes that the stream has buffered count too.
+// Sends the frames (batches of messages) of one stream: encodes and signs them, and writes them or
+// lets them wait, with a limit of frames and bytes. Frames beyond the limit are dropped, and Raft
+// sends their content again. Bytes that the stream has buffered count too.
 
 import type { Writable } from 'node:stream';
 import { must } from '../../base/assert.ts';

@@ -1,6 +1,6 @@
-// The called side of a stream of frames, over gRPC or a plain socket: takes a handshake, asks for a
-// proof if there is a shared secret, then takes frames. A caller that is refused or sends malformed
-// data is told why, and disconnected.
+// The server side of a stream of frames (batches of messages), over gRPC or a plain socket: takes a
+// handshake, asks for a proof if there is a shared secret, then takes frames. A caller that is
+// refused or sends malformed data is told why, and disconnected.
 
 import type { IncomingHttpHeaders } from 'node:http';
 import type { Duplex } from 'node:stream';
@@ -68,7 +68,7 @@ export function receiveStream(
     carrier.check?.();
     const handshake = readHandshake(headers);
     if (gate.node.security.secrets === undefined) judge(call, handshake);
-    else ask(call, new Challenge(carrier.link, handshake, readNonce(headers)));
+    else requestProof(call, new Challenge(carrier.link, handshake, readNonce(headers)));
   } catch (error) {
     if (!isKommanderError(error)) throw error;
     refuse(call, undefined, error);
@@ -76,7 +76,7 @@ export function receiveStream(
 }
 
 /** Asks the caller to prove that it has a secret. Until then its handshake is not checked. */
-function ask(call: PeerStream, challenge: Challenge): void {
+function requestProof(call: PeerStream, challenge: Challenge): void {
   const { gate } = call;
   const { link, stream } = call.carrier;
   const { context, settings, security } = gate.node;

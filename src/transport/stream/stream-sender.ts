@@ -1,5 +1,6 @@
-// The calling side of a stream of frames, over gRPC or a plain socket: reads the peer's answers to
-// the handshake, proves the shared secret, and hands the lane a queue for its frames.
+// The client side of a stream of frames (batches of messages), over gRPC or a plain socket: reads
+// the peer's answers to the handshake, proves the shared secret, and hands the lane
+// (outbound/peer-lane.ts) a queue for its frames.
 
 import type { Writable } from 'node:stream';
 import { isKommanderError } from '../../base/errors.ts';

@@ -11,7 +11,7 @@ import { unlessMissing } from '../files/files.ts';
 import { fileSnapshots, finishedEnd, finishedFacts } from '../snapshots/snapshot-files.ts';
 
 const directoryName = 'snapshots';
-const pieceBytesMax = 262_144;
+const chunkBytesMax = 262_144;
 
 /**
  * Copies the finished snapshots of the store in `sourcePath` to `target`. They are durable when
@@ -30,7 +30,7 @@ export async function copySnapshots(sourcePath: string, target: SnapshotStore): 
     const reader = await source.open(name, await finishedFacts(files, name));
     try {
       const writer = await target.create(name);
-      for await (const piece of piecesOf(reader)) await writer.append(piece);
+      for await (const chunk of chunksOf(reader)) await writer.append(chunk);
       await writer.finish();
     } finally {
       await reader.close();
@@ -52,7 +52,7 @@ export async function snapshotProblem(
     const reader = await closedSnapshots(sourcePath).open(name, expected);
     try {
       let checksum = 0;
-      for await (const piece of piecesOf(reader)) checksum = checksumAfter(checksum, piece);
+      for await (const chunk of chunksOf(reader)) checksum = checksumAfter(checksum, chunk);
       if (checksum === expected.checksum) return undefined;
       return `the checksum of the whole is ${checksum}, expected ${expected.checksum}`;
     } finally {
@@ -69,12 +69,12 @@ export function closedSnapshots(path: string): Pick<SnapshotStore, 'open'> {
   return fileSnapshots(closedDirectoryFiles(path, directoryName));
 }
 
-async function* piecesOf(reader: SnapshotReader): AsyncGenerator<Uint8Array> {
+async function* chunksOf(reader: SnapshotReader): AsyncGenerator<Uint8Array> {
   for (let offset = 0; ; ) {
-    const piece = await reader.read(offset, pieceBytesMax);
-    if (piece.byteLength === 0) return;
-    offset += piece.byteLength;
-    yield piece;
+    const chunk = await reader.read(offset, chunkBytesMax);
+    if (chunk.byteLength === 0) return;
+    offset += chunk.byteLength;
+    yield chunk;
   }
 }
 

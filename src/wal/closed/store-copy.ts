@@ -1,6 +1,7 @@
 // Fills a new store with the content of another one, as given by its reader. It works partition by
 // partition, so that memory does not grow with the log. If old entries were removed, the new log
-// begins at the compaction mark, gets its entries, and then its base. The metadata of the node is
+// begins at the compaction mark (the last removed index), gets its entries, and then its base (the
+// index, term, members and state from which the log is replayed). The metadata of the node is
 // written last.
 
 import { KommanderError } from '../../base/errors.ts';
@@ -25,6 +26,7 @@ interface PendingPartition {
   hardState: HardState | undefined;
   base: LogBase | undefined;
   mark: CompactionMark | undefined;
+  /** `begin` has set the start of the partition's log. */
   isBegun: boolean;
 }
 

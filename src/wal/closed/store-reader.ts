@@ -1,5 +1,5 @@
 // How the tools (`kommander wal …`) read a closed store: without writing to its directory, and
-// continuing after each damaged place. Every durable engine has a reader beside its `open`, which
+// continuing past any damage. Every durable engine has a reader beside its `open`, which
 // refuses a damaged store as a whole. From a store with one wrong byte, `open` returns nothing,
 // while the reader returns nearly everything.
 
@@ -15,8 +15,9 @@ export type { StoreDamage, StoreItem };
 
 export interface StoreReader {
   /**
-   * Everything in the store, checked. The records of a partition come before its runs, which
-   * ascend. A damaged place comes at its place in this order.
+   * Everything in the store, checked. The records of a partition come before its runs (contiguous
+   * entries of one term, encoded), which ascend. Damage is reported at the position where it
+   * occurs.
    *
    * @param only limits records and runs to this partition; metadata and damaged places of the store
    *   are still included
@@ -26,7 +27,7 @@ export interface StoreReader {
   close(): Promise<void>;
 }
 
-/** A damaged place that may have affected anything. */
+/** Damage that may have affected anything. */
 export function wholeDamage(what: string, file: string | undefined): StoreDamage {
   return {
     partitionId: undefined,
@@ -38,25 +39,28 @@ export function wholeDamage(what: string, file: string | undefined): StoreDamage
   };
 }
 
-/** The item for a damaged place. What `place` does not limit may have been affected. */
+/**
+ * The item that reports damage. `extent` narrows down what is affected; by default, anything may
+ * be.
+ */
 export function damageItem(
   what: string,
-  place: Partial<StoreDamage> = {},
+  extent: Partial<StoreDamage> = {},
 ): Extract<StoreItem, { readonly kind: 'damage' }> {
-  return { kind: 'damage', damage: { ...wholeDamage(what, undefined), ...place } };
+  return { kind: 'damage', damage: { ...wholeDamage(what, undefined), ...extent } };
 }
 
 /** The item that `decode` returns, or the damage of the record with the name `record`. */
 export function recordItem<Item>(
   record: string,
-  place: Partial<StoreDamage>,
+  extent: Partial<StoreDamage>,
   decode: () => Item,
 ): Item | StoreItem {
   try {
     return decoded({}, decode);
   } catch (error) {
     if (!isKommanderError(error, 'WAL_CORRUPT')) throw error;
-    return damageItem(`the ${record} is damaged: ${error.message}`, place);
+    return damageItem(`the ${record} is damaged: ${error.message}`, extent);
   }
 }
 

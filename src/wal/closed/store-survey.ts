@@ -1,7 +1,7 @@
-// Summarises the content of a closed store and lists its damaged places, from the items of its
-// reader (`store-reader.ts`). The rules are those of `open`, but every checksum is checked, and the
-// survey continues after a damaged place. Gaps between the runs tell how far a damaged place
-// reaches. Memory does not grow with the log.
+// Scans ("surveys") a closed store: summarises its content and lists its damaged regions, from the
+// items of its reader (`store-reader.ts`). The rules are those of `open`, but every checksum is
+// checked, and the survey continues past damage. Gaps between the runs (contiguous entries of one
+// term, stored as one record) show how far the damage reaches. Memory does not grow with the log.
 
 import { createHash, type Hash } from 'node:crypto';
 import type { LogBase, PartitionId } from '../../ports/wal.ts';
@@ -14,7 +14,10 @@ export interface SurveyedPartition {
   readonly partitionId: PartitionId;
   /** Undefined: there is none, or it is damaged. */
   readonly hardState: HardState | undefined;
-  /** The base without its state. Undefined: there is none, or it is damaged. */
+  /**
+   * The base (the point from which the log is replayed) without its state. Undefined: there is
+   * none, or it is damaged.
+   */
   readonly base: Omit<LogBase, 'data'> | undefined;
   /** Size of the state at the base. Undefined: none is stored. */
   readonly dataBytes: number | undefined;
@@ -92,7 +95,7 @@ export async function surveyStore(
     (a, b) => (a.partitionId ?? -1) - (b.partitionId ?? -1) || (a.index ?? 0) - (b.index ?? 0),
   );
   const partitions = [...survey.partitions.values()]
-    .map(surveyed)
+    .map(summaryOf)
     .sort((a, b) => a.partitionId - b.partitionId);
   return { metadata, partitions, damages, damageCount };
 }
@@ -130,9 +133,9 @@ function addItem(survey: OngoingSurvey, item: StoreItem): void {
 
 function takeDamage(survey: OngoingSurvey, damage: StoreDamage): void {
   const { partitionId, lost } = damage;
-  if (partitionId === undefined) return note(survey, damage);
+  if (partitionId === undefined) return noteDamage(survey, damage);
   const partition = partitionOf(survey, partitionId);
-  if (lost === 'anything') note(survey, damage);
+  if (lost === 'anything') noteDamage(survey, damage);
   else partition.pending.push(damage);
 }
 
@@ -155,7 +158,7 @@ function partitionOf(survey: OngoingSurvey, partitionId: PartitionId): Partition
   }));
 }
 
-function note(survey: OngoingSurvey, damage: StoreDamage): void {
+function noteDamage(survey: OngoingSurvey, damage: StoreDamage): void {
   survey.damageCount += 1;
   if (survey.damages.length < damagesMax) survey.damages.push(damage);
 }
@@ -169,8 +172,8 @@ function takeRun(
   const first = run.entries[0] as Entry;
   const last = run.entries.at(-1) as Entry;
   const contradiction = (what: string): void => {
-    const place = { partitionId, index: first.index, lastIndex: last.index, file: undefined };
-    note(survey, { ...place, what, lost: 'anything' });
+    const extent = { partitionId, index: first.index, lastIndex: last.index, file: undefined };
+    noteDamage(survey, { ...extent, what, lost: 'anything' });
   };
   if (last.index <= compactedIndex) return contradiction('a run below the compaction mark');
   settlePending(survey, partition, first.index);
@@ -202,23 +205,23 @@ function settlePending(
   let expected = partition.nextIndex;
   for (const damage of partition.pending) {
     const index = damage.index ?? expected;
-    if (index > expected) missing(survey, partition, { index: expected, lastIndex: index - 1 });
+    if (index > expected) noteMissingEntries(survey, partition, { index: expected, lastIndex: index - 1 });
     const lastIndex = Math.max(index, Math.min(damage.lastIndex ?? firstIndex - 1, firstIndex - 1));
-    note(survey, { ...damage, index, lastIndex });
+    noteDamage(survey, { ...damage, index, lastIndex });
     expected = Math.max(expected, lastIndex + 1);
   }
   partition.pending = [];
   if (expected < firstIndex)
-    missing(survey, partition, { index: expected, lastIndex: firstIndex - 1 });
+    noteMissingEntries(survey, partition, { index: expected, lastIndex: firstIndex - 1 });
 }
 
-function missing(
+function noteMissingEntries(
   survey: OngoingSurvey,
   { partitionId }: PartitionSurvey,
   range: { readonly index: LogIndex; readonly lastIndex: LogIndex | undefined },
 ): void {
   const what = 'the entries are missing';
-  note(survey, { partitionId, ...range, file: undefined, what, lost: 'entries' });
+  noteDamage(survey, { partitionId, ...range, file: undefined, what, lost: 'entries' });
 }
 
 /**
@@ -230,17 +233,17 @@ function finish(survey: OngoingSurvey, partition: PartitionSurvey): void {
   let expected = partition.nextIndex;
   for (const damage of pending) {
     const index = damage.index ?? expected;
-    if (index > expected) missing(survey, partition, { index: expected, lastIndex: index - 1 });
-    note(survey, { ...damage, index });
+    if (index > expected) noteMissingEntries(survey, partition, { index: expected, lastIndex: index - 1 });
+    noteDamage(survey, { ...damage, index });
     expected = Math.max(expected, (damage.lastIndex ?? Number.MAX_SAFE_INTEGER - 1) + 1);
   }
   if (base === undefined) return;
   // There may have been entries after the base. Their number is unknown.
-  if (base.index >= expected) missing(survey, partition, { index: expected, lastIndex: undefined });
+  if (base.index >= expected) noteMissingEntries(survey, partition, { index: expected, lastIndex: undefined });
   if (base.index < compactedIndex) {
     const what = `the base at ${base.index} lies below the compaction mark at ${compactedIndex}`;
-    const place = { partitionId, index: base.index, lastIndex: base.index, file: undefined };
-    note(survey, { ...place, what, lost: 'anything' });
+    const extent = { partitionId, index: base.index, lastIndex: base.index, file: undefined };
+    noteDamage(survey, { ...extent, what, lost: 'anything' });
   }
 }
 
@@ -249,7 +252,7 @@ function hashEntry(hash: Hash, { index, term, kind, bytes, start, end }: Entry):
   hash.update(bytes.subarray(start, end));
 }
 
-function surveyed(partition: PartitionSurvey): SurveyedPartition {
+function summaryOf(partition: PartitionSurvey): SurveyedPartition {
   const { nextIndex: _next, pending: _pending, hash, ...rest } = partition;
   return { ...rest, digest: hash?.digest('hex') };
 }

@@ -1,6 +1,6 @@
-// The directory of a durable log store. Only its owner has access to it. The file `KOMMANDER` names
-// the engine and the version that wrote the store, so that no engine mistakes the files of another
-// one for an empty store.
+// The directory of a durable log store. Only its owner has access to it. The marker file
+// `KOMMANDER` (the "mark") names the engine and the version that wrote the store, so that no engine
+// mistakes the files of another one for an empty store.
 
 import { closeSync, existsSync, fsync, openSync } from 'node:fs';
 import { access, constants, mkdir, open, readdir, readFile, rename } from 'node:fs/promises';
@@ -59,7 +59,7 @@ export async function claimStoreDirectory(path: string, format: StoreFormat): Pr
     if (firstMade !== undefined) await syncParents(path, firstMade);
   } catch (cause) {
     if (cause instanceof KommanderError) throw cause;
-    throw unusable(path, cause);
+    throw unusableDirectoryError(path, cause);
   }
 }
 
@@ -77,12 +77,12 @@ export async function holdsStore(path: string, format: StoreFormat): Promise<boo
       checkMark(path, { found: await readFile(join(path, markName), 'utf8'), format });
       return true;
     }
-    if (names.includes(unfinishedName)) throw unfinished(path);
+    if (names.includes(unfinishedName)) throw unfinishedStoreError(path);
     const foreign = names.filter((name) => name !== draftName);
-    if (foreign.length > 0) throw (await storesBelow(path)) ?? notOurs(path, foreign);
+    if (foreign.length > 0) throw (await storesBelowError(path)) ?? foreignFilesError(path, foreign);
     return false;
   } catch (cause) {
-    throw cause instanceof KommanderError ? cause : unusable(path, cause);
+    throw cause instanceof KommanderError ? cause : unusableDirectoryError(path, cause);
   }
 }
 
@@ -110,7 +110,7 @@ function adviceFor(cause: NodeJS.ErrnoException & { permission?: string }): stri
   return `Node.js ${process.versions.node} cannot sync files under its permission model, so no write would be durable: start it without --permission`;
 }
 
-function unusable(path: string, cause: unknown): KommanderError {
+function unusableDirectoryError(path: string, cause: unknown): KommanderError {
   const reason = isError(cause) ? adviceFor(cause) : undefined;
   const why = reason === undefined ? String(cause) : `${reason} (${String(cause)})`;
   return new KommanderError(`the directory ${path} cannot be used: ${why}`, {
@@ -128,7 +128,7 @@ function unusable(path: string, cause: unknown): KommanderError {
  */
 export async function readStoreFormat(path: string): Promise<StoreFormat> {
   const format = await readMark(path).catch((cause: unknown) => throwUnreadable(path, cause));
-  if (format === undefined) throw (await storesBelow(path)) ?? wrongVersion(path, 'no log store');
+  if (format === undefined) throw (await storesBelowError(path)) ?? wrongVersion(path, 'no log store');
   return format;
 }
 
@@ -143,7 +143,7 @@ export function findStoreFormat(path: string): Promise<StoreFormat | undefined> 
 
 async function readMark(path: string): Promise<StoreFormat | undefined> {
   const names = await readdir(path);
-  if (names.includes(unfinishedName)) throw unfinished(path);
+  if (names.includes(unfinishedName)) throw unfinishedStoreError(path);
   if (!names.includes(markName)) return undefined;
   const format = formatIn(await readFile(join(path, markName), 'utf8'));
   if (format === undefined) throw wrongVersion(path, 'an invalid file KOMMANDER');
@@ -176,7 +176,7 @@ export async function publishMark(path: string): Promise<void> {
   await syncDirectory(path);
 }
 
-function unfinished(path: string): KommanderError {
+function unfinishedStoreError(path: string): KommanderError {
   return new KommanderError(
     `${path} holds an unfinished log store: remove it and run the command that creates it again`,
     { code: 'WAL_VERSION', details: { path, found: 'an unfinished log store' } },
@@ -208,7 +208,7 @@ const searchedNamesMax = 64;
  * The error for a directory one level above stores, such as the root of a volume. The advice to
  * choose an empty directory would lead away from the data.
  */
-async function storesBelow(path: string): Promise<KommanderError | undefined> {
+async function storesBelowError(path: string): Promise<KommanderError | undefined> {
   // This only improves the message of an error, so what cannot be read counts as no store.
   const names = await dataNamesIn(path).catch((): string[] => []);
   const stores = names
@@ -227,7 +227,7 @@ async function storesBelow(path: string): Promise<KommanderError | undefined> {
   });
 }
 
-function notOurs(path: string, names: readonly string[]): KommanderError {
+function foreignFilesError(path: string, names: readonly string[]): KommanderError {
   const shown =
     names.slice(0, shownNamesMax).join(', ') + (names.length > shownNamesMax ? ', …' : '');
   return new KommanderError(

@@ -63,7 +63,7 @@ export async function lockStore(path: string): Promise<WriterLock> {
 }
 
 function heldLock(database: DatabaseSync, file: string, freeSocket: () => void): WriterLock {
-  const stampNs = stamp(file);
+  const touchedNs = touch(file);
   const probe = openLockProbe(file);
   let takenMs = performance.now();
   // On Windows a lock belongs to its handle.
@@ -77,7 +77,7 @@ function heldLock(database: DatabaseSync, file: string, freeSocket: () => void):
       } catch (cause) {
         throw isBusy(cause) ? lostLock(cause) : cause;
       }
-      if (modifiedNs(file) !== stampNs) throw lostLock(undefined);
+      if (modifiedNs(file) !== touchedNs) throw lostLock(undefined);
       takenMs = performance.now();
     },
     unlock() {
@@ -94,7 +94,7 @@ function heldLock(database: DatabaseSync, file: string, freeSocket: () => void):
  * process was here.
  * @returns the new time of the file
  */
-function stamp(file: string): bigint {
+function touch(file: string): bigint {
   try {
     const seconds = Date.now() / 1_000;
     utimesSync(file, seconds, seconds);

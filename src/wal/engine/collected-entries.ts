@@ -1,6 +1,6 @@
-// Collects the result of a read from the runs that an engine has fetched. The entries must be
-// contiguous, and their payloads stay within the limit of the read. The first entry is taken even
-// if it exceeds that limit.
+// Collects the result of a read from the runs (contiguous entries of one term, stored as one
+// record) that a storage engine has fetched. The entries must be contiguous, and their payloads
+// stay within the limit of the read. The first entry is taken even if it exceeds that limit.
 
 import type { ReadRange } from '../../ports/wal.ts';
 import type { Entry, LogIndex } from '../../raft/types.ts';

@@ -1,5 +1,5 @@
-// How the engines report a damaged store: as WAL_CORRUPT with the place. No engine drops data
-// silently.
+// How the engines report a damaged store: as WAL_CORRUPT with the location of the damage. No engine
+// drops data silently.
 
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { KommanderError } from '../../base/errors.ts';
@@ -47,8 +47,8 @@ export function missing(partitionId: PartitionId, index: LogIndex): KommanderErr
 
 /** A stored record is not what was written. */
 export function corrupt(what: string, where: RecordPosition): KommanderError {
-  const place = Object.entries(where).map(([name, value]) => `${name} ${value}`);
-  return new KommanderError(`the log store is damaged at ${place.join(', ')}: ${what}`, {
+  const location = Object.entries(where).map(([name, value]) => `${name} ${value}`);
+  return new KommanderError(`the log store is damaged at ${location.join(', ')}: ${what}`, {
     code: 'WAL_CORRUPT',
     details: { ...where },
   });

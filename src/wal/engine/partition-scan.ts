@@ -1,7 +1,7 @@
 // Builds the state of a partition while an engine opens its store: first its records, then its runs
-// in order. The runs must follow each other without a gap from the compaction mark on, or the store
-// is WAL_CORRUPT. Only their headers are checked here; their checksums are checked when they are
-// read.
+// (contiguous entries of one term, encoded) in order. The runs must follow each other without a gap
+// from the compaction mark (the last removed index) on, or the store is WAL_CORRUPT. Only their
+// headers are checked here; their checksums are checked when they are read.
 
 import { readRunHeader } from '../../ports/run.ts';
 import type { StoreItem } from '../../ports/store-items.ts';
@@ -12,7 +12,7 @@ import type { IndexedPartition } from './run-index.ts';
 import { addRun, type IndexedRun, lastRun, type RunIndex } from './run-index.ts';
 import { emptyPartition } from './stored-partition.ts';
 
-/** A partition that is being read. */
+/** A partition that is being read. `Place` names the fields with which the engine locates a run. */
 export interface PartitionScan<Place extends string = never> {
   /** The state so far. Its `lastIndex` and `termRuns` are collected in the fields below. */
   stored: StoredPartition;
@@ -29,7 +29,10 @@ export function newPartitionScan<Place extends string>(
   return { stored: emptyPartition(partitionId), lastIndex: 0, runs, termRuns: [] };
 }
 
-/** Adds a record of the partition: its hard state, base or compaction mark. */
+/**
+ * Adds a record of the partition: its hard state, its base (the point from which the log is
+ * replayed) or its compaction mark.
+ */
 export function addScannedRecord<Place extends string>(
   partition: PartitionScan<Place>,
   record: Extract<StoreItem, { readonly kind: 'hardState' | 'base' | 'compaction' }>,

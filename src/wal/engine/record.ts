@@ -1,6 +1,6 @@
-// The records that durable engines store next to the runs: hard state, base, compaction mark,
-// metadata of the node and batch marks. Each engine decides where it keeps them. Layout,
-// little-endian:
+// Encodes the records that durable engines store besides the log entries: hard state, base (the
+// index, term, members and state from which a log is replayed), compaction mark, metadata of the
+// node and batch marks. Each engine decides where it keeps them. Layout, little-endian:
 //
 //   0  u8  format version (1)     2  2 B  zero                              8  body
 //   1  u8  kind                   4  u32  CRC-32 of bytes 8 … end

@@ -28,9 +28,9 @@ function metadataBytes(meta: WalBatch['meta']): number {
 /** The error for a batch or snapshot that would use the reserve. */
 export function noRoom(
   path: string,
-  room: { readonly freeBytes: number; readonly neededBytes: number },
+  space: { readonly freeBytes: number; readonly neededBytes: number },
 ): KommanderError {
-  const { freeBytes, neededBytes } = room;
+  const { freeBytes, neededBytes } = space;
   return new KommanderError(
     `the disk of the log store ${path} has ${freeBytes} bytes free and needs ${neededBytes}, including its reserve: free some space`,
     { code: 'DISK_FULL', details: { path, freeBytes, neededBytes } },

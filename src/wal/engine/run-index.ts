@@ -1,7 +1,8 @@
-// Which runs of a partition are stored, and where: what an engine looks up in memory to read,
-// truncate and compact a log. All engines use this index. RocksDB finds a run by its first index;
-// the other engines add the numbers that they need to find a run. A run ends where the next one
-// begins, and the last one at the partition's last index.
+// The in-memory index of a partition's stored runs. A run is a sequence of contiguous entries of
+// one term, stored as one record. An engine uses the index to read, truncate and compact a log. All
+// engines use this index. RocksDB finds a run by its first index; the other engines add the numbers
+// that they need to find a run. A run ends where the next one begins, and the last one at the
+// partition's last index.
 
 import { assert } from '../../base/assert.ts';
 import type { StoredPartition } from '../../ports/wal.ts';

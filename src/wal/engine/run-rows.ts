@@ -1,7 +1,7 @@
-// Which rows of runs a write adds and deletes, in the engines that keep one row per run (RocksDB
-// and SQLite). A run that is truncated in the middle is stored again without its end. Compaction
-// inside a run only moves the compaction mark, and the row is deleted once the mark has passed the
-// whole run.
+// Plans which rows a write adds and deletes in RocksDB and SQLite. These engines keep one row per
+// run: contiguous entries of one term, encoded. A run that is truncated in the middle is stored
+// again without its end. Compaction inside a run only moves the compaction mark (the last removed
+// index), and the row is deleted once the mark has passed the whole run.
 
 import { assert, must } from '../../base/assert.ts';
 import { encodeRuns, readRunHeader } from '../../ports/run.ts';

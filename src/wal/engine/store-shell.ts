@@ -49,7 +49,7 @@ export interface StoreEngine<Store> {
   /** Makes sure that there is space for the batch. @throws DISK_FULL */
   prepareWrite?(store: Store, batch: WalBatch): Promise<void>;
   /**
-   * Writes a batch that was checked against the rules of the port.
+   * Writes a batch that was checked against the rules of `ports/wal.ts`.
    *
    * @param after for each part, the state of its partition after that part
    * @returns bytes written; undefined if there was nothing to do
@@ -67,9 +67,9 @@ export interface StoreEngine<Store> {
   /**
    * Called after the last read and write.
    *
-   * @param isSound the store has not failed
+   * @param isHealthy the store has not failed
    */
-  close(store: Store, isSound: boolean): Promise<void>;
+  close(store: Store, isHealthy: boolean): Promise<void>;
 }
 
 /** How long an idle store may be without a lock that its process has dropped (`store-lock.ts`). */
@@ -181,9 +181,9 @@ export function storeShell<Store>(engine: StoreEngine<Store>): Wal {
     } catch (error) {
       // The store was closed meanwhile.
       if (store !== current || failure !== undefined) checkOpen();
-      const isTold =
+      const isStoreStillUsable =
         isKommanderError(error, 'WAL_CORRUPT') || isKommanderError(error, 'INVALID_ARGUMENT');
-      throw isTold ? error : fail(error);
+      throw isStoreStillUsable ? error : fail(error);
     } finally {
       reading.delete(task);
     }

@@ -1,6 +1,7 @@
 // What a batch does to the log of one partition, as a pure function: the rules of the port
 // (`ports/wal.ts`). Every engine applies these rules before it stores anything. So a batch that
-// breaks a rule changes nothing, and all engines agree on the result.
+// breaks a rule changes nothing, and all engines agree on the result. The base of a log is the
+// point from which it is replayed: an index and term, with the members and state there.
 
 import { assert, must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
@@ -182,10 +183,10 @@ function afterAppend(stored: StoredPartition, entries: readonly Entry[]): Stored
 function termRunsAfter(stored: StoredPartition, entries: readonly Entry[]): readonly TermRun[] {
   const first = entries[0] as Entry;
   checkContiguous(entries);
-  const tail = stored.termRuns.at(-1);
+  const lastTermRun = stored.termRuns.at(-1);
   const last = entries[entries.length - 1] as Entry;
   // The common case: the entries extend the last run, and the list does not change.
-  if (tail?.term === first.term && tail.term === last.term && tail.firstIndex < first.index)
+  if (lastTermRun?.term === first.term && lastTermRun.term === last.term && lastTermRun.firstIndex < first.index)
     return stored.termRuns;
   assert(first.term >= storedTerm(stored, first.index - 1), 'terms never fall along the log');
   const runs = stored.termRuns.filter((run) => run.firstIndex < first.index);

@@ -38,8 +38,8 @@ export function blockEnd(position: number): number {
 }
 
 /**
- * Yields `head` and `parts` as whole blocks in `buffer`, which each piece overwrites. Zeros fill
- * the last block.
+ * Yields `head` and `parts` as whole blocks in `buffer`, which is overwritten for each chunk. Zeros
+ * fill the last block.
  *
  * @param head what the first block holds before the parts
  */

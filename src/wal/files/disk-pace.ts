@@ -29,7 +29,7 @@ export interface DiskPace {
    */
   blockedMs: number;
   turnMs: number | undefined;
-  /** The next call that would give the sockets a turn does without. */
+  /** The next call does not yield to the event loop before it blocks. */
   isUrgent: boolean;
 }
 

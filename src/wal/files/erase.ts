@@ -12,18 +12,18 @@ const erasedBytesMax = 1_048_576;
  */
 export async function erase(file: StoredFile, from: number, end: number): Promise<void> {
   for (let position = from; position < end; ) {
-    const pieceEnd = Math.min(blockStart(position) + erasedBytesMax, end);
-    const bytes = await file.read({ position, byteLength: pieceEnd - position });
+    const chunkEnd = Math.min(blockStart(position) + erasedBytesMax, end);
+    const bytes = await file.read({ position, byteLength: chunkEnd - position });
     let usedFrom = position;
-    for (let at = position; at < pieceEnd; ) {
-      const next = Math.min(blockStart(at) + blockBytes, pieceEnd);
+    for (let at = position; at < chunkEnd; ) {
+      const next = Math.min(blockStart(at) + blockBytes, chunkEnd);
       const isUsed = bytes.subarray(at - position, next - position).some((byte) => byte !== 0);
       const usedEnd = isUsed ? next : at;
-      if ((!isUsed || next === pieceEnd) && usedEnd > usedFrom)
+      if ((!isUsed || next === chunkEnd) && usedEnd > usedFrom)
         await file.write([new Uint8Array(usedEnd - usedFrom)], usedFrom);
       if (!isUsed) usedFrom = next;
       at = next;
     }
-    position = pieceEnd;
+    position = chunkEnd;
   }
 }

@@ -1,4 +1,5 @@
-// Reads runs from an open RocksDB store. Every run is checked, and must follow the previous one.
+// Reads runs (contiguous entries of one term, stored as one value) from an open RocksDB store.
+// Every run is checked, and must follow the previous one.
 
 import { decodeRun } from '../../ports/run.ts';
 import type { PartitionId, ReadRange } from '../../ports/wal.ts';

@@ -1,5 +1,6 @@
-// The keys of the RocksDB log store. Integers are big-endian, so that the runs of a partition are
-// in order, after all records:
+// The keys of the RocksDB log store. A run holds contiguous entries of one term; the base is the
+// point from which a log is replayed; the compaction mark is its last removed index. Integers are
+// big-endian, so that the runs of a partition are in order, after all records:
 //
 //   0 + "kommander"      mark of the last batch  3 + partition u32                       base
 //   1 + name             metadata of the node    4 + partition u32                       compaction mark

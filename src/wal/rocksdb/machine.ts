@@ -1,7 +1,7 @@
-// On which machines RocksDB works. Its package has binaries for two kinds of machines and does not
-// check for others: on an old processor the process would crash in the middle of a write. One
-// function describes the machine and another one judges the description, so that tests can judge
-// machines other than their own.
+// Checks whether RocksDB works on this host (called a machine here). Its package has binaries for
+// two kinds of machines and does not check for others: on an old processor the process would crash
+// in the middle of a write. One function describes the machine and another one judges the
+// description, so that tests can judge machines other than their own.
 
 import { readdirSync, readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
@@ -23,7 +23,10 @@ export interface Machine {
   readonly glibcVersion: string | undefined;
   /** The flags that Linux reports for the processor. Undefined: unknown. */
   readonly cpuFeatures: ReadonlySet<string> | undefined;
-  /** `own`: compiled on this machine, for this machine. */
+  /**
+   * `brought`: the prebuilt binary of the package. `own`: compiled on this machine, for this
+   * machine.
+   */
   readonly packageBuild: 'brought' | 'own' | 'missing';
 }
 
@@ -31,8 +34,8 @@ export interface Machine {
 export interface RocksDbObstacle {
   readonly reason: string;
   /**
-   * `never`: it does not run. `newStores`: it runs, but no new store should use it. `install`: it
-   * can be installed.
+   * What the obstacle rules out. `never`: RocksDB does not run. `newStores`: it runs, but no new
+   * store should use it. `install`: it can be installed.
    */
   readonly bars: 'never' | 'newStores' | 'install';
 }
@@ -112,19 +115,19 @@ export function checkRocksDb(use: 'open' | 'beginStore', machine: Machine = this
   );
 }
 
-let present: Omit<Machine, 'packageBuild'> | undefined;
+let cachedMachine: Omit<Machine, 'packageBuild'> | undefined;
 
 /** The machine that runs this process. */
 export function thisMachine(): Machine {
   const { platform, arch: architecture } = process;
   const isLinux = platform === 'linux';
-  present ??= {
+  cachedMachine ??= {
     platform,
     architecture,
     glibcVersion: isLinux ? glibcVersion() : undefined,
     cpuFeatures: isLinux ? cpuFeatures() : undefined,
   };
-  return { ...present, packageBuild: packageBuild() };
+  return { ...cachedMachine, packageBuild: packageBuild() };
 }
 
 function glibcVersion(): string | undefined {

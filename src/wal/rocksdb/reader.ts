@@ -1,7 +1,8 @@
-// Reads a closed RocksDB store and continues after each damaged place (`store-reader.ts`). This
-// reader exists because the engine refuses to open a store with one damaged record. A mirror of the
-// directory is read row by row. If RocksDB refuses a block of a table, the reader searches for the
-// next key that can be read. After damage in the middle of a log, the rest of that log is lost.
+// Reads a closed RocksDB store and continues past any damage (`store-reader.ts`). Entries are
+// stored as runs: one row holds contiguous entries of one term. This reader exists because the
+// engine refuses to open a store with one damaged record. A mirror of the directory is read row by
+// row. If RocksDB refuses a block of a table, the reader searches for the next key that can be
+// read. After damage in the middle of a log, the rest of that log is lost.
 
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { isKommanderError } from '../../base/errors.ts';
@@ -81,14 +82,14 @@ function readerOfDamage(close: () => Promise<void>, damage: StoreItem): StoreRea
 
 /** The damage that a message of RocksDB describes. */
 function damageIn(message: string): StoreItem {
-  return damageItem(plainly(message), { file: fileIn(message) });
+  return damageItem(withoutMirrorPath(message), { file: fileIn(message) });
 }
 
 /**
  * The message of RocksDB without the path of the mirror, which no longer exists when the message is
  * read.
  */
-function plainly(message: string): string {
+function withoutMirrorPath(message: string): string {
   return message
     .replace(/^the log store is damaged: /, '')
     .replaceAll(/\S*\/(?=\d+\.|MANIFEST)/g, '');
@@ -165,11 +166,11 @@ async function* runsOf(
       ? { from: runKey(0, 0), end: keysEnd }
       : { from: runKey(only, 0), end: runKey(only + 1, 0) };
   let position: Position | undefined;
-  /** The message of RocksDB about the last unreadable place. */
+  /** The message of RocksDB about the last unreadable region. */
   let gap: string | undefined;
   for await (const step of stepsIn(handle, range)) {
     if (step.kind === 'gap') {
-      gap = plainly(step.what);
+      gap = withoutMirrorPath(step.what);
       continue;
     }
     const key = keyOf(step.row);
@@ -208,7 +209,7 @@ function runAt(
 }
 
 /**
- * The entries that may be lost at an unreadable place. The place may have held the end of one
+ * The entries that may be lost in an unreadable region. The region may have held the end of one
  * partition, other partitions as a whole, and the start of a last one.
  */
 function* lostBetween(
@@ -226,7 +227,7 @@ function* lostBetween(
     yield damageItem(what, { ...damage, partitionId, index });
   }
   if (to === undefined) return;
-  // What was lost before this row may not have mattered, but a node does not read past the place
+  // What was lost before this row may not have mattered, but a node does not read past the region
   // either.
   const index = to.partitionId === from?.partitionId ? from.nextIndex : undefined;
   const lastIndex = Math.max(index ?? 0, to.nextIndex - 1);

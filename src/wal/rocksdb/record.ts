@@ -1,5 +1,5 @@
-// Decodes the rows of a RocksDB store that are not runs, for the engine and for the reader of
-// damaged stores.
+// Decodes the rows of a RocksDB store that hold anything but runs (encoded log entries), for the
+// engine and for the reader of damaged stores.
 
 import { unreachable } from '../../base/assert.ts';
 import type { StoreItem } from '../closed/store-reader.ts';

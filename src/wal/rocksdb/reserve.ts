@@ -59,11 +59,11 @@ export async function fillReserve(
   let byteLength = (await unlessMissing(stat(file)))?.size ?? 0;
   const endBytes = Math.min(wantedBytes, byteLength + freeBytes - leftBytes);
   if (byteLength + mebibyte > endBytes) return byteLength;
-  const piece = fullPiece();
+  const chunk = incompressibleChunk();
   const handle = await open(file, 'a', 0o600);
   try {
     for (; byteLength + mebibyte <= endBytes; byteLength += mebibyte)
-      await handle.appendFile(piece);
+      await handle.appendFile(chunk);
   } catch (error) {
     if (!isOutOfSpace(error)) throw error;
   } finally {
@@ -73,7 +73,7 @@ export async function fillReserve(
 }
 
 /** Zeros would take no space on a file system that compresses. */
-function fullPiece(): Uint8Array {
+function incompressibleChunk(): Uint8Array {
   const random = seededRandom(1);
   const words = new Uint32Array(mebibyte / 4);
   for (let i = 0; i < words.length; i++) words[i] = random.below(0x1_0000_0000);

@@ -1,5 +1,5 @@
 // Reads a whole RocksDB log store when it is opened, once and in key order. Records are checked in
-// full, runs by their headers (`partition-scan.ts`).
+// full, runs (contiguous entries of one term, encoded) only by their headers (`partition-scan.ts`).
 
 import type { PartitionId } from '../../ports/wal.ts';
 import { decoded } from '../engine/damage.ts';

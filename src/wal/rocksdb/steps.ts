@@ -1,4 +1,4 @@
-// Reads the rows of a RocksDB store and continues after a place that RocksDB refuses to read. A
+// Reads the rows of a RocksDB store and continues after a region that RocksDB refuses to read. A
 // block with a wrong checksum makes every read of its keys fail, and RocksDB does not say where the
 // block ends. So the next readable key is searched for.
 
@@ -25,7 +25,7 @@ export async function* stepsIn(
   let from: Uint8Array | undefined = range.from;
   while (from !== undefined) {
     // Rows are read in large chunks until a read fails, and then row by row up to the damaged
-    // place.
+    // region.
     const walk: { nextKey: Uint8Array; what: string | undefined } = {
       nextKey: from,
       what: undefined,
@@ -68,9 +68,9 @@ async function tryRead<Result>(
   try {
     return await read();
   } catch (error) {
-    const isOfDisk =
+    const isStorageError =
       isKommanderError(error, 'WAL_CORRUPT') || isKommanderError(error, 'WAL_FAILED');
-    if (!isOfDisk) throw error;
+    if (!isStorageError) throw error;
     walk.what = error.message;
     return undefined;
   }

@@ -24,6 +24,7 @@ export interface StorePlace {
 export interface OpenStore {
   handle: RocksDbHandle;
   partitions: Map<PartitionId, IndexedPartition>;
+  /** Short logs that were cached when the store was opened (`tails.ts`). */
   readonly tails: Tails;
   /** Number of the last batch that was written. */
   lastBatch: number;
@@ -42,6 +43,7 @@ export interface OpenStore {
   loggedBytes: number;
   /** Disk space reserved for the next open (`rocksdb/reserve.ts`). */
   keptBytes: number;
+  /** The running attempt to reserve more space. */
   keeping: Promise<void> | undefined;
 }
 
@@ -59,22 +61,22 @@ export interface Interruption {
 
 export async function openStore(
   library: RocksDbLibrary,
-  place: StorePlace,
+  location: StorePlace,
 ): Promise<{ store: OpenStore; contents: WalContents }> {
-  const { directory } = place;
-  const isTight = (await directory.reserve?.makeRoomToOpen(directory.freeBytes())) === true;
-  const handle = await openHandle(library, place);
+  const { directory } = location;
+  const wasReserveFreed = (await directory.reserve?.makeRoomToOpen(directory.freeBytes())) === true;
+  const handle = await openHandle(library, location);
   try {
     const { partitions: scanned, meta, lastBatch, tails } = await scanStore(handle);
-    await checkNothingLost(place, { identity: handle.identity, lastBatch });
+    await checkNothingLost(location, { identity: handle.identity, lastBatch });
     const partitions = indexOf(scanned);
     // RocksDB has written what it recovered to tables, and synced them.
     const batches = { lastBatch, syncedBatch: lastBatch, openedBatch: lastBatch };
     const idle = { interruption: undefined, putting: undefined, reading: new Set<never>() };
-    const room = { loggedBytes: 0, keptBytes: 0, keeping: undefined };
-    const store: OpenStore = { handle, partitions, tails, ...batches, ...idle, ...room };
+    const space = { loggedBytes: 0, keptBytes: 0, keeping: undefined };
+    const store: OpenStore = { handle, partitions, tails, ...batches, ...idle, ...space };
     // The disk may be full at the next start, too.
-    if (isTight) await fillReserve(store, place);
+    if (wasReserveFreed) await fillReserve(store, location);
     return { store, contents: { partitions: scanned.map(({ stored }) => stored), meta } };
   } catch (error) {
     await handle.close();
@@ -115,12 +117,12 @@ async function checkNothingLost(
   await directory.forgetKeptLogs();
 }
 
-export async function closeStore(store: OpenStore, isSound: boolean): Promise<void> {
+export async function closeStore(store: OpenStore, isHealthy: boolean): Promise<void> {
   const { interruption, syncedBatch, openedBatch, handle } = store;
   await store.keeping;
   if (interruption?.isClosed === true) return;
   try {
-    if (isSound && interruption === undefined && syncedBatch > openedBatch)
+    if (isHealthy && interruption === undefined && syncedBatch > openedBatch)
       await proveLastBatch(store);
   } finally {
     await handle.close();
@@ -158,8 +160,8 @@ function wantedBytesOf({ loggedBytes }: OpenStore, reserveBytes: number): number
 }
 
 /** Starts to reserve more space. Only `closeStore` waits for the result. */
-export function keepRoom(store: OpenStore, place: StorePlace): void {
-  store.keeping ??= fillReserve(store, place).finally(() => {
+export function keepRoom(store: OpenStore, location: StorePlace): void {
+  store.keeping ??= fillReserve(store, location).finally(() => {
     store.keeping = undefined;
   });
 }
@@ -170,8 +172,8 @@ async function fillReserve(
 ): Promise<void> {
   const wantedBytes = wantedBytesOf(store, reserveBytes);
   try {
-    const room = { wantedBytes, freeBytes: directory.freeBytes() };
-    store.keptBytes = (await directory.reserve?.fill(room)) ?? Number.POSITIVE_INFINITY;
+    const space = { wantedBytes, freeBytes: directory.freeBytes() };
+    store.keptBytes = (await directory.reserve?.fill(space)) ?? Number.POSITIVE_INFINITY;
   } catch {
     // If the disk has failed, writes to the log fail as well and report it. The reserve is only
     // needed for a start on a full disk.

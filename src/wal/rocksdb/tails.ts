@@ -1,6 +1,7 @@
-// Keeps the short logs that `open` has read anyway, until the node asks for them. A node that
-// starts reads every log from its base on, and with thousands of partitions an iterator for each
-// would take a fifth of the start.
+// Caches the short logs that `open` has read anyway, until the node asks for them. A tail is the
+// part of a log after its base (the point from which it is replayed), as runs: contiguous entries
+// of one term, encoded. A node that starts reads every log from its base on, and with thousands of
+// partitions an iterator for each would take a fifth of the start.
 
 import type { PartitionId, ReadRange, WalBatch } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';

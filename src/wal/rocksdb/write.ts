@@ -1,5 +1,6 @@
 // Turns a batch into one atomic write of RocksDB, and updates the index in memory.
-// `engine/run-rows.ts` decides which runs are added and deleted.
+// `engine/run-rows.ts` decides which runs (contiguous entries of one term, one row each) are added
+// and deleted.
 
 import { assert } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';

@@ -29,7 +29,10 @@ const idleSegmentsMax = 5;
 const movedBytesMin = 65_536;
 const movedBytesMax = 1_048_576;
 
-/** A live run or base of the segment that is being emptied. */
+/**
+ * A live record of the segment that is being emptied: a run (contiguous entries of one term) or a
+ * base (the point from which a log is replayed).
+ */
 interface Survivor {
   readonly kind: typeof StreamKind.run | typeof StreamKind.base;
   readonly partitionId: PartitionId;
@@ -100,7 +103,7 @@ export function clean(store: SegmentStore, cleaner: Cleaner, events: StoreEvents
     cleaner.waiting = survivorsOf(store, victim);
   }
   const isIdle = cleaner.reading === undefined && cleaner.moves.length === 0;
-  if (!isIdle || cleaner.waiting.length === 0 || isHeldUp(store, cleaner)) return;
+  if (!isIdle || cleaner.waiting.length === 0 || isBlockedByDamage(store, cleaner)) return;
   cleaner.reading = readPortion(store, cleaner, events)
     .catch((cause: unknown) => events.failed(cause))
     .finally(() => {
@@ -109,7 +112,7 @@ export function clean(store: SegmentStore, cleaner: Cleaner, events: StoreEvents
 }
 
 /** Whether the damaged survivor is still needed. */
-function isHeldUp(store: SegmentStore, cleaner: Cleaner): boolean {
+function isBlockedByDamage(store: SegmentStore, cleaner: Cleaner): boolean {
   const { damaged, victim } = cleaner;
   if (damaged === undefined || victim === undefined) return false;
   if (isAlive(store, damaged, victim.number)) return true;
@@ -246,11 +249,11 @@ function isAlive(store: SegmentStore, survivor: Survivor, segmentNumber: number)
   const { kind, partitionId, index, offset } = survivor;
   const partition = must(store.partitions.get(partitionId), 'partitions stay');
   const { runs } = partition;
-  const place = kind === StreamKind.base ? partition.base : runOf(runs, index);
-  return place?.segmentNumber === segmentNumber && place.offset === offset;
+  const location = kind === StreamKind.base ? partition.base : runOf(runs, index);
+  return location?.segmentNumber === segmentNumber && location.offset === offset;
 }
 
-/** The newest hard states, marks and metadata that only this segment has. */
+/** The newest hard states, compaction marks and metadata that only this segment has. */
 function* pinnedRecords(store: SegmentStore, segmentNumber: number): Iterable<StreamRecord> {
   for (const [name, { record, segmentNumber: at }] of store.metadata) {
     if (at !== segmentNumber) continue;

@@ -1,5 +1,6 @@
-// Reads entries from an open segment store: finds their runs in the index, reads neighbours in one
-// piece, and checks every run.
+// Reads entries from an open segment store: finds their runs (contiguous entries of one term,
+// stored as one record) in the index, fetches neighbouring runs with one read, and checks every
+// run.
 
 import { must } from '../../base/assert.ts';
 import { decodeRun } from '../../ports/run.ts';
@@ -16,7 +17,7 @@ import { readFrom, type SegmentStore } from './store.ts';
 
 /** Runs of a partition with at most so many bytes between them are read together. */
 const gapBytesMax = 4_096;
-const pieceBytesMax = 1_048_576;
+const groupBytesMax = 1_048_576;
 /** Maximum number of runs that are read at a time. */
 const runsMax = 64;
 
@@ -29,7 +30,7 @@ export async function readEntries(store: SegmentStore, range: ReadRange): Promis
   while (found.bytes <= bytesMax) {
     const wanted = runsFrom(runs, { fromIndex, endIndex, bytesMax: bytesMax - found.bytes });
     if (wanted.length === 0) throw missing(partitionId, fromIndex);
-    const read = await Promise.all(piecesOf(wanted).map((piece) => readPiece(store, piece)));
+    const read = await Promise.all(groupNeighbours(wanted).map((group) => readGroup(store, group)));
     for (const { run, bytes } of read.flat()) {
       const runEndIndex = Math.min(run.endIndex, endIndex);
       const entries = decodedEntries(partitionId, run, bytes);
@@ -47,7 +48,7 @@ interface WantedRun extends PlacedRun {
 }
 
 /**
- * The next runs to read, about as many as needed. Their places are copied, because the index may
+ * The next runs to read, about as many as needed. Their locations are copied, because the index may
  * change meanwhile.
  */
 function runsFrom(
@@ -73,34 +74,34 @@ function runsFrom(
 }
 
 /** Groups runs that are close to each other in a file. */
-function piecesOf(wanted: readonly WantedRun[]): WantedRun[][] {
-  const pieces: WantedRun[][] = [];
+function groupNeighbours(wanted: readonly WantedRun[]): WantedRun[][] {
+  const groups: WantedRun[][] = [];
   for (const run of wanted) {
-    const piece = pieces.at(-1);
-    const first = piece?.[0];
-    const last = piece?.at(-1);
+    const group = groups.at(-1);
+    const first = group?.[0];
+    const last = group?.at(-1);
     const isNear =
       first !== undefined &&
       last !== undefined &&
       last.segmentNumber === run.segmentNumber &&
       run.offset >= last.offset + last.byteLength &&
       run.offset <= last.offset + last.byteLength + gapBytesMax &&
-      run.offset + run.byteLength <= first.offset + pieceBytesMax;
-    if (isNear) piece?.push(run);
-    else pieces.push([run]);
+      run.offset + run.byteLength <= first.offset + groupBytesMax;
+    if (isNear) group?.push(run);
+    else groups.push([run]);
   }
-  return pieces;
+  return groups;
 }
 
-async function readPiece(
+async function readGroup(
   store: SegmentStore,
-  piece: readonly WantedRun[],
+  group: readonly WantedRun[],
 ): Promise<{ readonly run: WantedRun; readonly bytes: Uint8Array }[]> {
-  const first = must(piece[0], 'a piece has a run');
-  const last = must(piece.at(-1), 'a piece has a run');
+  const first = must(group[0], 'a piece has a run');
+  const last = must(group.at(-1), 'a piece has a run');
   const byteLength = last.offset + last.byteLength - first.offset;
   const bytes = await readFrom(store, first.segmentNumber, { position: first.offset, byteLength });
-  return piece.map((run) => {
+  return group.map((run) => {
     const from = run.offset - first.offset;
     return { run, bytes: bytes.subarray(from, from + run.byteLength) };
   });

@@ -1,7 +1,8 @@
-// Segments with holes. A file that is filled with zeros first has quick syncs, because they change
-// no metadata of the file system, but every byte is written twice. For long batches the bytes cost
-// more than the sync, so their files are left unallocated. Holes read as zeros, so readers see no
-// difference. A write into a hole can find the disk full, and is then taken back.
+// Decides when segment files are sparse (have holes) instead of preallocated. A file that is filled
+// with zeros first has quick syncs, because they change no metadata of the file system, but every
+// byte is written twice. For long batches the bytes cost more than the sync, so their files are
+// left unallocated. Holes read as zeros, so readers see no difference. A write into a hole can find
+// the disk full, and is then undone.
 
 import { blockBytes, blockEnd } from '../files/direct-writes.ts';
 import { isOutOfSpace, type StoredFile } from '../files/files.ts';
@@ -23,7 +24,7 @@ export function wantsHoles(store: SegmentStore): boolean {
 
 /**
  * Gives a new file its size, and allocates only what must be writable on a full disk: the block of
- * the first record, and those of the sync proof and the trailer.
+ * the first record, and those of the sync proof (`sync-proof.ts`) and the trailer.
  */
 export async function allocateEnds(file: StoredFile, byteLength: number): Promise<void> {
   const offset = syncProofOffset(byteLength);

@@ -1,5 +1,7 @@
 // Merges the summaries of the segments, oldest first, into the state of each partition. Nothing is
-// read or written here. Both `open.ts` and the reader of damaged stores use these rules.
+// read or written here. Both `open.ts` and the reader of damaged stores use these rules. A run is a
+// record with contiguous entries of one term. The base is the point from which a log is replayed,
+// and the compaction mark is its last removed index.
 
 import type { LogBase, PartitionId } from '../../ports/wal.ts';
 import { emptyHardState, type HardState, type LogIndex } from '../../raft/types.ts';
@@ -26,6 +28,7 @@ export interface MergedRun extends SummaryRun {
 export interface MergedPartition {
   readonly partitionId: PartitionId;
   hardState: HardState;
+  /** The number of the segment with the newest hard state. Likewise `compactionAt`. */
   hardStateAt: number | undefined;
   base: PlacedBase | undefined;
   compaction: CompactionMark;
@@ -155,7 +158,7 @@ function joinRuns(
   { partitionId, compaction, runs }: MergedPartition,
   scan: PartitionScan<RunLocation>,
 ): void {
-  const { runs: placed, termRuns } = scan;
+  const { runs: runIndex, termRuns } = scan;
   let lastTerm = compaction.term;
   for (let i = 0; i < runs.length; i++) {
     const run = runs[i] as MergedRun;
@@ -165,14 +168,14 @@ function joinRuns(
     if (run.term < lastTerm) {
       throw corrupt(`term falls to ${run.term}`, { partitionId, index: run.firstIndex });
     }
-    if (run.firstIndex <= (lastRun(placed) ?? 0)) {
+    if (run.firstIndex <= (lastRun(runIndex) ?? 0)) {
       throw corrupt('runs out of order', { partitionId, index: run.firstIndex });
     }
     if (run.term !== termRuns.at(-1)?.term) {
       const firstIndex = Math.max(run.firstIndex, compaction.index + 1);
       termRuns.push({ firstIndex, term: run.term });
     }
-    addPlacedRun(placed, run);
+    addPlacedRun(runIndex, run);
     scan.lastIndex = endIndex - 1;
     lastTerm = run.term;
   }

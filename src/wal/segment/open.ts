@@ -89,8 +89,8 @@ function segmentsAmong(entries: readonly FileEntry[]): readonly ListedSegment[] 
   return listed;
 }
 
-/** The first place where a record is missing although there are records after it. */
-interface Break {
+/** The first position where a record is missing although there are records after it. */
+interface ChainBreak {
   readonly segment: ListedSegment;
   readonly offset: number;
   /** Number of the batch that should be there. */
@@ -104,8 +104,8 @@ async function readSegments(
 ): Promise<Pick<FoundStore, 'segments' | 'torn'> & { readonly empty: FoundStore['prepared'] }> {
   const segments: FoundSegment[] = [];
   let before: ChainEnd = { crc: undefined, batch: undefined };
-  let broken: Break | undefined;
-  const doubtful: Remains[] = [];
+  let broken: ChainBreak | undefined;
+  const tornRemains: Remains[] = [];
   let empty: FoundStore['prepared'];
   let torn: FoundStore['torn'];
   let unsynced: Unsynced | undefined;
@@ -141,11 +141,11 @@ async function readSegments(
       }
       const known = { number: segment.number, lastBatch: before.batch };
       const { syncedBatch, endOffset } = leftoversIn(bytes, offset, known);
-      const place = broken ?? { segment, offset, batch: (before.batch ?? 0) + 1 };
-      if (syncedBatch >= place.batch) throw await damageAt(files, place);
+      const breakPoint = broken ?? { segment, offset, batch: (before.batch ?? 0) + 1 };
+      if (syncedBatch >= breakPoint.batch) throw await damageAt(files, breakPoint);
       if (endOffset > offset) {
-        broken = place;
-        doubtful.push({ name: segment.name, from: offset, end: endOffset });
+        broken = breakPoint;
+        tornRemains.push({ name: segment.name, from: offset, end: endOffset });
       }
       if (endOffset > offset || beginsRecord(bytes, offset, before.crc))
         torn ??= { file: segment.name, offset };
@@ -154,7 +154,7 @@ async function readSegments(
     }
   }
   checkEnd(listed, segments, empty);
-  for (const remains of doubtful) await overwriteWithZeros(files, remains);
+  for (const remains of tornRemains) await overwriteWithZeros(files, remains);
   if (unsynced !== undefined) await writeAgain(files, unsynced);
   // The newest file is removed first, so that there is never a gap.
   for (const { name } of surplus.reverse()) {
@@ -195,7 +195,7 @@ async function withFile<Result>(
   }
 }
 
-async function damageAt(files: Files, { segment, offset }: Break): Promise<Error> {
+async function damageAt(files: Files, { segment, offset }: ChainBreak): Promise<Error> {
   const { number, name, byteLength } = segment;
   const bytes = await withFile(files, name, (file) => file.read({ position: 0, byteLength }));
   return lostBatch(bytes, { number, name, offset });
@@ -266,20 +266,23 @@ async function readSealed(
   return summary && { number, byteLength, summary, endOffset: undefined, lastCrc, lastBatch };
 }
 
-const pieceBytes = 65_536;
+const readAheadBytes = 65_536;
 
-/** Reads the records of the bases, neighbours together. @throws WAL_CORRUPT */
+/**
+ * Reads the records of the bases (the points from which the logs are replayed), neighbours
+ * together. @throws WAL_CORRUPT
+ */
 async function readBases(
   files: Files,
   partitions: readonly MergedPartition[],
 ): Promise<Map<PartitionId, LogBase>> {
-  const places = partitions
+  const locations = partitions
     .flatMap(({ partitionId, base }) => (base === undefined ? [] : [{ partitionId, ...base }]))
     .sort((a, b) => a.offset - b.offset);
   const bases = new Map<PartitionId, LogBase>();
-  for (const [name, group] of Map.groupBy(places, (each) => segmentName(each.segmentNumber))) {
+  for (const [name, group] of Map.groupBy(locations, (each) => segmentName(each.segmentNumber))) {
     await withFile(files, name, async (file) => {
-      const read = readingAhead((range) => file.read(range), pieceBytes);
+      const read = readingAhead((range) => file.read(range), readAheadBytes);
       for (const { partitionId, offset, byteLength, index } of group) {
         const bytes = await read({ position: offset, byteLength });
         const where = { partitionId, index, record: 'base', file: name, offset };

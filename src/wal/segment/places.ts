@@ -1,4 +1,5 @@
-// Where the runs and records of a segment store are: the parts of the index in memory.
+// The in-memory index of a segment store: where its runs (contiguous entries of one term) and other
+// records are on disk. A "placed" value carries its location in a segment file.
 
 import { assert } from '../../base/assert.ts';
 import type { IndexedPartition } from '../engine/run-index.ts';
@@ -19,7 +20,7 @@ export type PlacedRun = IndexedRun<RunLocation>;
 
 export type PlacedRuns = RunIndex<RunLocation>;
 
-/** The newest record of a base. */
+/** The newest record of a base (the point from which a log is replayed). */
 export interface PlacedBase extends SummaryBase {
   readonly segmentNumber: number;
 }

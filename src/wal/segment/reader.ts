@@ -1,7 +1,8 @@
-// Reads a closed segment store and continues after each damaged place (`store-reader.ts`). This
+// Reads a closed segment store and continues past any damage (`store-reader.ts`). This
 // reader exists because the engine refuses to open a store with one damaged record. It reads every
-// record and ignores the footers. If only the body of a run is damaged, the record's header still
-// says which entries are lost. After any other damage it continues at the next intact record.
+// record and ignores the footers. If only the body of a run (contiguous entries of one term) is
+// damaged, the record's header still says which entries are lost. After any other damage it
+// continues at the next intact record.
 
 import { type FileHandle, open, readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -54,11 +55,11 @@ async function* itemsOf(path: string, only: PartitionId | undefined): AsyncGener
   const wanted = [...partitions.values()]
     .filter(({ partitionId }) => only === undefined || partitionId === only)
     .sort((a, b) => a.partitionId - b.partitionId);
-  const pieces = piecesOf(path);
+  const ranges = openRangeReader(path);
   try {
-    for (const partition of wanted) yield* partitionItems(pieces, partition);
+    for (const partition of wanted) yield* partitionItems(ranges, partition);
   } finally {
-    await pieces.close();
+    await ranges.close();
   }
 }
 
@@ -212,13 +213,13 @@ async function isProven(
   return false;
 }
 
-interface Pieces {
-  read(piece: { segmentNumber: number; offset: number; byteLength: number }): Promise<Uint8Array>;
+interface RangeReader {
+  read(range: { segmentNumber: number; offset: number; byteLength: number }): Promise<Uint8Array>;
   close(): Promise<void>;
 }
 
 /** Reads parts of segments, with one open file at a time. */
-function piecesOf(path: string): Pieces {
+function openRangeReader(path: string): RangeReader {
   let opened: { readonly number: number; readonly file: FileHandle } | undefined;
   return {
     async read({ segmentNumber, offset, byteLength }) {
@@ -239,13 +240,13 @@ function piecesOf(path: string): Pieces {
 }
 
 async function* partitionItems(
-  pieces: Pieces,
+  ranges: RangeReader,
   partition: MergedPartition,
 ): AsyncGenerator<StoreItem> {
   const { partitionId, hardState, hardStateAt, base, compaction, compactionAt } = partition;
   if (hardStateAt !== undefined) yield { kind: 'hardState', partitionId, hardState };
   if (base !== undefined) {
-    const bytes = await pieces.read(base);
+    const bytes = await ranges.read(base);
     const damage = {
       ...wholeDamage('the base is damaged', segmentName(base.segmentNumber)),
       partitionId,
@@ -256,18 +257,18 @@ async function* partitionItems(
   const { runs } = partition;
   for (const [position, run] of runs.entries()) {
     const endIndex = liveEnd(run, { next: runs[position + 1], compaction });
-    if (endIndex > compaction.index + 1) yield await runItem(pieces, partitionId, run, endIndex);
+    if (endIndex > compaction.index + 1) yield await runItem(ranges, partitionId, run, endIndex);
   }
 }
 
 /** Entries from `endIndex` on were replaced by the next run. */
 async function runItem(
-  pieces: Pieces,
+  ranges: RangeReader,
   partitionId: PartitionId,
   run: MergedRun,
   endIndex: number,
 ): Promise<StoreItem> {
-  const bytes = await pieces.read(run);
+  const bytes = await ranges.read(run);
   const damage: StoreDamage = {
     partitionId,
     index: run.firstIndex,

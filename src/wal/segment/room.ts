@@ -1,7 +1,8 @@
-// Makes room in a segment store: prepares the next file, seals the last one, and retires the
-// oldest. Files are allocated before records go into them, unless batches are long (`holes.ts`).
-// Some allocated space is kept for what a node needs to start and vote on a full disk
-// (`reserve.ts`): the end of the last segment, and a file of its own in case that end is a hole.
+// Manages the disk space of a segment store: prepares the next file, seals the last one with a
+// footer, and retires the oldest. Files are allocated before records go into them, unless batches
+// are long (`holes.ts`). Some allocated space is kept for what a node needs to start and vote on a
+// full disk (`reserve.ts`): the end of the last segment, and a file of its own in case that end is
+// a hole.
 
 import { assert, must } from '../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
@@ -23,12 +24,12 @@ import { emptySummary, encodeFooter, footerBytesLikely, trailerBytes } from './s
 import { removeSyncProof } from './sync-proof.ts';
 
 const draftName = 'spare.draft';
-/** Zeros are synced in pieces of this size, because the sync of a batch waits behind them. */
+/** Zeros are synced in chunks of this size, because the sync of a batch waits behind them. */
 const zerosBytesMax = 2_097_152;
 /**
- * If short batches go through the page cache, the zeros are written in pieces of this size. Linux
- * caches a file in the pieces of its first writes, and every later write and sync walks through a
- * whole piece.
+ * If short batches go through the page cache, the zeros are written in chunks of this size. Linux
+ * caches a file in the chunks of its first writes, and every later write and sync walks through a
+ * whole chunk.
  */
 const zerosBytesMin = 65_536;
 /** A new store starts sooner with a short file. */
@@ -111,7 +112,7 @@ export async function makeRoom(store: SegmentStore, need: Need): Promise<void> {
     const shortBytes = store.prepared?.byteLength ?? store.reserveBytes ?? 0;
     const isEnough = need.mayUseReserve && neededBytes <= shortBytes;
     if (!isEnough || !isKommanderError(error, 'DISK_FULL')) throw error;
-    await prepare(store, shortBytes, nameReserve);
+    await prepare(store, shortBytes, useReserveAsNextFile);
   }
   if (last !== undefined && !store.isSealed) await seal(store, last);
   const next = must(store.prepared, 'it was prepared');
@@ -156,7 +157,7 @@ export function prepareAhead(store: SegmentStore, events: StoreEvents): void {
 async function prepare(
   store: SegmentStore,
   byteLength: number,
-  giveName = nameNext,
+  provideFile = createNextFile,
 ): Promise<void> {
   if (store.preparing !== undefined) await store.preparing.catch(() => {});
   // A second file with the same number could replace the first one after records were written to
@@ -166,7 +167,7 @@ async function prepare(
   if (prepared !== undefined && prepared.byteLength >= byteLength) return;
   const preparing = changeDirectory(store, async () => {
     try {
-      await giveName(store, byteLength);
+      await provideFile(store, byteLength);
     } catch (cause) {
       throw isOutOfSpace(cause) ? diskFull(store, byteLength, cause) : cause;
     }
@@ -179,7 +180,7 @@ async function prepare(
   await store.preparing;
 }
 
-async function nameReserve(store: SegmentStore): Promise<void> {
+async function useReserveAsNextFile(store: SegmentStore): Promise<void> {
   await store.files.rename(reserveName, segmentName(nextNumber(store)));
   store.reserveBytes = undefined;
 }
@@ -187,7 +188,7 @@ async function nameReserve(store: SegmentStore): Promise<void> {
 /**
  * Gives the name of the next segment to a file of the right size. Can be repeated after a failure.
  */
-async function nameNext(store: SegmentStore, byteLength: number): Promise<void> {
+async function createNextFile(store: SegmentStore, byteLength: number): Promise<void> {
   const { files, prepared } = store;
   // The first segment has no holes. Any other may have some, even one that is reused.
   const mayHaveHoles = store.segments.length > 0 && files.allowsHoles?.() === true;
@@ -237,10 +238,10 @@ async function makeDraft(
 /** Fills the file with zeros to allocate its blocks. So no batch in it can find the disk full. */
 async function fill(store: SegmentStore, file: StoredFile, byteLength: number): Promise<void> {
   const isShort = file.isDirect !== true && store.batchBytes < zerosBytesMin;
-  const pieceBytes = isShort ? zerosBytesMin : zerosBytesMax;
+  const chunkBytes = isShort ? zerosBytesMin : zerosBytesMax;
   zeros ??= new Uint8Array(zerosBytesMax);
-  for (let at = 0; at < byteLength; at += pieceBytes) {
-    const end = Math.min(at + pieceBytes, byteLength);
+  for (let at = 0; at < byteLength; at += chunkBytes) {
+    const end = Math.min(at + chunkBytes, byteLength);
     await file.write([zeros.subarray(0, end - at)], at);
     if (end % zerosBytesMax === 0 || end === byteLength) await file.sync();
   }
@@ -266,8 +267,8 @@ async function seal(store: SegmentStore, last: Segment): Promise<void> {
   }
   const summary = must(last.summary, 'the current segment has a summary');
   const { endOffset: offset, lastCrc, lastBatch } = store;
-  const place = { segmentNumber: last.number, offset, lastCrc, lastBatch };
-  const { body, trailer } = encodeFooter(summary, place);
+  const footerPosition = { segmentNumber: last.number, offset, lastCrc, lastBatch };
+  const { body, trailer } = encodeFooter(summary, footerPosition);
   // The footer only makes `open` faster. Without a footer, `open` reads the records.
   let hasFooter = offset + body.byteLength + trailerBytes <= last.byteLength;
   try {

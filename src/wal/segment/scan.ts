@@ -50,7 +50,7 @@ export function scanSegment(
   let unsyncedCount = 0;
   for (const batch of wholeBatches(bytes, { number, from: 0, before, areRunsChecked: true })) {
     for (const record of batch.records) {
-      decoded(placeOf(bytes, record, name), () =>
+      decoded(positionOf(bytes, record, name), () =>
         noteRecord(summary, record, bodyOf(bytes, record)),
       );
       unsyncedCount = record.batchNumber - record.syncedBatch;
@@ -74,7 +74,8 @@ export interface WholeBatch {
  * The whole batches from offset `from` on, up to the first record that is damaged or does not
  * follow the previous one.
  *
- * @param start `areRunsChecked`: also stop at a run whose header is intact, but not its entries
+ * @param start `areRunsChecked`: also stop at a run (a record of log entries) whose header is
+ * intact but whose entries are damaged
  */
 export function* wholeBatches(
   bytes: Uint8Array,
@@ -116,13 +117,13 @@ function isWholeRun(run: Uint8Array): boolean {
   return new ByteReader(run, 4).uint32() === crc32(run.subarray(8));
 }
 
-/** Records found after a certain place. */
+/** Intact records found after a given offset. */
 export interface Leftovers {
   /** The highest batch that one of these records says was synced, or 0. */
   readonly syncedBatch: number;
   /**
-   * The offset after the last record that is not the sync proof, or the place itself if there are
-   * none.
+   * The offset after the last record that is not the sync proof (`sync-proof.ts`), or the given
+   * offset if there are none.
    */
   readonly endOffset: number;
 }
@@ -168,10 +169,10 @@ export function beginsRecord(bytes: Uint8Array, offset: number, crc: number | un
 /** The error for an acknowledged batch that cannot be read. */
 export function lostBatch(
   bytes: Uint8Array,
-  place: { readonly name: string; readonly number: number; readonly offset: number },
+  location: { readonly name: string; readonly number: number; readonly offset: number },
 ): Error {
-  const { name, offset } = place;
-  const damaged = firstDamage(bytes, place);
+  const { name, offset } = location;
+  const damaged = firstDamage(bytes, location);
   return corrupt('a batch that was acknowledged cannot be read', {
     ...damaged,
     file: name,
@@ -182,14 +183,14 @@ export function lostBatch(
 /** Describes the first damaged record of the batch, as far as its header is valid. */
 function firstDamage(
   bytes: Uint8Array,
-  place: { readonly name: string; readonly number: number; readonly offset: number },
+  location: { readonly name: string; readonly number: number; readonly offset: number },
 ): RecordPosition {
-  let { offset } = place;
+  let { offset } = location;
   for (;;) {
-    const record = tryReadRecord(bytes, offset, place.number);
-    if (record === undefined) return headerSays(bytes, offset);
+    const record = tryReadRecord(bytes, offset, location.number);
+    if (record === undefined) return positionFromHeader(bytes, offset);
     const isDamaged = record.kind === StreamKind.run && !isWholeRun(bodyOf(bytes, record));
-    if (isDamaged) return placeOf(bytes, record, place.name);
+    if (isDamaged) return positionOf(bytes, record, location.name);
     offset = record.endOffset;
   }
 }
@@ -198,7 +199,7 @@ const previousCrcOffset = 16;
 const partitionOffset = 20;
 const kindOffset = 5;
 
-function headerSays(bytes: Uint8Array, offset: number): RecordPosition {
+function positionFromHeader(bytes: Uint8Array, offset: number): RecordPosition {
   if (offset + recordHeaderBytes > bytes.byteLength) return {};
   const kind = bytes[offset + kindOffset] as StreamKind;
   if (kind < StreamKind.hardState || kind > StreamKind.run || kind === StreamKind.metadata)
@@ -218,11 +219,11 @@ const kindNames = {
   [StreamKind.run]: 'run',
 } as const;
 
-function placeOf(bytes: Uint8Array, record: ReadRecord, file: string): RecordPosition {
+function positionOf(bytes: Uint8Array, record: ReadRecord, file: string): RecordPosition {
   const { kind, partitionId, bodyOffset: offset } = record;
-  const place = { record: kindNames[kind], file, offset };
-  if (kind === StreamKind.metadata || kind === StreamKind.closed) return place;
-  if (kind !== StreamKind.run) return { partitionId, ...place };
+  const location = { record: kindNames[kind], file, offset };
+  if (kind === StreamKind.metadata || kind === StreamKind.closed) return location;
+  if (kind !== StreamKind.run) return { partitionId, ...location };
   const header = unlessMalformed(() => readRunHeader(bodyOf(bytes, record)));
-  return { partitionId, ...(header && { index: header.firstIndex }), ...place };
+  return { partitionId, ...(header && { index: header.firstIndex }), ...location };
 }

@@ -1,8 +1,8 @@
 // The state of an open segment store, and access to its files. Segments form a queue: records are
 // added to the last one, and the first one is removed once nothing in it is needed. They are never
 // removed out of order, because what a segment says (entries replaced, a log dropped) applies to
-// all older ones. Only the copy of a run may outlive the run that replaced its end: see `liveEnd`
-// in `merge.ts`.
+// all older ones. Only the copy of a run (a record with contiguous entries of one term) may outlive
+// the run that replaced its end: see `liveEnd` in `merge.ts`.
 
 import { must } from '../../base/assert.ts';
 import type { PartitionId } from '../../ports/wal.ts';

@@ -32,7 +32,7 @@ import {
 import { partitionIdEnd, partitionIn } from '../engine/stored-partition.ts';
 import { decodeMetadata, type ReadRecord, StreamKind, type StreamRecord } from './record.ts';
 
-/** A run in the segment. */
+/** A run (a record with contiguous entries of one term) in the segment. */
 export interface SummaryRun {
   readonly firstIndex: LogIndex;
   readonly term: Term;
@@ -41,7 +41,7 @@ export interface SummaryRun {
   readonly byteLength: number;
 }
 
-/** The record of a base in the segment. */
+/** The record of a base (the point from which a log is replayed) in the segment. */
 export interface SummaryBase {
   readonly index: LogIndex;
   readonly term: Term;
@@ -162,9 +162,9 @@ export function noteRun(
   const { firstIndex } = run;
   summary.runCount += 1;
   if (isMoved === true) {
-    const place = placeOf(partition.moved, firstIndex);
-    const isReplacing = partition.moved[place]?.firstIndex === firstIndex;
-    partition.moved.splice(place, isReplacing ? 1 : 0, run);
+    const position = placeOf(partition.moved, firstIndex);
+    const isReplacing = partition.moved[position]?.firstIndex === firstIndex;
+    partition.moved.splice(position, isReplacing ? 1 : 0, run);
     return;
   }
   const last = partition.runs.at(-1);
@@ -198,7 +198,7 @@ export function footerBytesLikely(summary: SegmentSummary): number {
 /** Encodes the footer and the trailer that locates it. The footer will be written at `offset`. */
 export function encodeFooter(
   summary: SegmentSummary,
-  place: SegmentEnd & { readonly segmentNumber: number; readonly offset: number },
+  location: SegmentEnd & { readonly segmentNumber: number; readonly offset: number },
 ): { readonly body: Uint8Array; readonly trailer: Uint8Array } {
   const writer = new ByteWriter(footerBytesLikely(summary));
   writer.varint(summary.runCount);
@@ -215,12 +215,12 @@ export function encodeFooter(
   }
   const body = writer.finish();
   const trailer = new Uint8Array(trailerBytes);
-  writeUint32(trailer, 0, place.offset);
+  writeUint32(trailer, 0, location.offset);
   writeUint32(trailer, 4, body.byteLength);
-  writeUint32(trailer, 8, place.segmentNumber);
+  writeUint32(trailer, 8, location.segmentNumber);
   writeUint32(trailer, 12, crc32(body));
-  writeUint32(trailer, 16, place.lastCrc);
-  writeUint53(trailer, 20, place.lastBatch);
+  writeUint32(trailer, 16, location.lastCrc);
+  writeUint53(trailer, 20, location.lastBatch);
   writeUint32(trailer, trailerSealedBytes, crc32(trailer.subarray(0, trailerSealedBytes)));
   return { body, trailer };
 }
@@ -317,11 +317,11 @@ function readPartition(reader: ByteReader, recordsEnd: number): PartitionSummary
 function readBase(reader: ByteReader, recordsEnd: number): SummaryBase {
   const index = reader.varint();
   const term = reader.varint();
-  return { index, term, ...readPlace(reader, recordsEnd) };
+  return { index, term, ...readLocation(reader, recordsEnd) };
 }
 
 /** Location of a record's body. It is checked here because the reader allocates that many bytes. */
-function readPlace(
+function readLocation(
   reader: ByteReader,
   recordsEnd: number,
 ): { readonly offset: number; readonly byteLength: number } {
@@ -354,7 +354,7 @@ function readRuns(reader: ByteReader, recordsEnd: number): SummaryRun[] {
     const firstIndex = reader.varint();
     const term = reader.varint();
     const entryCount = reader.varint();
-    const { offset, byteLength } = readPlace(reader, recordsEnd);
+    const { offset, byteLength } = readLocation(reader, recordsEnd);
     runs.push({ firstIndex, term, entryCount, offset, byteLength });
   }
   return runs;

@@ -35,7 +35,7 @@ import {
 
 /** The ending of files with finished snapshots. */
 export const finishedEnd = '.snapshot';
-const draftEnd = '.draft';
+const draftSuffix = '.draft';
 /**
  * Bytes between two syncs while a snapshot is written. A power loss can take this many bytes of an
  * unfinished snapshot, and a sync of the log may have to wait until they are written.
@@ -72,23 +72,23 @@ export function fileSnapshots(
 
   return {
     create: (name) =>
-      translated(name, async () => {
+      withTypedErrors(name, async () => {
         await claim(name);
-        await files.remove(name + draftEnd);
-        const file = await files.open(name + draftEnd, { create: true });
+        await files.remove(name + draftSuffix);
+        const file = await files.open(name + draftSuffix, { create: true });
         try {
           await file.write([encodeHead()], 0);
         } catch (error) {
           await file.close();
-          await files.remove(name + draftEnd);
+          await files.remove(name + draftSuffix);
           throw error;
         }
         return writerOf({ files, name, file, checkRoom, byteLength: 0, checksum: 0 });
       }),
     resume: (name) =>
-      translated(name, async () => {
+      withTypedErrors(name, async () => {
         await claim(name);
-        const file = await unlessMissing(files.open(name + draftEnd, { create: false }));
+        const file = await unlessMissing(files.open(name + draftSuffix, { create: false }));
         if (file === undefined) return undefined;
         let whole: SnapshotFacts | undefined;
         try {
@@ -103,11 +103,11 @@ export function fileSnapshots(
           : writerOf({ files, name, file, checkRoom, ...whole });
       }),
     open: (name, expected) =>
-      translated(name, async () => {
+      withTypedErrors(name, async () => {
         await claim(name);
         const opened = await unlessMissing(files.open(name + finishedEnd, { create: false }));
         if (opened === undefined) throw damaged(name, 'it is missing');
-        const file = opened.byteLength <= loadedBytesMax ? await loaded(opened) : opened;
+        const file = opened.byteLength <= loadedBytesMax ? await loadIntoMemory(opened) : opened;
         try {
           await checkWhole(name, file, expected);
         } catch (error) {
@@ -117,17 +117,17 @@ export function fileSnapshots(
         return readerOf(name, file, expected.byteLength);
       }),
     list: () =>
-      translated('', async () => {
+      withTypedErrors('', async () => {
         await claim();
         const names = (await files.names?.()) ?? (await files.list()).map(({ name }) => name);
         return names.flatMap(storedSnapshot);
       }),
     remove: (name) =>
-      translated(name, async () => {
+      withTypedErrors(name, async () => {
         await claim(name);
         // The draft is removed first, because a snapshot of the same name may be started while the
         // old file is removed.
-        await files.remove(name + draftEnd);
+        await files.remove(name + draftSuffix);
         await files.remove(name + finishedEnd);
       }),
   };
@@ -139,13 +139,13 @@ export function fileSnapshots(
  * @throws SNAPSHOT_CORRUPT
  */
 export function finishedFacts(files: Files, name: string): Promise<SnapshotFacts> {
-  return translated(name, async () => {
+  return withTypedErrors(name, async () => {
     const file = await unlessMissing(files.open(name + finishedEnd, { create: false }));
     if (file === undefined) throw damaged(name, 'it is missing');
     try {
       const position = Math.max(0, file.byteLength - footBytes);
       const foot = await file.read({ position, byteLength: footBytes });
-      return checked(name, 0, () => decodeFoot(foot));
+      return decodeOrThrowDamaged(name, 0, () => decodeFoot(foot));
     } finally {
       await file.close();
     }
@@ -153,7 +153,7 @@ export function finishedFacts(files: Files, name: string): Promise<SnapshotFacts
 }
 
 /** Reads a file into memory and closes it. */
-async function loaded(file: StoredFile): Promise<ReadFile> {
+async function loadIntoMemory(file: StoredFile): Promise<ReadFile> {
   try {
     const bytes = await file.read({ position: 0, byteLength: file.byteLength });
     return {
@@ -169,7 +169,7 @@ async function loaded(file: StoredFile): Promise<ReadFile> {
 function storedSnapshot(fileName: string): StoredSnapshot[] {
   for (const [end, isFinished] of [
     [finishedEnd, true],
-    [draftEnd, false],
+    [draftSuffix, false],
   ] as const) {
     if (fileName.endsWith(end)) return [{ name: fileName.slice(0, -end.length), isFinished }];
   }
@@ -225,7 +225,7 @@ function writerOf(draft: SnapshotDraft): SnapshotWriter {
       return byteLength;
     },
     append: (bytes) =>
-      translated(name, async () => {
+      withTypedErrors(name, async () => {
         assert(!isEnded, 'nothing is appended after the end');
         for (let at = 0; at < bytes.byteLength; ) {
           const part = bytes.subarray(at, at + blockBytes - filledBytes);
@@ -238,22 +238,22 @@ function writerOf(draft: SnapshotDraft): SnapshotWriter {
         byteLength += bytes.byteLength;
       }),
     finish: () =>
-      translated(name, async () => {
+      withTypedErrors(name, async () => {
         assert(!isEnded, 'a snapshot is finished once');
         if (filledBytes > 0) await writeBlock();
         const facts = { byteLength, checksum };
         await file.write([encodeFoot(facts)], fileBytes(byteLength) - footBytes);
         await syncDraft(draft);
         await end();
-        await files.rename(name + draftEnd, name + finishedEnd);
+        await files.rename(name + draftSuffix, name + finishedEnd);
         await files.syncNames();
         return facts;
       }),
-    suspend: () => translated(name, end),
+    suspend: () => withTypedErrors(name, end),
     discard: () =>
-      translated(name, async () => {
+      withTypedErrors(name, async () => {
         if (!isEnded) await end();
-        await files.remove(name + draftEnd);
+        await files.remove(name + draftSuffix);
       }),
   };
 }
@@ -269,7 +269,7 @@ async function syncDraft({ files, name, file }: DraftFile): Promise<void> {
     await file.sync();
   } catch (error) {
     // If this fails too, `writeEndAgain` stores the blocks when the draft is resumed.
-    await files.remove(name + draftEnd).catch(() => {});
+    await files.remove(name + draftSuffix).catch(() => {});
     throw error;
   }
 }
@@ -310,7 +310,7 @@ async function checkWhole(name: string, file: ReadFile, expected: SnapshotFacts)
   }
   const head = await file.read({ position: 0, byteLength: headBytes });
   const foot = await file.read({ position: wholeBytes - footBytes, byteLength: footBytes });
-  const facts = checked(name, 0, () => {
+  const facts = decodeOrThrowDamaged(name, 0, () => {
     checkHead(head);
     return decodeFoot(foot);
   });
@@ -322,7 +322,7 @@ function readerOf(name: string, file: ReadFile, byteLength: number): SnapshotRea
   let isClosed = false;
   return {
     read: (offset, byteLengthMax, buffer) =>
-      translated(name, async () => {
+      withTypedErrors(name, async () => {
         assert(offset >= 0, 'an offset is not negative');
         assert(byteLengthMax > 0, 'a read is not empty');
         if (offset >= byteLength) return new Uint8Array(0);
@@ -333,19 +333,19 @@ function readerOf(name: string, file: ReadFile, byteLength: number): SnapshotRea
           byteLength: blockHeadBytes + expectedBytes,
         };
         const bytes = await file.read(range, buffer);
-        const content = checked(name, number, () => decodeBlock(number, bytes, expectedBytes));
+        const content = decodeOrThrowDamaged(name, number, () => decodeBlock(number, bytes, expectedBytes));
         const from = offset - number * blockBytes;
         return content.subarray(from, from + byteLengthMax);
       }),
     async close() {
       if (isClosed) return;
       isClosed = true;
-      await translated(name, () => file.close());
+      await withTypedErrors(name, () => file.close());
     },
   };
 }
 
-function checked<T>(name: string, block: number, decode: () => T): T {
+function decodeOrThrowDamaged<T>(name: string, block: number, decode: () => T): T {
   try {
     return decode();
   } catch (error) {
@@ -362,7 +362,7 @@ function damaged(name: string, reason: string, block?: number): KommanderError {
 }
 
 /** Turns errors of the files into typed errors. */
-async function translated<T>(name: string, work: () => Promise<T>): Promise<T> {
+async function withTypedErrors<T>(name: string, work: () => Promise<T>): Promise<T> {
   try {
     return await work();
   } catch (cause) {

@@ -8,7 +8,10 @@ import { ByteReader, utf8Bytes, utf8Text } from '../../base/bytes.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
 
-/** The name of a statement (`store.ts`) and its parameters. Bytes are encoded runs and records. */
+/**
+ * The name of a statement (`store.ts`) and its parameters. Bytes are encoded records, or runs
+ * (contiguous entries of one term).
+ */
 export type SqliteOperation =
   | readonly ['putRun', rowId: number, PartitionId, firstIndex: LogIndex, run: Uint8Array]
   /** Removes the entries from `endIndex` on from a run that begins below that index. */
@@ -53,25 +56,25 @@ const Type = { number: 0, null: 1, text: 2, blob: 3, end: 4 } as const;
 
 export function packOperations(operations: readonly SqliteOperation[]): PackedOperations {
   const numbers: number[] = [];
-  const pieces: Uint8Array[] = [];
+  const chunks: Uint8Array[] = [];
   for (const [name, ...parameters] of operations) {
     numbers.push(operationNames.indexOf(name));
     for (const value of parameters) {
       if (value === null) numbers.push(Type.null, 0);
       else if (typeof value === 'number') numbers.push(Type.number, value);
       else {
-        const piece = typeof value === 'string' ? utf8Bytes(value) : value;
-        numbers.push(piece === value ? Type.blob : Type.text, piece.byteLength);
-        pieces.push(piece);
+        const chunk = typeof value === 'string' ? utf8Bytes(value) : value;
+        numbers.push(chunk === value ? Type.blob : Type.text, chunk.byteLength);
+        chunks.push(chunk);
       }
     }
     numbers.push(Type.end);
   }
-  const bytes = new Uint8Array(pieces.reduce((sum, piece) => sum + piece.byteLength, 0));
+  const bytes = new Uint8Array(chunks.reduce((sum, chunk) => sum + chunk.byteLength, 0));
   let at = 0;
-  for (const piece of pieces) {
-    bytes.set(piece, at);
-    at += piece.byteLength;
+  for (const chunk of chunks) {
+    bytes.set(chunk, at);
+    at += chunk.byteLength;
   }
   return { numbers: Float64Array.from(numbers), bytes };
 }

@@ -1,8 +1,9 @@
-// Reads a closed SQLite store and continues after each damaged place (`store-reader.ts`). This
+// Reads a closed SQLite store and continues past any damage (`store-reader.ts`). This
 // reader exists because the engine refuses to open a store with one damaged record. The rows of the
-// runs are listed first, because the table has them in the order in which they were written, for
-// all partitions. Pages have no checksums: rows that a damaged page has lost are detected through
-// the last index of their partition, and by SQLite's own check of its pages.
+// runs (contiguous entries of one term) are listed first, because the table has them in the order
+// in which they were written, for all partitions. Pages have no checksums: rows that a damaged page
+// has lost are detected through the last index of their partition, and by SQLite's own check of its
+// pages.
 
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { isKommanderError } from '../../base/errors.ts';
@@ -85,8 +86,8 @@ function* itemsOf(source: SqliteSource, only: PartitionId | undefined): Generato
   });
   const ids = [...new Set([...bounds.keys(), ...rowIds.keys()])].filter(isWanted);
   for (const partitionId of ids.sort((a, b) => a - b)) {
-    const place = { partitionId, rowIds: rowIds.get(partitionId) ?? [] };
-    yield* logItems(source, place, bounds.get(partitionId));
+    const location = { partitionId, rowIds: rowIds.get(partitionId) ?? [] };
+    yield* logItems(source, location, bounds.get(partitionId));
   }
   // Unlike `quick_check`, `integrity_check` compares the names of metadata, which have no checksum,
   // with their index. The check reads all pages, so it comes last: a caller that needs only some
@@ -97,7 +98,7 @@ function* itemsOf(source: SqliteSource, only: PartitionId | undefined): Generato
   }
 }
 
-/** A damaged place that may have affected anything. */
+/** Damage that may have affected anything. */
 function lost(what: string, file: string = databaseName): StoreItem {
   return damageItem(what, { file });
 }
@@ -136,7 +137,7 @@ function* batchItems(source: SqliteSource): Generator<StoreItem> {
 /** The items in the rows. A row without valid content may have been anything. */
 function* itemsInRows(
   steps: Iterable<SqliteStep>,
-  findsIn: (row: SqliteRow) => Iterable<StoreItem>,
+  itemsOfRow: (row: SqliteRow) => Iterable<StoreItem>,
 ): Generator<StoreItem> {
   for (const step of steps) {
     if (step.kind === 'gap') {
@@ -144,7 +145,7 @@ function* itemsInRows(
       continue;
     }
     try {
-      yield* findsIn(step.row);
+      yield* itemsOfRow(step.row);
     } catch (error) {
       if (!isKommanderError(error, 'WAL_CORRUPT')) throw error;
       yield lost(error.message);
@@ -172,18 +173,18 @@ function* partitionItems(
   row: SqliteRow,
   bounds: Map<PartitionId, LogBounds>,
 ): Generator<StoreItem> {
-  const own: LogBounds = { compactedIndex: 0, lastIndex: Number(row.last_index) };
-  bounds.set(partitionId, own);
-  const place = { partitionId, file: databaseName };
+  const logBounds: LogBounds = { compactedIndex: 0, lastIndex: Number(row.last_index) };
+  bounds.set(partitionId, logBounds);
+  const location = { partitionId, file: databaseName };
   if (row.hard_state !== null)
-    yield recordItem('hard state in table partitions', place, (): StoreItem => {
+    yield recordItem('hard state in table partitions', location, (): StoreItem => {
       const hardState = decodeHardState(blob(row.hard_state));
       return { kind: 'hardState', partitionId, hardState };
     });
   if (row.compaction !== null)
-    yield recordItem('compaction mark in table partitions', place, (): StoreItem => {
+    yield recordItem('compaction mark in table partitions', location, (): StoreItem => {
       const mark = decodeCompactionMark(blob(row.compaction));
-      own.compactedIndex = mark.index;
+      logBounds.compactedIndex = mark.index;
       return { kind: 'compaction', partitionId, mark };
     });
 }
@@ -195,8 +196,8 @@ function* logItems(
   bounds: LogBounds | undefined,
 ): Generator<StoreItem> {
   const { partitionId, rowIds } = log;
-  const place = { partitionId, file: databaseName };
-  if (bounds === undefined) yield damageItem('its row in table partitions is missing', place);
+  const location = { partitionId, file: databaseName };
+  if (bounds === undefined) yield damageItem('its row in table partitions is missing', location);
   let lastIndex = bounds?.compactedIndex ?? 0;
   for (const [position, rowId] of rowIds.entries()) {
     const item = runOf(source, partitionId, rowId);
@@ -215,10 +216,10 @@ function* logItems(
   if (bounds === undefined || lastIndex === bounds.lastIndex) return;
   if (lastIndex < bounds.lastIndex) {
     const range = { index: lastIndex + 1, lastIndex: bounds.lastIndex };
-    yield damageItem('the entries are missing', { ...place, ...range, lost: 'entries' });
+    yield damageItem('the entries are missing', { ...location, ...range, lost: 'entries' });
   } else {
     const range = { index: bounds.lastIndex + 1, lastIndex };
-    yield damageItem(`the log should end at ${bounds.lastIndex}`, { ...place, ...range });
+    yield damageItem(`the log should end at ${bounds.lastIndex}`, { ...location, ...range });
   }
 }
 
@@ -229,16 +230,16 @@ function runOf(
 ): Extract<StoreItem, { kind: 'run' | 'damage' }> {
   const [step] = stepsOf(source, 'SELECT first_index, run FROM runs WHERE id = ?', rowId);
   const row = `row ${rowId} of table runs`;
-  const unplaced = (what: string): ReturnType<typeof damageItem> =>
+  const damageAtUnknownIndex = (what: string): ReturnType<typeof damageItem> =>
     damageItem(`${row}: ${what}`, { partitionId, file: databaseName, lost: 'entries' });
-  if (step?.kind !== 'row') return unplaced(step?.what ?? 'it is missing');
+  if (step?.kind !== 'row') return damageAtUnknownIndex(step?.what ?? 'it is missing');
   const { first_index: firstIndex, run: bytes } = step.row;
-  if (!(bytes instanceof Uint8Array)) return unplaced('the run is not a blob');
+  if (!(bytes instanceof Uint8Array)) return damageAtUnknownIndex('the run is not a blob');
   try {
     const entries = decodeRun(bytes);
     // The checksum of the run covers its own index, so the index in the column is wrong.
     if (BigInt(entries[0]?.index ?? 0) !== firstIndex)
-      return unplaced(`a run of index ${entries[0]?.index} under index ${String(firstIndex)}`);
+      return damageAtUnknownIndex(`a run of index ${entries[0]?.index} under index ${String(firstIndex)}`);
     return { kind: 'run', partitionId, entries, byteLength: bytes.byteLength };
   } catch (error) {
     if (!(error instanceof MalformedBytesError)) throw error;

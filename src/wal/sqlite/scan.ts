@@ -1,7 +1,8 @@
-// Reads a whole SQLite log store when it is opened. Records and the last run of each partition are
-// checked in full, other runs by their headers (`partition-scan.ts`). SQLite's pages have no
-// checksums, so a damaged page may lose rows silently: the rows are therefore compared with each
-// other, and SQLite checks the structure of its pages.
+// Reads a whole SQLite log store when it is opened. Records and the last run (a row with contiguous
+// entries of one term) of each partition are checked in full, other runs by their headers
+// (`partition-scan.ts`). SQLite's pages have no checksums, so a damaged page may lose rows
+// silently: the rows are therefore compared with each other, and SQLite checks the structure of its
+// pages.
 
 import { errorCodeOf } from '../../base/thrown.ts';
 import { decodeRun } from '../../ports/run.ts';
@@ -32,7 +33,7 @@ export interface ScannedSqliteStore {
   /** Ascending by id. */
   readonly partitions: readonly IndexedPartition<'rowId'>[];
   readonly meta: ReadonlyMap<string, Uint8Array>;
-  /** SqliteRow id of the last run; 0 if there is none. */
+  /** Row id of the last run; 0 if there is none. */
   readonly lastRowId: number;
 }
 
@@ -87,7 +88,7 @@ function scan({ database }: SqliteStore): ScannedSqliteStore {
   }
   for (const row of rows('SELECT partition_id, base FROM bases')) {
     const partitionId = partitionIdOf(row);
-    const { partition } = owner(gathered, partitionId);
+    const { partition } = scanOfPartition(gathered, partitionId);
     const where = { partitionId, record: 'base', file: databaseName };
     const base = decoded(where, () => decodeBase(blob(row.base)));
     addScannedRecord(partition, { kind: 'base', partitionId, base });
@@ -134,7 +135,7 @@ function addRuns(
     rowId = Number(row.id);
     if (previous !== undefined && rowId <= previous)
       throw corrupt(`row ${rowId} of table runs after row ${previous}`, { file: databaseName });
-    const { partition } = owner(gathered, partitionIdOf(row));
+    const { partition } = scanOfPartition(gathered, partitionIdOf(row));
     addScannedRun(partition, { firstIndex: Number(row.first_index), rowId }, blob(row.run));
   }
   return rowId ?? 0;
@@ -177,7 +178,7 @@ export function partitionIdOf(row: SqliteRow): PartitionId {
   return partitionId;
 }
 
-function owner(
+function scanOfPartition(
   gathered: ReadonlyMap<PartitionId, SqlitePartitionScan>,
   partitionId: PartitionId,
 ): SqlitePartitionScan {

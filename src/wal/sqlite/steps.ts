@@ -1,6 +1,6 @@
-// Reads the rows of a SQLite store and continues after a place that SQLite refuses to read. A
-// damaged page hides its rows and ends every query that reaches it. In the table of runs, the next
-// readable row is searched for.
+// Reads the rows of a SQLite store and continues after a region that SQLite refuses to read. A
+// damaged page hides its rows and ends every query that reaches it. In the table of runs (encoded
+// log entries), the next readable row is searched for.
 
 import type { DatabaseSync } from 'node:sqlite';
 import { messageOf } from '../../base/thrown.ts';

@@ -1,7 +1,8 @@
 // The SQLite database of a log store, as used by the worker thread: its tables, and the few
 // operations that the engine needs. One batch is one transaction. This file decides what is synced
 // when, and when the journal (`-wal`) is moved to the tables. `sqlite.ts` decides which rows a
-// batch changes.
+// batch changes. A run is a row with contiguous entries of one term; a base is the point from which
+// a log is replayed.
 
 import { closeSync, openSync, rmSync, statSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
@@ -194,7 +195,7 @@ export function sqliteCall<T>(path: string, call: () => T): T {
     return call();
   } catch (cause) {
     if (cause instanceof KommanderError) throw cause;
-    throw isOverQuota(path, cause) ? withoutRoom(path, cause) : sqliteError(path, cause);
+    throw isOverQuota(path, cause) ? diskFullError(path, cause) : sqliteError(path, cause);
   }
 }
 
@@ -267,7 +268,7 @@ export function sqliteError(path: string, cause: unknown): KommanderError {
         code: 'WAL_CORRUPT',
       });
     case ResultCode.full:
-      return withoutRoom(path, cause);
+      return diskFullError(path, cause);
     default:
       return new KommanderError(`the log store ${path} failed: ${String(cause)}`, {
         ...options,
@@ -276,7 +277,7 @@ export function sqliteError(path: string, cause: unknown): KommanderError {
   }
 }
 
-function withoutRoom(path: string, cause: unknown): KommanderError {
+function diskFullError(path: string, cause: unknown): KommanderError {
   return new KommanderError(
     `there is no space for the log store ${path}: free some on its disk, or raise the quota (${String(cause)})`,
     { code: 'DISK_FULL', details: { path, file: databaseName }, cause },
@@ -299,7 +300,7 @@ function resultCodeOf(cause: unknown): number | undefined {
 }
 
 /**
- * SQLite takes an empty database for a new one and removes its journal. A new database has no
+ * SQLite treats an empty database as a new one and removes its journal. A new database has no
  * journal.
  */
 function checkFiles(path: string): void {

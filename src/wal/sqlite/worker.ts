@@ -48,7 +48,7 @@ async function answer(request: SqliteRequest): Promise<void> {
     if (request.verb === 'write' && plain.code !== 'DISK_FULL') failure ??= plain;
     send({ error: plain });
   }
-  if (request.verb === 'write' && failure === undefined) relieveJournal();
+  if (request.verb === 'write' && failure === undefined) checkpointIfDue();
   if (request.verb === 'close') port.close();
 }
 
@@ -77,20 +77,20 @@ async function carryOut(request: SqliteRequest): Promise<void> {
 }
 
 async function open(path: string): Promise<OpenedSqliteStore> {
-  const made = await openDatabase(path);
+  const database = await openDatabase(path);
   try {
-    const mark = readBatchMark(made);
+    const mark = readBatchMark(database);
     // This check must come first: if any other check fails, the store is closed, and SQLite removes
     // the journal.
     await checkNothingLost(path, mark);
-    const scanned = scanSqlite(made);
+    const scanned = scanSqlite(database);
     // A killed process may have left unsynced data. From now on that data must survive a power
     // loss.
-    checkpoint(made);
-    store = made;
+    checkpoint(database);
+    store = database;
     return { ...scanned, mark };
   } catch (error) {
-    closeDatabase(made);
+    closeDatabase(database);
     throw error;
   }
 }
@@ -99,7 +99,7 @@ function opened(): SqliteStore {
   return must(store, 'the store is opened first');
 }
 
-function relieveJournal(): void {
+function checkpointIfDue(): void {
   try {
     if (store !== undefined && isCheckpointDue(store)) checkpoint(store);
   } catch (error) {
