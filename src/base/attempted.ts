@@ -1,4 +1,5 @@
-// The `attempt` of a command or query, which nodes and clients both offer.
+// Implements `attempt`, which nodes and clients both offer: it calls a command or query, and
+// returns a refusal (COMMAND_REFUSED) instead of throwing it.
 
 import { isKommanderError } from './errors.ts';
 

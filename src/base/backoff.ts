@@ -1,5 +1,5 @@
-// Pauses that double, and the options `attempts` and `backoff`, which mean the same for the jobs of
-// a queue, the events of a consumer and the steps of a workflow.
+// Exponential backoff, and the options `attempts` and `backoff`, which mean the same for the jobs
+// of a queue, the events of a consumer and the steps of a workflow.
 
 import { type Duration, millisecondsIn } from './durations.ts';
 

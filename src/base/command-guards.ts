@@ -1,5 +1,5 @@
 // Lets a program forbid the commands of services where they would be a mistake, such as in work
-// that may be repeated. Nodes and clients both ask here.
+// that may be repeated. Nodes and clients both run these guards before they send a command.
 
 import { sharedValue } from './copies.ts';
 

@@ -1,12 +1,12 @@
-// Lets only so many tasks run at a time. The others wait in the order of their calls. How many may
-// wait is not decided here: each caller has its own bound on its tasks.
+// A semaphore: limits how many tasks run at a time. The others wait in the order of their calls.
+// How many may wait is not decided here: each caller has its own bound on its tasks.
 
 import { assert } from './assert.ts';
 
 /** Runs `task` when its turn has come, and settles as it does. */
 export type ConcurrencyLimit = <Result>(task: () => Promise<Result>) => Promise<Result>;
 
-/** A limit of `countMax` tasks. A task that finds room begins within the call. */
+/** A limit of `countMax` tasks. A task that finds a free slot begins within the call. */
 export function concurrencyLimit(countMax: number): ConcurrencyLimit {
   assert(countMax >= 1, 'some task can run');
   const waiting = new Set<() => void>();
@@ -17,7 +17,7 @@ export function concurrencyLimit(countMax: number): ConcurrencyLimit {
     try {
       return await task();
     } finally {
-      // The place goes straight to the first task that waits, so that no later call can take it.
+      // The slot goes straight to the first task that waits, so that no later call can take it.
       const [next] = waiting;
       if (next === undefined) runningCount -= 1;
       else {

@@ -1,8 +1,12 @@
-// What our own code needs to know of an error, and its users do not. Messages are for people and
-// may change, so no code parses them. A note is not enumerable, and is not sent to other threads.
+// Notes: internal metadata attached to an error, which the library needs and its users do not.
+// Messages are for people and may change, so no code parses them. A note is not enumerable, and is
+// not sent to other threads.
 
 export interface ErrorNotes {
-  /** Of INVALID_OPTION: what follows the option's name, so that a flag can take its place. */
+  /**
+   * For INVALID_OPTION: the message after the option's name, so that a command-line flag can
+   * replace the name.
+   */
   readonly ofOption?: string;
   /** Set if something other than a node answered at an address: the message without its advice. */
   readonly ofWrongPort?: string;

@@ -10,13 +10,13 @@ export function errorText(thrown: unknown): string {
   const errors = [thrown];
   const texts: string[] = [];
   for (const error of errors) {
-    texts.push(ownText(error));
+    texts.push(textWithoutCauses(error));
     for (const cause of causesOf(error))
       if (errors.length < errorCountMax && !errors.includes(cause)) errors.push(cause);
   }
-  const isNews = (text: string, at: number): boolean =>
+  const isNotRepeated = (text: string, at: number): boolean =>
     !texts.slice(0, at).some((earlier) => earlier.includes(text));
-  const shown = texts.filter(isNews);
+  const shown = texts.filter(isNotRepeated);
   // A long message must leave room for its causes.
   const restLength = shown.slice(1).reduce((sum, text) => sum + text.length + causedBy.length, 0);
   shown[0] =
@@ -27,16 +27,16 @@ export function errorText(thrown: unknown): string {
 const causedBy = '; caused by ';
 const noText = 'an error that has no text';
 
-function ownText(error: unknown): string {
+function textWithoutCauses(error: unknown): string {
   try {
-    return (isBare(error) ? objectText(error) : textOf(error)).slice(0, errorTextLengthMax);
+    return (lacksToString(error) ? objectText(error) : textOf(error)).slice(0, errorTextLengthMax);
   } catch {
     return noText;
   }
 }
 
 /** Whether it is an object without a string of its own. */
-function isBare(error: unknown): error is object {
+function lacksToString(error: unknown): error is object {
   if (typeof error !== 'object' || error === null) return false;
   return error.toString === undefined || textOf(error).startsWith('[object ');
 }
@@ -46,7 +46,7 @@ function textOf(value: unknown): string {
 }
 
 /** The fields that tell what went wrong. Others may hold a request with its credentials. */
-const tellingFields = [
+const diagnosticFields = [
   'name',
   'message',
   'code',
@@ -65,7 +65,7 @@ function objectText(error: object): string {
       const value: unknown = Reflect.get(error, name);
       return Object(value) === value || value === undefined ? [] : `${name}: ${textOf(value)}`;
     });
-  const telling = plain(tellingFields);
+  const telling = plain(diagnosticFields);
   const fields = telling.length > 0 ? telling : plain(Object.keys(error).slice(0, 16));
   return fields.length > 0 ? `{ ${fields.join(', ')} }` : noText;
 }

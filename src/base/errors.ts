@@ -84,8 +84,10 @@ Object.defineProperty(KommanderError.prototype, 'toJSON', {
 });
 
 /**
- * The class of every failure that this library reports, as users get it. Its constructor takes any
- * details, for errors that come from peers, servers, and users' adapters and state machines.
+ * The class of every failure that this library reports, as users get it. It is `KommanderError`
+ * itself, but its constructor takes untyped details: it is free of the compile-time check that they
+ * fit the code. That is needed for errors that come from peers, servers, and users' adapters and
+ * state machines.
  */
 export const FreeKommanderError: Omit<typeof KommanderError, 'prototype'> & {
   readonly prototype: KommanderError;
@@ -129,7 +131,10 @@ export function invalidArgument(name: string, message: string, cause?: unknown):
   return new KommanderError(message, { code: 'INVALID_ARGUMENT', details, cause });
 }
 
-/** Whether a call needs a switch that will not come before the deployment has gone on. */
+/**
+ * Whether a call needs a later version of its service, and the switch to that version is blocked
+ * until the deployment proceeds.
+ */
 export function isBlockedSwitch(error: unknown): boolean {
   if (!isKommanderError(error, 'MACHINE_VERSION')) return false;
   // A node of release 0.3.0 says so only in the message. Later nodes always give the `reason`.

@@ -1,5 +1,6 @@
-// A whole number for every hash of a key, as a list of spans. Positions in a history are kept like
-// this, because they then name no partition, and mean the same after any split or merge.
+// An interval map from key hashes to whole numbers, as a list of spans. Positions in a history
+// (such as cursors) are stored like this, because they then name no partition, and mean the same
+// after any split or merge.
 
 import { must } from './assert.ts';
 import { countBefore } from './binary-search.ts';
@@ -24,6 +25,7 @@ export interface Span {
 /** Invariant: ascending, and the last one ends after the last hash. */
 export type Spans = Span[];
 
+/** A single span that gives every hash the same value. */
 export function evenSpans(value: number): Spans {
   return [{ endHash: hashEnd, value }];
 }
@@ -130,6 +132,7 @@ export function readSpans(reader: ByteReader): Spans {
   return spans;
 }
 
+/** How many spans end at or before `hash`, which is the position of the span that contains it. */
 function countThrough(spans: Spans, hash: number): number {
   return countBefore(spans, ({ endHash }) => endHash <= hash);
 }

@@ -1,12 +1,13 @@
 // Finds the numbers in a JSON text that JavaScript would read as other numbers. Programs in other
-// languages write ids of 64 bits as numbers, and `JSON.parse` rounds them without a word.
+// languages write ids of 64 bits as numbers, and `JSON.parse` rounds them silently.
 
 const shownLengthMax = 40;
 
 /**
- * Why a valid JSON text would not keep one of its numbers, and what to do; undefined if it keeps
- * all. Fractions are accepted, because every language rounds them. So is a number of up to 17
- * digits with a point or an exponent, because that is how other languages print a float.
+ * An error message for the first number of a valid JSON text that would lose precision when parsed;
+ * undefined if there is none. Fractions are accepted, because every language rounds them. So is a
+ * number of up to 17 digits with a point or an exponent, because that is how other languages print
+ * a float.
  */
 export function changedNumberIn(json: string): string | undefined {
   // Any number of up to 15 digits survives.

@@ -1,7 +1,7 @@
-// The time of a state with timers. It follows the timestamps of the log, but never goes back. If a
-// clock was far ahead and the timestamps have been corrected, waiting for them would stop all
-// timers. So the time then goes on from where it was, a little slower than the timestamps, until
-// they catch up.
+// The deterministic clock of a replicated state with timers. It follows the timestamps of the log
+// entries, but never goes back. If a clock was far ahead and the timestamps have been corrected,
+// waiting for them would stop all timers. So the time then continues from where it was, a little
+// slower than the timestamps, until they catch up.
 
 /** The part of a replicated state that tells its time. */
 export interface LogTime {
@@ -15,7 +15,7 @@ export interface LogTime {
 export const standstillMsMax = 60_000;
 const slowRate = 15 / 16;
 
-/** Moves the time for an entry of this millisecond. Logs are replayed by this rule. */
+/** Moves the time for an entry with the timestamp `stampMs`. Logs are replayed by this rule. */
 export function advanceTime(time: LogTime, stampMs: number): number {
   const slowMs = Math.floor(stampMs * slowRate);
   const lowestMs = time.timeMs - standstillMsMax;
@@ -25,7 +25,7 @@ export function advanceTime(time: LogTime, stampMs: number): number {
   return time.timeMs;
 }
 
-/** The millisecond of the first entry whose time may be `timeMs`; 0 if any entry will do. */
+/** The timestamp of the first entry whose time may be `timeMs`; 0 if any entry will do. */
 export function stampMsFor(time: LogTime, timeMs: number): number {
   if (timeMs <= time.timeMs) return 0;
   return Math.min(timeMs, Math.ceil((timeMs - time.leadMs) / slowRate));
@@ -52,7 +52,7 @@ export function mergeJumpMs(time: LogTime, other: LogTime): number {
   return advanceTime(mergedTime(time, other), stampMs) - advanceTime({ ...time }, stampMs);
 }
 
-/** The millisecond of the last entry, or an earlier one. */
+/** The timestamp of the last entry, or an earlier one. */
 export function lastStampMs({ timeMs, leadMs }: LogTime): number {
   return Math.min(timeMs, Math.floor((timeMs - leadMs) / slowRate));
 }

@@ -1,5 +1,5 @@
-// Lets the error of a migration name its file. The files of a folder travel as one text, in which
-// a comment stands before each. Comments change nothing that is stored.
+// Lets the error of a migration name its file. The files of a folder are concatenated into one SQL
+// string, with a marker comment before each. Comments change nothing that is stored.
 
 import { notesOf, withNotes } from './error-notes.ts';
 import { isKommanderError } from './errors.ts';

@@ -1,6 +1,6 @@
 // Tells a misspelt name from a name that means something else. Callers refuse a misspelling and
 // tolerate any other name, so a false alarm breaks a working program. The shorter a name is, the
-// fewer slips therefore count as a misspelling.
+// fewer typos (`slips`, an edit distance) therefore count as a misspelling.
 
 /** The unit at the end of a known name. */
 const knownUnit = /(?<=[a-z])(?:Ms|Bytes|Ticks)$/;
@@ -15,7 +15,7 @@ const givenUnit = /^(?:in)?(?:m?s|m?secs?|(?:milli)?seconds|millis|minutes|bytes
  */
 export function misspeltName(name: string, known: readonly string[]): string | undefined {
   if (known.includes(name)) return undefined;
-  const given = folded(name);
+  const given = normalized(name);
   let nearest: { readonly name: string; readonly slips: number } | undefined;
   for (const candidate of known) {
     const slips = slipsTo(candidate, given);
@@ -24,7 +24,7 @@ export function misspeltName(name: string, known: readonly string[]): string | u
   return nearest?.name;
 }
 
-function folded(name: string): string {
+function normalized(name: string): string {
   return name.toLowerCase().replace(/[-_ ]/g, '');
 }
 
@@ -33,8 +33,8 @@ function folded(name: string): string {
  * wins.
  */
 function slipsTo(candidate: string, given: string): number {
-  const whole = folded(candidate);
-  const stem = folded(candidate.replace(knownUnit, ''));
+  const whole = normalized(candidate);
+  const stem = normalized(candidate.replace(knownUnit, ''));
   if (stem === whole || given === whole) return toleratedSlips(whole, given);
   if (given.startsWith(stem) && givenUnit.test(given.slice(stem.length))) return 0.5;
   return Math.min(toleratedSlips(whole, given), 0.5 + toleratedSlips(stem, given));

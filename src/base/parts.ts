@@ -1,5 +1,5 @@
-// Lets a higher folder keep state in an object of a lower folder, which must not import the state's
-// type.
+// Lets a higher layer attach lazily created state (a "part") to an object of a lower layer, which
+// must not import the state's type.
 
 /** The parts of one owner, each under the function that has made it. */
 export type Parts = Map<object, unknown>;

@@ -1,4 +1,4 @@
-// Shows values from outside in messages and lists: shortened, and without control characters.
+// Formats untrusted values for messages and lists: shortened, and without control characters.
 
 /**
  * Escapes characters that control a terminal or the direction of text, as JSON does; newlines and

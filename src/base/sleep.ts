@@ -13,22 +13,25 @@ export function nextTurn(clock: { defer(callback: () => void): void }): Promise<
   return new Promise((resolve) => clock.defer(resolve));
 }
 
-/** Like `nextTurn`, but only `countMax` callers go on in each turn, in the order of their calls. */
+/**
+ * Like `nextTurn`, but only `countMax` callers resume in each turn of the event loop, in the order
+ * of their calls.
+ */
 export function pacedTurns(
   clock: { defer(callback: () => void): void },
   countMax: number,
 ): () => Promise<void> {
   let last = Promise.resolve();
-  let room = 0;
+  let freeSlots = 0;
   return () => {
-    if (room === 0) {
+    if (freeSlots === 0) {
       const turn: Promise<void> = last.then(async () => {
         await nextTurn(clock);
-        if (last === turn) room = 0;
+        if (last === turn) freeSlots = 0;
       });
-      [last, room] = [turn, countMax];
+      [last, freeSlots] = [turn, countMax];
     }
-    room -= 1;
+    freeSlots -= 1;
     return last;
   };
 }

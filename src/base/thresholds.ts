@@ -1,14 +1,14 @@
-// The values at which a measurement becomes a finding, for a node's diagnosis and for
-// `kommander doctor` alike. docs/reference/metrics.md#findings and docs/operate/disks-and-memory.md
-// state the same figures.
+// The values at which a measurement becomes a finding (a reported problem), for a node's diagnosis
+// and for `kommander doctor` alike. docs/reference/metrics.md#findings and
+// docs/operate/disks-and-memory.md state the same figures.
 
 export const thresholds = {
   slowSyncMs: 100,
   /** Beyond the error of the comparison. */
   clockOffMs: 2_000,
-  /** For how long a jump of a wall clock is told. */
+  /** For how long a jump of a wall clock is reported. */
   clockJumpMs: 3_600_000,
-  /** 14 days. */
+  /** The remaining validity of a certificate: 14 days. */
   certificateRestMs: 1_209_600_000,
   /** Election timeouts for which a peer may be silent. */
   silentElections: 2,
@@ -18,17 +18,17 @@ export const thresholds = {
   stuckElections: 10,
   /** For how long slow syncs and a blocked event loop are remembered. */
   recentMs: 30_000,
-  /** For how long the removal of a member is told. */
+  /** For how long the removal of a member is reported. */
   removalMs: 600_000,
-  /** For how long a bug in `apply`, or a timer that has thrown, is told. */
+  /** For how long a bug in `apply`, or a timer that has thrown, is reported. */
   bugMs: 3_600_000,
   /** A query, command or migration is slow from this time on. */
   slowMs: 250,
-  /** A query whose code keeps it from moving to a reader is reported from this time on. */
+  /** A query whose code keeps it from moving to a reader process is reported from this time on. */
   unmovableMs: 10,
-  /** Its finding is a warning if it has held the event loop for so long. */
+  /** The finding for slow work is a warning if the work has blocked the event loop for so long. */
   heldMs: 500,
-  /** For how long it is told. */
+  /** For how long slow work is reported. */
   slowToldMs: 600_000,
   /** For how long a continuous backup may lack a write. */
   backupAgeMs: 30_000,
@@ -43,7 +43,10 @@ export const thresholds = {
 
 /** Shares of a limit of memory. */
 export const memoryShares = {
-  /** Captures of states may fill memory up to here, which is below any refusal or finding. */
+  /**
+   * Captures (copies of states, for snapshots and digests) may fill memory up to here, which is
+   * below any refusal or finding.
+   */
   capturing: 0.6,
   /** From here on, V8 aborts a process that spends most of its time on collections. */
   heapFull: 0.8,

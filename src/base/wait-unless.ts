@@ -1,7 +1,7 @@
 // Ends a wait that has become pointless. A clean stop waits for answers of the cluster in several
 // places, and without a quorum all their time limits would add up.
 
-/** Milliseconds between two looks at the condition. */
+/** Milliseconds between two checks of the condition. */
 const pollMs = 100;
 
 interface Timers {
@@ -9,8 +9,8 @@ interface Timers {
 }
 
 /**
- * Waits for `work`, but no longer once `isHopeless` is true. The work itself goes on then, and its
- * outcome is ignored.
+ * Waits for `work`, but no longer once `isHopeless` is true. The work itself continues then, and
+ * its outcome is ignored.
  *
  * @returns whether the work has ended
  * @throws the error of `work`
@@ -21,11 +21,11 @@ export async function waitUnless(
   isHopeless: () => boolean,
 ): Promise<boolean> {
   const hopeless = Promise.withResolvers<boolean>();
-  const look = (): void => {
+  const poll = (): void => {
     if (isHopeless()) hopeless.resolve(false);
-    else timer = clock.setTimer(pollMs, look);
+    else timer = clock.setTimer(pollMs, poll);
   };
-  let timer = clock.setTimer(pollMs, look);
+  let timer = clock.setTimer(pollMs, poll);
   try {
     return await Promise.race([work.then(() => true), hopeless.promise]);
   } finally {

@@ -1,5 +1,5 @@
-// The words that a node's findings and the command line share: lists, amounts, and two pieces of
-// advice.
+// The text formatting that a node's findings (diagnosed problems) and the command line share:
+// lists, amounts, and two pieces of advice.
 
 /** Names in a list, and lines of evidence of one kind. */
 const listedMax = 5;

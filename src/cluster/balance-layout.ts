@@ -6,6 +6,7 @@ import type { PlacedNode, PlacedPartition } from './placement.ts';
 
 export type MoveKind = 'leader' | 'replica';
 
+/** A partition with its leader and its load. */
 export interface LedPartition extends PlacedPartition {
   readonly leader: NodeId;
   /** The partition's load as a whole number that ignores noise (`load.ts`); 0 if it is quiet. */
@@ -35,7 +36,10 @@ export interface Move {
   readonly roles: ReadonlyMap<NodeId, MemberRole>;
   /** Who leads afterwards. */
   readonly leader: NodeId;
-  /** `rule`: the placement or the health of a node requires it. */
+  /**
+   * `rule`: the placement or the health of a node requires it. `load` and `number`: it evens out
+   * the load, or the number of replicas or leaders per node.
+   */
   readonly cause: 'rule' | 'load' | 'number';
   readonly reason: string;
 }

@@ -56,8 +56,8 @@ export function planBalance(layout: Layout, countMax: number): Move[] {
   const moves: Move[] = [];
   while (moves.length < countMax) {
     const move =
-      firstByRule(draft, 'leader') ??
-      firstByRule(draft, 'replica') ??
+      firstRequiredMove(draft, 'leader') ??
+      firstRequiredMove(draft, 'replica') ??
       evenOut(draft, 'replica', [...draft.movable]) ??
       evenOut(draft, 'leader', [...draft.movable]);
     if (move === undefined) break;
@@ -109,9 +109,9 @@ function holders({ voters, leader }: LedPartition, kind: MoveKind): readonly Nod
   return kind === 'replica' ? voters : [leader];
 }
 
-function firstByRule(draft: LayoutDraft, kind: MoveKind): Move | undefined {
+function firstRequiredMove(draft: LayoutDraft, kind: MoveKind): Move | undefined {
   for (const partition of draft.unchecked[kind]) {
-    const move = kind === 'leader' ? relief(draft, partition) : repair(draft, partition);
+    const move = kind === 'leader' ? requiredLeaderMove(draft, partition) : requiredReplicaMove(draft, partition);
     if (move !== undefined) return move;
     draft.unchecked[kind].delete(partition);
   }
@@ -119,7 +119,7 @@ function firstByRule(draft: LayoutDraft, kind: MoveKind): Move | undefined {
 }
 
 /** Takes the leadership from a node that is slow, or that should lead less than another voter. */
-function relief(draft: LayoutDraft, partition: LedPartition): Move | undefined {
+function requiredLeaderMove(draft: LayoutDraft, partition: LedPartition): Move | undefined {
   const voters = votersOf(draft.nodes, partition);
   const from = voters.find(({ nodeId }) => nodeId === partition.leader);
   if (from === undefined || !isAvailable(from)) return undefined;
@@ -139,7 +139,10 @@ function relief(draft: LayoutDraft, partition: LedPartition): Move | undefined {
   };
 }
 
-/** The voters with the highest claim should lead. A node with claim 0 gets no leadership. */
+/**
+ * A node's effective election priority. The voters with the highest should lead; a node with 0 gets
+ * no leadership.
+ */
 export function claimToLead({ state, electionPriority }: PlacedNode): number {
   return state === 'healthy' ? electionPriority : 0;
 }
@@ -159,7 +162,7 @@ function bestLeader(
   ])?.nodeId;
 }
 
-function repair(draft: LayoutDraft, partition: LedPartition): Move | undefined {
+function requiredReplicaMove(draft: LayoutDraft, partition: LedPartition): Move | undefined {
   const { voters, learners, factor, labels } = partition;
   const shape = `${voters} ${learners} ${factor} ${labels}`;
   if (draft.sound.has(shape)) return undefined;
@@ -192,9 +195,9 @@ function evenOut(
   for (const measure of ['load', 'number'] as const) {
     const tally = draft.tallies[kind][measure];
     const gap = (a: PlacedNode, b: PlacedNode): number => amountOf(tally, a) - amountOf(tally, b);
-    const takers = targets.filter(({ state }) => state === 'healthy').sort(gap);
+    const receivers = targets.filter(({ state }) => state === 'healthy').sort(gap);
     for (const from of draft.nodes.filter(isAvailable).sort(gap).reverse()) {
-      const emptier = takers.filter((to) => gap(from, to) > 1);
+      const emptier = receivers.filter((to) => gap(from, to) > 1);
       if (emptier.length === 0) break;
       const held = partitions.filter((each) => holders(each, kind).includes(from.nodeId));
       for (const to of emptier) {

@@ -1,5 +1,6 @@
 // The part of the partition map that says which build each version of a service is, and the two
-// commands that change it; pure functions (docs/internals/builds.md).
+// commands that change it; pure functions (docs/internals/builds.md). A build is a service's
+// bundled code. A service is identified by `space`, the number of its hash space.
 
 import { type Codec, flag, list, optional, record, text, whole } from '../base/codec.ts';
 import {
@@ -13,7 +14,7 @@ import { spaceCountMax } from './hash-ranges.ts';
 
 /** The histories of all services that have builds. */
 export interface Builds {
-  /** The numbers that were given, in all histories together. A restore keeps it. */
+  /** How many version numbers were assigned, in all histories together. A restore keeps it. */
   readonly numberedCount: number;
   readonly histories: readonly BuildHistory[];
 }
@@ -80,36 +81,36 @@ export function nextBuilds(
   const empty = { space, versions: [], migrations: [], cancelling: undefined };
   const history = historyOf(builds, space) ?? empty;
   const isNumbering = command.kind === 'numberBuild';
-  const next = isNumbering ? numbered(history, command.proposal) : cancelling(history, command);
+  const next = isNumbering ? withNumberedBuild(history, command.proposal) : cancelling(history, command);
   if (typeof next !== 'object') return next;
   const { numberedCount = 0, histories = [] } = builds ? withoutHistoryOf(builds, space) : {};
   return { numberedCount: numberedCount + Number(isNumbering), histories: [...histories, next] };
 }
 
-function numbered(
+function withNumberedBuild(
   history: BuildHistory,
-  { after, version: given, migrations: changed }: BuildProposal,
+  { after, version: proposed, migrations: changed }: BuildProposal,
 ): BuildHistory | string | undefined {
-  const known = history.versions.find(({ number }) => number === given.number);
-  if (known?.build === given.build && known.cancelled.join() === given.cancelled.join())
+  const known = history.versions.find(({ number }) => number === proposed.number);
+  if (known?.build === proposed.build && known.cancelled.join() === proposed.cancelled.join())
     return undefined;
   const last = history.versions.at(-1);
-  if (after !== (last?.number ?? 0) || (last !== undefined && given.number !== after + 1))
+  if (after !== (last?.number ?? 0) || (last !== undefined && proposed.number !== after + 1))
     return `another build has become version ${last?.number ?? 0} meanwhile`;
   // A map keeps the place of a name that it has already.
   const all = new Map([...history.migrations, ...changed].map((each) => [each.name, each]));
-  if (all.size !== given.migrationCount || given.since > given.number)
-    return `version ${given.number} does not fit the versions before it`;
-  const keptFrom = Math.min(given.since, given.number - historyLimits.keptMax + 1);
-  const versions = [...history.versions.filter(({ number }) => number >= keptFrom), given];
+  if (all.size !== proposed.migrationCount || proposed.since > proposed.number)
+    return `version ${proposed.number} does not fit the versions before it`;
+  const keptFrom = Math.min(proposed.since, proposed.number - historyLimits.keptMax + 1);
+  const versions = [...history.versions.filter(({ number }) => number >= keptFrom), proposed];
   if (versions.length > historyLimits.versionsMax)
     return `a partition is ${versions.length} versions behind; let it switch first`;
   if (all.size > historyLimits.migrationsMax)
     return `a service can have ${historyLimits.migrationsMax} migrations`;
   // An operator may have added a command since the proposal was made.
   const { build, commands: wanted = [] } = history.cancelling ?? {};
-  const isOpen = build === given.build && wanted.some((each) => !given.cancelled.includes(each));
-  const kept = isOpen || given.isFirst ? history.cancelling : undefined;
+  const isOpen = build === proposed.build && wanted.some((each) => !proposed.cancelled.includes(each));
+  const kept = isOpen || proposed.isFirst ? history.cancelling : undefined;
   return { ...history, versions, migrations: [...all.values()], cancelling: kept };
 }
 

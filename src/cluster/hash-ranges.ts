@@ -1,6 +1,6 @@
 // Which partition owns a key: the key's 32-bit hash falls into exactly one of the partition map's
 // ranges. The hash is xxHash32 with seed 0. It decides where data is stored, so it must never
-// change. Each named machine has a hash space of its own: inside the library, space n has the
+// change. Each named state machine has a hash space of its own: inside the library, space n has the
 // hashes n × 2^32 + hash, so one list of ranges routes the keys of all machines.
 
 import { assert } from '../base/assert.ts';

@@ -1,5 +1,6 @@
-// The roles of nodes that share a host; pure functions. Only one of them votes in partition 0. The
-// others are its learners, and have the role of their host in all other partitions.
+// The roles of nodes that share a host; pure functions. Only one of these siblings votes in
+// partition 0, the system partition. The others are its learners, and have the role of their host
+// in all other partitions.
 
 import type { NodeId } from '../ports/node-id.ts';
 import { keptVotersMin, type Site, siblingsOf } from './hosts.ts';
@@ -50,8 +51,8 @@ export function systemRoles(
       if (!isFirst) roles.set(node.nodeId, 'learner');
     } else if (role === 'none' && isVoter && !hostVotes) {
       const isNamed = voting.some(({ nodeId }) => roles.get(nodeId) === 'voter');
-      const heir = isNamed ? undefined : voting.find(isAvailable);
-      if (heir !== undefined) roles.set(heir.nodeId, 'voter');
+      const successor = isNamed ? undefined : voting.find(isAvailable);
+      if (successor !== undefined) roles.set(successor.nodeId, 'voter');
     }
   }
   return roles;

@@ -14,8 +14,8 @@ export interface Site {
 const prefix = 'host=';
 
 /**
- * Voters that share a host lose their votes without substitutes only while so many remain. A name
- * that was copied to all hosts by mistake must not leave one copy of the data.
+ * Voters that share a host lose their votes without substitutes only while so many remain. A host
+ * name that was copied to all hosts by mistake must not leave one copy of the data.
  */
 export const keptVotersMin = 3;
 

@@ -1,5 +1,6 @@
 // Turns noisy measurements into verdicts that seldom change: how hot a partition is, and whether a
-// node is slow. Pure functions. The unit of time is the election timeout.
+// node is slow. A partition's heat is its load as a small whole number, with hysteresis. Pure
+// functions. The unit of time is the election timeout.
 
 import type { NodeId } from '../ports/node-id.ts';
 

@@ -33,7 +33,10 @@ export interface PartitionMembers {
 
 /** The members with which a plan begins. */
 export interface PresentMembers extends PartitionMembers {
-  /** Former voters that a readmission has made learners until they have caught up. */
+  /**
+   * Former voters that a readmission (a return with an empty disk) has made learners until they
+   * have caught up.
+   */
   readonly returning?: readonly NodeId[];
 }
 
@@ -60,6 +63,7 @@ export interface MemberStep {
   readonly learners: readonly NodeId[];
 }
 
+/** The wanted roles, and what the plan needs to know about the nodes. */
 export interface MemberWishes {
   /** Nodes that are not named keep their roles. */
   readonly wanted: ReadonlyMap<NodeId, MemberRole>;
@@ -72,8 +76,8 @@ export interface MemberWishes {
 }
 
 /**
- * Add learners, promote the connected ones, promote the rest, remove the last old voter. Each move
- * within a host is one more.
+ * The steps of one partition: add learners, promote the connected ones, promote the rest, remove
+ * the last old voter. Each move within a host is one more.
  */
 const partitionStepsMax = 4;
 

@@ -36,7 +36,7 @@ export interface FirstReplicas {
 
 /** How the log of a partition begins. */
 export type Origin =
-  /** Empty, with the first members of the cluster. */
+  /** Empty, with the first members of the cluster, from the bootstrap record. */
   | { readonly kind: 'genesis' }
   /** Empty, with these members. */
   | ({ readonly kind: 'created' } & FirstReplicas)
@@ -87,8 +87,9 @@ export interface PartitionMap {
   readonly policy: Policy;
   readonly sites: readonly Site[];
   /**
-   * The names of the machines, by hash space; empty until the first name. Space 0 is that of the
-   * option `stateMachine`, and may have ranges without a name. Any other without a name is gone.
+   * The names of the state machines, by the number of their hash space (each machine has its own
+   * range of 2^32 hashes); empty until the first name. Space 0 is that of the option
+   * `stateMachine`, and may have ranges without a name. Any other space without a name was removed.
    */
   readonly machines: readonly (string | undefined)[];
   /** Absent until a service with builds has run. */

@@ -1,5 +1,6 @@
-// Finds the next change that brings one partition closer to its placement, and explains a placement
-// that cannot be met; pure functions.
+// Finds the next change that brings one partition closer to its placement (the replication factor,
+// labels, and spread over hosts and zones), and explains a placement that cannot be met; pure
+// functions.
 
 import type { NodeId } from '../ports/node-id.ts';
 import type { Move } from './balance-layout.ts';
@@ -28,9 +29,9 @@ export function voterRepair(all: Nodes, partition: PlacedPartition): Repair | un
   const best = bestVoters(all, partition);
   const to = best.find((node) => !present.includes(node) && isAvailable(node));
   const grown = to === undefined ? present : [...present, to];
-  const spare = grown.length > best.length ? present.filter((node) => !best.includes(node)) : [];
+  const surplus = grown.length > best.length ? present.filter((node) => !best.includes(node)) : [];
   const siblings = to === undefined ? [] : siblingsOf(to, present);
-  const from = lowest(siblings.length > 0 ? siblings : spare, (node) => [
+  const from = lowest(siblings.length > 0 ? siblings : surplus, (node) => [
     Number(node.state !== 'unreachable'),
     -(all.votes.get(node.nodeId) ?? 0),
   ]);
@@ -50,13 +51,13 @@ export function voterRepair(all: Nodes, partition: PlacedPartition): Repair | un
     from: from?.nodeId,
     to: to?.nodeId,
     roles,
-    reason: (from && flawOf(from, partition)) ?? reason,
+    reason: (from && ineligibilityOf(from, partition)) ?? reason,
   };
 }
 
 const noCampaign = 'all its voters have election priority 0';
 
-function flawOf(node: PlacedNode, { labels }: PlacedPartition): string | undefined {
+function ineligibilityOf(node: PlacedNode, { labels }: PlacedPartition): string | undefined {
   const { nodeId } = node;
   if (node.state === 'leaving') return `${nodeId} is leaving`;
   if (node.isLost) return `${nodeId} has been unreachable for too long`;
@@ -75,10 +76,10 @@ export function learnerRepair({ nodes }: Nodes, partition: PlacedPartition): Rep
     }
     if (role !== 'learner' || node.state === 'joining') continue;
     const mayStay = node.role !== 'voter' && hasLabels(node, partition.labels);
-    if (mayStay && !hasReplicaBeside(nodes, node, partition)) continue;
+    if (mayStay && !hasReplicaOnSameHost(nodes, node, partition)) continue;
     const reason = mayStay
       ? `the host of ${nodeId} has another replica`
-      : (flawOf(node, partition) ?? `an unfinished move to ${nodeId} is given up`);
+      : (ineligibilityOf(node, partition) ?? `an unfinished move to ${nodeId} is given up`);
     return { from: nodeId, to: undefined, roles: new Map([[nodeId, 'none']]), reason };
   }
   return undefined;
@@ -89,10 +90,10 @@ function lacksLearner(
   node: PlacedNode,
   partition: PlacedPartition,
 ): boolean {
-  return shouldLearn(node, partition) && !hasReplicaBeside(nodes, node, partition);
+  return shouldLearn(node, partition) && !hasReplicaOnSameHost(nodes, node, partition);
 }
 
-function hasReplicaBeside(
+function hasReplicaOnSameHost(
   nodes: readonly PlacedNode[],
   node: PlacedNode,
   partition: PlacedPartition,
@@ -106,14 +107,14 @@ export function shortage(
   partition: PlacedPartition,
 ): string | undefined {
   const { factor, labels } = partition;
-  const able = nodes.filter((node) => mayVote(node, partition));
+  const eligible = nodes.filter((node) => mayVote(node, partition));
   const which = labels.length === 0 ? '' : ` with the labels ${labels.join(', ')}`;
-  if (able.length < Math.max(1, factor))
-    return `too few voting nodes${which}: ${able.length} of ${Math.max(1, factor)}`;
-  if (!canElect(able)) return `all voting nodes${which} have election priority 0`;
-  const hostCount = onePerHost(able).length;
+  if (eligible.length < Math.max(1, factor))
+    return `too few voting nodes${which}: ${eligible.length} of ${Math.max(1, factor)}`;
+  if (!canElect(eligible)) return `all voting nodes${which} have election priority 0`;
+  const hostCount = onePerHost(eligible).length;
   if (hostCount < factor) return `too few hosts${which}: ${hostCount} for ${factor} voters`;
-  const zoneCount = new Set(able.map((node) => node.zone ?? node)).size;
+  const zoneCount = new Set(eligible.map((node) => node.zone ?? node)).size;
   return zoneCount < factor
     ? `too few zones${which}: ${zoneCount} for ${factor} voters`
     : undefined;

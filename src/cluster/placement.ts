@@ -1,6 +1,6 @@
-// Chooses the nodes that should hold one partition: as many as its factor says, with its labels, on
-// different hosts and zones. New partitions, changes of the members and the balancer all use these
-// pure functions, so their choices agree (docs/internals/cluster.md#the-balancer).
+// Chooses the nodes that should hold one partition: as many as its replication factor says, with
+// its labels, on different hosts and zones. New partitions, changes of the members and the balancer
+// all use these pure functions, so their choices agree (docs/internals/cluster.md#the-balancer).
 
 import type { NodeId } from '../ports/node-id.ts';
 import type { PartitionId } from '../ports/wal.ts';
@@ -26,7 +26,7 @@ export interface PlacedNode extends Site {
 
 /** A placement, completed by the settings of the cluster. */
 export interface Demand {
-  /** 0: all nodes, or one on each host. */
+  /** The replication factor. 0: all nodes, or one on each host. */
   readonly factor: number;
   readonly labels: readonly string[];
 }
@@ -105,16 +105,16 @@ export function bestVoters(
   kept: readonly NodeId[] = [],
 ): PlacedNode[] {
   const { factor, voters, learners, partitionId } = partition;
-  const able = nodes.filter((node) => mayVote(node, partition));
+  const eligible = nodes.filter((node) => mayVote(node, partition));
   const isVoter = ({ nodeId }: PlacedNode): boolean => voters.includes(nodeId);
-  const keptCount = Math.min(keptVotersMin, able.filter(isVoter).length);
-  const count = factor || Math.max(onePerHost(able).length, keptCount) || voters.length;
+  const keptCount = Math.min(keptVotersMin, eligible.filter(isVoter).length);
+  const count = factor || Math.max(onePerHost(eligible).length, keptCount) || voters.length;
   const chosen = nodes.filter(({ nodeId }) => kept.includes(nodeId));
-  const rest = new Set(nodes.filter((node) => mayVote(node, partition) || isVoter(node)));
+  const candidates = new Set(nodes.filter((node) => mayVote(node, partition) || isVoter(node)));
   const take = (node: PlacedNode): void => {
-    rest.delete(node);
+    candidates.delete(node);
     for (const sibling of siblingsOf(node, nodes))
-      if (!isVoter(node) || !isVoter(sibling)) rest.delete(sibling);
+      if (!isVoter(node) || !isVoter(sibling)) candidates.delete(sibling);
   };
   for (const node of chosen) take(node);
   const rank = (node: PlacedNode): number[] => [
@@ -131,7 +131,7 @@ export function bestVoters(
     scatter(partitionId, nodes.indexOf(node)),
   ];
   while (chosen.length < count) {
-    const next = lowest(rest, rank);
+    const next = lowest(candidates, rank);
     if (next === undefined) break;
     take(next);
     chosen.push(next);
@@ -139,6 +139,7 @@ export function bestVoters(
   return chosen;
 }
 
+/** A penalty for choosing the node as a voter; 0 is best. */
 function unfitness(
   nodes: readonly PlacedNode[],
   node: PlacedNode,
@@ -190,10 +191,10 @@ export function placedRoles(
     if (role === undefined || voters.includes(node.nodeId)) continue;
     // If such a node is a learner of this partition, a move or a merge is under way.
     if (role === 'voter' && node.role === 'voter') continue;
-    const isFollowed = siblingsOf(node, present.nodes).some(
+    const hostHasLearner = siblingsOf(node, present.nodes).some(
       ({ nodeId }) => (roles.get(nodeId) ?? roleIn(partition, nodeId)) === 'learner',
     );
-    const learns = role === 'learner' && hasLabels(node, partition.labels) && !isFollowed;
+    const learns = role === 'learner' && hasLabels(node, partition.labels) && !hostHasLearner;
     roles.set(node.nodeId, learns ? 'learner' : 'none');
   }
   const nodes = present.nodes.map((node) => ({

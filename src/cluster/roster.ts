@@ -1,7 +1,7 @@
-// The roster: which nodes belong to the cluster, where they are, and which of them are joining or
-// leaving. Partition 0 commits each version as a whole, and only on top of the version before it.
-// So a change that arrives late, or twice, has no effect. Pure functions; which partitions a node
-// holds is decided in their own logs.
+// The roster is the cluster's membership list: which nodes belong to the cluster, where they are,
+// and which of them are joining or leaving. Partition 0 commits each version as a whole, and only
+// on top of the version before it. So a change that arrives late, or twice, has no effect. Pure
+// functions; which partitions a node holds is decided in their own logs.
 
 import { assert } from '../base/assert.ts';
 import { ByteReader, ByteWriter, MalformedBytesError } from '../base/bytes.ts';
@@ -18,7 +18,7 @@ export interface RosterMember {
   readonly nodeId: NodeId;
   /**
    * The node's number in every Raft group: `firstReplicaId`, plus `memberCountMax` for each
-   * readmission. Never reused.
+   * readmission (a return with an empty disk). Never reused.
    */
   readonly replicaId: ReplicaId;
   /** Invariant: no two members have the same remainder by `memberCountMax`. */

@@ -1,5 +1,6 @@
-// The state of partition 0: the cluster's id, its members and the partition map. The bootstrap
-// record is its first version; from then on the replicated copy is authoritative.
+// The state of partition 0 (the system partition), and its binary formats: the cluster's id, its
+// members and the partition map. The bootstrap record is its first version; from then on the
+// replicated copy is authoritative.
 
 import { ByteReader, ByteWriter, MalformedBytesError } from '../base/bytes.ts';
 import { decode, encode } from '../base/codec.ts';
@@ -101,7 +102,7 @@ export function decodeReadmission(bytes: Uint8Array): Readmission {
 
 export function encodeSystemState(state: SystemState): Uint8Array {
   const writer = new ByteWriter();
-  if (!isPlain(state.map)) {
+  if (!isOnlyRanges(state.map)) {
     writer.uint8(mapFormatVersion);
     writer.block(encodeRoster(state));
     mapCodec.write(writer, state.map);
@@ -129,7 +130,7 @@ export function encodeSystemState(state: SystemState): Uint8Array {
 }
 
 /** Whether the list of ranges describes the whole map. */
-function isPlain(map: PartitionMap): boolean {
+function isOnlyRanges(map: PartitionMap): boolean {
   if (map.version > 0) return false;
   let lastId = 0;
   for (const { partitionId, range, rangeVersion, origin, placement } of map.entries.values()) {
@@ -137,9 +138,9 @@ function isPlain(map: PartitionMap): boolean {
     if (placement.replicationFactor !== undefined || placement.labels.length > 0) return false;
     lastId = partitionId;
   }
-  const own = encode(mapCodec, { ...map, entries: new Map() });
+  const actual = encode(mapCodec, { ...map, entries: new Map() });
   const plain = encode(mapCodec, { ...firstMap([]), nextPartitionId: lastId + 1 });
-  return own.byteLength === plain.byteLength && own.every((byte, at) => byte === plain[at]);
+  return actual.byteLength === plain.byteLength && actual.every((byte, at) => byte === plain[at]);
 }
 
 /** @throws MalformedBytesError */

@@ -1,5 +1,5 @@
-// Checks what a caller of `setMembers` wants, which may come from another program, and applies it
-// to a roster.
+// Validates the argument of `setMembers`, which may come from another program, and resolves it
+// against the cluster's current members.
 
 import { invalidArgument, KommanderError } from '../base/errors.ts';
 import { memberRoles } from '../base/node-limits.ts';

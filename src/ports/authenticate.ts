@@ -1,5 +1,5 @@
 // The hook by which an application decides, with its own framework, who may call a node over the
-// network. Peers do not pass it: they prove themselves by the transport's `security`.
+// network. It is not called for peers, which authenticate by the transport's `security`.
 
 import type { MembershipChange } from './calls.ts';
 import type { PartitionId } from './wal.ts';

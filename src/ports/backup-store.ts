@@ -12,7 +12,7 @@ export interface StoreCall {
 /**
  * A name has up to 200 of the characters `a-z`, `0-9`, `-` and `/`, with something between any two
  * slashes, and is not the folder of another name. Every call sees what earlier calls have done, in
- * any process. A call that rejects may have had its effect; the caller repeats it.
+ * any process. A call that rejects may have had its effect; the caller retries it.
  */
 export interface BackupStore {
   /**
@@ -28,7 +28,7 @@ export interface BackupStore {
    */
   putIfAbsent(name: string, bytes: Uint8Array, call: StoreCall): Promise<boolean>;
   /**
-   * Reads an object in pieces, which the caller may keep or change.
+   * Reads an object in chunks, which the caller may keep or change.
    * @returns undefined if there is no such object
    */
   get(name: string, call: StoreCall): Promise<AsyncIterable<Uint8Array> | undefined>;
@@ -92,8 +92,8 @@ export interface BackupOptions extends BackupAccess {
    */
   readonly interval?: string | number | undefined;
   /**
-   * How much log this node holds while the store is slow or away. Beyond that, the backup gets a
-   * gap. Default: 1 GiB.
+   * How much log this node holds while the store is slow or unavailable. Beyond that, the backup
+   * gets a gap. Default: 1 GiB.
    */
   readonly heldBytesMax?: number | undefined;
   /** The server-side encryption that each write to S3 asks for. Default: that of the bucket. */

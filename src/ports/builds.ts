@@ -1,5 +1,7 @@
 // What a cluster records of the builds of a service, and what a node and its machines tell each
-// other about them (docs/internals/builds.md).
+// other about them (docs/internals/builds.md). A build is a service's code, bundled ("frozen") with
+// its migrations. The cluster numbers its builds as versions, and a partition migrates to a later
+// version at a log entry called the switch.
 
 /** The builds that a cluster has run for one service. It is a part of the partition map. */
 export interface BuildHistory {
@@ -9,7 +11,7 @@ export interface BuildHistory {
   readonly versions: readonly NumberedBuild[];
   /** In the order in which the cluster has run them. The list only grows. */
   readonly migrations: readonly KnownMigration[];
-  /** An operator's decision, which the next version with this build takes over. */
+  /** The commands whose timers an operator has cancelled, for the next version with this build. */
   readonly cancelling: { readonly build: string; readonly commands: readonly string[] } | undefined;
 }
 
@@ -64,7 +66,7 @@ export interface BuildNews {
 export interface OfferedBuild {
   /** The build that this node was deployed with. */
   readonly build: string;
-  /** Whether it is the version that a cluster without a history is taken to be in. */
+  /** Whether it is the version that a cluster without a history is assumed to be in. */
   readonly isFirst: boolean;
   /** The last version that has a number, and its build. They are 0 and empty if there is none. */
   readonly lastNumber: number;
@@ -75,7 +77,9 @@ export interface OfferedBuild {
   readonly problem: string | undefined;
 }
 
-/** The part of an agenda that only a service with builds has. */
+/**
+ * The part of an `Agenda` (what a machine reports to its node) that only a service with builds has.
+ */
 export interface BuildFacts extends OfferedBuild {
   /** The problem lasts whatever else happens in the cluster, so the node must not start. */
   readonly isRefused: boolean;

@@ -1,5 +1,5 @@
-// The options of waits and reads. They stand here because the recipes take them also in a client,
-// which knows nothing of a node.
+// The options of waits and reads. They are defined here because the recipes (locks, queues and the
+// like) also take them in a client, which knows nothing of a node.
 
 /** How recent the state of a read must be, strongest first (docs/build/reads.md). */
 export const consistencies = ['linearizable', 'lease', 'bounded', 'local'] as const;

@@ -1,5 +1,6 @@
-// What a port that speaks TLS tells the diagnosis about its certificates. Open connections outlive
-// a certificate, so these facts are about the connections that are yet to be made.
+// What a TLS listener (a network port) reports about its certificates, for the node's diagnostics.
+// Open connections outlive a certificate, so these facts are about the connections that are yet to
+// be made.
 
 /**
  * - `unread`: the files cannot be used, and the previous ones are still in use.
@@ -44,7 +45,7 @@ export interface CertificateState {
   readonly problems: readonly CertificateProblem[];
 }
 
-/** What a port makes of somebody else's certificate. */
+/** The result of validating another party's certificate. */
 export interface CertificateVerdict {
   readonly problem: CertificateProblem | undefined;
   /** The first expiry among those of this port's CAs on which the certificate depends. */

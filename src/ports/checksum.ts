@@ -1,5 +1,5 @@
-// The CRC-32 of runs and records. For a few bytes, making a view and calling zlib take longer than
-// the sum itself.
+// The CRC-32 of encoded log entries and stored records. For a few bytes, making a view and calling
+// zlib take longer than the sum itself.
 
 import { crc32 } from 'node:zlib';
 

@@ -1,6 +1,6 @@
-// Unknown options of the adapters whose releases have ignored them. A refusal would stop released
-// programs, so they get a warning. It goes to the process: an adapter is made before its node, and
-// that node may have no logger.
+// Warns of unknown options of those adapters that ignored them in earlier releases. An error would
+// break existing programs. The warning uses `process.emitWarning`, because an adapter is made
+// before its node, and that node may have no logger.
 
 import { misspeltName } from '../base/misspelling.ts';
 
@@ -10,10 +10,10 @@ import { misspeltName } from '../base/misspelling.ts';
  * @param factory the function that was called
  * @returns the other options, for a `Blueprint`, so that a worker thread repeats no warning
  */
-export function knownOptions(factory: string, given: unknown, names: readonly string[]): object {
+export function knownOptions(factory: string, options: unknown, names: readonly string[]): object {
   // A factory without options may be a callback, which gets a node's id or an index.
-  if (typeof given !== 'object' || given === null) return {};
-  const entries = Object.entries(given);
+  if (typeof options !== 'object' || options === null) return {};
+  const entries = Object.entries(options);
   for (const [name, value] of entries) {
     if (value === undefined || names.includes(name)) continue;
     const known =

@@ -1,5 +1,5 @@
-// How a node learns of its memory. `node/shared/memory/process-gauge.ts` measures the real process;
-// tests supply their own figures.
+// The interface by which a node measures its memory use. `node/shared/memory/process-gauge.ts`
+// measures the real process; tests supply their own figures.
 
 /** All in bytes. */
 export interface MemoryReading {

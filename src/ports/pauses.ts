@@ -1,4 +1,4 @@
-// The pauses of adapters between two attempts or two polls.
+// Backoff with jitter and an abortable sleep, for adapters that retry or poll.
 
 import { doubled } from '../base/backoff.ts';
 import type { Random } from '../base/random.ts';

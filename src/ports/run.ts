@@ -61,7 +61,7 @@ export interface RunPayload {
  */
 export function layOutRun(
   payloads: readonly RunPayload[],
-  bytes: Uint8Array = roomFor(payloads),
+  bytes: Uint8Array = allocateRun(payloads),
 ): ProposedEntry[] {
   let at = runHeaderBytes;
   const entries: ProposedEntry[] = [];
@@ -75,7 +75,7 @@ export function layOutRun(
   return entries;
 }
 
-function roomFor(payloads: readonly RunPayload[]): Uint8Array {
+function allocateRun(payloads: readonly RunPayload[]): Uint8Array {
   let totalBytes = runHeaderBytes;
   for (const payload of payloads) totalBytes += recordBytes(payload.byteLength);
   return zeroBytes(totalBytes);
@@ -112,15 +112,15 @@ export function encodeRuns(entries: readonly Entry[]): Uint8Array[] {
 /**
  * Reads and checks one run.
  *
- * @param given exactly one run; the entries keep views of it
+ * @param input exactly one run; the entries keep views of it
  * @throws MalformedBytesError wrong version, length or checksum
  */
-export function decodeRun(given: Uint8Array): Entry[] {
+export function decodeRun(input: Uint8Array): Entry[] {
   // Each payload becomes a view, which a `Buffer` makes at half the speed.
   const bytes =
-    given.constructor === Uint8Array
-      ? given
-      : new Uint8Array(given.buffer, given.byteOffset, given.byteLength);
+    input.constructor === Uint8Array
+      ? input
+      : new Uint8Array(input.buffer, input.byteOffset, input.byteLength);
   const { firstIndex, term, entryCount, totalBytes } = readRunHeader(bytes);
   if (totalBytes !== bytes.byteLength)
     throw new MalformedBytesError(`run of ${totalBytes} bytes in ${bytes.byteLength}`);
@@ -197,8 +197,8 @@ function wholeRunAt(
   while (end < entries.length && (entries[end] as Entry).bytes === bytes) end += 1;
   const last = entries[end - 1] as Entry;
   if (last.end !== bytes.byteLength || last.term !== first.term) return undefined;
-  if (isBlankRun(entries, from, end)) sealRun(bytes, first, end - from);
-  else if (!isSealedRun(bytes, first, end - from)) return undefined;
+  if (isBlankRun(entries, from, end)) writeRunHeader(bytes, first, end - from);
+  else if (!hasMatchingHeader(bytes, first, end - from)) return undefined;
   return { bytes, end };
 }
 
@@ -220,7 +220,7 @@ function isBlankRun(entries: readonly Entry[], from: number, end: number): boole
   return true;
 }
 
-function isSealedRun(bytes: Uint8Array, first: Entry, entryCount: number): boolean {
+function hasMatchingHeader(bytes: Uint8Array, first: Entry, entryCount: number): boolean {
   return (
     readUint32(bytes, 0) === runFormatVersion &&
     tryReadUint53(bytes, 8) === first.index &&
@@ -269,7 +269,7 @@ function copyRun(entries: readonly Entry[], from: number, end: number): Uint8Arr
     }
   }
   assert(at === totalBytes, 'the records fill the run');
-  sealRun(bytes, entries[from] as Entry, end - from);
+  writeRunHeader(bytes, entries[from] as Entry, end - from);
   return bytes;
 }
 
@@ -310,7 +310,7 @@ function writeRecord(target: Uint8Array, offset: number, entry: Entry): number {
   return start + entry.end - entry.start;
 }
 
-function sealRun(bytes: Uint8Array, first: Entry, entryCount: number): void {
+function writeRunHeader(bytes: Uint8Array, first: Entry, entryCount: number): void {
   assert(entryCount > 0, 'a run holds an entry');
   assert(first.index > 0, 'a log begins at index 1');
   bytes[0] = runFormatVersion;

@@ -1,5 +1,6 @@
-// How a node drives a service of `defineMachine`. The machine says what is due, and the leader
-// appends a step, which every replica gives to `apply` like a command.
+// How a node drives a service of `defineMachine`. The state machine reports in its agenda what is
+// due: timers to fire, or a switch (the migration to a later version). The leader then appends a
+// step, a log entry which every replica gives to `apply` like a command.
 
 import { type Codec, decode, list, variant, versioned, whole } from '../base/codec.ts';
 import type { BuildFacts } from './builds.ts';
@@ -14,14 +15,16 @@ export interface Agenda {
   readonly canSplit: boolean;
   /** Why this state must not be split although its version can be. It may still be merged. */
   readonly splitObstacle?: string | undefined;
-  /** Only the library's machines tell this: the size of their store at the last `appliedIndex`. */
+  /**
+   * Only the library's machines report this: the size of their store at the last `appliedIndex`.
+   */
   readonly _storeBytes?: number;
   /** The versions that this node has the code of, both inclusive. */
   readonly oldestVersion: number;
   readonly newestVersion: number;
   /** Only with frozen versions: the ids of the latest ones, beginning with `newestVersion`. */
   readonly codeIds?: readonly string[];
-  /** Only the library's machines tell this, if their service has builds. */
+  /** Only the library's machines report this, if their service has builds. */
   readonly _build?: BuildFacts;
   /** Whether the partition leaves its version only while a caller waits for that. */
   readonly isOnDemand?: boolean;
@@ -53,7 +56,7 @@ export interface Agenda {
   readonly correctedBeforeMs: number;
   /** Only a service of `defineMachine` has it, if it may have events. */
   readonly journal?: JournalStage;
-  /** Only the library's machines tell this, while there are later versions than the state's. */
+  /** Only the library's machines report this, while there are later versions than the state's. */
   readonly _migrations?: {
     /** For each of those versions, in ascending order. */
     readonly kinds: readonly MigrationKind[];
@@ -66,12 +69,13 @@ export interface Agenda {
 
 /**
  * What a migration costs the node. A `concurrent` one runs in another process, and entries are
- * applied during its dry run. A `blocking` one holds the machine's thread.
+ * applied during its dry run. A `blocking` one blocks the machine's thread.
  */
 export type MigrationKind = 'none' | 'concurrent' | 'blocking';
 
 /**
- * A journal has the rules of earlier releases until the leader upgrades it, when that is `wanted`.
+ * A journal (the events that a partition keeps for subscribers) has the rules of earlier releases
+ * until the leader upgrades it, when that is `wanted`.
  */
 export type JournalStage = 'earlier' | 'wanted' | 'upgraded';
 
@@ -84,7 +88,10 @@ export type ServiceStep =
   /** Gives a partition that has had no command the initial state of this version. */
   | { readonly kind: 'begin'; readonly version: number };
 
-/** The step `journal` is `begin`, and also upgrades the journal. Generation 6 stops at it. */
+/**
+ * The step `journal` is `begin`, and also upgrades the journal. Releases of generation 6 stop at
+ * it.
+ */
 export type LeaderStep = ServiceStep | { readonly kind: 'journal'; readonly version: number };
 
 /** The most `codeIds` that an agenda has. */

@@ -10,7 +10,9 @@ export interface SnapshotFacts {
   readonly checksum: number;
 }
 
-/** Extra room in a buffer for `SnapshotReader.read`, for the store's own data between the bytes. */
+/**
+ * Extra space in a buffer for `SnapshotReader.read`, for the store's own data between the bytes.
+ */
 export const readMarginBytes = 64;
 
 /** A snapshot as `SnapshotStore.list` reports it. */
@@ -77,7 +79,7 @@ export interface SnapshotWriter {
 export interface SnapshotReader {
   /**
    * Reads bytes of the snapshot. The result is shorter than `byteLengthMax` at the end of the
-   * snapshot or where a shorter read is cheaper, and empty behind the end. The returned bytes are
+   * snapshot or where a shorter read is cheaper, and empty past the end. The returned bytes are
    * checked, and belong to the caller. The store may put them into `buffer`, which has
    * `byteLengthMax + readMarginBytes` bytes.
    *

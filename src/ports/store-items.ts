@@ -1,10 +1,11 @@
-// What a closed log store holds, in the form in which the tools read and write it, whatever its
-// engine.
+// What a closed log store holds, in the form in which the offline tools read and write it, whatever
+// its engine. A base is the snapshot position at which a log begins, and a run is a batch of
+// contiguous entries of one term.
 
 import type { Entry, HardState, LogIndex } from '../raft/types.ts';
 import type { LogBase, PartitionId } from './wal.ts';
 
-/** A damaged place. */
+/** The location and extent of corruption in a store. */
 export interface StoreDamage {
   /** Undefined if the damage concerns the whole store, or an unknown partition. */
   readonly partitionId: PartitionId | undefined;

@@ -1,5 +1,5 @@
-// Finds the files that threads run. These files exist in the sources and in the installed package,
-// but not in a bundle.
+// Locates the entry files of worker threads. These files exist in the sources and in the installed
+// package, but not in a bundle.
 
 import { KommanderError } from '../base/errors.ts';
 
@@ -18,8 +18,8 @@ export interface ThreadProgram {
  * @throws MISSING_DEPENDENCY the caller is not in its own file: a file of that name near a bundle
  *   would be somebody else's
  */
-export function threadProgram(wanted: ThreadProgram): URL {
-  const { callerUrl = '', caller, program, feature, alternative } = wanted;
+export function threadProgram(request: ThreadProgram): URL {
+  const { callerUrl = '', caller, program, feature, alternative } = request;
   const [, folder, ending] =
     new RegExp(`^(.*)/${caller}(\\.[jt]s)(?:[?#].*)?$`).exec(callerUrl) ?? [];
   if (folder !== undefined) return new URL(`${folder}/${program}${ending}`);

@@ -1,6 +1,7 @@
-// Sends frames between nodes. `testing/contracts/transport/contract.ts` tests implementations of
-// `Transport`. As long as a connection lasts, frames arrive in order and at most once per peer and
-// lane. Any frame may be lost.
+// Sends frames (batches of messages) between nodes, over lanes (independent channels to a peer).
+// `testing/contracts/transport/contract.ts` tests implementations of `Transport`. As long as a
+// connection lasts, frames arrive in order and at most once per peer and lane. Any frame may be
+// lost.
 
 import type { ErrorCode, ErrorDetails, KommanderError } from '../base/errors.ts';
 import type { LogIndex, PeerMessage, ReplicaId, Term } from '../raft/types.ts';
@@ -146,7 +147,7 @@ export interface MemberStart extends NodeStart {
   readonly earlier: readonly NodeStart[];
 }
 
-/** What a node knows about the formation of the cluster. */
+/** The gossip message: what a node knows about the cluster's bootstrap ("genesis") and members. */
 export interface GenesisItem {
   readonly kind: 'genesis';
   /** Hash of the bootstrap record that the sender has durably accepted. */
@@ -172,8 +173,8 @@ export interface GenesisItem {
    */
   readonly mapVersion?: number | undefined;
   /**
-   * The level of the sender's release, and the level that the sender knows all members to have.
-   * Absent: 0.
+   * The feature level of the sender's release, and the level that the sender knows all members to
+   * have. Absent: 0.
    */
   readonly level?: number | undefined;
   readonly clusterLevel?: number | undefined;
@@ -214,7 +215,9 @@ export interface PulseItem {
   readonly startedAt: Timestamp;
   /** When the receiver started, if the sender hears its pulses; otherwise 0. */
   readonly heardStartedAt: Timestamp;
-  /** The number of the last notice that the sender has from that start. */
+  /**
+   * The number of the last notice that the sender has received since that start of the receiver.
+   */
   readonly receivedNumber: number;
   /** Notices of replicas that fell asleep or woke, encoded. */
   readonly bytes: Uint8Array;

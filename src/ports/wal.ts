@@ -1,5 +1,6 @@
 // The durable log store of a node, shared by all its partitions. Engines implement `Wal`, and
-// `testing/contracts/wal/contract.ts` tests them. The ready loop calls `write`, once at a time.
+// `testing/contracts/wal/contract.ts` tests them. The node's main loop calls `write`, one call at a
+// time.
 
 import type { KommanderError } from '../base/errors.ts';
 import type { ConfState, Entry, HardState, LogIndex, Term, TermRun } from '../raft/types.ts';
@@ -179,7 +180,7 @@ export interface Wal {
    * @throws WAL_LOCKED  another process has it open
    * @throws WAL_CORRUPT a record in the middle is damaged
    * @throws WAL_VERSION written by another engine or a newer version
-   * @throws DISK_FULL   there is no room to open it; nothing is lost
+   * @throws DISK_FULL   there is no space to open it; nothing is lost
    */
   open(events?: WalEvents): Promise<WalContents>;
   /**

@@ -1,5 +1,5 @@
-// Converts snapshots for tests: the pieces that a state machine gives into one buffer, and a buffer
-// into the data for `restore`.
+// Converts snapshots for tests: the chunks that a state machine produces into one buffer, and a
+// buffer into the data for `restore`.
 
 import type { SnapshotBytes, SnapshotData } from '../ports/state-machine.ts';
 

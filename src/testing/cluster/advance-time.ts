@@ -13,7 +13,10 @@ import type { PacedTime } from './paced-time.ts';
  * that are due without a pause hold up the skipping for the same time at most.
  */
 const unskippedMs = 1_000;
-/** Stops for timers. Further timers fire late, so that one which repeats itself quickly ends. */
+/**
+ * The most stops for timers. Further timers fire late, so that a rapidly repeating timer cannot
+ * prolong the call without end.
+ */
 const stopsMax = 500;
 
 /** Milliseconds without a write after which nothing more is expected in answer to a timer. */

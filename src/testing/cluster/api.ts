@@ -21,7 +21,7 @@ export const ownOptions = [
   'worker',
 ] as const;
 
-/** Options of `openNode`, such as `machines`. The value `undefined` takes an earlier one back. */
+/** Options of `openNode`, such as `machines`. The value `undefined` unsets an earlier value. */
 export type TestNodeOptions = {
   readonly [Name in Exclude<keyof NodeOptions, (typeof ownOptions)[number]>]?:
     | NodeOptions[Name]
@@ -60,7 +60,7 @@ export interface TestCluster extends AsyncDisposable {
   start(nodeId: NodeId, options?: TestNodeOptions): Promise<KommanderNode>;
   /** Closes a node, which first hands over its leadership. */
   stop(nodeId: NodeId): Promise<void>;
-  /** Ends a node without a word to the others. */
+  /** Ends a node without notifying the others. */
   crash(nodeId: NodeId): Promise<void>;
   /** Stops the node if it runs, and starts it. */
   restart(nodeId: NodeId, options?: TestNodeOptions): Promise<KommanderNode>;
@@ -74,7 +74,7 @@ export interface TestCluster extends AsyncDisposable {
   advance(ms: number): Promise<void>;
   /**
    * Waits until the nodes that run and are not isolated have applied all committed entries, and the
-   * messages that can arrive have.
+   * messages between services that can be delivered have arrived.
    */
   settle(): Promise<void>;
   /** Closes all nodes and drops their data. Idempotent. */

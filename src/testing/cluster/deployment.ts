@@ -1,6 +1,8 @@
-// Plays the deployment of a new definition of a machine on a test cluster, as an operator would:
-// node by node with the switch held back, back again, and then permanently. Builds are also rolled
-// back after the switch. With a backup, `replay.ts` tries it on real data instead.
+// Rehearses the rolling deployment of a new definition of a state machine on a test cluster, as an
+// operator would. The switch is the log entry at which replicas migrate to the new version. The
+// check deploys node by node with the switch held back, rolls back, and then deploys permanently.
+// Builds (bundled versions of a service) are also rolled back after the switch. With a backup,
+// `replay.ts` tries it on real data instead.
 
 import { invalidOption, isKommanderError } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
@@ -14,7 +16,7 @@ import type { ReplayReport } from './replay.ts';
 import { testCluster } from './test-cluster.ts';
 import type { BackupCheck } from './traffic.ts';
 
-type Defined = MachineFactory & { readonly definition: object };
+type DefinedMachine = MachineFactory & { readonly definition: object };
 
 /** The argument of `checkDeployment`. */
 export interface DeploymentCheck<From, To> {
@@ -43,8 +45,10 @@ interface DeploymentRun<From, To> {
 
 /** Calls of `load` on each node between two restarts. */
 const loadsPerStep = 3;
-/** The switch is looked for so often, after a pause of so many milliseconds of the nodes' time. */
-const switchLooks = { countMax: 600, pauseMs: 100 } as const;
+/**
+ * The switch is polled this many times, after a pause of so many milliseconds of the nodes' time.
+ */
+const switchPolls = { countMax: 600, pauseMs: 100 } as const;
 
 /**
  * Migrates the states in a backup, runs its commands of the last 24 hours with `from` and with
@@ -63,11 +67,11 @@ export function checkDeployment(check: BackupCheck): Promise<ReplayReport>;
  * @throws INVALID_OPTION; an `Error` that names the step at which replicas differ or stop, a
  *   command has a bug, a message fails without an answer, `load` fails, or the switch is blocked
  */
-export function checkDeployment<From extends Defined, To extends Defined>(
+export function checkDeployment<From extends DefinedMachine, To extends DefinedMachine>(
   check: DeploymentCheck<From, To>,
 ): Promise<void>;
 export async function checkDeployment(
-  check: BackupCheck | DeploymentCheck<Defined, Defined>,
+  check: BackupCheck | DeploymentCheck<DefinedMachine, DefinedMachine>,
 ): Promise<ReplayReport | void> {
   for (const option of ['from', 'to'] as const)
     if (check?.[option]?.definition === undefined)
@@ -81,7 +85,7 @@ export async function checkDeployment(
   return replayBackup(check);
 }
 
-async function deploy<From extends Defined, To extends Defined>(
+async function deploy<From extends DefinedMachine, To extends DefinedMachine>(
   check: DeploymentCheck<From, To>,
 ): Promise<void> {
   if (typeof check.load !== 'function') throw invalidOption('load', 'must be a function');
@@ -97,11 +101,11 @@ async function deploy<From extends Defined, To extends Defined>(
   };
   try {
     await step(run, 'before the deployment', async () => {});
-    await roll(run, 'the deployment with holdVersions', to, await versionToHold(run));
-    await roll(run, 'the rollback', from);
-    await roll(run, 'the deployment', to);
+    await rollingRestart(run, 'the deployment with holdVersions', to, await versionToHold(run));
+    await rollingRestart(run, 'the rollback', from);
+    await rollingRestart(run, 'the deployment', to);
     await step(run, 'at the switch', () => requireSwitch(run));
-    await roll(run, 'a restart after the switch', to);
+    await rollingRestart(run, 'a restart after the switch', to);
     if (hasBuilds(from) && hasBuilds(to)) await rollBackAndForward(run);
     await check.after?.(cluster.node());
   } finally {
@@ -109,11 +113,11 @@ async function deploy<From extends Defined, To extends Defined>(
   }
 }
 
-async function rollBackAndForward(run: DeploymentRun<Defined, Defined>): Promise<void> {
+async function rollBackAndForward(run: DeploymentRun<DefinedMachine, DefinedMachine>): Promise<void> {
   const { check } = run;
   if (!(await canStart(run, check.from))) return;
   run.isSwitched = false;
-  await roll(run, 'the rollback after the switch', check.from);
+  await rollingRestart(run, 'the rollback after the switch', check.from);
   // Timers of a command that `from` lacks block its switch, until an operator gives them up.
   await step(run, 'at the switch of the rollback', async () => {
     const obstacle = await awaitSwitch(run, check.from);
@@ -121,14 +125,14 @@ async function rollBackAndForward(run: DeploymentRun<Defined, Defined>): Promise
       throw new Error(obstacle.message);
   });
   run.isSwitched = false;
-  await roll(run, 'the deployment after the rollback', check.to);
+  await rollingRestart(run, 'the deployment after the rollback', check.to);
   await step(run, 'at the switch after the rollback', () => requireSwitch(run));
 }
 
 /** A node refuses to start with a build that cannot work on the state. */
 async function canStart(
-  { cluster, check }: DeploymentRun<Defined, Defined>,
-  machine: Defined,
+  { cluster, check }: DeploymentRun<DefinedMachine, DefinedMachine>,
+  machine: DefinedMachine,
 ): Promise<boolean> {
   const { nodeId } = cluster.node();
   const isAccepted = await cluster.restart(nodeId, optionsFor(check, machine)).then(
@@ -144,35 +148,35 @@ async function canStart(
 }
 
 function optionsFor(
-  check: DeploymentCheck<Defined, Defined>,
-  machine: Defined,
-  held?: number,
+  check: DeploymentCheck<DefinedMachine, DefinedMachine>,
+  machine: DefinedMachine,
+  heldVersion?: number,
 ): TestNodeOptions {
   const [{ cluster }, name] = [check, nameOf(check)];
   return {
     machines: { ...cluster?.machines, [name]: machine },
-    holdVersions: { ...cluster?.holdVersions, ...(held !== undefined && { [name]: held }) },
+    holdVersions: { ...cluster?.holdVersions, ...(heldVersion !== undefined && { [name]: heldVersion }) },
   };
 }
 
-async function roll<From extends Defined, To extends Defined>(
+async function rollingRestart<From extends DefinedMachine, To extends DefinedMachine>(
   run: DeploymentRun<From, To>,
   title: string,
   machine: From | To,
-  held?: number,
+  heldVersion?: number,
 ): Promise<void> {
   const { cluster, check, machines } = run;
   for (const nodeId of cluster.nodeIds)
     await step(run, `in ${title}, at node ${nodeId}`, async () => {
       const others = cluster.nodes.filter((node) => node.nodeId !== nodeId);
-      const restarting = cluster.restart(nodeId, optionsFor(check, machine, held));
+      const restarting = cluster.restart(nodeId, optionsFor(check, machine, heldVersion));
       await allEnded([restarting, ...others.map((node) => load(run, node))]);
       machines.set(nodeId, machine);
     });
 }
 
 /** Makes a change, puts load on all nodes, and checks the replicas. */
-async function step<From extends Defined, To extends Defined>(
+async function step<From extends DefinedMachine, To extends DefinedMachine>(
   run: DeploymentRun<From, To>,
   where: string,
   change: () => Promise<void>,
@@ -219,7 +223,7 @@ function checkRunning({ nodes }: TestCluster): void {
 
 async function checkEqual(
   node: KommanderNode,
-  check: DeploymentCheck<Defined, Defined>,
+  check: DeploymentCheck<DefinedMachine, DefinedMachine>,
 ): Promise<void> {
   const name = nameOf(check);
   for (const { partitionId, machine } of node.partitionMap().partitions) {
@@ -238,18 +242,18 @@ async function checkEqual(
   }
 }
 
-async function requireSwitch(run: DeploymentRun<Defined, Defined>): Promise<void> {
+async function requireSwitch(run: DeploymentRun<DefinedMachine, DefinedMachine>): Promise<void> {
   const obstacle = await awaitSwitch(run, run.check.to);
   if (obstacle !== undefined) throw new Error(obstacle.message);
 }
 
 /** @returns what blocks the switch to the machine that all nodes run, if anything does */
 async function awaitSwitch(
-  run: DeploymentRun<Defined, Defined>,
-  machine: Defined,
+  run: DeploymentRun<DefinedMachine, DefinedMachine>,
+  machine: DefinedMachine,
 ): Promise<VersionObstacle | undefined> {
   let wanted = versionOf(machine);
-  for (let count = 0; count < switchLooks.countMax; count++) {
+  for (let count = 0; count < switchPolls.countMax; count++) {
     const { versions = [], heldBackBy = [], nodes = [] } = (await statusOf(run)) ?? {};
     // Only the cluster knows the number of a build.
     if (hasBuilds(machine)) wanted = Math.max(0, ...nodes.map((each) => each.newestVersion));
@@ -257,12 +261,12 @@ async function awaitSwitch(
     if (run.isSwitched) return undefined;
     const obstacle = heldBackBy.find(({ reason }) => reason !== 'unanswered' && reason !== 'down');
     if (obstacle !== undefined) return obstacle;
-    await run.cluster.advance(switchLooks.pauseMs);
+    await run.cluster.advance(switchPolls.pauseMs);
   }
   throw new Error(`the partitions have not switched to version ${wanted}`);
 }
 
-async function versionToHold(run: DeploymentRun<Defined, Defined>): Promise<number> {
+async function versionToHold(run: DeploymentRun<DefinedMachine, DefinedMachine>): Promise<number> {
   const { from } = run.check;
   const { nodes = [] } = (hasBuilds(from) ? await statusOf(run) : undefined) ?? {};
   return nodes[0]?.newestVersion ?? versionOf(from);
@@ -271,20 +275,20 @@ async function versionToHold(run: DeploymentRun<Defined, Defined>): Promise<numb
 async function statusOf({
   cluster,
   check,
-}: DeploymentRun<Defined, Defined>): Promise<MachineVersions | undefined> {
+}: DeploymentRun<DefinedMachine, DefinedMachine>): Promise<MachineVersions | undefined> {
   const { machines = [] } = await cluster.node().upgradeStatus();
   return machines.find((each) => each.machine === nameOf(check));
 }
 
-function hasBuilds({ definition }: Defined): boolean {
+function hasBuilds({ definition }: DefinedMachine): boolean {
   return versionsOf(definition as AnyDefinition).builds !== undefined;
 }
 
-function nameOf({ from, to }: DeploymentCheck<Defined, Defined>): string {
+function nameOf({ from, to }: DeploymentCheck<DefinedMachine, DefinedMachine>): string {
   const [old, next] = [from, to].map(({ definition }) => definition as { readonly name?: string });
   return old?.name ?? next?.name ?? 'deployed';
 }
 
-function versionOf({ definition }: Defined): number {
+function versionOf({ definition }: DefinedMachine): number {
   return (definition as { readonly version?: number }).version ?? 1;
 }

@@ -1,5 +1,6 @@
-// Runs a machine without a node, and records the outcome of each command and timer: its result or
-// refusal, and the events, messages and timers that it has asked for.
+// For replaying a backup (`replay.ts`): runs a state machine without a node, and records the
+// outcome of each command and timer: its result or refusal, and the events, messages and timers
+// that it has asked for.
 
 import { must } from '../../base/assert.ts';
 import { messageOf } from '../../base/thrown.ts';
@@ -56,11 +57,11 @@ export function recorderOf(versions: Versions, partitionId: PartitionId): Record
   const { definition } = versions.newest;
   let applied = new Map<LogIndex, Applied>();
   let running: Applied | Firing | undefined;
-  const recording = (run: (...given: never[]) => unknown) =>
-    Object.assign((...given: never[]) => {
+  const recording = (run: (...args: never[]) => unknown) =>
+    Object.assign((...args: never[]) => {
       try {
-        const result = run(...given);
-        const context: unknown = given.at(-1);
+        const result = run(...args);
+        const context: unknown = args.at(-1);
         if (running && context instanceof Context) running.outcome = effectsOf(context);
         return result;
       } catch (error) {
@@ -86,11 +87,11 @@ export function recorderOf(versions: Versions, partitionId: PartitionId): Record
   instance.watch = {
     batch: (_, run) => run(),
     enter({ index }, command = '', timer) {
-      const own = applied.get(index);
-      running = own;
+      const entryOutcome = applied.get(index);
+      running = entryOutcome;
       if (timer === undefined) return;
       running = { command, key: timer.key, timer: timer.id, outcome: {} };
-      own?.firings.set(JSON.stringify([timer.key, timer.id]), running);
+      entryOutcome?.firings.set(JSON.stringify([timer.key, timer.id]), running);
     },
     enterSwitch() {},
     leave() {

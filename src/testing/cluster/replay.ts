@@ -1,7 +1,7 @@
-// Tries a deployment on a backup. The deployed code replays each partition; at the time `since`,
-// the new code gets a copy of the partition's state, migrates it, and runs the same commands at the
-// same times, with the same random numbers. At the end, the migration runs once more, on the newest
-// state.
+// Tests new code against real traffic from a backup, and reports where it behaves differently. The
+// deployed code replays each partition; at the time `since`, the new code gets a copy of the
+// partition's state, migrates it, and runs the same commands at the same times, with the same
+// random numbers. At the end, the migration runs once more, on the newest state.
 
 import { createReadStream } from 'node:fs';
 import { mkdtemp, readFile, rm, stat, writeFile } from 'node:fs/promises';
@@ -106,6 +106,7 @@ export function replayBackup(check: BackupCheck): Promise<ReplayReport> {
       for await (const content of contents(from.oldest.number)) {
         const { copy } = content;
         const partition = partitions.get(copy);
+      // `pieces`: a partition begins. `entries`: its log continues. Otherwise it has ended.
         if ('pieces' in content) {
           const old = recorderOf(from, copy.partitionId);
           partitions.set(copy, { copy, old, next: undefined, index: copy.baseIndex });
@@ -148,7 +149,7 @@ async function restoreBase(
   let start = 0;
   for (const { name, byteLength } of copy.state?.parts ?? []) {
     if (name === machinePart)
-      await oldStep(from, `at reading the state of partition ${copy.partitionId}`, () =>
+      await runDeployedCode(from, `at reading the state of partition ${copy.partitionId}`, () =>
         restoreFrom(file, { start, byteLength }, old.machine),
       );
     start += byteLength;
@@ -195,7 +196,7 @@ function applyOld(
   { old, copy }: Partition,
   entries: readonly CommittedEntry[],
 ): Promise<Applied[]> {
-  return oldStep(from, `at the replay of partition ${copy.partitionId}`, () => old.apply(entries));
+  return runDeployedCode(from, `at the replay of partition ${copy.partitionId}`, () => old.apply(entries));
 }
 
 async function playCommands(
@@ -232,35 +233,35 @@ async function playCommands(
   const before = await applyOld(replay, partition, rest);
   const sent: (CommittedEntry | Applied)[] = [];
   for (const entry of rest) sent.push(await translated(replay, entry));
-  const after = await step(`at the replay of partition ${copy.partitionId} with to`, () =>
+  const after = await withFailureContext(`at the replay of partition ${copy.partitionId} with to`, () =>
     next.apply(sent.filter((each) => 'index' in each)),
   );
   after.reverse();
   for (const [at, entry] of rest.entries()) {
-    const own = must(sent[at], 'each entry is translated');
-    const outcomes = [before[at], 'index' in own ? after.pop() : own] as [Applied, Applied];
+    const translation = must(sent[at], 'each entry is translated');
+    const outcomes = [before[at], 'index' in translation ? after.pop() : translation] as [Applied, Applied];
     compare(replay, entry, outcomes);
   }
 }
 
 /** Gives the new code the present state of the old, and switches it to the new version. */
-async function migrate(replay: Replay, partition: Partition, place: EntryPosition): Promise<void> {
+async function migrate(replay: Replay, partition: Partition, position: EntryPosition): Promise<void> {
   const { file, to } = replay;
   const { old } = partition;
   if ((await versionOf(old)) === 0) return;
   await partition.next?.close();
-  const next = recorderOf(to, place.partitionId);
+  const next = recorderOf(to, position.partitionId);
   partition.next = next;
-  const time = new Date(timestampWallMs(place.timestamp)).toISOString();
-  await step(
-    `at the migration of partition ${place.partitionId}, as it was at ${time}`,
+  const time = new Date(timestampWallMs(position.timestamp)).toISOString();
+  await withFailureContext(
+    `at the migration of partition ${position.partitionId}, as it was at ${time}`,
     async () => {
       await writeFile(file, (await old.machine.snapshot?.()) as SnapshotBytes);
       await restoreFrom(file, { start: 0, byteLength: (await stat(file)).size }, next.machine);
       const { number: version } = to.newest;
       if (version === (await versionOf(next))) return;
       await next.machine.tryVersion?.(version);
-      await next.apply([stepAt(place, { kind: 'switch', version })]);
+      await next.apply([stepAt(position, { kind: 'switch', version })]);
     },
   );
 }
@@ -300,8 +301,8 @@ function commandOrBytes(versions: Versions, entry: CommittedEntry): unknown {
   }
 }
 
-function stepAt(place: EntryPosition, serviceStep: ServiceStep): CommittedEntry {
-  return { ...place, type: serviceStepType, data: encode(serviceStepCodec, serviceStep) };
+function stepAt(position: EntryPosition, serviceStep: ServiceStep): CommittedEntry {
+  return { ...position, type: serviceStepType, data: encode(serviceStepCodec, serviceStep) };
 }
 
 async function versionOf({ machine }: Recorder): Promise<number> {
@@ -312,12 +313,12 @@ async function versionOf({ machine }: Recorder): Promise<number> {
  * Runs work of the deployed code. If that code lacks a version, the error gets other advice,
  * because the advice for a node does not fit a check.
  */
-function oldStep<Result>(
+function runDeployedCode<Result>(
   from: Versions,
   where: string,
   work: () => Promise<Result>,
 ): Promise<Result> {
-  return step(`${where} with from`, work).catch((error: unknown) => {
+  return withFailureContext(`${where} with from`, work).catch((error: unknown) => {
     const { cause } = error as Error;
     const version = isKommanderError(cause, 'APPLY_FAILED') ? cause.details.version : undefined;
     // The error of a lacking build says how to add it.
@@ -331,7 +332,7 @@ function oldStep<Result>(
   });
 }
 
-async function step<Result>(where: string, work: () => Promise<Result>): Promise<Result> {
+async function withFailureContext<Result>(where: string, work: () => Promise<Result>): Promise<Result> {
   try {
     return await work();
   } catch (cause) {

@@ -1,5 +1,6 @@
-// Gives the two services of a replay the numbers that their builds have, or would get, in the
-// cluster of the backup.
+// For replaying a backup (`replay.ts`): gives the deployed service (`from`) and the new one (`to`)
+// the version numbers that their builds (bundled code) have, or would get, in the cluster of the
+// backup.
 
 import { assert } from '../../base/assert.ts';
 import { invalidOption } from '../../base/errors.ts';
@@ -9,7 +10,7 @@ import type { AnyDefinition } from '../../services/definition.ts';
 import { type Builds, type Versions, versionsOf } from '../../services/service/versions.ts';
 import type { BackupCheck } from './traffic.ts';
 
-/** What can be refused before the backup is read. @throws INVALID_OPTION */
+/** The validation that is possible before the backup is read. @throws INVALID_OPTION */
 export function checkWithoutBuilds(check: BackupCheck): void {
   const from = versionsOf(check.from.definition as AnyDefinition);
   const to = versionsOf(check.to.definition as AnyDefinition);
@@ -24,8 +25,8 @@ export function replayedVersions(
   // Like a node, `to` finds the deployed build in the store, whether or not its folder carries it.
   const store = new Map<string, string>();
   const opened = (option: 'from' | 'to'): Versions => {
-    const given = versionsOf(check[option].definition as AnyDefinition);
-    const versions = given.builds?.on({ runsSource: option === 'to', store }) ?? given;
+    const declared = versionsOf(check[option].definition as AnyDefinition);
+    const versions = declared.builds?.on({ runsSource: option === 'to', store }) ?? declared;
     versions.builds?.hear(news);
     return versions;
   };
@@ -38,7 +39,7 @@ export function replayedVersions(
     );
   const to = opened('to');
   checkFollows(from, to);
-  giveNumber(to.builds, news);
+  assignVersionNumber(to.builds, news);
   return { from, to };
 }
 
@@ -48,7 +49,7 @@ function checkFollows({ newest: { number } }: Versions, to: Versions): void {
 }
 
 /** Does what partition 0 would do before the switch. */
-function giveNumber(builds: Builds | undefined, { space, history: first }: BuildNews): void {
+function assignVersionNumber(builds: Builds | undefined, { space, history: first }: BuildNews): void {
   const { problem, adoption, proposal } = builds?.facts() ?? {};
   if (problem !== undefined) throw new Error(`the check has failed at the start: to ${problem}`);
   const next = adoption ?? proposal;
@@ -58,5 +59,5 @@ function giveNumber(builds: Builds | undefined, { space, history: first }: Build
   assert(typeof after === 'object', 'a proposal fits the history that it was made from');
   const news = { space, history: historyOf(after, space) };
   builds.hear(news);
-  if (adoption !== undefined) giveNumber(builds, news);
+  if (adoption !== undefined) assignVersionNumber(builds, news);
 }

@@ -29,8 +29,8 @@ const quickElections = { tickMs: 10, electionTicks: 10 } as const;
 /** Milliseconds of the nodes' time after which a wait fails. */
 const waitMsMax = 60_000;
 
-/** The place of one node. Its log stays when the node stops. */
-interface Seat {
+/** What the cluster keeps of one node across restarts. Its log stays when the node stops. */
+interface NodeSlot {
   readonly endpoint: Endpoint;
   readonly wal: Wal;
   /** What a node with a directory would keep there. */
@@ -47,7 +47,7 @@ interface Cluster {
   readonly network: MemoryNetwork;
   readonly options: TestNodeOptions;
   readonly members: Record<NodeId, Endpoint>;
-  readonly seats: Map<NodeId, Seat>;
+  readonly seats: Map<NodeId, NodeSlot>;
   closing: Promise<void> | undefined;
 }
 
@@ -71,19 +71,19 @@ export async function testCluster(options: TestClusterOptions = {}): Promise<Tes
     closing: undefined,
   };
   const nodeIds = 'abcdefghijklmnopqrstuvwxyz'.slice(0, count).split('');
-  for (const nodeId of nodeIds) cluster.members[nodeId] = addSeat(cluster, nodeId).endpoint;
-  const face = faceOf(cluster);
+  for (const nodeId of nodeIds) cluster.members[nodeId] = addSlot(cluster, nodeId).endpoint;
+  const api = publicApiOf(cluster);
   try {
     await Promise.all(nodeIds.map((nodeId) => start(cluster, nodeId)));
-    await face.settle();
+    await api.settle();
   } catch (error) {
-    await face.close();
+    await api.close();
     throw error;
   }
-  return face;
+  return api;
 }
 
-function faceOf(cluster: Cluster): TestCluster {
+function publicApiOf(cluster: Cluster): TestCluster {
   const { seats, time, network } = cluster;
   const close = (): Promise<void> => (cluster.closing ??= closeAll(cluster));
   return {
@@ -98,7 +98,7 @@ function faceOf(cluster: Cluster): TestCluster {
     },
     node(nodeId) {
       const node =
-        nodeId === undefined ? connected(cluster)[0] : seatOf(cluster, nodeId).running?.node;
+        nodeId === undefined ? connected(cluster)[0] : slotOf(cluster, nodeId).running?.node;
       if (node !== undefined) return node;
       const what =
         nodeId === undefined ? 'no node runs and is connected' : `"${nodeId}" is stopped`;
@@ -110,7 +110,7 @@ function faceOf(cluster: Cluster): TestCluster {
         // During a deployment, only some nodes have a given version of a machine.
         const nodes = connected(cluster);
         const node =
-          nodes.find(({ nodeId }) => hasMachine(seatOf(cluster, nodeId), given)) ?? nodes[0];
+          nodes.find(({ nodeId }) => hasMachine(slotOf(cluster, nodeId), given)) ?? nodes[0];
         const id = typeof given === 'function' ? node?.partitionOf(key, given) : given;
         return agreedLeader(cluster, id ?? node?.partitionIds()[1] ?? 1);
       });
@@ -119,17 +119,17 @@ function faceOf(cluster: Cluster): TestCluster {
     stop: (nodeId) => stop(cluster, nodeId, 'orderly'),
     crash: (nodeId) => stop(cluster, nodeId, 'silently'),
     async restart(nodeId, options) {
-      if (seatOf(cluster, nodeId).running !== undefined) await stop(cluster, nodeId, 'orderly');
+      if (slotOf(cluster, nodeId).running !== undefined) await stop(cluster, nodeId, 'orderly');
       return start(cluster, nodeId, options);
     },
     isolate(...nodeIds) {
       for (const nodeId of nodeIds) {
-        seatOf(cluster, nodeId).isIsolated = true;
+        slotOf(cluster, nodeId).isIsolated = true;
         network.setNode(nodeId, 'cut');
       }
     },
     heal() {
-      for (const seat of seats.values()) seat.isIsolated = false;
+      for (const slot of seats.values()) slot.isIsolated = false;
       network.heal();
     },
     advance: (ms) =>
@@ -144,8 +144,8 @@ function faceOf(cluster: Cluster): TestCluster {
   };
 }
 
-function addSeat({ seats, options }: Cluster, nodeId: NodeId): Seat {
-  const seat = {
+function addSlot({ seats, options }: Cluster, nodeId: NodeId): NodeSlot {
+  const slot = {
     endpoint: `127.0.0.1:${seats.size + 1}`,
     wal: memoryWal(),
     builds: new Map(),
@@ -154,13 +154,13 @@ function addSeat({ seats, options }: Cluster, nodeId: NodeId): Seat {
     change: undefined,
     isIsolated: false,
   };
-  seats.set(nodeId, seat);
-  return seat;
+  seats.set(nodeId, slot);
+  return slot;
 }
 
-function seatOf({ seats }: Cluster, nodeId: NodeId): Seat {
-  const seat = seats.get(nodeId);
-  if (seat !== undefined) return seat;
+function slotOf({ seats }: Cluster, nodeId: NodeId): NodeSlot {
+  const slot = seats.get(nodeId);
+  if (slot !== undefined) return slot;
   const known = [...seats.keys()].join(', ');
   throw invalidArgument('nodeId', `there is no node "${nodeId}"; the nodes are ${known}`);
 }
@@ -168,67 +168,67 @@ function seatOf({ seats }: Cluster, nodeId: NodeId): Seat {
 async function start(
   cluster: Cluster,
   nodeId: NodeId,
-  own?: TestNodeOptions,
+  overrides?: TestNodeOptions,
 ): Promise<KommanderNode> {
   const { members, seats, network, time } = cluster;
   if (cluster.closing !== undefined)
     throw new KommanderError('the test cluster is closed', { code: 'NODE_CLOSED' });
-  const seat = seats.get(nodeId) ?? addSeat(cluster, nodeId);
-  if (seat.running !== undefined || seat.change !== undefined)
+  const slot = seats.get(nodeId) ?? addSlot(cluster, nodeId);
+  if (slot.running !== undefined || slot.change !== undefined)
     throw invalidArgument('nodeId', `"${nodeId}" is not stopped`);
-  const options = { ...seat.options, ...own };
-  const taken = ownOptions.find((name) => name in options);
-  if (taken !== undefined) throw invalidOption(taken, 'is set by the test cluster; leave it out');
-  const others = [...seats.values()].filter((other) => other !== seat);
-  const place = Object.hasOwn(members, nodeId)
+  const options = { ...slot.options, ...overrides };
+  const reserved = ownOptions.find((name) => name in options);
+  if (reserved !== undefined) throw invalidOption(reserved, 'is set by the test cluster; leave it out');
+  const others = [...seats.values()].filter((other) => other !== slot);
+  const membership = Object.hasOwn(members, nodeId)
     ? { members }
     : { join: others.map(({ endpoint }) => endpoint), joinTimeoutMs: waitMsMax };
   const all = {
-    [keptBuildsKey]: seat.builds,
-    ...place,
+    [keptBuildsKey]: slot.builds,
+    ...membership,
     ...options,
     nodeId,
-    listen: seat.endpoint,
-    wal: seat.wal,
+    listen: slot.endpoint,
+    wal: slot.wal,
   };
 
   const opening = openLayers(
     { ...all, transport: network.transport(), clock: time.clock } as NodeOptions,
     nodeOf,
   ).then((host) => {
-    seat.options = options;
-    seat.running = { node: nodeOf(host), host };
-    return seat.running.node;
+    slot.options = options;
+    slot.running = { node: nodeOf(host), host };
+    return slot.running.node;
   });
-  return changing(seat, opening);
+  return changing(slot, opening);
 }
 
 async function stop(cluster: Cluster, nodeId: NodeId, how: 'orderly' | 'silently'): Promise<void> {
-  const seat = seatOf(cluster, nodeId);
-  const { running } = seat;
+  const slot = slotOf(cluster, nodeId);
+  const { running } = slot;
   if (running === undefined) throw invalidArgument('nodeId', `"${nodeId}" is stopped`);
-  seat.running = undefined;
+  slot.running = undefined;
   // A node that closes while it is cut off answers its own callers, and tells its peers nothing.
   if (how === 'silently') cluster.network.setNode(nodeId, 'cut');
-  const closed = changing(seat, running.node.close());
+  const closed = changing(slot, running.node.close());
   closed.catch(() => {});
-  while (seat.change !== undefined) await cluster.time.step();
-  if (!seat.isIsolated) cluster.network.setNode(nodeId, 'up');
+  while (slot.change !== undefined) await cluster.time.step();
+  if (!slot.isIsolated) cluster.network.setNode(nodeId, 'up');
   await closed;
 }
 
-function changing<Result>(seat: Seat, change: Promise<Result>): Promise<Result> {
+function changing<Result>(slot: NodeSlot, change: Promise<Result>): Promise<Result> {
   const done = change.finally(() => {
-    seat.change = undefined;
+    slot.change = undefined;
   });
-  seat.change = done;
+  slot.change = done;
   return done;
 }
 
 async function closeAll(cluster: Cluster): Promise<void> {
   const seats = [...cluster.seats];
-  while (seats.some(([, seat]) => seat.change !== undefined)) await cluster.time.step();
-  const running = seats.filter(([, seat]) => seat.running !== undefined);
+  while (seats.some(([, slot]) => slot.change !== undefined)) await cluster.time.step();
+  const running = seats.filter(([, slot]) => slot.running !== undefined);
   // A test that has failed may have left the nodes in any state, and its own error matters more.
   await Promise.allSettled(running.map(([nodeId]) => stop(cluster, nodeId, 'orderly')));
   cluster.time.stop();
@@ -255,7 +255,7 @@ function connected({ seats }: Cluster): KommanderNode[] {
   );
 }
 
-function hasMachine({ options: { stateMachine, machines } }: Seat, machine: unknown): boolean {
+function hasMachine({ options: { stateMachine, machines } }: NodeSlot, machine: unknown): boolean {
   return [stateMachine, ...Object.values(machines ?? {})].some((each) => each === machine);
 }
 
@@ -265,7 +265,7 @@ function agreedLeader(cluster: Cluster, partitionId: PartitionId): NodeId | unde
 }
 
 function isSettled(cluster: Cluster): boolean {
-  if ([...cluster.seats.values()].some((seat) => isNaming(seat) || isSending(seat))) return false;
+  if ([...cluster.seats.values()].some((slot) => awaitsPartitions(slot) || isSending(slot))) return false;
   const replicas = connected(cluster).flatMap((node) => node.status().partitions);
   return [...Map.groupBy(replicas, ({ partitionId }) => partitionId).values()].every((group) => {
     const alive = group.filter(({ hasReplica, stopped }) => hasReplica && stopped === undefined);
@@ -274,14 +274,14 @@ function isSettled(cluster: Cluster): boolean {
   });
 }
 
-function isSending({ running, isIsolated }: Seat): boolean {
+function isSending({ running, isIsolated }: NodeSlot): boolean {
   return running !== undefined && !isIsolated && isRelaying(running.host.api);
 }
 
 /**
  * Whether a node waits for the partitions of a machine, and no other node's options prevent them.
  */
-function isNaming({ running, isIsolated }: Seat): boolean {
+function awaitsPartitions({ running, isIsolated }: NodeSlot): boolean {
   if (running === undefined || isIsolated) return false;
   const { control } = running.host;
   const { obstacle } = control.partitionWork.naming;

@@ -42,24 +42,24 @@ export interface BackupCheck {
   readonly machine?: string;
 }
 
-const usualPeriodMs = 86_400_000;
+const defaultPeriodMs = 86_400_000;
 
 interface Traffic {
-  /** What the cluster had recorded of the machine's builds at the last cut. */
+  /** What the cluster had recorded of the machine's builds at the recovery point. */
   readonly news: BuildNews;
   /** Of the machine's partitions only. @param oldest the deployed code's first version */
   readonly contents: (oldest: number) => AsyncIterable<HistoryContent>;
-  /** Of the last cut. */
+  /** The time of the recovery point at which the replay ends. */
   readonly timestamp: Timestamp;
   readonly timeMs: number;
   readonly wantedSinceMs: number;
 }
 
 export async function openTraffic({ backup, machine }: BackupCheck): Promise<Traffic> {
-  const { since, ...place } =
+  const { since, ...location } =
     typeof backup === 'string' ? { from: backup, since: undefined } : backup;
   const givenMs = since === undefined ? undefined : millisecondsOf(since, 'since');
-  const { source, timeMs, history } = await openSource(place);
+  const { source, timeMs, history } = await openSource(location);
   const nameIn = (map: PartitionMap, { partitionId }: { partitionId: number }): string =>
     machineField(map, partitionId).machine ?? 'stateMachine';
   const names = [...new Set(source.copies.slice(1).map((copy) => nameIn(source.map, copy)))];
@@ -68,7 +68,7 @@ export async function openTraffic({ backup, machine }: BackupCheck): Promise<Tra
     throw invalidOption('machine', `must name one of the backup's: ${names.join(', ')}`);
   if (givenMs !== undefined && history === undefined)
     throw invalidOption('since', 'has no effect on a single backup, which has one time; omit it');
-  const sinceMs = givenMs ?? timeMs - usualPeriodMs;
+  const sinceMs = givenMs ?? timeMs - defaultPeriodMs;
   if (sinceMs > timeMs) {
     const end = new Date(timeMs).toISOString();
     throw invalidOption(

@@ -1,4 +1,5 @@
-// Turns the logged calls and messages of the deployed version into those of the new version.
+// For replaying a backup (`replay.ts`): turns the logged calls and messages of the deployed version
+// into those of the new version.
 
 import { messageOf } from '../../base/thrown.ts';
 import type { CommittedEntry } from '../../ports/state-machine.ts';
@@ -16,7 +17,7 @@ import { isMeantFor, type Versions } from '../../services/service/versions.ts';
 import type { Applied } from './recorded-outcomes.ts';
 
 /**
- * The entry that the same call would make after the switch, or, if it would make none, the outcome
+ * The entry that the same call would make after the upgrade, or, if it would make none, the outcome
  * of that call.
  */
 export async function translated(

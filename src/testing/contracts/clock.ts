@@ -46,19 +46,19 @@ export function clockContract(
 function defineTime(rule: Rule<ClockSubject>): void {
   rule('monotonic time never goes back', async ({ clock, until }) => {
     let lastMs = clock.monotonicMs();
-    let looks = 0;
+    let sampleCount = 0;
     const wentBack: string[] = [];
-    const look = (): void => {
+    const sample = (): void => {
       for (let count = 0; count < 1_000; count++) {
         const nowMs = clock.monotonicMs();
         if (nowMs < lastMs) wentBack.push(`${nowMs} ms after ${lastMs} ms`);
         lastMs = nowMs;
       }
-      looks += 1;
-      if (looks < 5) clock.setTimer(1, look);
+      sampleCount += 1;
+      if (sampleCount < 5) clock.setTimer(1, sample);
     };
-    look();
-    await until(() => looks === 5);
+    sample();
+    await until(() => sampleCount === 5);
     assert.deepEqual(wentBack, []);
   });
 
@@ -104,7 +104,7 @@ function defineTimers(rule: Rule<ClockSubject>): void {
     setOne('outer');
     clock.setTimer(1, () => setOne('inner'));
     await until(() => fired.includes('outer') && fired.includes('inner'));
-    await passed({ clock, until }, 5);
+    await letTimePass({ clock, until }, 5);
     assert.deepEqual([...fired].sort(), ['inner', 'outer']);
     assert.equal(inside, 0, 'nothing fires inside of setTimer');
   });
@@ -121,7 +121,7 @@ function defineTimers(rule: Rule<ClockSubject>): void {
     const timers = [2 ** 31, 2 ** 32 + 1, 2 ** 40].map((delayMs) =>
       clock.setTimer(delayMs, () => fired++),
     );
-    await passed({ clock, until }, 10);
+    await letTimePass({ clock, until }, 10);
     assert.equal(fired, 0);
     for (const timer of timers) timer.cancel();
   });
@@ -137,7 +137,7 @@ function defineCancelling(rule: Rule<ClockSubject>): void {
   rule('a cancelled timer does not fire', async ({ clock, until }) => {
     let fired = 0;
     for (const delayMs of [0, 1, 2]) clock.setTimer(delayMs, () => fired++).cancel();
-    await passed({ clock, until }, 5);
+    await letTimePass({ clock, until }, 5);
     assert.equal(fired, 0);
   });
 
@@ -147,13 +147,13 @@ function defineCancelling(rule: Rule<ClockSubject>): void {
     const cancelled = clock.setTimer(1, () => fired++);
     cancelled.cancel();
     cancelled.cancel();
-    const own = clock.setTimer(1, () => {
+    const selfCancelling = clock.setTimer(1, () => {
       fired += 1;
-      own.cancel();
+      selfCancelling.cancel();
     });
     await until(() => fired === 2);
     timer.cancel();
-    own.cancel();
+    selfCancelling.cancel();
     // Other timers are not affected.
     clock.setTimer(1, () => fired++);
     timer.cancel();
@@ -182,7 +182,7 @@ function defineDeferring(rule: Rule<ClockSubject>): void {
     clock.setTimer(1, () => deferOne('in a timer'));
     clock.defer(() => deferOne('in a deferred callback'));
     await until(() => ran.length >= 3);
-    await passed({ clock, until }, 5);
+    await letTimePass({ clock, until }, 5);
     assert.deepEqual([...ran].sort(), ['in a deferred callback', 'in a timer', 'outside']);
     assert.equal(inside, 0, 'nothing runs inside of defer');
   });
@@ -250,7 +250,7 @@ function defineInstants(rule: Rule<ClockSubject>): void {
     let fired = 0;
     clock.setTimer(5, () => second.cancel());
     const second = clock.setTimer(5, () => fired++);
-    await passed({ clock, until }, 10);
+    await letTimePass({ clock, until }, 10);
     assert.equal(fired, 0);
   });
 
@@ -279,7 +279,7 @@ function defineInstants(rule: Rule<ClockSubject>): void {
 type Waiting = Pick<ClockSubject, 'clock' | 'until'>;
 
 /** Lets at least `durationMs` pass, and then runs whatever is due. */
-async function passed({ clock, until }: Waiting, durationMs: number): Promise<void> {
+async function letTimePass({ clock, until }: Waiting, durationMs: number): Promise<void> {
   let isOver = false;
   clock.setTimer(durationMs, () => {
     clock.defer(() => {
@@ -302,6 +302,6 @@ async function cancelledFrom(
     timer.cancel();
   });
   await waiting.until(() => firedBefore !== undefined);
-  await passed(waiting, 20);
+  await letTimePass(waiting, 20);
   assert.equal(fired, firedBefore);
 }

@@ -1,5 +1,6 @@
-// The contract of `Discovery`, as tests for any runner: `discoveryContract({ test }, factory)`. The
-// subject of a discovery that can change lists steps, each of which makes one change.
+// The contract of `Discovery`, as tests for any runner: `discoveryContract({ test }, factory)`. If
+// the nodes that a discovery reports can change, the test subject has `steps`, each of which makes
+// one change.
 
 import assert from 'node:assert/strict';
 import { isNodeId, parseEndpoint } from '../../base/endpoint.ts';
@@ -49,11 +50,11 @@ export function discoveryContract(
     );
 
   rule('open reports everything that is known', async (subject) => {
-    await opened(subject);
+    await openAndRecord(subject);
   });
 
   rule('every report names well-formed nodes, each once', async (subject) => {
-    const reports = await opened(subject);
+    const reports = await openAndRecord(subject);
     for (const step of subject.steps ?? []) await reports.after(step);
     for (const nodes of reports.heard) {
       for (const { nodeId, endpoint } of nodes) {
@@ -66,18 +67,18 @@ export function discoveryContract(
   });
 
   rule('every change is reported, with everything that is known then', async (subject) => {
-    const reports = await opened(subject);
+    const reports = await openAndRecord(subject);
     for (const step of subject.steps ?? []) await reports.after(step);
   });
 
   rule('a report that was given stays as it is', async (subject) => {
-    const reports = await opened(subject);
+    const reports = await openAndRecord(subject);
     for (const step of subject.steps ?? []) await reports.after(step);
     assert.deepEqual(reports.heard, reports.copies);
   });
 
   rule('nothing is reported after close', async (subject) => {
-    const reports = await opened(subject);
+    const reports = await openAndRecord(subject);
     await subject.discovery.close();
     const count = reports.heard.length;
     for (const { happen } of subject.steps ?? []) {
@@ -112,7 +113,7 @@ interface Reports {
 }
 
 /** Opens the discovery, and waits until it has reported the expected nodes. */
-async function opened(subject: DiscoverySubject): Promise<Reports> {
+async function openAndRecord(subject: DiscoverySubject): Promise<Reports> {
   const heard: (readonly DiscoveredNode[])[] = [];
   const copies: (readonly DiscoveredNode[])[] = [];
   let wake = () => {};

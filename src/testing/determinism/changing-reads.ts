@@ -22,7 +22,7 @@ export async function findChangingRead(
   if (reads.length === 0) return undefined;
   const before: unknown = await specimen.state(machine);
   for (const read of reads) {
-    await tried(read, machine);
+    await runIgnoringErrors(read, machine);
     const place = await differenceOf(specimen, [before, await specimen.state(machine)]);
     if (place !== undefined) return `${read.name} changes the state ${place}\n  ${remedy}`;
   }
@@ -39,15 +39,15 @@ export async function findWritingRead(
   reads: readonly Read<object>[],
 ): Promise<string | undefined> {
   const paths: string[] = [];
-  const watchedState = watched(state, paths);
+  const watchedState = withWriteTracking(state, paths);
   for (const read of reads) {
-    await tried(read, watchedState);
+    await runIgnoringErrors(read, watchedState);
     if (paths.length > 0) return `${read.name} changes the state at ${paths[0]}\n  ${remedy}`;
   }
   return undefined;
 }
 
-async function tried<Subject>(read: Read<Subject>, subject: Subject): Promise<void> {
+async function runIgnoringErrors<Subject>(read: Read<Subject>, subject: Subject): Promise<void> {
   try {
     await read.run(subject);
   } catch {
@@ -56,7 +56,7 @@ async function tried<Subject>(read: Read<Subject>, subject: Subject): Promise<vo
 }
 
 /** Wraps every array and plain object in a proxy that adds the path of each write to `paths`. */
-function watched(state: object, paths: string[]): object {
+function withWriteTracking(state: object, paths: string[]): object {
   const seen = new Map<object, object>();
   const waiting: [object, string][] = [];
   function wrap(value: unknown, path: string): unknown {
@@ -64,11 +64,11 @@ function watched(state: object, paths: string[]): object {
     const isPlain = Array.isArray(value) || Object.getPrototypeOf(value) === Object.prototype;
     if (!isPlain && !(value instanceof Map)) return value;
     if (!seen.has(value)) {
-      const set = (target: object, key: string, given: unknown): boolean => {
+      const set = (target: object, key: string, newValue: unknown): boolean => {
         // Methods of arrays set the length even if they remove nothing.
-        if (key !== 'length' || Reflect.get(target, key) !== given)
+        if (key !== 'length' || Reflect.get(target, key) !== newValue)
           paths.push(path + stepOf(target, key));
-        return Reflect.set(target, key, given);
+        return Reflect.set(target, key, newValue);
       };
       seen.set(value, isPlain ? new Proxy(value, { set }) : value);
       waiting.push([value, path]);

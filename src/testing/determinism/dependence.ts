@@ -1,6 +1,7 @@
 // Finds out whether a state machine depends on the clock or on randomness. Pairs of machines get
-// the same entries, but see different clocks and random numbers. Reading such a source is no
-// mistake in itself, since a machine may measure its own speed or balance a tree with it.
+// the same entries, but see different fake clocks and random numbers (a `Disguise` each). Reading
+// such a source is no mistake in itself, since a machine may measure its own speed or balance a
+// tree with it.
 
 import { isDeepStrictEqual } from 'node:util';
 import type { CommittedEntry, StateMachine } from '../../ports/state-machine.ts';
@@ -22,6 +23,7 @@ export interface Replay {
   nameOf(entry: CommittedEntry): string;
 }
 
+/** One machine of a pair. */
 interface Twin {
   readonly disguise: Disguise;
   readonly machine: StateMachine;
@@ -32,7 +34,7 @@ interface Twin {
 const pairsMax = 16;
 const entriesMax = 10_000;
 /** Comparisons of a pair before the end, since a later entry may overwrite a difference. */
-const looksMax = 64;
+const comparisonsMax = 64;
 
 const remedies = {
   clock:
@@ -45,10 +47,10 @@ const remedies = {
 export async function findDependence(specimen: Specimen, replay: Replay): Promise<Dependence> {
   // A hand-written machine may open files when it is made, which the `initial` of a typed machine
   // never does.
-  const isGentle = instanceOf(specimen.machine()) === undefined;
+  const keepsValuesUnique = instanceOf(specimen.machine()) === undefined;
   const twinOf = async (disguise: Disguise): Promise<Twin> => ({
     disguise,
-    machine: await disguised(disguise, () => specimen.machine(), isGentle),
+    machine: await disguised(disguise, () => specimen.machine(), keepsValuesUnique),
     entries: replay.entries(),
   });
   const sources = new Map<string, NondeterministicCall>();
@@ -81,7 +83,7 @@ async function differenceOfPair(
   replay: Replay,
   [one, other]: readonly [Twin, Twin],
 ): Promise<string | undefined> {
-  const look = async (when: string): Promise<string | undefined> => {
+  const compareStates = async (when: string): Promise<string | undefined> => {
     const states = [
       await specimen.state(one.machine),
       await specimen.state(other.machine),
@@ -90,8 +92,8 @@ async function differenceOfPair(
     return place && `${when}, the states of two replicas differ ${place}`;
   };
   const readCount = (): number => one.disguise.readCount + other.disguise.readCount;
-  let found = await look('from the beginning');
-  let lookCount = 0;
+  let found = await compareStates('from the beginning');
+  let comparisonCount = 0;
   for (const [at, entry] of one.entries.entries()) {
     if (found !== undefined) return found;
     const before = readCount();
@@ -99,12 +101,12 @@ async function differenceOfPair(
     const isSame = isDeepStrictEqual(ours, theirs);
     // The behaviour of a machine after it has thrown does not matter.
     if (isSame && 'thrown' in ours) return undefined;
-    if (!isSame || (readCount() > before && lookCount++ < looksMax))
-      found = await look(`after ${replay.nameOf(entry)}`);
+    if (!isSame || (readCount() > before && comparisonCount++ < comparisonsMax))
+      found = await compareStates(`after ${replay.nameOf(entry)}`);
     if (!isSame)
       found ??= `two replicas answer ${replay.nameOf(entry)} with ${shown(ours)} and ${shown(theirs)}`;
   }
-  return found ?? (await look('at the end'));
+  return found ?? (await compareStates('at the end'));
 }
 
 async function outcomeAt(

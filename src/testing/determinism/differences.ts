@@ -1,4 +1,4 @@
-// Looks at the states of machines under test, and says where two of them differ.
+// Compares the states of state machines under test, and describes where two of them differ.
 
 import { inspect, isDeepStrictEqual } from 'node:util';
 import { crc32 } from 'node:zlib';

@@ -1,6 +1,6 @@
-// Shows the code of a state machine a false clock and false random numbers, and notes which of them
-// it reads. The global functions are replaced only while a check runs, and all other code of the
-// process gets the true values from them.
+// Detects nondeterminism: gives the code of a state machine a fake clock and fake random numbers (a
+// "disguise"), and records which of them it reads. The global functions are replaced only while a
+// check runs, and all other code of the process gets the true values from them.
 
 import { AsyncLocalStorage } from 'node:async_hooks';
 import crypto from 'node:crypto';
@@ -18,7 +18,7 @@ export interface NondeterministicCall {
   readonly caller: string;
 }
 
-/** What one machine sees. */
+/** The fake clock and random numbers of one machine. */
 export interface Disguise {
   readonly bias: Bias;
   readonly random: Random;
@@ -29,7 +29,7 @@ export interface Disguise {
 }
 
 /** One call into a machine. */
-interface Visit {
+interface MachineCall {
   readonly disguise: Disguise;
   /** Values stay unique, because the machine may name a directory by them. */
   readonly isGentle: boolean;
@@ -37,15 +37,18 @@ interface Visit {
   isOver: boolean;
 }
 
-type AnyFunction = (...given: never[]) => unknown;
-type Falsify = (visit: Visit, real: unknown, given: readonly unknown[]) => unknown;
+type AnyFunction = (...args: never[]) => unknown;
+type Fake = (machineCall: MachineCall, real: unknown, args: readonly unknown[]) => unknown;
 
-/** Later values of a call are ordinary ones, so that a loop which waits for another value ends. */
+/**
+ * The most extreme values in one call into a machine. Later values are random, so that a loop which
+ * waits for another value ends.
+ */
 const extremesMax = 16;
 const dayMs = 86_400_000;
 const centuryMs = 36_525 * dayMs;
 
-const visits = new AsyncLocalStorage<Visit>();
+const machineCalls = new AsyncLocalStorage<MachineCall>();
 /** Checks may overlap. The first one replaces the functions, and the last one puts them back. */
 const replaced = { userCount: 0, undoings: [] as (() => void)[] };
 
@@ -64,7 +67,7 @@ export async function withDisguises<Value>(work: () => Promise<Value>): Promise<
     if (--replaced.userCount === 0) {
       for (const undo of replaced.undoings.splice(0)) undo();
       syncBuiltinESMExports();
-      visits.disable();
+      machineCalls.disable();
     }
   }
 }
@@ -75,32 +78,32 @@ export async function disguised<Value>(
   call: () => Value | Promise<Value>,
   isGentle = false,
 ): Promise<Value> {
-  const visit = { disguise, isGentle, readCount: 0, isOver: false };
+  const machineCall = { disguise, isGentle, readCount: 0, isOver: false };
   try {
-    return await visits.run(visit, call);
+    return await machineCalls.run(machineCall, call);
   } finally {
-    visit.isOver = true;
+    machineCall.isOver = true;
   }
 }
 
 function replaceSources(): void {
-  const clock = (owner: object, name: string, falsify: Falsify): void =>
-    replaceFunction(owner, { name, kind: 'clock' }, falsify);
-  const randomness = (owner: object, name: string, falsify: Falsify): void =>
-    replaceFunction(owner, { name, kind: 'randomness' }, falsify);
-  clock(Date, 'Date.now', (visit, real) => timeOf(visit, Number(real)));
-  clock(performance, 'performance.now', (visit, real) => timeOf(visit, Number(real)));
-  clock(process, 'process.uptime', (visit, real) => timeOf(visit, 1_000 * Number(real)) / 1_000);
-  clock(process.hrtime, 'process.hrtime.bigint', (visit, real) =>
-    visit.isGentle ? real : BigInt(timeOf(visit, 0)) * 1_000_000n,
+  const clock = (owner: object, name: string, fake: Fake): void =>
+    replaceFunction(owner, { name, kind: 'clock' }, fake);
+  const randomness = (owner: object, name: string, fake: Fake): void =>
+    replaceFunction(owner, { name, kind: 'randomness' }, fake);
+  clock(Date, 'Date.now', (machineCall, real) => timeOf(machineCall, Number(real)));
+  clock(performance, 'performance.now', (machineCall, real) => timeOf(machineCall, Number(real)));
+  clock(process, 'process.uptime', (machineCall, real) => timeOf(machineCall, 1_000 * Number(real)) / 1_000);
+  clock(process.hrtime, 'process.hrtime.bigint', (machineCall, real) =>
+    machineCall.isGentle ? real : BigInt(timeOf(machineCall, 0)) * 1_000_000n,
   );
   clock(process, 'process.hrtime', (_visit, real) => real);
-  randomness(Math, 'Math.random', (visit, real) => (visit.isGentle ? real : shareOf(visit)));
-  randomness(crypto, 'crypto.randomInt', falseInteger);
-  for (const owner of [crypto, crypto.webcrypto]) randomness(owner, 'crypto.randomUUID', falseId);
-  randomness(crypto, 'crypto.randomBytes', falseBytes);
+  randomness(Math, 'Math.random', (machineCall, real) => (machineCall.isGentle ? real : fakeFraction(machineCall)));
+  randomness(crypto, 'crypto.randomInt', fakeInteger);
+  for (const owner of [crypto, crypto.webcrypto]) randomness(owner, 'crypto.randomUUID', fakeId);
+  randomness(crypto, 'crypto.randomBytes', fakeBytes);
   randomness(crypto, 'crypto.randomFillSync', (_visit, real) => real);
-  randomness(crypto.webcrypto, 'crypto.getRandomValues', falseBytes);
+  randomness(crypto.webcrypto, 'crypto.getRandomValues', fakeBytes);
   replaceDate();
   // A program that has imported one of them by its name gets the replacement too.
   syncBuiltinESMExports();
@@ -109,31 +112,31 @@ function replaceSources(): void {
 function replaceFunction(
   owner: object,
   source: Omit<NondeterministicCall, 'caller'>,
-  falsify: Falsify,
+  fake: Fake,
 ): void {
   const key = source.name.slice(source.name.lastIndexOf('.') + 1);
-  function apply(target: () => unknown, self: unknown, given: unknown[]): unknown {
-    const real: unknown = Reflect.apply(target, self, given);
-    const visit = noteRead(source, apply);
-    return visit === undefined ? real : falsify(visit, real, given);
+  function apply(target: () => unknown, self: unknown, args: unknown[]): unknown {
+    const real: unknown = Reflect.apply(target, self, args);
+    const machineCall = noteRead(source, apply);
+    return machineCall === undefined ? real : fake(machineCall, real, args);
   }
   replace(owner, key, new Proxy(Reflect.get(owner, key) as () => unknown, { apply }));
 }
 
 function replaceDate(): void {
-  function construct(target: DateConstructor, given: unknown[], subclass: AnyFunction): Date {
-    const date = Reflect.construct(target, given, subclass) as Date;
-    const visit = given.length === 0 && noteRead({ name: 'new Date', kind: 'clock' }, construct);
-    if (visit) date.setTime(timeOf(visit, date.getTime()));
+  function construct(target: DateConstructor, args: unknown[], subclass: AnyFunction): Date {
+    const date = Reflect.construct(target, args, subclass) as Date;
+    const machineCall = args.length === 0 && noteRead({ name: 'new Date', kind: 'clock' }, construct);
+    if (machineCall) date.setTime(timeOf(machineCall, date.getTime()));
     return date;
   }
   function apply(target: DateConstructor): string {
-    const visit = noteRead({ name: 'Date', kind: 'clock' }, apply);
-    return visit === undefined ? target() : String(new target(timeOf(visit, 0)));
+    const machineCall = noteRead({ name: 'Date', kind: 'clock' }, apply);
+    return machineCall === undefined ? target() : String(new target(timeOf(machineCall, 0)));
   }
-  const falseDate = new Proxy(Date, { construct, apply });
-  replace(Date.prototype, 'constructor', falseDate);
-  replace(globalThis, 'Date', falseDate);
+  const fakeDate = new Proxy(Date, { construct, apply });
+  replace(Date.prototype, 'constructor', fakeDate);
+  replace(globalThis, 'Date', fakeDate);
 }
 
 function replace(owner: object, key: string, value: unknown): void {
@@ -151,51 +154,51 @@ function replace(owner: object, key: string, value: unknown): void {
 function noteRead(
   source: Omit<NondeterministicCall, 'caller'>,
   trap: AnyFunction,
-): Visit | undefined {
-  const visit = visits.getStore();
-  if (visit === undefined || visit.isOver) return undefined;
-  const { disguise } = visit;
-  visit.readCount += 1;
+): MachineCall | undefined {
+  const machineCall = machineCalls.getStore();
+  if (machineCall === undefined || machineCall.isOver) return undefined;
+  const { disguise } = machineCall;
+  machineCall.readCount += 1;
   disguise.readCount += 1;
-  if (disguise.sources.has(source.name)) return visit;
+  if (disguise.sources.has(source.name)) return machineCall;
   const trace = { stack: '' };
   Error.captureStackTrace(trace, trap);
   disguise.sources.set(source.name, {
     ...source,
     caller: trace.stack.split('\n')[1]?.trim() ?? '',
   });
-  return visit;
+  return machineCall;
 }
 
 /** From 0 to just below 1. */
-function shareOf({ disguise: { bias, random }, readCount }: Visit): number {
+function fakeFraction({ disguise: { bias, random }, readCount }: MachineCall): number {
   if (typeof bias === 'number' || readCount > extremesMax) return random.unit();
   return bias === 'low' ? 0 : 1 - Number.EPSILON / 2;
 }
 
 /** The false time, which never goes back. */
-function timeOf(visit: Visit, realMs: number): number {
-  if (visit.isGentle) return realMs + visit.disguise.nowMs;
-  visit.disguise.nowMs += Math.floor(shareOf(visit) * dayMs);
-  return visit.disguise.nowMs;
+function timeOf(machineCall: MachineCall, realMs: number): number {
+  if (machineCall.isGentle) return realMs + machineCall.disguise.nowMs;
+  machineCall.disguise.nowMs += Math.floor(fakeFraction(machineCall) * dayMs);
+  return machineCall.disguise.nowMs;
 }
 
-function falseInteger(visit: Visit, real: unknown, given: readonly unknown[]): unknown {
-  if (visit.isGentle || typeof real !== 'number') return real;
-  const [min, end] = given.length === 1 ? [0, Number(given[0])] : given.map(Number);
-  return Number(min) + Math.floor(shareOf(visit) * (Number(end) - Number(min)));
+function fakeInteger(machineCall: MachineCall, real: unknown, args: readonly unknown[]): unknown {
+  if (machineCall.isGentle || typeof real !== 'number') return real;
+  const [min, end] = args.length === 1 ? [0, Number(args[0])] : args.map(Number);
+  return Number(min) + Math.floor(fakeFraction(machineCall) * (Number(end) - Number(min)));
 }
 
 /** Only the beginning of the id is false, so it stays unique. */
-function falseId(visit: Visit, real: unknown): unknown {
-  if (visit.isGentle) return real;
-  const first = Math.floor(shareOf(visit) * 0x1_0000_0000);
+function fakeId(machineCall: MachineCall, real: unknown): unknown {
+  if (machineCall.isGentle) return real;
+  const first = Math.floor(fakeFraction(machineCall) * 0x1_0000_0000);
   return first.toString(16).padStart(8, '0') + String(real).slice(8);
 }
 
-function falseBytes(visit: Visit, real: unknown): unknown {
-  if (visit.isGentle || !ArrayBuffer.isView(real)) return real;
+function fakeBytes(machineCall: MachineCall, real: unknown): unknown {
+  if (machineCall.isGentle || !ArrayBuffer.isView(real)) return real;
   const first = new Uint8Array(real.buffer, real.byteOffset, Math.min(4, real.byteLength));
-  first.set(first.map(() => Math.floor(shareOf(visit) * 256)));
+  first.set(first.map(() => Math.floor(fakeFraction(machineCall) * 256)));
   return real;
 }

@@ -81,7 +81,7 @@ export interface IllegalHistory<Input, Output> {
  * Steps of a search between two checks of the clock. The number is small, because a step of the
  * model may take long.
  */
-const stepsPerPiece = 256;
+const stepsPerSlice = 256;
 
 /** When to give up. */
 interface Bounds {
@@ -104,7 +104,7 @@ interface KeyCheck<State, Input, Output> extends KeyHistory<Input, Output> {
  * Decides whether `history` is linearizable: whether every operation can be given one instant
  * between its call and its return, such that a single copy of the object would give the same
  * answers in that order. If one operation returns at the time at which another is called, the two
- * count as concurrent. An error of the model is thrown on.
+ * count as concurrent. An error of the model is rethrown.
  *
  * @throws INVALID_ARGUMENT an option or the history is invalid (`details.argument` names the
  * operation)
@@ -123,7 +123,7 @@ export function checkLinearizability<State, Input, Output>(
     for (const key of open) {
       if (clock.monotonicMs() >= endMs) return undecided(keys, 'timeLimit');
       key.search ??= openSearch(taskOf(model, key.operations, knownCountOf(key.operations)));
-      const outcome = runSearch(key.search, stepsPerPiece);
+      const outcome = runSearch(key.search, stepsPerSlice);
       if (outcome === 'illegal') return illegal(model, key, key.search, bounds);
       const bytesBefore = key.bytes;
       key.bytes = searchBytes(key.search);
@@ -205,7 +205,7 @@ function tryRunToEnd(
   { clock, endMs, memoBytesMax }: Bounds,
 ): boolean | undefined {
   while (clock.monotonicMs() < endMs && searchBytes(search) <= memoBytesMax) {
-    const outcome = runSearch(search, stepsPerPiece);
+    const outcome = runSearch(search, stepsPerSlice);
     if (outcome !== 'running') return outcome === 'linearizable';
   }
   return undefined;

@@ -1,7 +1,8 @@
-// The calls and returns of the operations that a search has not placed, as doubly linked lists in
-// the order of time. One list has the returns of required operations. Three more have the calls of
-// read-only, changing and optional operations. A placed operation is lifted out and can be put
-// back. Calls come before returns of the same time, so operations that touch count as concurrent.
+// The calls and returns of the operations that a linearizability search has not yet placed in its
+// order, as doubly linked lists in the order of time. One list has the returns of required
+// operations. Three more have the calls of read-only, changing and optional operations (optional
+// ones may be left out of the order). A placed operation is lifted out and can be put back. Calls
+// come before returns of the same time, so operations that touch count as concurrent.
 
 import { must } from '../../base/assert.ts';
 import type { Task } from './task.ts';

@@ -23,7 +23,7 @@ export interface HistoryTextOptions<Input, Output> extends PictureOptions<Input,
  * in the order of the longest linearizable prefix, and `!!` at the operation that cannot be placed.
  * An interval that ends in `...` has an unknown outcome. Columns are no measure of time.
  *
- * @returns lines without one at the end that is empty
+ * @returns the lines, without a trailing newline
  */
 export function historyText<State, Input, Output>(
   model: SequentialModel<State, Input, Output>,

@@ -1,6 +1,7 @@
-// Which operations still need a mark, and which can still provide it: see `StateMarks`. A
-// configuration is hopeless when an operation that must be placed needs a mark that the state does
-// not bear and that no operation is left to make.
+// Prunes the linearizability search. A mark is a summary of the model's state, such as a register's
+// value (`StateMarks`). This file counts the operations that still need each mark, and those that
+// can still produce it. A branch of the search is hopeless when an operation that must be placed
+// needs a mark that the state does not bear and that no operation is left to make.
 
 import type { KommanderError } from '../../base/errors.ts';
 import { invalidArgument } from '../../base/errors.ts';
@@ -30,7 +31,7 @@ export interface MarkCounts<State> {
   readonly ofState: number[];
 }
 
-/** Undefined when the model does not speak of marks. */
+/** Undefined when the model defines no `marks`. */
 export function markCounts<State, Input, Output>(
   task: Task<State, Input, Output>,
 ): MarkCounts<State> | undefined {

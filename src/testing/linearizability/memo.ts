@@ -1,7 +1,7 @@
-// Remembers the configurations that a search has visited. A configuration is the set of placed
-// operations and the resulting state, and a second visit leads nowhere new. If two configurations
-// differ only in optional operations, the one that has used fewer can do all that the other can, so
-// the other counts as visited.
+// Remembers the configurations that a linearizability search has visited. A configuration is the
+// set of placed operations and the resulting state, and a second visit leads nowhere new. If two
+// configurations differ only in optional operations (which the order may leave out), the one that
+// has used fewer can do all that the other can, so the other counts as visited.
 //
 // The memo is a hash table in two arrays of integers, with chains of records that are compared in
 // full.

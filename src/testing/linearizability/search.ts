@@ -1,11 +1,13 @@
-// Searches for an order in which a single copy would have answered as the clients saw (Wing and
-// Gong 1993, with the memo of Lowe 2017). Operations are placed one after the other. An operation
-// may come next if it was called before the first return of an unplaced required operation. When
-// none fits, the last one is taken back.
+// The linearizability search. Looks for an order in which a single copy would have answered as the
+// clients saw (Wing and Gong 1993, with the memo of Lowe 2017). Operations are placed one after the
+// other. An operation may come next if it was called before the first return of an unplaced
+// required operation. When none fits, the search backtracks. Required operations must be in the
+// order; optional ones, such as those of unknown outcome, may be left out (`task.ts`). Marks are
+// summaries of states that prune the search (`mark-counts.ts`).
 //
 // Each step tries read-only operations first, since no later place is better for them, then
-// changing operations, and optional ones last. The state is one struct, so a search can run in
-// pieces. This file never reads the clock.
+// changing operations, and optional ones last. The state is one struct, so a search can be paused
+// and resumed. This file never reads the clock.
 
 import { assert, must } from '../../base/assert.ts';
 import {
@@ -51,11 +53,11 @@ export interface Search<State, Input, Output> {
   /** By depth, from before the operation was placed: the state, and `lastWord`. */
   readonly stackStates: Int32Array;
   readonly stackLastWords: Int32Array;
-  /** The kind of operations that is being tried; undefined if no order goes on from here. */
+  /** The kind of operations that is being tried; undefined if no order continues from here. */
   kind: Kind | undefined;
   /** The operation to try next, or the sentinel of the list. */
   cursor: number;
-  /** A cutoff up to which the history is known to be linearizable. */
+  /** A cutoff (a number of returns) up to which the history is known to be linearizable. */
   legalCutoff: number;
   /** The most required operations that were placed at once. */
   placedCountMax: number;
@@ -97,7 +99,7 @@ export function openSearch<State, Input, Output>(
   return search;
 }
 
-/** Goes on searching for about `workMax` more steps. */
+/** Continues the search for about `workMax` more steps. */
 export function runSearch<State, Input, Output>(
   search: Search<State, Input, Output>,
   workMax: number,
@@ -107,7 +109,7 @@ export function runSearch<State, Input, Output>(
   while (search.work < workEnd) {
     if (search.placedRequiredCount === task.requiredCount) return 'linearizable';
     const comparedBefore = memo.comparedCount;
-    if (!tryPlaceNext(search) && !tryTakeBack(search)) return 'illegal';
+    if (!tryPlaceNext(search) && !tryBacktrack(search)) return 'illegal';
     search.work += memo.comparedCount - comparedBefore;
   }
   return 'running';
@@ -231,7 +233,7 @@ function isWorthTrying(search: Search<unknown, unknown, unknown>, operation: num
     const bit = twin - task.requiredCount;
     if ((((now.optional[bit >>> 5] as number) >>> (bit & 31)) & 1) === 0) return false;
   }
-  return marks?.marks.avoids === undefined || isAskedFor(search, marks, operation);
+  return marks?.marks.avoids === undefined || isMarkNeededNext(search, marks, operation);
 }
 
 /**
@@ -240,7 +242,7 @@ function isWorthTrying(search: Search<unknown, unknown, unknown>, operation: num
  * operation needs the new mark or avoids the present one; any other operation would overwrite the
  * new mark.
  */
-function isAskedFor<State>(
+function isMarkNeededNext<State>(
   { events, now, states }: Search<State, unknown, unknown>,
   marks: MarkCounts<State>,
   operation: number,
@@ -320,7 +322,7 @@ function flip({ now, events, task }: Search<unknown, unknown, unknown>, operatio
  * Takes back the last operation that has an alternative, and continues after it.
  * @returns false if none is left
  */
-function tryTakeBack(search: Search<unknown, unknown, unknown>): boolean {
+function tryBacktrack(search: Search<unknown, unknown, unknown>): boolean {
   while (search.depth > 0) {
     const operation = pop(search);
     if (search.kind === Kind.readOnly) continue;

@@ -1,5 +1,5 @@
-// Numbers the states that a search has met, so that the rest of the search compares only numbers.
-// States that the model calls equal share a number.
+// Interns the states that a linearizability search has visited: each gets a number, so that the
+// rest of the search compares only numbers. States that the model calls equal share a number.
 
 import { isDeepStrictEqual } from 'node:util';
 import type { SequentialModel } from './history.ts';

@@ -1,6 +1,7 @@
-// Selects the operations of one key that a search has to place: those that return up to a cutoff.
-// The cutoff is a number of returns, at most the number of operations of known outcome. Operations
-// that were called before the cutoff and return later, or never, are optional.
+// Prepares the input of a linearizability search. Selects the operations of one key that the search
+// has to put in order: those that return up to a cutoff. The cutoff is a number of returns, at most
+// the number of operations of known outcome. Operations that were called before the cutoff and
+// return later, or never, are optional.
 
 import { isDeepStrictEqual } from 'node:util';
 import { type HistoryOperation, isReadOnly, type SequentialModel } from './history.ts';
@@ -20,8 +21,8 @@ export interface Task<State, Input, Output> {
 }
 
 /**
- * The most distinct operations that are compared for twins. Further ones count as unique, which is
- * correct but slower.
+ * The most distinct operations that are compared to find twins (operations with equal input and
+ * output). Further ones count as unique, which is correct but slower.
  */
 const distinctOperationsMax = 512;
 

@@ -1,6 +1,6 @@
-// The state of one simulated cluster: its hosts, the time, the network, and the records that an
-// observer outside the nodes keeps. A host is a disk with the process that runs on it.
-// `processes/node-processes.ts` starts and ends the processes.
+// The world is the whole state of one simulated cluster: its hosts, the time, the network, and the
+// records that an observer outside the nodes keeps. A host is a disk with the process that runs on
+// it. `processes/node-processes.ts` starts and ends the processes.
 
 import { inspect } from 'node:util';
 import { must } from '../../base/assert.ts';
@@ -73,8 +73,8 @@ export interface Host {
   /** When its last process ended. */
   endedAtMs: number;
   /**
-   * No process is started here: the operator gave up an emptied or damaged disk, or a fleet has no
-   * use for the machine now.
+   * No process is started here: the operator gave up an emptied or damaged disk, or the host is not
+   * a member now, in a run whose nodes change.
    */
   isLost: boolean;
   /**
@@ -94,7 +94,7 @@ export interface NodeProcess {
   readonly number: number;
   readonly clock: ProcessClock;
   readonly machines: Map<PartitionId, WatchedMachine>;
-  /** The option `machines`, in a run with names. */
+  /** The option `machines`, in a run with named state machines. */
   named?: Readonly<Record<MachineName, MachineFactory>>;
   /** Which of them has made the machine of each partition. */
   readonly machineNames: Map<PartitionId, MachineName>;
@@ -102,6 +102,7 @@ export interface NodeProcess {
   readonly logs: Map<PartitionId, WatchedLog>;
   /** Partitions whose machine's store failed. */
   readonly failedMachines: Set<PartitionId>;
+  /** The last observed state of each replica, against which the safety checks compare. */
   readonly watches: Map<PartitionId, ReplicaWatch>;
   /** Partitions whose replicas slept after the last step. */
   readonly sleepers: Set<PartitionId>;
@@ -156,7 +157,7 @@ export const rangeMoments = [
 
 export type MomentListener = (moment: FaultPoint, partitionId: PartitionId, nodeId: NodeId) => void;
 
-/** Many clients that all call one node at once. */
+/** A burst of operations: many clients that all call one node at once. */
 export interface Rush {
   readonly random: Random;
   readonly partitionId: PartitionId;
@@ -166,7 +167,10 @@ export interface Rush {
   readonly countMax: number;
 }
 
-/** The part of a model in a run (`models/support/model-run.ts`). */
+/**
+ * The hooks by which a test model, with its own clients and checks, takes part in a run
+ * (`models/support/model-run.ts`).
+ */
 export interface ActiveModel {
   /** The model has a state machine of its own, so the workload is left out. */
   readonly hasMachine: boolean;
@@ -204,7 +208,7 @@ export interface World {
   readonly fleet: Fleet | undefined;
   /** Undefined unless the partitions change in this run. */
   readonly ranges: Ranges | undefined;
-  /** What single checks remember between two steps. */
+  /** What individual checks remember between two steps. */
   readonly parts: Parts;
   /** Undefined without a model. */
   activeModel: ActiveModel | undefined;
@@ -231,15 +235,15 @@ export interface World {
   /** Called after a change of the members: these nodes lose power and restart, cut off. */
   readonly disturb: (nodeIds: readonly NodeId[]) => void;
   readonly rush: (rush: Rush) => void;
-  /** Called when a node comes to a moment at which much can go wrong. */
+  /** Called when a node reaches a `FaultPoint`. */
   readonly momentListeners: Set<MomentListener>;
   /** Processes in which something happened since the last check. */
   readonly touched: Set<NodeProcess>;
   /** The logical time of the history: each call, answer and applied entry takes a number. */
   nextMoment: number;
-  /** Clients begin no operation before this time. */
+  /** The end of a lull: clients begin no operation before this time. */
   lullUntilMs: number;
-  /** The trial that is under way. */
+  /** The trial under way: a long fault during which others are suppressed, to check progress. */
   trial: Trial | undefined;
   /** Since when no wall clock is hours off; infinite while one is. */
   clocksRightSinceMs: number;

@@ -1,5 +1,5 @@
-// What the rules of the state machine contract work with: machines under test, and entries that are
-// drawn from a seed.
+// The fixtures for the tests ("rules") of the state machine contract: machines under test, and
+// entries that are drawn from a seed.
 
 import assert from 'node:assert/strict';
 import { type Random, seededRandom } from '../../../base/random.ts';
@@ -58,18 +58,18 @@ export interface MachineUnderTest {
 /** The machines, entries and random numbers of one seed, with which a rule works. */
 export interface Bench {
   readonly specimen: Specimen;
-  /** A trial with a machine in its first state. */
+  /** A fresh machine under test, in its initial state. */
   trial(): MachineUnderTest;
   /** The commands of this seed as committed entries, in fresh objects and buffers. */
-  entries(placing?: Placing): CommittedEntry[];
-  /** Other valid commands, at later places of the log. */
+  entries(placing?: EntryOptions): CommittedEntry[];
+  /** Other valid commands, at later indexes of the log. */
   otherEntries(): CommittedEntry[];
   /** A fresh stream of random numbers for the rule's own choices. */
   random(): Random;
   query(random: Random, machine: StateMachine): Uint8Array;
 }
 
-interface Placing {
+interface EntryOptions {
   /** Kind of view in which the data comes (default bytes). */
   readonly kind?: 'bytes' | 'buffer';
   readonly restored?: boolean;
@@ -84,7 +84,7 @@ export function benchOf<Machine extends StateMachine>(
   options: { readonly seed: number; readonly commandCount: number },
 ): Bench {
   const { seed, commandCount } = options;
-  const draw = (from: number, firstIndex: number, placing: Placing): CommittedEntry[] =>
+  const draw = (from: number, firstIndex: number, placing: EntryOptions): CommittedEntry[] =>
     drawEntries(subject, { seed: from, commandCount, firstIndex, placing });
   const state = async (machine: Machine): Promise<unknown> =>
     subject.state === undefined
@@ -132,7 +132,7 @@ function drawEntries(
     readonly seed: number;
     readonly commandCount: number;
     readonly firstIndex: number;
-    readonly placing: Placing;
+    readonly placing: EntryOptions;
   },
 ): CommittedEntry[] {
   const { seed, commandCount, firstIndex, placing } = options;

@@ -1,5 +1,5 @@
-// The first test of a typed machine. Without a node, it finds bugs in `apply` and mistakes that
-// would let replicas differ.
+// `checkMachine`, the first test to write for a state machine of `defineMachine`. Without a node,
+// it finds bugs in `apply` and mistakes that would let replicas differ.
 
 import assert from 'node:assert/strict';
 import { must } from '../../../base/assert.ts';
@@ -82,15 +82,15 @@ export async function checkMachine<State, Command, Result, Queries>(
   }
 }
 
-interface Trial {
+interface CheckInput {
   readonly definition: AnyDefinition;
   readonly check: AnyCheck;
   /** The entries of the check's commands. */
   readonly commands: readonly CommittedEntry[];
 }
 
-async function checkReplicas(specimen: Specimen, trial: Trial): Promise<void> {
-  const { definition, check, commands } = trial;
+async function checkReplicas(specimen: Specimen, input: CheckInput): Promise<void> {
+  const { definition, check, commands } = input;
   const entries = await withFirings(specimen.machine(), commands);
   const replay: Replay = {
     entries: () => entries.map((entry) => ({ ...entry, data: new Uint8Array(entry.data) })),
@@ -100,7 +100,7 @@ async function checkReplicas(specimen: Specimen, trial: Trial): Promise<void> {
         : `commands[${index - 1}], ${shown(check.commands[index - 1])}`,
   };
   const dependence = await withDisguises(() => findDependence(specimen, replay));
-  // Any use of randomness fails the check, since no number of trials proves that it never changes
+  // Any use of randomness fails the check, since no number of runs proves that it never changes
   // the state.
   const isRandom = dependence.sources.some(({ kind }) => kind === 'randomness');
   if (isRandom || dependence.difference !== undefined) assert.fail(dependenceText(dependence));
@@ -118,7 +118,7 @@ async function checkReplicas(specimen: Specimen, trial: Trial): Promise<void> {
 type AnyCheck = MachineCheck<never, unknown, Record<string, (state: never, any: unknown) => void>>;
 
 function checkArguments(given: object, queries: object): void {
-  const { commands, reads = [], queries: asked = {}, ...rest } = { ...given } as AnyCheck;
+  const { commands, reads = [], queries: queryArguments = {}, ...rest } = { ...given } as AnyCheck;
   const [unknown] = Object.keys(rest);
   if (unknown !== undefined)
     throw badArgument(unknown, 'it is unknown; a check has commands, reads and queries');
@@ -126,7 +126,7 @@ function checkArguments(given: object, queries: object): void {
     throw badArgument('commands', 'it must be a list of at least one command');
   if (!Array.isArray(reads) || reads.some((read) => typeof read !== 'function'))
     throw badArgument('reads', 'it must be a list of functions');
-  for (const [name, list] of Object.entries(asked))
+  for (const [name, list] of Object.entries(queryArguments))
     if (!Object.hasOwn(queries, name) || !Array.isArray(list))
       throw badArgument('queries', `"${name}" must name a query, and have a list of arguments`);
 }
@@ -138,10 +138,10 @@ function readsOf(
   entry: CommittedEntry | undefined,
 ): Read<object>[] {
   const context = { timeMs: timestampWallMs(entry?.timestamp ?? 0) };
-  const { reads = [], queries: asked = {} } = check as AnyCheck;
+  const { reads = [], queries: queryArguments = {} } = check as AnyCheck;
   return [
     ...[...queries].flatMap(([name, query]) =>
-      (asked[name] ?? [undefined]).map((argument) => ({
+      (queryArguments[name] ?? [undefined]).map((argument) => ({
         name: `the query "${name}"`,
         async run(state: object) {
           const { value } = await parsed(query.options?.input, structuredClone(argument));

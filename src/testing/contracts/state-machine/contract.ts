@@ -73,10 +73,10 @@ export function stateMachineContract<Machine extends StateMachine>(
 
 function defineApply(rule: Rule): void {
   rule('the commands change the state', async (bench) => {
-    const trial = bench.trial();
-    const first = await trial.state();
-    await trial.apply(bench.entries());
-    assert.notDeepStrictEqual(await trial.state(), first, 'otherwise no rule says anything');
+    const tested = bench.trial();
+    const first = await tested.state();
+    await tested.apply(bench.entries());
+    assert.notDeepStrictEqual(await tested.state(), first, 'otherwise no rule says anything');
   });
 
   rule('neither the clock nor randomness changes a result or the state', async (bench) => {
@@ -104,8 +104,8 @@ function defineApply(rule: Rule): void {
   });
 
   rule('apply returns one result per entry, or nothing', async (bench) => {
-    // The trial checks each batch. This test adds that either all batches return results or none
-    // does.
+    // `MachineUnderTest.apply` checks each batch. This test adds that either all batches return
+    // results or none does.
     const entries = bench.entries();
     const { results } = await applied(bench, pagesOf(entries, bench.random()));
     assert.ok(
@@ -115,15 +115,15 @@ function defineApply(rule: Rule): void {
   });
 
   rule('an empty batch changes nothing', async (bench) => {
-    const trial = bench.trial();
+    const tested = bench.trial();
     const [first = [], ...rest] = pagesOf(bench.entries(), bench.random());
-    await trial.apply([]);
-    await trial.apply(first);
-    const before = await trial.state();
-    await trial.apply([]);
-    assert.deepStrictEqual(await trial.state(), before);
-    for (const page of rest) await trial.apply(page);
-    await expectEqual(trial, await applied(bench, [bench.entries()]));
+    await tested.apply([]);
+    await tested.apply(first);
+    const before = await tested.state();
+    await tested.apply([]);
+    assert.deepStrictEqual(await tested.state(), before);
+    for (const page of rest) await tested.apply(page);
+    await expectEqual(tested, await applied(bench, [bench.entries()]));
   });
 
   rule('restored entries have the same effect as new ones', async (bench) => {
@@ -135,16 +135,16 @@ function defineApply(rule: Rule): void {
     const how = kind === 'bytes' ? 'a plain view' : 'a Node.js buffer';
     rule(`what is kept of an entry's data is a copy, when it comes as ${how}`, async (bench) => {
       const untouched = await applied(bench, [bench.entries({ kind })]);
-      const trial = bench.trial();
+      const tested = bench.trial();
       const results: unknown[] = [];
       for (const page of pagesOf(bench.entries({ kind }), bench.random())) {
-        await trial.apply(page);
+        await tested.apply(page);
         // Results may be views of the entry's data, so they are copied before that is overwritten.
-        results.push(...structuredClone(trial.results.splice(0)));
+        results.push(...structuredClone(tested.results.splice(0)));
         for (const { data } of page) new Uint8Array(data.buffer).fill(0xa5);
       }
       assert.deepStrictEqual(results, structuredClone(untouched.results));
-      assert.deepStrictEqual(await trial.state(), await untouched.state());
+      assert.deepStrictEqual(await tested.state(), await untouched.state());
     });
   }
 
@@ -160,32 +160,32 @@ function defineApply(rule: Rule): void {
 
 function defineSnapshots(rule: Rule): void {
   rule('taking a snapshot does not disturb what is applied later', async (bench) => {
-    const never = await applied(bench, [bench.entries()]);
-    const often = bench.trial();
+    const withoutSnapshots = await applied(bench, [bench.entries()]);
+    const withSnapshots = bench.trial();
     for (const page of pagesOf(bench.entries(), bench.random())) {
-      await often.apply(page);
-      await snapshotOf(often.machine);
+      await withSnapshots.apply(page);
+      await snapshotOf(withSnapshots.machine);
     }
-    await expectEqual(often, never);
+    await expectEqual(withSnapshots, withoutSnapshots);
   });
 
   rule('a snapshot does not change when the machine goes on', async (bench) => {
-    const trial = bench.trial();
+    const tested = bench.trial();
     const kept: { readonly bytes: Uint8Array; readonly copy: Uint8Array }[] = [];
     for (const page of pagesOf(bench.entries(), bench.random())) {
-      const bytes = await snapshotOf(trial.machine);
+      const bytes = await snapshotOf(tested.machine);
       kept.push({ bytes, copy: new Uint8Array(bytes) });
-      await trial.apply(page);
+      await tested.apply(page);
     }
     for (const { bytes, copy } of kept) assert.deepStrictEqual(new Uint8Array(bytes), copy);
   });
 
   rule('a machine that was restored goes on as if it had never stopped', async (bench) => {
-    await tryCuts(bench, () => bench.trial());
+    await checkRestorePoints(bench, () => bench.trial());
   });
 
   rule('restore replaces everything that was there', async (bench) => {
-    await tryCuts(bench, async () => {
+    await checkRestorePoints(bench, async () => {
       const used = bench.trial();
       await used.apply(bench.otherEntries());
       used.results.length = 0;
@@ -195,12 +195,12 @@ function defineSnapshots(rule: Rule): void {
 
   rule('a snapshot of a restored machine restores the same state again', async (bench) => {
     const first = await applied(bench, [bench.entries()]);
-    let trial = first;
+    let tested = first;
     for (let generation = 0; generation < 2; generation++) {
-      const data = await snapshotOf(trial.machine);
-      trial = bench.trial();
-      await restoreOf(trial.machine, data);
-      assert.deepStrictEqual(await trial.state(), await first.state());
+      const data = await snapshotOf(tested.machine);
+      tested = bench.trial();
+      await restoreOf(tested.machine, data);
+      assert.deepStrictEqual(await tested.state(), await first.state());
     }
   });
 
@@ -208,40 +208,40 @@ function defineSnapshots(rule: Rule): void {
     const first = await applied(bench, [bench.entries()]);
     const data = await snapshotOf(first.machine);
     for (const pieceBytes of [1 + bench.random().below(40), 4_096]) {
-      const trial = bench.trial();
-      await restoreOf(trial.machine, data, pieceBytes);
-      assert.deepStrictEqual(await trial.state(), await first.state(), `pieces of ${pieceBytes}`);
+      const tested = bench.trial();
+      await restoreOf(tested.machine, data, pieceBytes);
+      assert.deepStrictEqual(await tested.state(), await first.state(), `pieces of ${pieceBytes}`);
     }
   });
 
   rule('a snapshot of concurrentSnapshots is not disturbed by what is applied', async (bench) => {
-    const trial = bench.trial();
+    const tested = bench.trial();
     const [first = [], ...rest] = pagesOf(bench.entries(), bench.random());
-    await trial.apply(first);
-    if (trial.machine.concurrentSnapshots !== true) return;
-    const before = await trial.state();
-    const bytes = await takenSlowly(await sourceOf(trial.machine), async () => {
-      await trial.apply(rest.shift() ?? []);
+    await tested.apply(first);
+    if (tested.machine.concurrentSnapshots !== true) return;
+    const before = await tested.state();
+    const bytes = await takenSlowly(await sourceOf(tested.machine), async () => {
+      await tested.apply(rest.shift() ?? []);
     });
-    for (const page of rest) await trial.apply(page);
+    for (const page of rest) await tested.apply(page);
     const restored = bench.trial();
     await restoreOf(restored.machine, bytes);
     assert.deepStrictEqual(await restored.state(), before);
-    await expectEqual(trial, await applied(bench, [bench.entries()]));
+    await expectEqual(tested, await applied(bench, [bench.entries()]));
   });
 
   rule('a snapshot that is not read to its end disturbs nothing', async (bench) => {
-    const trial = bench.trial();
+    const tested = bench.trial();
     for (const page of pagesOf(bench.entries(), bench.random())) {
-      await trial.apply(page);
-      const source = await sourceOf(trial.machine);
+      await tested.apply(page);
+      const source = await sourceOf(tested.machine);
       if (source instanceof Uint8Array) continue;
       for await (const piece of source) {
         assert.ok(piece instanceof Uint8Array, 'a piece is a Uint8Array');
         break;
       }
     }
-    await expectEqual(trial, await applied(bench, [bench.entries()]));
+    await expectEqual(tested, await applied(bench, [bench.entries()]));
   });
 }
 
@@ -256,8 +256,8 @@ function defineNoSnapshots(rule: Rule): void {
 /** Rules for machines with `accepts` or `query`, to which remote callers may send anything. */
 function defineClients(rule: Rule): void {
   rule('what the machine accepts of a client, apply takes', async (bench) => {
-    const trial = bench.trial();
-    if (trial.machine.accepts === undefined) return;
+    const tested = bench.trial();
+    if (tested.machine.accepts === undefined) return;
     const random = bench.random();
     let acceptedCount = 0;
     let index = 0;
@@ -265,22 +265,22 @@ function defineClients(rule: Rule): void {
       const sent = [entry.data, ...Array.from({ length: 4 }, () => garbled(entry.data, random))];
       for (const [at, data] of sent.entries()) {
         const before = new Uint8Array(data);
-        const isAccepted = accepts(trial.machine, entry.type, data);
+        const isAccepted = accepts(tested.machine, entry.type, data);
         assert.deepStrictEqual(new Uint8Array(data), before, 'accepts leaves the data as it was');
         if (!isAccepted) continue;
         if (at === 0) acceptedCount += 1;
         index += 1;
-        await trial.apply([{ ...entry, index, data }]);
+        await tested.apply([{ ...entry, index, data }]);
       }
     }
     assert.ok(acceptedCount > 0, 'some of the valid commands are accepted');
   });
 
   rule('neither accepts nor query changes anything', async (bench) => {
-    const trial = bench.trial();
+    const tested = bench.trial();
     const random = bench.random();
     for (const entry of bench.entries()) {
-      const { machine } = trial;
+      const { machine } = tested;
       const query = (): Uint8Array => bench.query(random, machine);
       const requests = machine.query === undefined ? [] : [query(), garbled(query(), random)];
       const mistake = await findChangingRead(bench.specimen, machine, [
@@ -293,9 +293,9 @@ function defineClients(rule: Rule): void {
         })),
       ]);
       if (mistake !== undefined) assert.fail(mistake);
-      await trial.apply([entry]);
+      await tested.apply([entry]);
     }
-    await expectEqual(trial, await applied(bench, [bench.entries()]));
+    await expectEqual(tested, await applied(bench, [bench.entries()]));
   });
 
   rule('equal states answer a query equally', async (bench) => {
@@ -346,10 +346,10 @@ function garbled(bytes: Uint8Array, random: Random): Uint8Array {
 }
 
 /**
- * Takes snapshots after no entry, after all entries, and at some places between. Each snapshot is
+ * Takes snapshots after no entry, after all entries, and at some points between. Each snapshot is
  * restored into a machine from `into`, which then applies the remaining entries.
  */
-async function tryCuts(
+async function checkRestorePoints(
   bench: Bench,
   into: () => MachineUnderTest | Promise<MachineUnderTest>,
 ): Promise<void> {
@@ -358,12 +358,12 @@ async function tryCuts(
   const random = bench.random();
   for (const cut of [0, 1, random.below(count), random.below(count), count]) {
     const stopped = await applied(bench, [bench.entries().slice(0, cut)]);
-    const trial = await into();
-    await restoreOf(trial.machine, await snapshotOf(stopped.machine));
-    assert.deepStrictEqual(await trial.state(), await stopped.state(), `restored behind ${cut}`);
-    await trial.apply(bench.entries().slice(cut));
-    assert.deepStrictEqual([...stopped.results, ...trial.results], whole.results, `cut ${cut}`);
-    assert.deepStrictEqual(await trial.state(), await whole.state(), `went on behind ${cut}`);
+    const tested = await into();
+    await restoreOf(tested.machine, await snapshotOf(stopped.machine));
+    assert.deepStrictEqual(await tested.state(), await stopped.state(), `restored behind ${cut}`);
+    await tested.apply(bench.entries().slice(cut));
+    assert.deepStrictEqual([...stopped.results, ...tested.results], whole.results, `cut ${cut}`);
+    assert.deepStrictEqual(await tested.state(), await whole.state(), `went on behind ${cut}`);
   }
 }
 

@@ -1,5 +1,5 @@
-// The rules of the state machine contract for what a machine may tell of its state: `stateDigest`,
-// `memoryUse` and `freesMemory`. A machine without the method passes.
+// The rules of the state machine contract for what a machine may report about its state:
+// `stateDigest`, `memoryUse` and `freesMemory`. A machine without the method passes.
 
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
@@ -38,12 +38,12 @@ export function defineFigures(rule: Rule): void {
   });
 
   rule('different states have different digests', async (bench) => {
-    const trial = bench.trial();
-    if (trial.machine.stateDigest === undefined) return;
-    const states = new Map([[await digestOf(trial.machine), await trial.state()]]);
+    const tested = bench.trial();
+    if (tested.machine.stateDigest === undefined) return;
+    const states = new Map([[await digestOf(tested.machine), await tested.state()]]);
     for (const entry of bench.entries()) {
-      await trial.apply([entry]);
-      const [digest, state] = [await digestOf(trial.machine), await trial.state()];
+      await tested.apply([entry]);
+      const [digest, state] = [await digestOf(tested.machine), await tested.state()];
       assert.ok(
         digest === undefined || !states.has(digest) || isDeepStrictEqual(states.get(digest), state),
         `the state after entry ${entry.index} has the digest of another state`,
@@ -64,16 +64,16 @@ export function defineFigures(rule: Rule): void {
   });
 
   rule('writes for which freesMemory is true add no data', async (bench) => {
-    const trial = bench.trial();
-    const { machine } = trial;
+    const tested = bench.trial();
+    const { machine } = tested;
     if (machine.freesMemory === undefined) return;
-    const first = await trial.state();
+    const first = await tested.state();
     const freeing = bench.entries().filter((entry) => areFreeing(machine, [entry]));
-    assert.deepStrictEqual(await trial.state(), first, 'freesMemory changes the state');
+    assert.deepStrictEqual(await tested.state(), first, 'freesMemory changes the state');
     if (machine.snapshot === undefined) return;
     const { byteLength } = await snapshotOf(machine);
     for (const entry of freeing) {
-      await trial.apply([entry]);
+      await tested.apply([entry]);
       const addedBytes = (await snapshotOf(machine)).byteLength - byteLength;
       assert.ok(addedBytes <= counterBytesMax, `they add ${addedBytes} bytes to the first state`);
     }

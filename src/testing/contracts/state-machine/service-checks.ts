@@ -15,9 +15,9 @@ import { callType } from '../../../services/service/formats.ts';
 import { timestampAt } from '../../../time/timestamp.ts';
 import { placeOf, shown } from '../../determinism/differences.ts';
 
-/** Entries that fire timers. A timer that sets itself again would never end. */
+/** The most entries that fire timers. A timer that sets itself again would never end. */
 export const firingsMax = 100;
-/** Runs of each command before which the state is copied. */
+/** The most executions of each command before which the state is copied. */
 const copiesMax = 50;
 
 /** The entries of the commands, and after them those that fire the timers, each at its time. */

@@ -1,5 +1,5 @@
-// The bench for tests of transports: nodes that remember what they have received, and that wait for
-// it without timers. The contract decides what is right.
+// The fixture for tests of transports: fake nodes that record what they have received, and that
+// wait for it without timers. The contract decides what is right.
 
 import { assert } from '../../../base/assert.ts';
 import { nextTurn } from '../../../base/sleep.ts';
@@ -67,9 +67,9 @@ export interface NodeWish extends Partial<NodeIdentity> {
 export interface TransportBench {
   readonly outboxBytesMax: number;
   make(): Transport;
-  node(wish: NodeWish): Promise<BenchNode>;
+  node(options: NodeWish): Promise<BenchNode>;
   /** Opens a transport that `make` made. */
-  open(transport: Transport, wish: NodeWish): Promise<BenchNode>;
+  open(transport: Transport, options: NodeWish): Promise<BenchNode>;
   /** Two nodes that reach each other. */
   connected(first: NodeId, second: NodeId): Promise<readonly [BenchNode, BenchNode]>;
   /** Lets waiting callbacks run. */
@@ -89,8 +89,8 @@ export function transportBench(subject: TransportSubject): TransportBench {
       opened.push(transport);
       return transport;
     },
-    node: (wish) => bench.open(bench.make(), wish),
-    open: (transport, wish) => openBenchNode(subject, transport, wish),
+    node: (options) => bench.open(bench.make(), options),
+    open: (transport, options) => openBenchNode(subject, transport, options),
     async connected(first, second) {
       const a = await bench.node({ nodeId: first });
       const b = await bench.node({ nodeId: second });
@@ -118,7 +118,7 @@ export function transportBench(subject: TransportSubject): TransportBench {
 async function openBenchNode(
   subject: TransportSubject,
   transport: Transport,
-  wish: NodeWish,
+  options: NodeWish,
 ): Promise<BenchNode> {
   const {
     nodeId,
@@ -127,14 +127,14 @@ async function openBenchNode(
     listen = subject.listen,
     answers,
     answer,
-  } = wish;
+  } = options;
   let identity = { clusterId, nodeId, incarnation, startId: drawNonce() };
   const refusedBy: BenchNode['refusedBy'] = [];
   const waiters = new Set<() => void>();
   const received: BenchNode['received'] = [];
   const reachability: BenchNode['reachability'] = [];
   const events: ObservedEvent[] = [];
-  const tell = (): void => {
+  const notifyWaiters = (): void => {
     for (const waiter of waiters) waiter();
   };
   const endpoint = await transport.open({
@@ -146,20 +146,20 @@ async function openBenchNode(
     clock: subject.clock,
     observer(event) {
       events.push(event);
-      tell();
+      notifyWaiters();
     },
     calls: fakeCalls({ statusJson: () => JSON.stringify({ nodeId }), ...answers }),
     receive(from, lane, frame) {
       received.push({ from, lane, frame });
-      tell();
+      notifyWaiters();
     },
     reachable(peer, isReachable) {
       reachability.push({ peer, isReachable });
-      tell();
+      notifyWaiters();
     },
     refused(peer, { code }) {
       refusedBy.push({ peer, code });
-      tell();
+      notifyWaiters();
     },
   });
   return {

@@ -1,4 +1,5 @@
-// Answers to other programs where a test opens a transport without a node behind it.
+// A stub of `NodeCalls` (a node's answers to clients), for tests that open a transport without a
+// node behind it.
 
 import { KommanderError } from '../../../base/errors.ts';
 import type { NodeCalls } from '../../../ports/calls.ts';

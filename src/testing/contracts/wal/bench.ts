@@ -62,7 +62,7 @@ export async function openStore(place: WalPlace): Promise<Store> {
   return store;
 }
 
-/** Partition 1 with runs of terms 1, 2 and 3: entries 1 … 5, 6 … 10 and 11 … 15. */
+/** Partition 1 with three batches, of terms 1, 2 and 3: entries 1 … 5, 6 … 10 and 11 … 15. */
 export async function writeThreeRuns(store: Store): Promise<void> {
   for (const term of [1, 2, 3]) {
     const texts = [1, 2, 3, 4, 5].map((i) => `term ${term} entry ${i}`);

@@ -1,5 +1,5 @@
 // The part of the log store's contract (`contract.ts`) that concerns opening and closing a store,
-// and the figures that it counts while it is open.
+// and the statistics that it counts while it is open.
 
 import assert from 'node:assert/strict';
 import { isKommanderError } from '../../../base/errors.ts';

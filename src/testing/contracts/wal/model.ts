@@ -1,6 +1,6 @@
 // The simplest possible log store, with which real stores are compared: an array of entries per
-// partition, and the rules of the port without regard to speed. This file also draws random batches
-// that keep those rules.
+// partition, and the rules of the `Wal` interface without regard to speed. This file also draws
+// random batches that keep those rules.
 
 import assert from 'node:assert/strict';
 import type { Random } from '../../../base/random.ts';

@@ -21,13 +21,13 @@ export function defineSnapshots(define: Rule<{ wal: Wal; reopen(): Promise<unkno
     assert.deepEqual(await wal.snapshots.list(), []);
     assert.equal(await wal.snapshots.resume('none'), undefined);
     await wal.snapshots.remove('none');
-    await refused(wal.snapshots, 'none', { byteLength: 0, checksum: 0 });
+    await assertOpenRejected(wal.snapshots, 'none', { byteLength: 0, checksum: 0 });
   });
 
   for (const byteLength of lengths) {
     define(`a snapshot of ${byteLength} bytes is there as it was written`, async (store) => {
       const bytes = sample(byteLength, 1);
-      const facts = await stored(store.wal.snapshots, 'p1-own', bytes, 10_000);
+      const facts = await writeSnapshot(store.wal.snapshots, 'p1-own', bytes, 10_000);
       assert.deepEqual(facts, { byteLength, checksum: crc32(bytes) });
       for (let restart = 0; restart < 2; restart++) {
         assert.deepEqual(await store.wal.snapshots.list(), [{ name: 'p1-own', isFinished: true }]);
@@ -48,7 +48,7 @@ export function defineSnapshots(define: Rule<{ wal: Wal; reopen(): Promise<unkno
 
   define('any range of a snapshot can be read', async ({ wal }) => {
     const bytes = sample(700_000, 2);
-    const facts = await stored(wal.snapshots, 'ranges', bytes, 99_999);
+    const facts = await writeSnapshot(wal.snapshots, 'ranges', bytes, 99_999);
     const reader = await wal.snapshots.open('ranges', facts);
     const random = seededRandom(3);
     for (let round = 0; round < 50; round++) {
@@ -68,14 +68,14 @@ export function defineSnapshots(define: Rule<{ wal: Wal; reopen(): Promise<unkno
     'an unfinished snapshot is none, and can be gone on with, also after a restart',
     async (store) => {
       const bytes = sample(1_500_000, 4);
-      const begun = await store.wal.snapshots.create('part');
-      await begun.append(bytes.subarray(0, 900_000));
-      await begun.suspend();
+      const firstWriter = await store.wal.snapshots.create('part');
+      await firstWriter.append(bytes.subarray(0, 900_000));
+      await firstWriter.suspend();
       for (const how of ['at once', 'after a restart']) {
         if (how === 'after a restart') await store.reopen();
         const { snapshots } = store.wal;
         assert.deepEqual(await snapshots.list(), [{ name: 'part', isFinished: false }], how);
-        await refused(snapshots, 'part', { byteLength: 900_000, checksum: 0 });
+        await assertOpenRejected(snapshots, 'part', { byteLength: 900_000, checksum: 0 });
         const writer = await snapshots.resume('part');
         assert.ok(writer !== undefined, how);
         assert.ok(writer.byteLength > 0 && writer.byteLength <= 1_200_000, `${writer.byteLength}`);
@@ -96,15 +96,15 @@ export function defineSnapshots(define: Rule<{ wal: Wal; reopen(): Promise<unkno
     await first.append(sample(600_000, 5));
     await first.suspend();
     const bytes = sample(10, 6);
-    const facts = await stored(wal.snapshots, 'twice', bytes, 3);
+    const facts = await writeSnapshot(wal.snapshots, 'twice', bytes, 3);
     assert.deepEqual(await readAll(wal.snapshots, 'twice', facts), bytes);
     assert.deepEqual(await wal.snapshots.list(), [{ name: 'twice', isFinished: true }]);
   });
 
   define('what is discarded or removed is gone, and the others stay', async (store) => {
     const { snapshots } = store.wal;
-    const kept = await stored(snapshots, 'kept', sample(20, 7), 20);
-    const removed = await stored(snapshots, 'removed', sample(20, 8), 20);
+    const kept = await writeSnapshot(snapshots, 'kept', sample(20, 7), 20);
+    const removed = await writeSnapshot(snapshots, 'removed', sample(20, 8), 20);
     const discarded = await snapshots.create('discarded');
     await discarded.append(sample(20, 9));
     await discarded.discard();
@@ -114,16 +114,16 @@ export function defineSnapshots(define: Rule<{ wal: Wal; reopen(): Promise<unkno
     await snapshots.remove('unfinished');
     await store.reopen();
     assert.deepEqual(await store.wal.snapshots.list(), [{ name: 'kept', isFinished: true }]);
-    await refused(store.wal.snapshots, 'removed', removed);
+    await assertOpenRejected(store.wal.snapshots, 'removed', removed);
     assert.deepEqual(await readAll(store.wal.snapshots, 'kept', kept), sample(20, 7));
   });
 
   define('a snapshot that is not the one that is expected is refused', async ({ wal }) => {
     const bytes = sample(300_000, 10);
-    const { byteLength, checksum } = await stored(wal.snapshots, 'own', bytes, byteLengthAll);
-    await refused(wal.snapshots, 'own', { byteLength, checksum: checksum ^ 1 });
-    await refused(wal.snapshots, 'own', { byteLength: byteLength - 1, checksum });
-    await refused(wal.snapshots, 'own', { byteLength: byteLength + 1, checksum });
+    const { byteLength, checksum } = await writeSnapshot(wal.snapshots, 'own', bytes, byteLengthAll);
+    await assertOpenRejected(wal.snapshots, 'own', { byteLength, checksum: checksum ^ 1 });
+    await assertOpenRejected(wal.snapshots, 'own', { byteLength: byteLength - 1, checksum });
+    await assertOpenRejected(wal.snapshots, 'own', { byteLength: byteLength + 1, checksum });
   });
 
   define('the bytes that are appended may be used again', async ({ wal }) => {
@@ -147,7 +147,7 @@ export function defineSnapshots(define: Rule<{ wal: Wal; reopen(): Promise<unkno
     const all = await Promise.all(
       names.map(async (name, i) => {
         const bytes = sample(400_000 + i, 20 + i);
-        return { name, bytes, facts: await stored(wal.snapshots, name, bytes, 70_000) };
+        return { name, bytes, facts: await writeSnapshot(wal.snapshots, name, bytes, 70_000) };
       }),
     );
     await Promise.all(
@@ -165,7 +165,7 @@ function sample(byteLength: number, seed: number): Uint8Array {
   return new Uint8Array(byteLength).map(() => random.below(256));
 }
 
-async function stored(
+async function writeSnapshot(
   snapshots: SnapshotStore,
   name: string,
   bytes: Uint8Array,
@@ -203,7 +203,7 @@ async function allOf(reader: SnapshotReader, byteLength: number): Promise<Uint8A
   return bytes;
 }
 
-async function refused(
+async function assertOpenRejected(
   snapshots: SnapshotStore,
   name: string,
   facts: SnapshotFacts,

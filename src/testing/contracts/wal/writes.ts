@@ -1,5 +1,6 @@
 // The part of the log store's contract (`contract.ts`) that concerns writes: what is stored, and
-// what a conflicting entry, a new base or a compaction removes.
+// what a conflicting entry, a new base (the snapshot position at which the log begins) or a
+// compaction removes.
 //
 // `write` and `writeBoth` write both to the store and to a model of it, with which the checks
 // compare the store. `writeThreeRuns` writes the entries 1 … 5, 6 … 10 and 11 … 15 in the terms 1,

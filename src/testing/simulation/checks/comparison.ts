@@ -1,6 +1,6 @@
-// The rules for comparing replicas: equal states never raise an alarm, and a healed cluster
-// compares all its replicas. Nodes start comparisons themselves, and an operator asks for one now
-// and then.
+// The simulator's checks of divergence detection, in which replicas compare digests of their
+// states: equal states never raise an alarm, and a healed cluster compares all its replicas. Nodes
+// start comparisons themselves, and an operator asks for one now and then.
 
 import type { Verdict } from '../../../node/shared/api/comparison.ts';
 import type { KommanderNode } from '../../../node/shared/api/node.ts';
@@ -37,7 +37,7 @@ export function keepVerifying(world: World): void {
   time.setTimer(1 + random.below(gapMs), verify);
 }
 
-/** Judges what a node logs about comparisons. */
+/** Checks what a node logs about comparisons. */
 export function checkComparisonEvent(
   world: World,
   nodeProcess: NodeProcess,

@@ -16,7 +16,7 @@ import type { World } from '../world.ts';
 /** Each tried read costs a snapshot, so of more reads only an even selection is tried. */
 const readsMax = 1_000;
 /** Real time after which a state machine that waits for real input is given up. */
-const patienceMs = 1_000;
+const realTimeoutMs = 1_000;
 
 /** @returns the run's violation with its cause added, or a violation that the run has missed */
 export async function withCause(
@@ -24,16 +24,16 @@ export async function withCause(
   reads: readonly SeenRead[],
 ): Promise<ViolationError | undefined> {
   const { violation } = world;
-  const mistake = await withDisguises(() => patiently(findMistake(world, reads)));
+  const mistake = await withDisguises(() => withRealTimeout(findMistake(world, reads)));
   if (mistake === undefined || violation === undefined) return violation ?? mistake;
   const what = `${violation.message.slice(violation.rule.length + 2)}\n  ${mistake.message.slice(mistake.rule.length + 2)}`;
   return new ViolationError(violation.rule, what, violation.partitionId, violation.cause);
 }
 
-async function patiently<Value>(work: Promise<Value>): Promise<Value | undefined> {
+async function withRealTimeout<Value>(work: Promise<Value>): Promise<Value | undefined> {
   const { promise: late, resolve } = Promise.withResolvers<undefined>();
   const timers = [
-    systemClock.setTimer(patienceMs, () => resolve(undefined)),
+    systemClock.setTimer(realTimeoutMs, () => resolve(undefined)),
     systemClock.keepAlive?.(),
   ];
   try {
@@ -50,10 +50,10 @@ async function findMistake(
   for (const { partitionId, order } of world.safety.partitions.values()) {
     if (partitionId === 0) continue;
     const specimen = specimenOf(() => world.makeMachine(partitionId));
-    const own = reads.filter((read) => read.partitionId === partitionId);
+    const partitionReads = reads.filter((read) => read.partitionId === partitionId);
     // After a split or merge, a fresh machine may reject entries that rely on the moved state. The
     // run has already reported all other errors.
-    const mistake = await mistakeIn(specimen, order, own).catch(() => undefined);
+    const mistake = await mistakeIn(specimen, order, partitionReads).catch(() => undefined);
     if (mistake !== undefined) return mistake;
   }
   return undefined;

@@ -1,5 +1,6 @@
-// The state that a fleet must reach after the faults: no node is joining or leaving, all nodes have
-// one roster with the real endpoints, and every partition has the members that the operator wants.
+// The convergence check for a fleet (a simulated cluster whose nodes join, leave and move). After
+// the faults, no node is joining or leaving, all nodes have one roster (membership list) with the
+// real endpoints, and every partition has the members that the simulated operator wants (`wishes`).
 
 import { isRemoved, type RosterMember } from '../../../cluster/roster.ts';
 import { connectedPeers } from '../../../node/peers/table.ts';
@@ -49,9 +50,9 @@ function unsettledMember(
     const other = confState.learners.includes(host.replicaId) ? 'learner' : 'none';
     const role = confState.voters.includes(host.replicaId) ? 'voter' : other;
     // With placements, a node need not hold every partition.
-    const isSpared =
+    const mayDiffer =
       partitionId > 0 && world.ranges?.isPlaced && (role === 'none' || wish?.role === 'voter');
-    if (role !== wish?.role && !isSpared)
+    if (role !== wish?.role && !mayDiffer)
       return `is ${role} in partition ${partitionId}, not ${wish?.role}`;
   }
   return undefined;

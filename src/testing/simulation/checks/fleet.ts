@@ -1,6 +1,6 @@
-// The safety rules of a cluster whose nodes change, checked after every step: one cluster, one
-// roster per version, one disk per replica id, votes only for learners that have caught up, and
-// none for nodes that were removed.
+// The safety rules of a fleet (a simulated cluster whose nodes join, leave and move), checked after
+// every step: one cluster, one roster (membership list) per version, one disk per replica id, votes
+// only for learners that have caught up, and none for nodes that were removed.
 
 import { isDeepStrictEqual } from 'node:util';
 import { partOf } from '../../../base/parts.ts';
@@ -30,7 +30,7 @@ export function checkFleetNode(world: World, host: Host, layers: Layers): void {
     throw new ViolationError('The nodes form one cluster', `${host.nodeId} has another one`);
   checkDisk(fleet, host, layers);
   for (const partitionId of fleet.configurations.keys()) {
-    if (isGone(world, partitionId)) fleet.configurations.delete(partitionId);
+    if (isPartitionRetired(world, partitionId)) fleet.configurations.delete(partitionId);
   }
   for (const roster of [layers.control.system.state, layers.cluster.roster]) {
     if (!partOf(world, newCheckedRosters).has(roster)) checkRoster(world, host, roster);
@@ -39,7 +39,7 @@ export function checkFleetNode(world: World, host: Host, layers: Layers): void {
   for (const partition of layers.replicas.partitions.values()) checkConfiguration(world, partition);
 }
 
-function isGone({ ranges }: World, partitionId: PartitionId): boolean {
+function isPartitionRetired({ ranges }: World, partitionId: PartitionId): boolean {
   return ranges !== undefined && isRetired(ranges.map, partitionId);
 }
 
@@ -80,6 +80,7 @@ function checkRoster(world: World, host: Host, roster: Roster): void {
   if (fleet.roster === undefined || version > fleet.roster.version) followRoster(world, roster);
 }
 
+/** Records a newer roster, and checks each removal against the operator's requests (`wishes`). */
 function followRoster(world: World, roster: Roster): void {
   const fleet = fleetOf(world);
   for (const member of fleet.roster?.members ?? []) {
@@ -90,7 +91,7 @@ function followRoster(world: World, roster: Roster): void {
     }
     if (fleet.wishes.get(nodeId)?.mayBeRemoved !== true)
       throw new ViolationError('A node is removed only on request', `${nodeId} was removed`);
-    checkSettled(fleet, member);
+    checkVoteRemovalDurable(fleet, member);
     fleet.wishes.delete(nodeId);
     if (world.hosts.get(nodeId)?.nodeProcess === undefined) world.coverage.removedWhileDown += 1;
   }
@@ -103,7 +104,7 @@ function followRoster(world: World, roster: Roster): void {
     {},
     { version: roster.version, members: roster.members.map(memberText).join(', ') },
   );
-  checkVoters(fleet);
+  checkNoRemovedVoter(fleet);
 }
 
 function memberText({ nodeId, replicaId, phase, endpoint }: RosterMember): string {
@@ -135,7 +136,7 @@ function checkConfiguration(world: World, { id: partitionId, raft }: Partition):
   const { confIndex: index, confState } = raft;
   const former = fleet.configurations.get(partitionId);
   if (former !== undefined && index <= former.index) return;
-  if (confState.voters.length === 0 || isGone(world, partitionId)) return;
+  if (confState.voters.length === 0 || isPartitionRetired(world, partitionId)) return;
   const addedAt = new Map(membersOf(confState).map((id) => [id, former?.addedAt.get(id) ?? index]));
   const votedUntil = new Map(former?.votedUntil);
   for (const id of former === undefined ? [] : votersOf(former.confState))
@@ -145,7 +146,7 @@ function checkConfiguration(world: World, { id: partitionId, raft }: Partition):
   fleet.configurations.set(partitionId, { index, confState, plain, addedAt, votedUntil });
   if (former !== undefined)
     checkVoterCount(world, partitionId, { before: former.plain, after: plain });
-  checkVoters(fleet);
+  checkNoRemovedVoter(fleet);
   for (const id of confState.voters) {
     if (former === undefined || former.confState.voters.includes(id)) continue;
     world.coverage.learnerPromoted += 1;
@@ -162,19 +163,19 @@ function checkConfiguration(world: World, { id: partitionId, raft }: Partition):
 const droppedRule = 'No partition needs the vote of a node that the roster has dropped';
 
 /** Even after a power failure, a quorum of voters must know that the node has lost its vote. */
-function checkSettled({ configurations, disks }: Fleet, { nodeId, replicaId }: RosterMember): void {
+function checkVoteRemovalDurable({ configurations, disks }: Fleet, { nodeId, replicaId }: RosterMember): void {
   for (const [partitionId, { confState, votedUntil }] of configurations) {
     const index = votedUntil.get(replicaId) ?? 0;
     const voters =
       confState.votersOutgoing.length > 0 ? confState.votersOutgoing : confState.voters;
-    const knowing = voters.filter((id) => storedCommitIndex(disks.get(id), partitionId) >= index);
-    if (knowing.length >= quorumSize(voters.length)) continue;
-    const what = `${knowing.length} of ${voters.length} voters have stored that ${nodeId} lost its vote at ${index}`;
+    const informedVoters = voters.filter((id) => storedCommitIndex(disks.get(id), partitionId) >= index);
+    if (informedVoters.length >= quorumSize(voters.length)) continue;
+    const what = `${informedVoters.length} of ${voters.length} voters have stored that ${nodeId} lost its vote at ${index}`;
     throw new ViolationError(droppedRule, what, partitionId);
   }
 }
 
-function checkVoters({ roster, configurations, owners }: Fleet): void {
+function checkNoRemovedVoter({ roster, configurations, owners }: Fleet): void {
   for (const [partitionId, { confState }] of configurations) {
     const gone = votersOf(confState).find((id) => roster !== undefined && isRemoved(roster, id));
     if (gone === undefined) continue;

@@ -1,6 +1,6 @@
-// Checks the history that the clients saw against the sequential model. The order of the log is
-// tried first, because it explains the whole history if the library is right. All other orders are
-// searched only if that one fails.
+// Checks that the history that simulated clients saw is linearizable under the sequential model.
+// The order of the log is tried first, because it explains the whole history if the library is
+// right. All other orders are searched only if that one fails.
 
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -36,7 +36,7 @@ export function checkHistory(
   clients: Clients,
   parts: { readonly model: Model; readonly isUnique: boolean },
 ): boolean {
-  const unknown = parts.isUnique ? knownBetter(world, clients) : clients.unknown.map(neverTold);
+  const unknown = parts.isUnique ? resolveUnknownWrites(world, clients) : clients.unknown.map(asUnanswered);
   const histories = Map.groupBy([...clients.history, ...unknown], (row) => row.object);
   let isChecked = true;
   // The whole history is linearizable if the history of each object is.
@@ -69,9 +69,9 @@ function check(
 }
 
 /**
- * Narrows each write to the interval between its predecessor in the log and the moment at which a
- * state machine first got it. An order that explains the narrowed history also explains the real
- * one.
+ * Narrows each write to the interval between its predecessor in the log and the moment (logical
+ * time) at which a state machine first got it. An order that explains the narrowed history also
+ * explains the real one.
  * @returns undefined if the log contradicts what the clients saw
  */
 function inLogOrder(
@@ -87,8 +87,8 @@ function inLogOrder(
       continue;
     }
     // Moments are whole numbers, so nothing else happens at a half.
-    const behindLast = (entries.get(entry.after)?.moment ?? 0) + 0.5;
-    const calledAt = Math.max(operation.calledAt, behindLast);
+    const afterPredecessor = (entries.get(entry.after)?.moment ?? 0) + 0.5;
+    const calledAt = Math.max(operation.calledAt, afterPredecessor);
     const returnedAt = Math.min(operation.returnedAt, entry.moment);
     if (calledAt > returnedAt) return undefined;
     ordered.push({ ...operation, calledAt, returnedAt });
@@ -96,7 +96,7 @@ function inLogOrder(
   return ordered;
 }
 
-function neverTold({ partitionId, object, client, input, calledAt }: UnknownWrite): SeenOperation {
+function asUnanswered({ partitionId, object, client, input, calledAt }: UnknownWrite): SeenOperation {
   const nothing = { index: undefined, output: undefined, returnedAt: undefined };
   return { partitionId, object, client, input, calledAt, ...nothing };
 }
@@ -106,7 +106,7 @@ function neverTold({ partitionId, object, client, input, calledAt }: UnknownWrit
  * applied had no effect, and an applied write took effect when the first state machine got it.
  * Clients could not know this, but it makes the check quick.
  */
-function knownBetter(world: World, clients: Clients): readonly SeenOperation[] {
+function resolveUnknownWrites(world: World, clients: Clients): readonly SeenOperation[] {
   const applied = new Map<string, AppliedWrite>();
   for (const { partitionId, order } of world.safety.partitions.values()) {
     for (const [index, { content, isAnswered, moment, result }] of order.entries) {
@@ -124,7 +124,7 @@ function knownBetter(world: World, clients: Clients): readonly SeenOperation[] {
     const client = `unknown ${count}`;
     // A single replica may store the write and die before `apply` returns; the others then get it
     // in a snapshot.
-    if (!entry.isAnswered) return [neverTold({ ...write, client })];
+    if (!entry.isAnswered) return [asUnanswered({ ...write, client })];
     const seen = callUsers('the output of a write', () => output(entry.result));
     const { index, moment: returnedAt } = entry;
     const row = { object, index, client, input, output: seen, calledAt, returnedAt };

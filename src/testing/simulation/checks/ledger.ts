@@ -1,5 +1,6 @@
-// The rules for the sessions and tickets of replicas: they are equal after equal entries, their
-// number is bounded, and they expire in the end.
+// The simulator's checks of each replica's ledger: its table of sessions (which deduplicate retried
+// writes) and tickets (entries that await commit or rollback). They are equal after equal entries,
+// their number is bounded, and they expire in the end.
 
 import { crc32 } from 'node:zlib';
 import { partOf } from '../../../base/parts.ts';
@@ -55,7 +56,9 @@ function checksumOf(ledger: Ledger): number {
   return sum;
 }
 
-/** Whether the replica still has receipts that must expire before the run ends. */
+/**
+ * Whether the replica still has receipts (cached responses) that must expire before the run ends.
+ */
 export function awaitsExpiry({ settings }: World, partition: Partition | undefined): boolean {
   const { sessionMs = Infinity } = settings.nodeSettings;
   const ledger = partition?.ledger;

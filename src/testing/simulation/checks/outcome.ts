@@ -1,5 +1,5 @@
-// The checks at the end of a run: callers were told what took effect, and the healed cluster comes
-// to rest with one leader per partition and equal replicas.
+// The checks at the end of a simulated run: the answers to callers match what took effect, and
+// after all faults have ended the cluster converges to one leader per partition and equal replicas.
 
 import { crashReportOf } from '../../../node/replica/crash-reports/crash-report.ts';
 import { isApplierBusy } from '../../../node/replica/state/apply.ts';
@@ -184,7 +184,7 @@ function checkDestination(
 }
 
 /** Payload bytes that are read from a log in one piece. */
-const logPieceBytes = 1_048_576;
+const logChunkBytes = 1_048_576;
 
 /** Checks that a member's stored log has the entries that were applied. */
 export async function checkStoredLog(
@@ -203,7 +203,7 @@ export async function checkStoredLog(
   const { order } = partitionRecord(world.safety, partitionId);
   const endIndex = log.lastIndex + 1;
   for (let fromIndex = log.compactedIndex + 1; fromIndex < endIndex; ) {
-    const range = { partitionId, fromIndex, endIndex, bytesMax: logPieceBytes };
+    const range = { partitionId, fromIndex, endIndex, bytesMax: logChunkBytes };
     const stored = await nodeProcess.layers.replicas.wal.read(range);
     for (const entry of stored) checkStoredEntry(world, nodeProcess, order, entry);
     fromIndex += stored.length;

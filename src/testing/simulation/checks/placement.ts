@@ -1,5 +1,5 @@
 // The zones and labels of simulated nodes, the placements that the operator asks for, and the check
-// that the balancer has met those placements after the faults.
+// that the balancer has satisfied those placements after the faults.
 
 import type { Random } from '../../../base/random.ts';
 import type { MapEntry } from '../../../cluster/partition-map.ts';
@@ -15,7 +15,7 @@ const label = 'fast';
 /** Election timeouts without a move after which the balancer counts as resting. */
 const restElections = 8;
 
-/** The options of a node's site. They are the same at every start. */
+/** The options of a node's site (zone and labels). They are the same at every start. */
 export function siteOptions(
   world: World,
   nodeId: NodeId,
@@ -38,8 +38,8 @@ export function drawFactor(world: World, random: Random): number {
 
 export function drawPlacement(world: World, random: Random): PlacementOptions {
   const { isPlaced, votersMin } = rangesOf(world);
-  // With emptied disks, too few nodes might have the label to keep a quorum. In a fleet, the last
-  // node with the label could not be removed.
+  // With emptied disks, too few nodes might have the label to keep a quorum. In a run that changes
+  // its nodes (`fleet`), the last node with the label could not be removed.
   const hasLabel = votersMin < 3 && world.fleet === undefined && random.below(3) === 0;
   if (!isPlaced || random.below(3) === 0) return {};
   return { replicationFactor: drawFactor(world, random), labels: hasLabel ? [label] : [] };
@@ -50,7 +50,7 @@ export function unsettledPlacement(world: World): Unsettled | undefined {
   const { map, balancedAtMs } = rangesOf(world);
   if (map.policy.isBalancing !== true) return undefined;
   for (const entry of map.entries.values()) {
-    const what = flawOf(world, entry);
+    const what = placementProblemOf(world, entry);
     if (what !== undefined) return { partitionId: entry.partitionId, what };
   }
   const restMs = world.time.monotonicMs() - balancedAtMs;
@@ -58,22 +58,22 @@ export function unsettledPlacement(world: World): Unsettled | undefined {
   return { partitionId: undefined, what: 'the balancer still makes moves' };
 }
 
-function flawOf(world: World, { partitionId, placement }: MapEntry): string | undefined {
-  const able = votersOf(world, 0).filter((nodeId) =>
+function placementProblemOf(world: World, { partitionId, placement }: MapEntry): string | undefined {
+  const eligible = votersOf(world, 0).filter((nodeId) =>
     placement.labels.every((each) => siteOptions(world, nodeId).labels?.includes(each)),
   );
   const factor =
-    (placement.replicationFactor ?? rangesOf(world).map.policy.replicationFactor) || able.length;
+    (placement.replicationFactor ?? rangesOf(world).map.policy.replicationFactor) || eligible.length;
   const voters = votersOf(world, partitionId);
   const zoneCount = (nodeIds: readonly NodeId[]): number =>
     new Set(nodeIds.map((nodeId) => siteOptions(world, nodeId).zone ?? nodeId)).size;
   // While too few nodes have the labels, voters without them may stay.
   const isMet =
-    voters.filter((nodeId) => able.includes(nodeId)).length === Math.min(factor, able.length) &&
-    (voters.length <= factor || able.length === 0) &&
-    zoneCount(voters) >= Math.min(factor, zoneCount(able));
+    voters.filter((nodeId) => eligible.includes(nodeId)).length === Math.min(factor, eligible.length) &&
+    (voters.length <= factor || eligible.length === 0) &&
+    zoneCount(voters) >= Math.min(factor, zoneCount(eligible));
   if (isMet) return undefined;
-  return `the voters are ${voters.join(' ')}, not ${factor} of ${able.join(' ')} in the most zones`;
+  return `the voters are ${voters.join(' ')}, not ${factor} of ${eligible.join(' ')} in the most zones`;
 }
 
 function votersOf(world: World, partitionId: PartitionId): NodeId[] {

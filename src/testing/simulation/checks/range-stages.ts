@@ -1,5 +1,6 @@
-// Follows each replica, after every step, through the stages of splits, merges and the dropping of
-// its data. Each stage is counted, and announced to the faults that wait for it.
+// Follows each replica, after every step of a simulation, through the stages of splits, merges and
+// the dropping of its data. Each stage is counted, and announced to the faults that wait for it
+// (`FaultPoint` in `world.ts`). A merge begins with a seal, the entry that freezes its source.
 
 import { partOf } from '../../../base/parts.ts';
 import { storedVersion } from '../../../node/replica/ranges/fence.ts';
@@ -28,16 +29,16 @@ export function noteStage(world: World, nodeProcess: NodeProcess, partition: Par
   const where = { nodeId: nodeProcess.host.nodeId, partitionId };
   world.log.note('range', where, { ...applied, sinceIndex, isChanging, stored });
   if (former === undefined) return;
-  const tell = (moment: FaultPoint): void => tellMoment(world, moment, partitionId, nodeProcess);
-  if (isChanging && !former.isChanging) tell('stepBegun');
-  if (stored > former.stored) tell('stepStored');
+  const announce = (moment: FaultPoint): void => tellMoment(world, moment, partitionId, nodeProcess);
+  if (isChanging && !former.isChanging) announce('stepBegun');
+  if (stored > former.stored) announce('stepStored');
   if (applied.isEmptied !== former.applied.isEmptied) {
     world.coverage[applied.isEmptied ? 'replicaReleased' : 'releasedCameBack'] += 1;
-    tell('released');
+    announce('released');
   } else if (applied.version > former.applied.version) {
     const isSkipped = nodeProcess.restoredIndexes.get(partitionId) === sinceIndex;
     if (isSkipped) noteSkipped(world, partition);
-    tell(applied.sealedFor === undefined ? 'stepApplied' : 'sealed');
+    announce(applied.sealedFor === undefined ? 'stepApplied' : 'sealed');
   }
 }
 

@@ -1,5 +1,6 @@
-// The state that changing partitions must reach after the faults: all changes are finished, every
-// replica has exactly the writes of its keys, and no other node has any of those writes.
+// The convergence check for a simulated run that splits, merges and moves partitions. After the
+// faults, all changes are finished, every replica has exactly the writes of its keys, and no other
+// node has any of those writes.
 
 import { isDeepStrictEqual } from 'node:util';
 import { isRetired } from '../../../cluster/partition-map.ts';
@@ -46,20 +47,20 @@ function unsettledReplica(
   const { map, counts, keylessCounts } = rangesOf(world);
   const partition = nodeProcess.layers?.replicas.partitions.get(partitionId);
   const members = raftOf(leaderOf(world, partitionId), partitionId)?.confState;
-  const found = countsIn(nodeProcess.machines.get(partitionId)?.tally?.counts ?? new Map());
+  const actualCounts = countsIn(nodeProcess.machines.get(partitionId)?.tally?.counts ?? new Map());
   if (partition !== undefined && isRetired(map, partitionId))
     return 'keeps a partition that has left the map';
   if (partition !== undefined && members !== undefined && isMember(members, partition.raft.id)) {
     const range = map.entries.get(partitionId)?.range;
-    const wanted = countsIn(keylessCounts.get(partitionId) ?? counts).filter(
+    const expectedCounts = countsIn(keylessCounts.get(partitionId) ?? counts).filter(
       ({ hash }) => range === undefined || ownerOfHash(rangesOf(world), hash) === partitionId,
     );
-    if (isDeepStrictEqual(found, wanted)) return undefined;
-    return `has the writes ${JSON.stringify(found)} instead of ${JSON.stringify(wanted)}`;
+    if (isDeepStrictEqual(actualCounts, expectedCounts)) return undefined;
+    return `has the writes ${JSON.stringify(actualCounts)} instead of ${JSON.stringify(expectedCounts)}`;
   }
   // No replica drops its data before the first change of the map.
   if (map.version === 0) return undefined;
   if ((partition?.raft.log.lastIndex ?? 0) > 0 && partition?.ranging.applied.isEmptied === false)
     return 'has not dropped its removed replica';
-  return found.length > 0 ? 'has no replica, and keys in its state machine' : undefined;
+  return actualCounts.length > 0 ? 'has no replica, and keys in its state machine' : undefined;
 }

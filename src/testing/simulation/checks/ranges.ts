@@ -1,5 +1,5 @@
-// The safety rules of partitions that change: one map per version, one owner per key, and a state
-// that follows its keys through every split and merge.
+// The safety rules of a simulated run that splits and merges partitions: one partition map per
+// version, one owner per key, and a state that follows its keys through every split and merge.
 
 import { isDeepStrictEqual } from 'node:util';
 import { partOf } from '../../../base/parts.ts';
@@ -125,7 +125,7 @@ function checkOwner(
 ): void {
   const ranges = rangesOf(world);
   const change = changeOf(ranges.map, partitionId);
-  // A partition that has given its change up owns its former keys, before the map says so.
+  // A partition that has abandoned its split or merge owns its former keys, before the map says so.
   const isGivenUp = layers && change && skipOfChange(layers.replicas, partitionId, change.version);
   const map = (isGivenUp && ranges.maps.get(change.version)) || ranges.map;
   const ownerId = ownerOfHash({ ...ranges, map }, hash);
@@ -169,7 +169,7 @@ export function checkSourceKept(world: World, { host }: NodeProcess, target: Par
   if (storedVersion(target) >= version) return;
   const change = rangesOf(world).changes.get(version);
   if (change?.kind !== 'merge' || change.targetId !== target.id) return;
-  // What remains of a deleted partition is a base without members.
+  // What remains of a deleted partition is a base (the start of a stored log) without members.
   if (host.durable.partitions.get(change.sourceId)?.base.confState.voters.length !== 0) return;
   throw new ViolationError(
     'The source of a merge is kept until the target beside it has stored the merged state',
@@ -179,8 +179,8 @@ export function checkSourceKept(world: World, { host }: NodeProcess, target: Par
 }
 
 /**
- * Until the target has stored its own state, a restart applies the split again from the source's
- * log.
+ * Until the target of a split has stored its own state, its base (the start of its log) is
+ * "borrowed": a restart applies the split again from the source's log.
  * @throws ViolationError
  */
 export function checkSplitKept(world: World, { host }: NodeProcess, target: Partition): void {

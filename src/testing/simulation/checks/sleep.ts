@@ -1,6 +1,6 @@
-// The rules for sleeping partitions (docs/internals/raft.md#sleeping-partitions). A replica that
-// sleeps wrongly breaks no safety rule, and the next write or restart hides the mistake, so these
-// checks look for it directly.
+// The simulator's checks of sleeping partitions, which are idle and send no heartbeats of their own
+// (docs/internals/raft.md#sleeping-partitions). A replica that sleeps wrongly breaks no safety
+// rule, and the next write or restart hides the mistake, so these checks look for it directly.
 
 import type { Partition } from '../../../node/replica/state/partition.ts';
 import { ViolationError } from '../records/violation.ts';
@@ -27,7 +27,10 @@ export function checkSleep(
   );
 }
 
-/** Whether a healed replica has yet to fall asleep. Only runs with lulls wait for sleep. */
+/**
+ * Whether a healed replica has yet to fall asleep. Only runs with lulls (pauses of all clients)
+ * wait for sleep.
+ */
 export function isSleepless(
   { settings }: World,
   { layers }: NodeProcess,

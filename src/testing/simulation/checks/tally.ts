@@ -1,6 +1,6 @@
-// Wraps a user's state machine and counts the writes of each hash. The counts are part of the
-// state, so they travel in snapshots, splits and merges. With any state machine, they reveal a
-// state that is lost, outdated or in the wrong partition.
+// A tally wraps a user's state machine in a simulation, and counts the writes of each key hash. The
+// counts are part of the state, so they travel in snapshots, splits and merges. With any state
+// machine, they reveal a state that is lost, outdated or in the wrong partition.
 
 import { must } from '../../../base/assert.ts';
 import { block, decode, encode, list, record, whole } from '../../../base/codec.ts';
@@ -41,16 +41,16 @@ export function newTally(world: World, inner: StateMachine, listeners: TallyList
   const ranges = rangesOf(world);
   const activeModel = world.activeModel?.hasMachine ? world.activeModel : undefined;
   const counts: Counts = new Map();
-  let hasGivenRange = false;
+  let hasExportedRange = false;
 
-  async function give(range: Hashes, source: Given): Promise<Uint8Array> {
+  async function encodeWithCounts(range: Hashes, source: SnapshotSource): Promise<Uint8Array> {
     const rows = countsIn(counts, range);
     const state = await bytesOf(source);
     return encode(stateCodec, { rows, state });
   }
 
   /** Adopts the counts in a snapshot. @returns the part that belongs to the wrapped machine */
-  async function take(data: SnapshotData): Promise<SnapshotData> {
+  async function adoptCounts(data: SnapshotData): Promise<SnapshotData> {
     const { rows, state } = decode(stateCodec, await data.bytes());
     for (const { hash, count } of rows) counts.set(hash, count);
     return snapshotDataOf(state);
@@ -76,26 +76,26 @@ export function newTally(world: World, inner: StateMachine, listeners: TallyList
       }
       return inner.apply(entries);
     },
-    snapshot: () => give(allHashes, inner.snapshot?.()),
+    snapshot: () => encodeWithCounts(allHashes, inner.snapshot?.()),
     ...(inner.stateDigest && {
       async stateDigest() {
         const digest = await inner.stateDigest?.();
-        return digest && give(allHashes, digest);
+        return digest && encodeWithCounts(allHashes, digest);
       },
     }),
     snapshotRange(range) {
-      hasGivenRange = true;
-      return give(range, inner.snapshotRange?.(range));
+      hasExportedRange = true;
+      return encodeWithCounts(range, inner.snapshotRange?.(range));
     },
     async restore(data) {
       counts.clear();
-      await inner.restore?.(await take(data));
+      await inner.restore?.(await adoptCounts(data));
     },
     async restoreRange(range, data, sourceIndex) {
-      if (hasGivenRange) listeners.forgets();
-      hasGivenRange = false;
+      if (hasExportedRange) listeners.forgets();
+      hasExportedRange = false;
       for (const { hash } of countsIn(counts, range)) counts.delete(hash);
-      await inner.restoreRange?.(range, data && (await take(data)), sourceIndex);
+      await inner.restoreRange?.(range, data && (await adoptCounts(data)), sourceIndex);
     },
     async copyRange(range, source, sourceIndex) {
       world.coverage[sourceIndex === undefined ? 'splitInMemory' : 'mergeInMemory'] += 1;
@@ -117,9 +117,9 @@ export function newTally(world: World, inner: StateMachine, listeners: TallyList
   };
 }
 
-type Given = SnapshotBytes | Promise<SnapshotBytes> | undefined;
+type SnapshotSource = SnapshotBytes | Promise<SnapshotBytes> | undefined;
 
-async function bytesOf(source: Given): Promise<Uint8Array> {
+async function bytesOf(source: SnapshotSource): Promise<Uint8Array> {
   return bytesOfSnapshot(must(await source, 'the machine gives its state'));
 }
 

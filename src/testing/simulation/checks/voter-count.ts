@@ -1,6 +1,7 @@
-// The rule that a partition loses a voter only on request. A split, merge, move or readmission that
-// takes a vote away breaks no rule of Raft, but the next lost disk may then cost the quorum for
-// good.
+// The simulator's check that a partition loses a voter only on request. A split, merge, move or
+// readmission that takes a vote away breaks no rule of Raft, but the next lost disk may then cost
+// the quorum permanently. The requests of the simulated operator are the `wishes` in
+// `records/fleet.ts`.
 
 import { isFormerOf, isJoining } from '../../../cluster/roster.ts';
 import type { Layers } from '../../../node/layers.ts';

@@ -38,7 +38,7 @@ import { drawWay, ownerOf, readBy, type Way, writeBy } from './ways.ts';
 /** What a client saw of one operation. */
 export interface SeenOperation extends HistoryOperation<unknown, unknown> {
   readonly partitionId: PartitionId;
-  /** As in `Way`. */
+  /** The partition or key hash whose history the operation belongs to. */
   readonly object: string;
   /** The index of a write's entry. */
   readonly index: LogIndex | undefined;
@@ -162,21 +162,22 @@ function checkOperation(world: World, operation: AnyOperation): void {
   const { partitions, hasRanges } = world.settings;
   if (hasRanges) {
     if (typeof operation?.key === 'string') return;
-    throw notTaken('one has no key, which it needs where the partitions change');
+    throw invalidOperation('one has no key, which it needs where the partitions change');
   }
   const partitionId: unknown = operation?.partitionId;
   const isPartition = Number.isInteger(partitionId) && Number(partitionId) >= 1;
   if (isPartition && Number(partitionId) <= partitions) return;
-  throw notTaken(
+  throw invalidOperation(
     `partitionId ${String(partitionId)}; a simulation of ${partitions} partitions has 1 to ${partitions}`,
   );
 }
 
-function notTaken(what: string): ViolationError {
+function invalidOperation(what: string): ViolationError {
   return new ViolationError('The workload draws operations that a node can take', what);
 }
 
-interface Turn<Operation> {
+/** One operation, and the client that makes it. */
+interface ClientCall<Operation> {
   readonly random: Random;
   readonly client: number | string;
   /** The node that the client calls most often. */
@@ -189,7 +190,7 @@ interface Turn<Operation> {
 async function write(
   world: World,
   clients: Clients,
-  turn: Turn<Exclude<AnyOperation, { kind: 'read' }>>,
+  turn: ClientCall<Exclude<AnyOperation, { kind: 'read' }>>,
 ): Promise<void> {
   const { client, operation } = turn;
   const way = drawWay(world, turn.random, operation);
@@ -271,7 +272,7 @@ function noteRead(
       if (inner === machine) clients.reads.push({ name, run, partitionId, index: place.index });
 }
 
-async function read(world: World, clients: Clients, turn: Turn<AnyRead>): Promise<void> {
+async function read(world: World, clients: Clients, turn: ClientCall<AnyRead>): Promise<void> {
   const { client, operation } = turn;
   const { consistency = 'linearizable' } = operation;
   const way = drawWay(world, turn.random, operation);
@@ -311,7 +312,7 @@ interface CallOptions {
 /** Calls some node, preferably the client's home, and retries while the call has had no effect. */
 async function attempt<Value>(
   world: World,
-  { random, home, isHomeOnly, way }: Turn<unknown> & { readonly way: Way },
+  { random, home, isHomeOnly, way }: ClientCall<unknown> & { readonly way: Way },
   call: (node: KommanderNode, options: CallOptions, nodeProcess: NodeProcess) => Promise<Value>,
 ): Promise<ClientOutcome<Value>> {
   let outcome: ClientOutcome<Value> = { kind: 'noEffect', code: 'no node', retryable: true };
@@ -353,9 +354,9 @@ function callOnce<Value>(
   const options = abort === undefined ? { timeoutMs } : { timeoutMs, signal: abort.signal };
   return new Promise((resolve, reject) => {
     // The request may wait in the socket of a paused process, or be lost with a process that dies.
-    const gone: ClientOutcome<Value> = { kind: 'unknown' };
-    nodeProcess.end.then(() => resolve(gone), reject);
-    const deadline = world.time.setTimer(timeoutMs + graceMs, () => resolve(gone));
+    const unknownOutcome: ClientOutcome<Value> = { kind: 'unknown' };
+    nodeProcess.end.then(() => resolve(unknownOutcome), reject);
+    const deadline = world.time.setTimer(timeoutMs + graceMs, () => resolve(unknownOutcome));
     const answered = (outcome: ClientOutcome<Value>): void => {
       deadline.cancel();
       resolve(outcome);
@@ -373,10 +374,10 @@ function callOnce<Value>(
         (error: unknown) => {
           watch.isAnswered = true;
           if (error instanceof ViolationError) reject(error);
-          else if (nodeProcess.clock.isDead) resolve(gone);
+          else if (nodeProcess.clock.isDead) resolve(unknownOutcome);
           else if (!isKommanderError(error)) reject(notTyped(error));
-          else if (workloadErrors.has(error.code)) reject(notTaken(error.message));
-          else if (error.mayHaveCommitted) answered(gone);
+          else if (workloadErrors.has(error.code)) reject(invalidOperation(error.message));
+          else if (error.mayHaveCommitted) answered(unknownOutcome);
           else answered({ kind: 'noEffect', code: error.code, retryable: error.retryable });
         },
       );
@@ -396,7 +397,7 @@ const workloadErrors: ReadonlySet<ErrorCode> = new Set([
  * process may have been paused.
  */
 const answerTicks = 5;
-const answerLooksMax = 4;
+const answerChecksMax = 4;
 
 /** A process that runs must answer in time, whatever happens around it. */
 function watchAnswer(
@@ -407,23 +408,26 @@ function watchAnswer(
 ): { isAnswered: boolean } {
   const watch = { isAnswered: false };
   const laterMs = answerTicks * (world.settings.nodeSettings.tickMs ?? 50);
-  const look = (looksLeft: number): void => {
+  const check = (checksLeft: number): void => {
     if (watch.isAnswered) return;
-    if (looksLeft > 0) {
-      nodeProcess.clock.setTimer(laterMs, () => look(looksLeft - 1));
+    if (checksLeft > 0) {
+      nodeProcess.clock.setTimer(laterMs, () => check(checksLeft - 1));
       return;
     }
     const what = `${nodeProcess.host.nodeId} has not, long after ${timeoutMs} ms`;
     broken(new ViolationError('Every caller gets an answer within its time', what));
   };
-  nodeProcess.clock.setTimer(timeoutMs, () => look(answerLooksMax));
+  nodeProcess.clock.setTimer(timeoutMs, () => check(answerChecksMax));
   return watch;
 }
 
-/** Waits before a client's next operation, and longer in a lull. */
+/**
+ * Waits before a client's next operation, and longer in a lull (a planned pause of all clients).
+ */
 export async function think(world: World, ms: number): Promise<void> {
   await pause(world, ms);
-  // A trial prolongs its lull for as long as it lasts.
+  // A trial (a long fault under which progress is checked) prolongs its lull for as long as it
+  // lasts.
   for (let endMs = 0; endMs < world.lullUntilMs; ) {
     endMs = world.lullUntilMs;
     if (endMs > world.time.monotonicMs()) await pause(world, endMs - world.time.monotonicMs());

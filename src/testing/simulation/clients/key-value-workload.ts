@@ -1,6 +1,6 @@
-// The library's own workload: clients put, compare and set, delete and read the keys of a small
-// key-value machine, alone and in batches. Every value is unique, so a value that a client sees
-// identifies its write.
+// The simulator's built-in workload: clients put, compare and set, delete and read the keys of a
+// small key-value machine, alone and in batches. Every value is unique, so a value that a client
+// sees identifies its write.
 
 import { utf8Bytes, utf8Text } from '../../../base/bytes.ts';
 import type { Random } from '../../../base/random.ts';
@@ -136,7 +136,7 @@ export function keyValueWorkload(
   function put(random: Random, partitionId: number, client: number): KeyValueWrite {
     const key = keyOf(random, partitionId);
     const id = newId(client);
-    // Some values are large, so that limits in bytes are met.
+    // Some values are large, so that limits in bytes are hit.
     const isLarge = random.below(100) < options.largePercent;
     // A large value exceeds the smallest `appendBytesMax` of a run.
     const value = isLarge ? id.padEnd(1_100 + random.below(1_900), '.') : id;

@@ -1,5 +1,5 @@
-// How a client's operation reaches its partition: by the partition's id, by `partitionOf` of its
-// key, or by `route`.
+// A `Way` is how a simulated client's operation is routed to its partition: by the partition's id,
+// by `partitionOf` of its key, or by `route`.
 
 import { must } from '../../../base/assert.ts';
 import { decode, encode, whole } from '../../../base/codec.ts';
@@ -31,11 +31,12 @@ export interface Way {
   readonly object: string;
   /** How long the reader of a route takes. The range may change meanwhile. */
   readonly readerMs?: number;
-  /** The machine of the key, if the run has names. */
+  /** The machine of the key, if the run has named state machines. */
   readonly name?: MachineName;
 }
 
-interface Visit<Options> {
+/** One attempt of an operation, at one node. */
+interface NodeCall<Options> {
   readonly way: Way;
   readonly node: KommanderNode;
   readonly nodeProcess: NodeProcess;
@@ -69,26 +70,26 @@ export function drawWay(world: World, random: Random, address: SimulatedAddress)
 
 export async function writeBy(
   world: World,
-  { way, node, nodeProcess, options }: Visit<WaitOptions>,
-  given: ProposalInput | readonly ProposalInput[],
+  { way, node, nodeProcess, options }: NodeCall<WaitOptions>,
+  proposal: ProposalInput | readonly ProposalInput[],
 ): Promise<RoutedCommit> {
   const { ranges, coverage } = world;
-  for (const { type, data } of [given].flat())
+  for (const { type, data } of [proposal].flat())
     ranges?.hashes.set(contentOf(type, data), hashOfKey(way.key, ranges.map.keyRouting));
   if (way.kind === 'route' || way.kind === 'query') {
     const route = routeOf(way, node, nodeProcess);
     const firstId = nodeProcess.named === undefined ? route.partitionId : way.partitionId;
-    const commit = await ('type' in given
-      ? route.replicate(given.type, given.data, options)
-      : route.replicate(given, options));
+    const commit = await ('type' in proposal
+      ? route.replicate(proposal.type, proposal.data, options)
+      : route.replicate(proposal, options));
     if (commit.partitionId !== firstId) coverage.writeRerouted += 1;
     if (lacksReplica(nodeProcess, commit.partitionId)) coverage.writeWithoutReplica += 1;
     return commit;
   }
   const { partitionId, ...named } = addressOf(way, node, nodeProcess);
-  const commit = await ('type' in given
-    ? node.replicate(partitionId, given.type, given.data, { ...options, ...named })
-    : node.replicate(partitionId, given, { ...options, ...named }));
+  const commit = await ('type' in proposal
+    ? node.replicate(partitionId, proposal.type, proposal.data, { ...options, ...named })
+    : node.replicate(partitionId, proposal, { ...options, ...named }));
   return { ...commit, partitionId };
 }
 
@@ -100,16 +101,16 @@ export interface ReadOutput {
 
 export async function readBy(
   world: World,
-  { way, node, nodeProcess, options }: Visit<ReadOptions>,
-  look: (machine: StateMachine) => unknown,
+  { way, node, nodeProcess, options }: NodeCall<ReadOptions>,
+  readMachine: (machine: StateMachine) => unknown,
 ): Promise<ReadOutput> {
   const readHere = (partitionId: PartitionId): ReadOutput => {
     const watched = nodeProcess.machines.get(partitionId);
-    return { partitionId, output: watched && look(watched.inner) };
+    return { partitionId, output: watched && readMachine(watched.inner) };
   };
   if (way.kind === 'query') {
     const { queries, answers } = rangesOf(world);
-    const request = encode(whole, queries.push(look) - 1);
+    const request = encode(whole, queries.push(readMachine) - 1);
     const { partitionId, answer } = await routeOf(way, node, nodeProcess).query(request, options);
     if (lacksReplica(nodeProcess, partitionId)) world.coverage.queryWithoutReplica += 1;
     return { partitionId, output: answers[decode(whole, answer)] };

@@ -1,5 +1,5 @@
-// The worst fault for leases: a leader is replaced as quickly as possible, and is the last node to
-// learn of it.
+// The fault `desert`, the worst case for leader leases: a leader is replaced as quickly as
+// possible, and is the last node to learn of it.
 
 import type { Random } from '../../../base/random.ts';
 import { skipElectionTimeout } from '../../../raft/raft.ts';

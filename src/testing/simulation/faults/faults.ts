@@ -1,5 +1,6 @@
-// What each kind of fault does. A lasting fault ends by itself, or at the latest with the run. A
-// fault that cannot happen now, for example because no node leads, does nothing.
+// Injects faults into a simulated cluster; `plan/fault-kinds.ts` describes each kind in one line. A
+// lasting fault ends by itself, or at the latest with the run. A fault that cannot happen now, for
+// example because no node leads, does nothing.
 
 import type { Random } from '../../../base/random.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -60,14 +61,17 @@ export function powerLossBehindSplit(
   }
 }
 
-/** Starts a planned fault, unless a trial holds it back. */
+/**
+ * Starts a planned fault, unless a trial suppresses it. A trial is a long fault under which
+ * progress is checked, and allows only the faults in `companions`.
+ */
 export function happen(world: World, fault: PlannedFault): void {
   if (world.trial !== undefined && !world.trial.companions.includes(fault.kind)) return;
   world.log.note('fault', {}, { number: fault.number, kind: fault.kind });
-  actions[fault.kind](world, fault.random);
+  faultActions[fault.kind](world, fault.random);
 }
 
-const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void>> = {
+const faultActions: Readonly<Record<FaultKind, (world: World, random: Random) => void>> = {
   ...fleetChanges,
   ...trials,
   splitRange,
@@ -277,7 +281,7 @@ const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void
     const partitionId = somePartition(world, random);
     const nodeProcess = leaderOrAny(world, random, partitionId);
     const holder = random.below(2) === 0 ? someProcess(world, random) : undefined;
-    if (holder !== undefined) holdForAWhile(world, random, holder, partitionId);
+    if (holder !== undefined) retainLogForAWhile(world, random, holder, partitionId);
     if (nodeProcess !== undefined) askForCheckpoint(world, nodeProcess, partitionId);
   },
 
@@ -299,22 +303,22 @@ const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void
 
   blackout(world, random) {
     const { nodeIds } = world.settings;
-    const away = oneOf(random, nodeIds);
-    const others = nodeIds.filter((nodeId) => nodeId !== away);
-    // The nodes that restart at once form a quorum only together with the node that was away.
+    const isolatedId = oneOf(random, nodeIds);
+    const others = nodeIds.filter((nodeId) => nodeId !== isolatedId);
+    // The nodes that restart at once form a quorum only together with the node that was isolated.
     const lateCount = Math.floor((nodeIds.length - 1) / 2);
     const first = random.below(others.length);
     const late = Array.from({ length: lateCount }, (_, i) => others[(first + i) % others.length]);
-    const awayMs = someMs(world, random);
+    const isolatedMs = someMs(world, random);
     const lateMs = someMs(world, random);
     const partitionId = somePartition(world, random);
-    setAllLinks(world, away, 'cut');
-    world.time.setTimer(awayMs / 2, () => {
+    setAllLinks(world, isolatedId, 'cut');
+    world.time.setTimer(isolatedMs / 2, () => {
       const leader = leaderOf(world, partitionId);
       if (!world.isOver && leader !== undefined) askForCheckpoint(world, leader, partitionId);
     });
-    world.time.setTimer(awayMs, () => {
-      setAllLinks(world, away, 'up');
+    world.time.setTimer(isolatedMs, () => {
+      setAllLinks(world, isolatedId, 'up');
       if (isSpared(world)) return;
       for (const host of world.hosts.values()) {
         const { nodeProcess, nodeId } = host;
@@ -372,8 +376,11 @@ function dieSoon(
   });
 }
 
-/** Acts as a reader of the log, which holds a part of it, then a smaller part, and then nothing. */
-function holdForAWhile(
+/**
+ * Acts as a reader of the log, which pins a part of it against compaction, then a smaller part, and
+ * then nothing.
+ */
+function retainLogForAWhile(
   world: World,
   random: Random,
   nodeProcess: NodeProcess,

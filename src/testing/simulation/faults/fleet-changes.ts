@@ -1,6 +1,7 @@
-// The planned changes of a fleet: nodes start, move and lose their disks, and the operator gets
-// orders. A change is left out if it would leave too few voters, or if a lost disk could then cost
-// a quorum.
+// The planned changes of a fleet (a simulated cluster whose nodes change): nodes start, move and
+// lose their disks, and the simulated operator gets orders, which are membership changes to carry
+// out. `wishes` has the role that the operator wants for each node. A change is left out if it
+// would leave too few voters, or if a lost disk could then cost a quorum.
 
 import type { Random } from '../../../base/random.ts';
 import type { MemberRole } from '../../../cluster/member-plan.ts';
@@ -118,8 +119,8 @@ export const fleetChanges: Readonly<
 };
 
 /**
- * Often separates the founders into two groups at the start. Planned faults mostly come after the
- * cluster has formed.
+ * Often separates the founders (the nodes that bootstrap the cluster without a member list) into
+ * two groups at the start. Planned faults mostly come after the cluster has formed.
  */
 export function splitFounders(world: World): void {
   const { seed, electionMs } = world.settings;
@@ -168,7 +169,7 @@ function tryOrder(
   const hasVoters = voters.length >= (world.settings.hasTrials ? 3 : 1);
   const demoted = named.flatMap(([nodeId, role]) => (role === 'voter' ? [] : nodeId));
   const lost = withoutDisk(world);
-  if (!hasVoters || (lost.length > 0 && !hasTwoSureVoters(world, [...lost, ...demoted])))
+  if (!hasVoters || (lost.length > 0 && !hasTwoStableVoters(world, [...lost, ...demoted])))
     return false;
   const order: Order = { kind, dueMs: 0, callCount: 0 };
   for (const [nodeId, role] of named) setWish(fleet, nodeId, { role, order });
@@ -186,16 +187,16 @@ function withoutDisk(world: World): NodeId[] {
 function mayLoseDisk(world: World, { nodeId }: Host): boolean {
   if (isAnchor(fleetOf(world), nodeId) || withoutDisk(world).length > 0) return false;
   if (world.ranges?.isPlaced && world.ranges.votersMin < 3) return false;
-  return hasTwoSureVoters(world, [nodeId]);
+  return hasTwoStableVoters(world, [nodeId]);
 }
 
 /**
- * Whether two other nodes vote in every partition, know it, and will go on voting. Two voters
+ * Whether two other nodes vote in every partition, know it, and will keep voting. Two voters
  * outvote one lost disk.
  */
-function hasTwoSureVoters(world: World, except: readonly NodeId[]): boolean {
+function hasTwoStableVoters(world: World, except: readonly NodeId[]): boolean {
   const { wishes, configurations } = fleetOf(world);
-  const sure = [...wishes].filter(([nodeId, { role, isContested }]) => {
+  const stableVoters = [...wishes].filter(([nodeId, { role, isContested }]) => {
     if (role !== 'voter' || isContested || except.includes(nodeId)) return false;
     const { nodeProcess, replicaId, durable } = hostOf(world, nodeId);
     return [...configurations].every(([partitionId, { index, confState }]) => {
@@ -206,5 +207,5 @@ function hasTwoSureVoters(world: World, except: readonly NodeId[]): boolean {
       );
     });
   });
-  return sure.length >= 2;
+  return stableVoters.length >= 2;
 }

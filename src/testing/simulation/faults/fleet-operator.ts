@@ -1,5 +1,7 @@
-// The operator of a fleet. It carries out its orders by calls through any node, several at a time,
-// and repeats each call until it succeeds. It also readmits members whose disks were emptied.
+// The simulated operator of a fleet (a cluster whose nodes join, leave and move). It has a wish (a
+// wanted role) for each node, and orders (pending membership changes) that fulfil the wishes. It
+// carries out its orders by calls through any node, several at a time, and retries each call until
+// it succeeds. It also readmits members whose disks were emptied.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { isFormerOf } from '../../../cluster/roster.ts';
@@ -23,7 +25,7 @@ import {
 /** After so many election timeouts without faults and calls, no proposal is still in flight. */
 const quietElections = 5;
 
-const successes = {
+const coverageOfSuccess = {
   setRole: 'roleSet',
   remove: 'nodeRemoved',
   leave: 'nodeLeft',
@@ -45,6 +47,7 @@ export function operate(world: World): void {
   world.time.setTimer(world.settings.electionMs / 3, () => operate(world));
 }
 
+/** After the faults, reissues the wishes that a competing call may have overridden. */
 function repeatContested(world: World): void {
   const { wishes, calls, calledAtMs } = fleetOf(world);
   const { electionMs, durationMs } = world.settings;
@@ -62,10 +65,10 @@ function repeatContested(world: World): void {
 function call(world: World, order: Order): void {
   const fleet = fleetOf(world);
   const { electionMs } = world.settings;
-  const own = [...fleet.wishes].filter(([, wish]) => wish.order === order);
+  const orderWishes = [...fleet.wishes].filter(([, wish]) => wish.order === order);
   // The order may rely on a voter whose role a competing call has changed.
   const contested = [...fleet.wishes].filter(([, wish]) => world.isOver && wish.isContested);
-  const roles = new Map([...own, ...contested].map(([nodeId, { role }]) => [nodeId, role]));
+  const roles = new Map([...orderWishes, ...contested].map(([nodeId, { role }]) => [nodeId, role]));
   const [first = ''] = roles.keys();
   const isLeave =
     order.kind === 'leave' &&
@@ -75,7 +78,7 @@ function call(world: World, order: Order): void {
   const node = nodeProcess?.node;
   if (nodeProcess === undefined || node === undefined) return;
   // A complete list would undo the orders that were given since.
-  const isList = order.kind === 'setList' && own.length === fleet.wishes.size;
+  const isList = order.kind === 'setList' && orderWishes.length === fleet.wishes.size;
   const wanted = isList ? listOf(roles) : Object.fromEntries(roles);
   const open: OpenCall = (nodeId) => roles.get(nodeId) ?? (isList ? 'removed' : undefined);
   const limits = { timeoutMs: oneOf(fleet.random, [1, 5, 20]) * electionMs };
@@ -91,8 +94,8 @@ function call(world: World, order: Order): void {
     fleet.calledAtMs = world.time.monotonicMs();
     order.dueMs = fleet.calledAtMs + fleet.random.below(2 * electionMs);
     if (problem !== undefined) return;
-    world.coverage[successes[order.kind]] += 1;
-    for (const [, wish] of own) if (wish.order === order) wish.order = undefined;
+    world.coverage[coverageOfSuccess[order.kind]] += 1;
+    for (const [, wish] of orderWishes) if (wish.order === order) wish.order = undefined;
   };
   void nodeProcess.end.then(() => end('the process has ended'));
   nodeProcess.clock.input(() => {

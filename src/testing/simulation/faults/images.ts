@@ -1,6 +1,6 @@
-// Restores a node from an older image of its disk, with log, snapshots and the stores of state
-// machines. Such a node has forgotten votes and acknowledged entries, and its peers must notice
-// before it takes part.
+// A simulated fault: restores a node from an older image of its disk, with log, snapshots and the
+// stores of state machines. Such a node has forgotten votes and acknowledged entries, and its peers
+// must notice before it takes part.
 
 import { isMetaStored } from '../../../node/replica/storage/queue.ts';
 import { copyMachineStore } from '../platform/machine-store.ts';
@@ -9,11 +9,11 @@ import type { Host, World } from '../world.ts';
 import { isExpendable } from './rot.ts';
 
 /** Milliseconds between two checks whether all other nodes know a later start. */
-const lookMs = 50;
-const looksMax = 400;
+const pollMs = 50;
+const pollsMax = 400;
 
 /** A copy of everything that is stored on a host. */
-interface MachineImage {
+interface HostImage {
   readonly host: Host;
   readonly mount: () => void;
   /** After a readmission the node is another replica, to which the image does not belong. */
@@ -21,7 +21,7 @@ interface MachineImage {
 }
 
 /** @param host must have no running process */
-export function takeImage(host: Host): MachineImage {
+export function takeImage(host: Host): HostImage {
   const { replicaId, machineStores } = host;
   const mountDisk = host.disk.image();
   const partitions = new Map(host.durable.partitions);
@@ -38,15 +38,15 @@ export function takeImage(host: Host): MachineImage {
 /** Replaces the disk by the image as soon as all other nodes know a later start of this node. */
 export function restoreWhenKnown(
   world: World,
-  image: MachineImage,
+  image: HostImage,
   pauseMs: number,
-  looksLeft: number = looksMax,
+  pollsLeft: number = pollsMax,
 ): void {
   const { host, replicaId, mount } = image;
-  if (world.isOver || looksLeft === 0 || host.replicaId !== replicaId) return;
+  if (world.isOver || pollsLeft === 0 || host.replicaId !== replicaId) return;
   const { nodeProcess } = host;
   if (nodeProcess === undefined || !isExpendable(world, host) || !isStartKnown(world, host)) {
-    world.time.setTimer(lookMs, () => restoreWhenKnown(world, image, pauseMs, looksLeft - 1));
+    world.time.setTimer(pollMs, () => restoreWhenKnown(world, image, pauseMs, pollsLeft - 1));
     return;
   }
   endProcess(world, nodeProcess, 'power');

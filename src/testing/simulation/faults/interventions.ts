@@ -1,5 +1,5 @@
-// The building blocks of faults: links that are disturbed for a while, slow or full disks, and
-// calls to leaders.
+// The building blocks of simulated faults: links that are disturbed for a while, slow or full
+// disks, and calls to leaders.
 
 import type { Random } from '../../../base/random.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -64,6 +64,7 @@ export function stall(
   nodeProcess?.stalls.set(partitionId, world.time.monotonicMs() + someMs(world, random));
 }
 
+/** A random duration for a fault, of up to eight election timeouts. */
 export function someMs(world: World, random: Random): number {
   return 1 + random.below(oneOf(random, [1, 3, 8]) * world.settings.electionMs);
 }
@@ -88,8 +89,8 @@ export function setAllLinks(world: World, nodeId: NodeId, state: LinkState): voi
   setLinks(world, pairsBetween(world, [nodeId]), state);
 }
 
-/** Calls `tryAct` every 10 ms until it returns true, `looksLeft` is used up or the faults end. */
-export function poll(world: World, tryAct: (isLast: boolean) => boolean, looksLeft = 200): void {
-  if (world.isOver || looksLeft === 0 || tryAct(looksLeft === 1)) return;
-  world.time.setTimer(10, () => poll(world, tryAct, looksLeft - 1));
+/** Calls `tryAct` every 10 ms until it returns true, `pollsLeft` is used up or the faults end. */
+export function poll(world: World, tryAct: (isLast: boolean) => boolean, pollsLeft = 200): void {
+  if (world.isOver || pollsLeft === 0 || tryAct(pollsLeft === 1)) return;
+  world.time.setTimer(10, () => poll(world, tryAct, pollsLeft - 1));
 }

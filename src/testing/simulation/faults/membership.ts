@@ -1,5 +1,6 @@
-// Changes the members of partitions, and decides which disks may be lost permanently: every
-// partition must keep a quorum of intact disks in every configuration that it has or may get.
+// Makes random membership changes in a simulated cluster, and decides which disks may be lost
+// permanently: every partition must keep a quorum of intact disks in every configuration that it
+// has or may get.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { Random } from '../../../base/random.ts';
@@ -46,18 +47,18 @@ export function changeMembers(
   if (2 * (wanted.voters.length - lostCount) <= wanted.voters.length) return;
   const different = differences(nodeIds, { voters, learners }, wanted);
   if (different.length === 0) return;
-  const asked = random.below(2) === 0 ? leader : oneOf(random, openProcesses(world));
-  const isLeader = asked === leader;
-  const changes = isLeader ? different : placesOf(nodeIds, wanted);
+  const calledProcess = random.below(2) === 0 ? leader : oneOf(random, openProcesses(world));
+  const isLeader = calledProcess === leader;
+  const changes = isLeader ? different : changesToReach(nodeIds, wanted);
   world.wantedVoters.push({ partitionId, voters: wanted.voters });
   const promotes = changes.some(
     ({ kind, nodeId }) => kind === 'addVoter' && learners.includes(nodeId),
   );
   const removesLeader = !wanted.voters.includes(leader.host.nodeId);
-  world.log.note('change-members', { nodeId: asked.host.nodeId, partitionId }, { ...wanted });
+  world.log.note('change-members', { nodeId: calledProcess.host.nodeId, partitionId }, { ...wanted });
   const { confIndex } = raft;
-  asked.clock.input(() => {
-    asked.node?.changeMembership(partitionId, changes, { forward: !isLeader }).then(
+  calledProcess.clock.input(() => {
+    calledProcess.node?.changeMembership(partitionId, changes, { forward: !isLeader }).then(
       (result) => {
         if (promotes) world.coverage.learnerPromoted += 1;
         if (removesLeader) world.coverage.leaderRemoved += 1;
@@ -65,7 +66,7 @@ export function changeMembers(
         checkChanged(world, partitionId, { wanted, result });
         if (random.below(2) === 0) world.disturb(formerSide(nodeIds, voters, wanted.voters));
       },
-      (error: unknown) => checkNotChanged(world, error, { partitionId, wanted, asked, confIndex }),
+      (error: unknown) => checkNotChanged(world, error, { partitionId, wanted, asked: calledProcess, confIndex }),
     );
   });
 }
@@ -78,7 +79,7 @@ export function changeVoters(
 ): void {
   const leader = leaderOf(world, partitionId);
   if (leader === undefined) return;
-  const changes = placesOf(world.settings.nodeIds, { voters, learners: [] });
+  const changes = changesToReach(world.settings.nodeIds, { voters, learners: [] });
   world.wantedVoters.push({ partitionId, voters });
   callNode(world, leader, (node) => node.changeMembership(partitionId, changes));
 }
@@ -124,10 +125,10 @@ function checkNotChanged(
     readonly confIndex: LogIndex;
   },
 ): void {
-  const { partitionId, wanted, asked, confIndex } = change;
+  const { partitionId, wanted, asked: calledProcess, confIndex } = change;
   if (!isKommanderError(error)) return checkTyped(world, error);
-  const raft = raftOf(asked, partitionId);
-  if (error.mayHaveCommitted || asked.clock.isDead || raft === undefined) return;
+  const raft = raftOf(calledProcess, partitionId);
+  if (error.mayHaveCommitted || calledProcess.clock.isDead || raft === undefined) return;
   if (raft.confIndex <= confIndex) return;
   const { voters, votersOutgoing, learners } = raft.confState;
   const now = { voters: namesOf(world, voters), learners: namesOf(world, learners) };
@@ -177,7 +178,7 @@ function drawMembers(random: Random, nodeIds: readonly NodeId[], now: Members): 
 }
 
 /** One change per node that gives it its role in `members`, whatever its present role. */
-function placesOf(nodeIds: readonly NodeId[], members: Members): MembershipChange[] {
+function changesToReach(nodeIds: readonly NodeId[], members: Members): MembershipChange[] {
   return nodeIds.map((nodeId) => {
     if (members.voters.includes(nodeId)) return { kind: 'addVoter', nodeId };
     return { kind: members.learners.includes(nodeId) ? 'addLearner' : 'remove', nodeId };
@@ -189,8 +190,8 @@ function differences(
   now: Members,
   wanted: Members,
 ): MembershipChange[] {
-  const present = placesOf(nodeIds, now);
-  return placesOf(nodeIds, wanted).filter(({ kind }, at) => kind !== present[at]?.kind);
+  const present = changesToReach(nodeIds, now);
+  return changesToReach(nodeIds, wanted).filter(({ kind }, at) => kind !== present[at]?.kind);
 }
 
 /** Whether every possible configuration of every partition keeps a quorum without this host. */

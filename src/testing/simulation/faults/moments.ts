@@ -1,6 +1,6 @@
-// Faults that wait for the moment at which they do most harm: a leader was just elected, entries
-// have just reached a quorum, or everything depends on one answer. At any other moment most of
-// these faults would reveal nothing.
+// Simulated faults that wait for the moment (a `FaultPoint`, see `world.ts`) at which they do most
+// harm: a leader was just elected, entries have just reached a quorum, or everything depends on one
+// answer. At any other moment most of these faults would reveal nothing.
 
 import type { Random } from '../../../base/random.ts';
 import type { Timer } from '../../../ports/clock.ts';
@@ -71,14 +71,14 @@ export function alternate(world: World, alternation: Alternation): void {
   setAllLinks(world, leader, state);
   if (cutOff !== undefined && cutOff !== leader) setAllLinks(world, cutOff, 'up');
   let timer: Timer | undefined;
-  const goOn = (roundsLeft: number): void => {
+  const nextRound = (roundsLeft: number): void => {
     world.momentListeners.delete(listener);
     timer?.cancel();
     alternate(world, { ...alternation, rounds: roundsLeft, cutOff: leader });
   };
   const wait = (ms: number, roundsLeft: number): void => {
     timer?.cancel();
-    timer = world.time.setTimer(ms, () => goOn(roundsLeft));
+    timer = world.time.setTimer(ms, () => nextRound(roundsLeft));
   };
   let next: NodeId | undefined;
   const listener: MomentListener = (moment, ofPartition, nodeId) => {
@@ -86,24 +86,24 @@ export function alternate(world: World, alternation: Alternation): void {
     if (moment === 'elected') {
       next = nodeId;
       // Without grace, the new leader is cut off before any of its messages can arrive.
-      if (graceMs === 0) goOn(rounds - 1);
+      if (graceMs === 0) nextRound(rounds - 1);
       else wait(graceMs, rounds - 1);
     } else if (moment === 'fragile' && nodeId === next) {
-      goOn(rounds - 1);
+      nextRound(rounds - 1);
     }
   };
   world.momentListeners.add(listener);
   wait(6 * electionMs, 0);
 }
 
-/** Operations that reach a node at once. */
+/** The size of a rush: a burst of operations that reach one node at once. */
 const rushMax = 10;
 
 /** Election timeouts for which a fault waits for its moment. */
 const momentElections = 8;
 
 /** Calls `then` with the node that next reaches the moment, or with undefined after a timeout. */
-function atNext(
+function atNextFaultPoint(
   world: World,
   awaited: { readonly moment: FaultPoint; readonly partitionId: PartitionId },
   then: (nodeId: NodeId | undefined) => void,
@@ -125,23 +125,23 @@ function atNext(
 /**
  * Figure 8 of the paper. Two leaders in a row are cut off, each with entries that no other node
  * has. The first one comes back, leads again and brings its old entries to a quorum. Before it can
- * do so with a new entry, the second one takes its place.
+ * do so with a new entry, the second one takes its place (at the fault point `fragile`).
  */
 export function duel(world: World, random: Random, partitionId: PartitionId): void {
   const first = leaderOf(world, partitionId)?.host.nodeId;
   if (first === undefined) return;
   setAllLinks(world, first, 'cut');
   world.rush({ random, partitionId, nodeId: first, isReading: false, countMax: rushMax });
-  atNext(world, { moment: 'elected', partitionId }, (second) => {
+  atNextFaultPoint(world, { moment: 'elected', partitionId }, (second) => {
     if (second === undefined) {
       setAllLinks(world, first, 'up');
       return;
     }
     // The links change before any message of the second leader can arrive.
-    makeDecisive(world, first, second);
-    atNext(world, { moment: 'fragile', partitionId }, () => {
-      makeDecisive(world, second, first);
-      atNext(world, { moment: 'elected', partitionId }, () => {
+    forceElectionOf(world, first, second);
+    atNextFaultPoint(world, { moment: 'fragile', partitionId }, () => {
+      forceElectionOf(world, second, first);
+      atNextFaultPoint(world, { moment: 'elected', partitionId }, () => {
         for (const nodeId of world.settings.nodeIds) setAllLinks(world, nodeId, 'up');
       });
     });
@@ -152,7 +152,7 @@ export function duel(world: World, random: Random, partitionId: PartitionId): vo
  * Isolates a bare majority with `nodeId` and without `rival`. In it, `nodeId` has the latest
  * entries and must win.
  */
-function makeDecisive(world: World, nodeId: NodeId, rival: NodeId): void {
+function forceElectionOf(world: World, nodeId: NodeId, rival: NodeId): void {
   const { nodeIds } = world.settings;
   const others = nodeIds.filter((other) => other !== nodeId && other !== rival);
   const majority = [nodeId, ...others].slice(0, quorumSize(nodeIds.length));
@@ -161,7 +161,7 @@ function makeDecisive(world: World, nodeId: NodeId, rival: NodeId): void {
 }
 
 /**
- * A leader is cut off with a minority and goes on accepting writes, while clients read from it. The
+ * A leader is cut off with a minority and keeps accepting writes, while clients read from it. The
  * majority replaces it and compacts its logs. When the old leader is back, a snapshot replaces its
  * entries, and it is then asked to lead again.
  */
@@ -182,7 +182,7 @@ export function comeback(world: World, random: Random, partitionId: PartitionId)
   const rush = { random, partitionId, countMax: rushMax };
   setLinks(world, pairs, 'cut');
   world.rush({ ...rush, nodeId, isReading: false });
-  atNext(world, { moment: 'elected', partitionId }, (successorId) => {
+  atNextFaultPoint(world, { moment: 'elected', partitionId }, (successorId) => {
     const successor = leaderOf(world, partitionId);
     if (successor !== undefined) askForCheckpoint(world, successor, partitionId);
     if (successorId !== undefined) world.rush({ ...rush, nodeId: successorId, isReading: false });
@@ -231,7 +231,7 @@ export function lostWord(world: World, random: Random, partitionId: PartitionId)
   const briefMs = 1 + random.below(Math.min(electionMs, 1_000));
   // The request to take over is repeated for an election timeout.
   const forMs = moment === 'handingOver' ? Math.min(2 * briefMs, electionMs) : briefMs;
-  atNext(world, { moment, partitionId }, (nodeId) => {
+  atNextFaultPoint(world, { moment, partitionId }, (nodeId) => {
     if (nodeId === undefined) return;
     const links = pairsBetween(world, [nodeId]).filter(([from]) => from === nodeId);
     disturbLinks(world, links, 'silent', forMs);
@@ -277,10 +277,10 @@ export function divide(world: World, random: Random, partitionId: PartitionId): 
   const pairs = pairsBetween(world, left);
   const dieMs = random.below(20);
   const apartMs = (2 + random.below(4)) * electionMs;
-  atNext(world, { moment: 'changeCommitted', partitionId }, (nodeId) => {
+  atNextFaultPoint(world, { moment: 'changeCommitted', partitionId }, (nodeId) => {
     if (nodeId === undefined) return;
     disturbLinks(world, pairs, 'cut', apartMs);
-    atNext(world, { moment: 'joint', partitionId }, () => {
+    atNextFaultPoint(world, { moment: 'joint', partitionId }, () => {
       world.time.setTimer(dieMs, () => {
         if (!world.isOver) restartProcess(world, leader, 'kill', dieMs);
       });

@@ -1,5 +1,6 @@
-// A fault that begins a change of the partitions, waits for one of its moments, and strikes there.
-// These moments last a few milliseconds, so planned faults would rarely meet them.
+// The fault `ambush`: it starts a split, merge or move of replicas, waits for one chosen stage of
+// it (a "moment", see `rangeMoments` in `world.ts`), and injects a random fault there. These stages
+// last a few milliseconds, so faults at planned times would rarely hit them.
 
 import type { Random } from '../../../base/random.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -38,13 +39,13 @@ const momentElections = 12;
 
 export function ambush(world: World, random: Random): void {
   const awaited = oneOf(random, rangeMoments);
-  let passCount = random.below(awaited === 'released' ? 1 : 4);
+  let skipCount = random.below(awaited === 'released' ? 1 : 4);
   const listener: MomentListener = (moment, partitionId, nodeId) => {
-    if (moment !== awaited || passCount-- > 0) return;
+    if (moment !== awaited || skipCount-- > 0) return;
     world.momentListeners.delete(listener);
     world.time.setTimer(random.unit() * oneOf(random, [0, 3, 30]), () => {
       if (isSpared(world)) return;
-      const [name, strike] = oneOf(random, Object.entries(strikes));
+      const [name, strike] = oneOf(random, Object.entries(ambushFaults));
       world.log.note('ambush', { nodeId }, { moment, of: partitionId, name });
       world.coverage.ambushed += 1;
       strike(world, { random, host: hostOf(world, nodeId), partitionId });
@@ -59,16 +60,16 @@ export function ambush(world: World, random: Random): void {
   else splitRange(world, random);
 }
 
-const strikes: Readonly<Record<string, (world: World, scene: AmbushTarget) => void>> = {
-  kill: (world, scene) => crash(world, scene, 'kill'),
-  power: (world, scene) => crash(world, scene, 'power'),
-  blackout(world, scene) {
-    for (const host of world.hosts.values()) crash(world, { ...scene, host }, 'power');
+const ambushFaults: Readonly<Record<string, (world: World, target: AmbushTarget) => void>> = {
+  kill: (world, target) => crash(world, target, 'kill'),
+  power: (world, target) => crash(world, target, 'power'),
+  blackout(world, target) {
+    for (const host of world.hosts.values()) crash(world, { ...target, host }, 'power');
   },
-  wipe(world, scene) {
-    if (world.fleet !== undefined || !isExpendable(world, scene.host)) return;
-    crash(world, scene, 'power');
-    wipeHost(world, scene.host, scene.random);
+  wipe(world, target) {
+    if (world.fleet !== undefined || !isExpendable(world, target.host)) return;
+    crash(world, target, 'power');
+    wipeHost(world, target.host, target.random);
   },
   stall: (world, { random, host, partitionId }) => stall(world, random, host, partitionId),
   isolate: (world, { random, host }) => separate(world, random, [host.nodeId]),

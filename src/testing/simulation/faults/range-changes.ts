@@ -1,5 +1,6 @@
-// The planned changes of the partitions. Each change is one call through any node, based on the
-// newest map. The call is not repeated, because the cluster must finish a begun change by itself.
+// The splits, merges and other changes of partitions that a simulated operator requests. Each
+// change is one call through any node, based on the newest map. The call is not repeated, because
+// the cluster must finish a begun change by itself.
 
 import type { Random } from '../../../base/random.ts';
 import { type HashRange, plainHashes } from '../../../cluster/hash-ranges.ts';
@@ -27,7 +28,7 @@ export function splitRange(world: World, random: Random): void {
   const { fromHash, endHash } = plainHashes(range);
   const at = fromHash + Math.floor(random.unit() * (endHash - fromHash));
   const where = random.below(2) === 0 ? { at } : {};
-  order(world, random, `split ${partitionId}`, (node, limits) =>
+  callAsOperator(world, random, `split ${partitionId}`, (node, limits) =>
     node.splitPartition(partitionId, { ...limits, ...where }),
   );
 }
@@ -38,12 +39,14 @@ export function mergeRanges(world: World, random: Random): void {
   const at = random.below(ranges.length - 1);
   const pair = ranges.slice(at, at + 2).map(({ partitionId }) => partitionId);
   const [targetId = 0, sourceId = 0] = random.below(2) === 0 ? pair : pair.reverse();
-  order(world, random, `merge ${sourceId} to ${targetId}`, (node, limits) =>
+  callAsOperator(world, random, `merge ${sourceId} to ${targetId}`, (node, limits) =>
     node.mergePartitions(targetId, sourceId, limits),
   );
 }
 
-/** Fixed partitions have the lowest hashes, so the others are neighbours. */
+/**
+ * Fixed partitions (never split or merged) have the lowest hashes, so the others are neighbours.
+ */
 function changingRanges(world: World): HashRange[] {
   return rangesOf(world).map.ranges.filter(({ partitionId }) => !isFixed(world, partitionId));
 }
@@ -51,10 +54,10 @@ function changingRanges(world: World): HashRange[] {
 export function createOrRemove(world: World, random: Random): void {
   const partitionId = keylessIds(rangesOf(world))[random.below(keylessMax)];
   if (partitionId === undefined)
-    return order(world, random, 'create', (node, limits) =>
+    return callAsOperator(world, random, 'create', (node, limits) =>
       node.createPartition({ ...limits, ...drawPlacement(world, random) }),
     );
-  order(world, random, `remove ${partitionId}`, (node, limits) =>
+  callAsOperator(world, random, `remove ${partitionId}`, (node, limits) =>
     node.removePartition(partitionId, limits),
   );
 }
@@ -66,7 +69,7 @@ export function place(world: World, random: Random, partitionId: PartitionId): v
     partitionId === 0
       ? { replicationFactor: drawFactor(world, random), paused: random.below(4) === 0 }
       : drawPlacement(world, random);
-  order(world, random, `place ${partitionId} ${JSON.stringify(wanted)}`, (node, limits) =>
+  callAsOperator(world, random, `place ${partitionId} ${JSON.stringify(wanted)}`, (node, limits) =>
     partitionId === 0
       ? node.setBalance(wanted, limits)
       : node.setPlacement(partitionId, wanted, limits),
@@ -75,23 +78,23 @@ export function place(world: World, random: Random, partitionId: PartitionId): v
 
 /** Gives a partition other members, even during a split or merge. */
 export function moveReplicas(world: World, random: Random, partitionId: PartitionId): void {
-  // In a fleet, only the fleet's operator decides the roles.
+  // In a run whose nodes join and leave, only `fleet-operator.ts` decides the roles.
   if (world.fleet !== undefined) return place(world, random, partitionId);
-  const left = [...world.settings.nodeIds];
+  const remaining = [...world.settings.nodeIds];
   const voterCount = rangesOf(world).votersMin + random.below(2);
   const wanted: Record<string, MemberRole> = {};
-  for (let count = 0; left.length > 0; count++) {
-    const [nodeId = ''] = left.splice(random.below(left.length), 1);
+  for (let count = 0; remaining.length > 0; count++) {
+    const [nodeId = ''] = remaining.splice(random.below(remaining.length), 1);
     wanted[nodeId] =
       count < voterCount ? 'voter' : oneOf(random, ['none', 'none', 'none', 'learner'] as const);
   }
-  order(world, random, `move ${partitionId} ${JSON.stringify(wanted)}`, (node, limits) =>
+  callAsOperator(world, random, `move ${partitionId} ${JSON.stringify(wanted)}`, (node, limits) =>
     node.setMembers(wanted, { ...limits, partitions: [partitionId] }),
   );
 }
 
 /** Makes a call of the operator through any node. */
-function order(
+function callAsOperator(
   world: World,
   random: Random,
   what: string,

@@ -1,6 +1,6 @@
-// Corrupts stored snapshots. A node that finds such damage must neither send nor restore the
-// snapshot. If the node cannot start without the snapshot, its data is lost, so only nodes that
-// every partition can spare are hit.
+// Simulates bit rot: corrupts stored snapshots. A node that finds such damage must neither send nor
+// restore the snapshot. If the node cannot start without the snapshot, its data is lost, so only
+// nodes that every partition can spare are hit.
 
 import { type Host, hostOf, openProcesses, type World } from '../world.ts';
 import { mayLose } from './membership.ts';
@@ -9,8 +9,8 @@ import { mayLose } from './membership.ts';
  * Flips a bit of a stored snapshot whose name begins with `beginning`.
  * @returns whether the node has such a snapshot
  */
-export function tryRot(world: World, host: Host, beginning?: string): boolean {
-  const snapshot = host.disk.tryRot(beginning);
+export function tryRot(world: World, host: Host, namePrefix?: string): boolean {
+  const snapshot = host.disk.tryRot(namePrefix);
   if (snapshot !== undefined) world.log.note('rot', { nodeId: host.nodeId }, { snapshot });
   return snapshot !== undefined;
 }
@@ -25,8 +25,8 @@ export function tryRotInTransfer(world: World): boolean {
       const sender = source === undefined ? host : hostOf(world, source);
       if (stored === undefined || !isExpendable(world, sender)) continue;
       // Another node's snapshot of the same state shares only partition and index in its name.
-      const [beginning] = /^p\d+-i\d+-/.exec(stored.name) ?? [];
-      if (tryRot(world, sender, beginning)) return true;
+      const [namePrefix] = /^p\d+-i\d+-/.exec(stored.name) ?? [];
+      if (tryRot(world, sender, namePrefix)) return true;
     }
   }
   return false;

@@ -1,6 +1,6 @@
 // Counts how often a run reached the states in which Raft systems go wrong. A simulation that never
-// reaches them proves nothing, so each profile promises some of these states, and a long run that
-// misses one fails.
+// reaches them proves nothing, so each fault profile lists ("promises") some of these states, and a
+// long run that misses one fails.
 
 /** States of partitions that change. */
 export const rangeStates = {
@@ -28,7 +28,7 @@ export const rangeStates = {
   queryWithoutReplica: 'a node without a replica had a query answered',
 } as const;
 
-/** States of runs with a fault that never heals. Each is counted when writes have gone on. */
+/** States of runs with a fault that never heals. Each is counted when writes have continued. */
 export const degradedStates = {
   allDisksSlow: 'all disks stayed slow',
   pausedInTurn: 'all processes were paused in turn',
@@ -40,7 +40,7 @@ export const degradedStates = {
   linksLong: 'a round trip took longer than an election timeout',
 } as const;
 
-/** States of runs with trials. */
+/** States of runs with trials: long faults under which progress is checked. */
 export const trialStates = {
   diskStayedFull: 'a disk was full for long, beside a healthy quorum',
   diskHung: 'a disk hung for long, beside a healthy quorum',

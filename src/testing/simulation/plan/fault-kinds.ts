@@ -1,7 +1,10 @@
 // The kinds of faults and changes that a simulated run can have, and which of them cannot be in one
 // run.
 
-/** Changes of the cluster's nodes. A run with any of them begins with only some of its nodes. */
+/**
+ * Changes of the cluster's nodes. A run with any of them is called a fleet, and begins with only
+ * some of its nodes.
+ */
 export const fleetFaultKinds = {
   join: 'a node with an empty disk joins, perhaps under the name of a removed one',
   remove: 'a node leaves or is removed, sometimes after its host is gone',
@@ -25,7 +28,9 @@ export const rangeFaultKinds = {
   ambush: 'a fault strikes at a chosen moment of a split, a merge or the dropping of a replica',
 } as const;
 
-/** Long faults, during which all others are held back, so that progress can be judged. */
+/**
+ * Trials: long faults, during which other faults are suppressed, so that progress can be judged.
+ */
 export const trialKinds = {
   sickNode: 'the disk of a node is full, hangs or is slow, or its state machines stall',
   catchUp: 'a follower with a slow disk comes back among steady writes, and needs a snapshot',
@@ -83,7 +88,9 @@ export type FaultKind =
   | keyof typeof rangeFaultKinds
   | TrialKind;
 
-/** Faults that count quorums among the first nodes, so that a fleet cannot have them. */
+/**
+ * Faults that count quorums among the first nodes, so a run whose nodes change cannot have them.
+ */
 export const fixedNodeFaults: readonly FaultKind[] = [
   'damage',
   'wipe',

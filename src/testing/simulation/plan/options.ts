@@ -117,7 +117,7 @@ export interface SimulationOptions<Input, Output, Machine extends StateMachine =
   readonly invariant?: (machine: Machine, partitionId: PartitionId) => string | undefined;
   /** A profile's name, or one of your own (default `swarm`). */
   readonly faults?: ProfileName | FaultProfile;
-  /** Virtual milliseconds of trouble, before everything is healed (default 60_000). */
+  /** Virtual milliseconds with faults, before everything is healed (default 60_000). */
   readonly durationMs?: number;
   /** Clients that work at the same time, 1 … 64 (default 8). */
   readonly clients?: number;
@@ -169,15 +169,15 @@ const seedMax = 0x1f_ffff;
 
 /** The run's stream of random numbers with this name. Streams do not affect each other. */
 export function streamOf(seed: number, name: string): Random {
-  whole('seed', seed, 0, seedMax);
+  checkedInteger('seed', seed, 0, seedMax);
   return seededRandom(seed * 0x1_0000_0000 + crc32(name));
 }
 
 /** @throws INVALID_ARGUMENT naming the option */
 export function settingsOf(options: AnySimulationOptions): SimulationSettings {
   const { seed } = options;
-  whole('seed', seed, 0, seedMax);
-  const nodes = whole('nodes', options.nodes ?? 5, 3, 7);
+  checkedInteger('seed', seed, 0, seedMax);
+  const nodes = checkedInteger('nodes', options.nodes ?? 5, 3, 7);
   const profile =
     typeof options.faults === 'object' ? options.faults : profiles[options.faults ?? 'swarm'];
   if (profile === undefined) {
@@ -207,13 +207,13 @@ export function settingsOf(options: AnySimulationOptions): SimulationSettings {
   return {
     seed,
     nodeIds: 'abcdefg'.slice(0, nodes).split(''),
-    partitions: whole('partitions', options.partitions ?? 4, 1, 512),
+    partitions: checkedInteger('partitions', options.partitions ?? 4, 1, 512),
     profile,
     isFleet: hasChanges(profile, fleetFaultKinds, fixedNodeFaults),
     hasRanges: hasChanges(profile, rangeFaultKinds, fixedPartitionFaults),
     hasTrials: hasChanges(profile, trialKinds, []),
-    durationMs: whole('durationMs', options.durationMs ?? 60_000, 1, 86_400_000),
-    clients: whole('clients', options.clients ?? 8, 1, 64),
+    durationMs: checkedInteger('durationMs', options.durationMs ?? 60_000, 1, 86_400_000),
+    clients: checkedInteger('clients', options.clients ?? 8, 1, 64),
     operationsMax: options.operationsMax ?? Number.POSITIVE_INFINITY,
     nodeSettings,
     electionMs: (nodeSettings.tickMs ?? tickMs) * (nodeSettings.electionTicks ?? electionTicks),
@@ -258,7 +258,7 @@ export function anyOf<Value>(random: Random, values: readonly Value[]): Value | 
   return values.length === 0 ? undefined : oneOf(random, values);
 }
 
-function whole(argument: string, value: number, min: number, max: number): number {
+function checkedInteger(argument: string, value: number, min: number, max: number): number {
   if (Number.isSafeInteger(value) && value >= min && value <= max) return value;
   throw invalid(argument, `is ${value}; it is a whole number from ${min} to ${max}`);
 }

@@ -1,6 +1,7 @@
-// The profiles: which faults a run has, how often, and which states it must reach. Every seed
-// switches some faults of its profile off, so that one fault cannot always hide the effect of
-// another (swarm testing), and draws the strength of the rest.
+// The simulator's fault profiles (`fault-kinds.ts` describes each fault): which faults a run has,
+// how often, and which states it must reach. Every seed switches some faults of its profile off, so
+// that one fault cannot always hide the effect of another (swarm testing), and draws the strength
+// of the rest.
 
 import {
   type CoverageState,
@@ -87,7 +88,7 @@ const fleetWeights = {
 } as const;
 
 /** Faults that wait for their moment, which does not come among too many other faults. */
-const atMoments = { duel: 10, comeback: 10, divide: 5, lostWord: 10 } as const;
+const timedFaultWeights = { duel: 10, comeback: 10, divide: 5, lostWord: 10 } as const;
 
 const alwaysPromised: readonly CoverageState[] = [
   'leaderElected',
@@ -294,7 +295,7 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
   }),
   /** Few faults, each at the moment at which it does most harm. */
   moments: profile({
-    weights: { ...atMoments, crash: 2, membership: 2, checkpoint: 2 },
+    weights: { ...timedFaultWeights, crash: 2, membership: 2, checkpoint: 2 },
     offPercent: 20,
     gapMs: [1_000, 2_000, 4_000],
     noiseMax: 0,
@@ -404,7 +405,7 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
     hasNames: true,
     promises: ['joinedAsVoter', 'splitDone', 'mergeDone', 'replicaBalanced', 'splitAtRestart'],
   }),
-  /** As `elastic`, and with trials, in which progress is judged during a fault. */
+  /** As `elastic`, and with trials: long faults under which progress is checked. */
   everything: profile({
     weights: {
       ...fleetWeights,
@@ -437,13 +438,13 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
       'replicaBalanced',
     ],
   }),
-  /** After a few passing faults comes one that never heals. Writes must go on all the same. */
+  /** After a few transient faults comes one that never heals. Writes must still succeed. */
   degraded: profile({
     weights: { crash: 2, isolate: 2, pause: 1, transfer: 2, checkpoint: 2, lull: 1, degrade: 4 },
     offPercent: 0,
     promises: Object.keys(degradedStates) as CoverageState[],
   }),
-  /** Clients often pause, so that faults meet partitions that sleep, fall asleep or wake up. */
+  /** Clients often pause, so that faults hit partitions that sleep, fall asleep or wake up. */
   idle: profile({
     weights: { ...commonWeights, lull: 40 },
     gapMs: [150, 400, 1_000],
@@ -473,7 +474,7 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
   }),
   /** All faults except older images and changes of the nodes or partitions. */
   long: profile({
-    weights: { ...commonWeights, ...atMoments },
+    weights: { ...commonWeights, ...timedFaultWeights },
     trailingEntries: [0, 3, 20, 4_096],
     snapshotPadding: [0, 0, 300_000],
     promises: [

@@ -1,5 +1,5 @@
-// The files of snapshots on the disk of one simulated node: simulated files with the faults and the
-// pace of that disk.
+// The snapshot files of one simulated node. Wraps in-memory files (`simulated-files.ts`), and adds
+// the latency and the faults of the node's disk: no space, failing syncs, power loss and bit rot.
 
 import { must } from '../../../base/assert.ts';
 import type { Random } from '../../../base/random.ts';
@@ -14,11 +14,12 @@ import {
 
 export interface DiskFiles extends Pick<SimulatedFiles, 'losePower' | 'wipe'> {
   /**
-   * Flips a bit of a snapshot, finished or not, whose name begins with `beginning`.
+   * Simulates bit rot: flips a bit of a snapshot, finished or not, whose name begins with
+   * `beginning`.
    * @returns its name, if there is one
    */
-  tryRot(beginning?: string): string | undefined;
-  /** The names of the stored snapshots that were corrupted. */
+  tryRot(namePrefix?: string): string | undefined;
+  /** The names of the stored snapshots that `tryRot` has corrupted. */
   rotten(): string[];
   /**
    * Takes an image of the files, which no process may be using.
@@ -44,48 +45,49 @@ export interface DiskFilesOptions {
 export function diskFiles(options: DiskFilesOptions): DiskFiles {
   const { random } = options;
   const files = simulatedFiles(random, options.unsynced);
-  const rottenNames = new Set<string>();
+  const corruptedNames = new Set<string>();
   const snapshotOf = (fileName: string): string => fileName.slice(0, fileName.lastIndexOf('.'));
   return {
-    tryRot(beginning = '') {
+    tryRot(namePrefix = '') {
       const candidates = [...files.contents()].filter(
-        ([name, { byteLength }]) => name.startsWith(beginning) && byteLength > 0,
+        ([name, { byteLength }]) => name.startsWith(namePrefix) && byteLength > 0,
       );
       if (candidates.length === 0) return undefined;
       const chosen = must(candidates[random.below(candidates.length)], 'one of them');
       const [name, { byteLength }] = chosen;
       files.flipBit({ name, offset: random.below(byteLength), bit: random.below(8) });
-      rottenNames.add(snapshotOf(name));
+      corruptedNames.add(snapshotOf(name));
       return snapshotOf(name);
     },
     rotten() {
       const present = new Set([...files.contents().keys()].map(snapshotOf));
-      return [...rottenNames].filter((name) => present.has(name));
+      return [...corruptedNames].filter((name) => present.has(name));
     },
     attach: (clock) => ({
-      ...files.attach(ownerOf(options, clock)),
+      ...files.attach(ioHooksOf(options, clock)),
       // Only the log store is locked, not its directory of snapshots, as on a real disk.
       async claim() {},
       async release() {},
     }),
     losePower: () => files.losePower(),
     image() {
-      const mount = imageOf(files);
-      const rotten = [...rottenNames];
+      const restoreImage = imageOf(files);
+      const rotten = [...corruptedNames];
       return () => {
-        mount();
-        rottenNames.clear();
-        for (const name of rotten) rottenNames.add(name);
+        restoreImage();
+        corruptedNames.clear();
+        for (const name of rotten) corruptedNames.add(name);
       };
     },
     wipe() {
       files.wipe();
-      rottenNames.clear();
+      corruptedNames.clear();
     },
   };
 }
 
-function ownerOf(
+/** The hooks that delay each file operation, and fail it if the disk is full or failing. */
+function ioHooksOf(
   { random, state, syncMsMax, failed }: DiskFilesOptions,
   clock: Pick<ProcessClock, 'setTimer' | 'defer'>,
 ): FilesOwner {
@@ -94,7 +96,8 @@ function ownerOf(
     isDead: false,
     async before(step, growthBytes) {
       const ms = step === 'sync' ? random.unit() * syncMsMax() : random.below(100) / 1_000;
-      // A disk's answer is input, so it never comes synchronously and never reaches a dead process.
+      // Completes through the process's clock, like real I/O: never synchronously, and never after
+      // the process has died.
       await new Promise<void>((resolve) => {
         if (isTimed) clock.setTimer(ms, resolve);
         else clock.defer(resolve);

@@ -32,25 +32,25 @@ export function applyOperations(store: RowStore, operations: readonly RocksDbOpe
     if (value === undefined) {
       if (!isKnown) continue;
       store.rows.delete(name);
-      store.keys.splice(placeOf(store.keys, name), 1);
+      store.keys.splice(lowerBound(store.keys, name), 1);
     } else {
       store.rows.set(name, { key, value });
-      if (!isKnown) store.keys.splice(placeOf(store.keys, name), 0, name);
+      if (!isKnown) store.keys.splice(lowerBound(store.keys, name), 0, name);
     }
   }
 }
 
 /** The rows from `from` up to, not including, `end`. */
 export function rowsBetween(store: RowStore, from: Uint8Array, end: Uint8Array): RocksDbRow[] {
-  const first = placeOf(store.keys, keyName(from));
-  const last = placeOf(store.keys, keyName(end));
+  const first = lowerBound(store.keys, keyName(from));
+  const last = lowerBound(store.keys, keyName(end));
   return store.keys
     .slice(first, last)
     .map((name) => must(store.rows.get(name), 'every key has a row'));
 }
 
-/** The place of the first key that is not below `name`. */
-function placeOf(keys: readonly string[], name: string): number {
+/** The position of the first key that is not below `name`. */
+function lowerBound(keys: readonly string[], name: string): number {
   return countBefore(keys, (key) => key < name);
 }
 

@@ -56,10 +56,10 @@ export interface SimulatedDisk {
    */
   tryDamage(): boolean;
   /**
-   * Flips a bit of a stored snapshot whose name begins with `beginning`.
+   * Simulates bit rot: flips a bit of a stored snapshot whose name begins with `beginning`.
    * @returns its name, if there is one
    */
-  tryRot(beginning?: string): string | undefined;
+  tryRot(namePrefix?: string): string | undefined;
   /** The names of the stored snapshots that were corrupted. */
   rotten(): readonly string[];
   /** Calls `die` in this phase of the next write. */
@@ -95,7 +95,7 @@ export interface RocksDbDisk extends SimulatedDisk {
 }
 
 /** The free bytes of a disk that is not full. */
-const roomBytes = 2 ** 40;
+const ampleFreeBytes = 2 ** 40;
 /** Milliseconds that a sync of a good disk takes at most. */
 export const syncMsHealthy = 1;
 
@@ -127,7 +127,7 @@ export function diskBase(random: Random): DiskBase {
       unsynced: 'chance',
       failed: () => base[base.state === 'full' ? 'refusedCount' : 'failureCount']++,
     }),
-    tryRot: (beginning) => base.snapshotFiles.tryRot(beginning),
+    tryRot: (namePrefix) => base.snapshotFiles.tryRot(namePrefix),
     rotten: () => base.snapshotFiles.rotten(),
     crashInWrite(phase, die) {
       base.deadly = { phase, die };
@@ -170,7 +170,7 @@ interface Disk extends DiskBase {
   syncedCount: number;
   /** The log as the last crash or close left it; undefined while a process has the store open. */
   closedLog: Uint8Array | undefined;
-  /** Logs that were kept aside. */
+  /** Copies of logs that the engine set aside, to tell damage from a torn end (`provenBatch`). */
   aside: Uint8Array[];
   owner: ProcessClock | undefined;
   /** The process that opened it last. */
@@ -272,7 +272,7 @@ function openStore(disk: Disk, clock: ProcessClock): RocksDbHandle {
   if (disk.owner !== undefined && !disk.owner.isDead) {
     throw new KommanderError('the simulated store is open elsewhere', { code: 'WAL_LOCKED' });
   }
-  if (disk.state === 'full' && disk.random.below(2) === 0) throw refused(disk);
+  if (disk.state === 'full' && disk.random.below(2) === 0) throw noteDiskFull(disk);
   if (disk.lastOwner === clock) disk.reopenCount += 1;
   disk.owner = clock;
   disk.lastOwner = clock;
@@ -289,11 +289,11 @@ function openStore(disk: Disk, clock: ProcessClock): RocksDbHandle {
     identity: disk.identity,
     async write(operations, { sync }) {
       // Once RocksDB has run out of room, it refuses all writes until it is opened again.
-      if (isExhausted) throw refused(disk);
+      if (isExhausted) throw noteDiskFull(disk);
       if (disk.state === 'full') {
         isExhausted = true;
         writePart(disk, operations);
-        throw refused(disk);
+        throw noteDiskFull(disk);
       }
       await write(disk, { clock, rows, operations, sync });
     },
@@ -308,7 +308,7 @@ function openStore(disk: Disk, clock: ProcessClock): RocksDbHandle {
   };
 }
 
-function refused(disk: Disk): KommanderError {
+function noteDiskFull(disk: Disk): KommanderError {
   disk.refusedCount += 1;
   return new KommanderError('no space left on the simulated disk', { code: 'DISK_FULL' });
 }
@@ -388,7 +388,7 @@ function scan(clock: ProcessClock, rows: RowStore, range: RocksDbRange): RocksDb
  * One write in so many learns that the disk is full only after it has begun, as if another program
  * had just filled it.
  */
-const surprisedOneIn = 4;
+const lateFullOneIn = 4;
 
 function directoryOf(disk: Disk): RocksDbDirectory {
   return {
@@ -415,7 +415,7 @@ function directoryOf(disk: Disk): RocksDbDirectory {
       disk.aside = [];
     },
     freeBytes() {
-      if (disk.state !== 'full' || disk.random.below(surprisedOneIn) === 0) return roomBytes;
+      if (disk.state !== 'full' || disk.random.below(lateFullOneIn) === 0) return ampleFreeBytes;
       disk.refusedCount += 1;
       return 0;
     },
@@ -424,8 +424,8 @@ function directoryOf(disk: Disk): RocksDbDirectory {
 }
 
 /**
- * Flips a bit of a record in the closed log. The mark of a later record proves that the damaged
- * batch was synced, so recovery must not take the damage for a torn end.
+ * Flips a bit of a record in the closed log. The sync marker in a later record proves that the
+ * damaged batch was synced, so recovery must not treat the damage as a torn end.
  */
 function tryDamage(disk: Disk): boolean {
   const log = disk.closedLog;

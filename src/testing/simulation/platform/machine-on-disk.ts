@@ -1,7 +1,7 @@
 // Runs a user's state machine with its state on a simulated disk of its own (`appliedIndex`). The
 // machine starts from the stored state, writes after every batch or every entry, syncs at random,
 // and may delete its state before it restores another. Some run exercises each behaviour that the
-// port allows.
+// `StateMachine` interface allows.
 
 import { must } from '../../../base/assert.ts';
 import type { Random } from '../../../base/random.ts';
@@ -31,8 +31,9 @@ export interface MachineOnDisk {
   ) => Promise<void>;
 }
 
-/** How a machine works, in one process. */
-interface Habits {
+/** The randomly drawn behaviour of a machine in one process. */
+interface Behaviour {
+  /** Whether it writes its state after every entry, rather than after every batch. */
   readonly writesEntries: boolean;
   /** Of so many writes one is synced. */
   readonly syncOneIn: number;
@@ -48,13 +49,16 @@ export function machineOnDisk(options: {
   readonly random: Random;
   /** Nothing reaches the disk after the process has died. */
   readonly isDead: () => boolean;
-  /** Called between two steps of the machine's work. It may throw or never resolve. */
+  /**
+   * A fault injection point, called between two steps of the machine's work. It may throw or never
+   * resolve.
+   */
   readonly pass: (work: MachineWork) => Promise<void>;
   /** A state has reached the disk. */
   readonly written: (state: StoredState) => void;
 }): MachineOnDisk {
   const { inner, store, random, pass } = options;
-  const habits = drawHabits(random);
+  const behaviour = drawBehaviour(random);
   let opening: Promise<void> | undefined;
 
   /** Syncs the state that a crash has left before its index is reported. */
@@ -74,14 +78,14 @@ export function machineOnDisk(options: {
     const state = { index, bytes };
     writeState(store, state);
     options.written(state);
-    if (random.below(habits.syncOneIn) === 0) syncStates(store);
+    if (random.below(behaviour.syncOneIn) === 0) syncStates(store);
   }
 
   return {
     async apply(entries) {
       await open();
       const results: unknown[] = [];
-      const parts = habits.writesEntries ? entries.map((entry) => [entry]) : [entries];
+      const parts = behaviour.writesEntries ? entries.map((entry) => [entry]) : [entries];
       for (const part of parts) {
         await pass('apply');
         results.push(...((await inner.apply(part)) ?? []));
@@ -93,7 +97,7 @@ export function machineOnDisk(options: {
     async appliedIndex() {
       await open();
       await pass('appliedIndex');
-      if (habits.syncsWhenAsked && !options.isDead()) syncStates(store);
+      if (behaviour.syncsWhenAsked && !options.isDead()) syncStates(store);
       return store.synced.index;
     },
     async restoreRange(range, data, sourceIndex) {
@@ -104,7 +108,7 @@ export function machineOnDisk(options: {
     },
     async restore(read) {
       await open();
-      if (habits.letsGo && !options.isDead()) {
+      if (behaviour.letsGo && !options.isDead()) {
         writeState(store, letGo);
         if (random.below(2) === 0) syncStates(store);
       }
@@ -116,7 +120,7 @@ export function machineOnDisk(options: {
   };
 }
 
-function drawHabits(random: Random): Habits {
+function drawBehaviour(random: Random): Behaviour {
   return {
     writesEntries: random.below(2) === 0,
     syncOneIn: oneOf(random, [1, 3, 1_000]),

@@ -4,7 +4,8 @@
 // sender has died.
 //
 // No transport duplicates or reorders frames, but the core must tolerate both. Only forwarded
-// writes are never duplicated.
+// writes are never duplicated. A link has several lanes (control, bulk and snapshot), none of which
+// waits for another.
 
 import { must } from '../../../base/assert.ts';
 import { KommanderError } from '../../../base/errors.ts';
@@ -279,11 +280,11 @@ function ask(
     });
     if (isReset) return;
     const reply = (answer: Promise<NodeAnswer>): void =>
-      carry(network, { from: target, to: port }, () => {
+      sendDirect(network, { from: target, to: port }, () => {
         deadline.cancel();
         resolve(answer);
       });
-    carry(network, { from: port, to: target }, () => {
+    sendDirect(network, { from: port, to: target }, () => {
       const answer = target.context
         .answer?.(port.nodeId, request)
         .then((bytes) => ({ nodeId: target.nodeId, bytes }));
@@ -292,7 +293,7 @@ function ask(
   });
 }
 
-function carry(
+function sendDirect(
   network: Network,
   { from, to }: Pick<Connection, 'from' | 'to'>,
   arrive: () => void,
@@ -500,7 +501,7 @@ function deliver(
   });
 }
 
-/** The port delivers frames at most once, but only forwarded writes and calls rely on that. */
+/** A `Transport` delivers frames at most once, but only forwarded writes and calls rely on that. */
 function repeatablePart(frame: Frame): Frame {
   return {
     ...frame,

@@ -8,7 +8,7 @@ import type { Clock, Timer } from '../../../ports/clock.ts';
 export interface ProcessClock extends Clock {
   /** Delivers input from outside: now, when the process continues, or never. */
   input(callback: () => void): void;
-  /** Holds all events of this process. On a suspended machine, the monotonic clock stops too. */
+  /** Holds all events of this process. On a suspended host, the monotonic clock stops too. */
   pause(how?: { readonly isSuspended: boolean }): void;
   /** Ends a pause, and runs the late timers and then the waiting input. */
   resume(): void;
@@ -37,7 +37,7 @@ export function processClock(options: ProcessClockOptions): ProcessClock {
   let wallOffsetMs = options.wallOffsetMs;
   let state: 'running' | 'paused' | 'dead' = 'running';
   let suspendedAtMs: number | undefined;
-  let missedMs = 0;
+  let suspendedMs = 0;
   let timers: (() => void)[] = [];
   let input: (() => void)[] = [];
 
@@ -53,19 +53,19 @@ export function processClock(options: ProcessClockOptions): ProcessClock {
 
   return {
     monotonicMs: () =>
-      startMs + ((suspendedAtMs ?? time.monotonicMs()) - missedMs - startMs) * rate,
+      startMs + ((suspendedAtMs ?? time.monotonicMs()) - suspendedMs - startMs) * rate,
     wallMs: () => time.wallMs() + wallOffsetMs,
     setTimer(delayMs, callback) {
       let isCancelled = false;
-      let knownMissedMs = missedMs;
+      let knownSuspendedMs = suspendedMs;
       const arm = (trueMs: number): Timer =>
         time.setTimer(trueMs, () => callWhenAble(fire, 'timers'));
-      const dueMs = time.monotonicMs() - missedMs + delayMs / rate;
+      const dueMs = time.monotonicMs() - suspendedMs + delayMs / rate;
       const fire = (): void => {
         if (isCancelled) return;
-        if (knownMissedMs === missedMs) return callback();
-        knownMissedMs = missedMs;
-        timer = arm(Math.max(0, dueMs + missedMs - time.monotonicMs()));
+        if (knownSuspendedMs === suspendedMs) return callback();
+        knownSuspendedMs = suspendedMs;
+        timer = arm(Math.max(0, dueMs + suspendedMs - time.monotonicMs()));
       };
       // Rounding could swallow a tiny delay, and a wait for the rest of a deadline would never end.
       let timer = arm(delayMs > 0 ? Math.max(delayMs / rate, 1e-6) : 0);
@@ -86,7 +86,7 @@ export function processClock(options: ProcessClockOptions): ProcessClock {
     resume() {
       if (state !== 'paused') return;
       state = 'running';
-      if (suspendedAtMs !== undefined) missedMs += time.monotonicMs() - suspendedAtMs;
+      if (suspendedAtMs !== undefined) suspendedMs += time.monotonicMs() - suspendedAtMs;
       suspendedAtMs = undefined;
       const due = [...timers, ...input];
       timers = [];

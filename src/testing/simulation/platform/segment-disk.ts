@@ -38,7 +38,7 @@ export function segmentDisk(options: {
       segmentWal({
         path: name,
         segmentBytes,
-        files: files.attach(ownerOf(clock, disk, random)),
+        files: files.attach(ioHooksOf(clock, disk, random)),
         snapshotFiles: snapshotFiles.attach(clock),
       }),
     crash(kind: CrashKind) {
@@ -68,7 +68,8 @@ export function segmentDisk(options: {
   return Object.assign(disk, engine);
 }
 
-function ownerOf(clock: ProcessClock, disk: DiskBase, random: Random): FilesOwner {
+/** The hooks that delay each file operation, fail it, or crash the process in it. */
+function ioHooksOf(clock: ProcessClock, disk: DiskBase, random: Random): FilesOwner {
   const dieIn = async (phase: WritePhase): Promise<void> => {
     const { deadly } = disk;
     if (deadly?.phase !== phase) return;
@@ -109,7 +110,7 @@ function ownerOf(clock: ProcessClock, disk: DiskBase, random: Random): FilesOwne
 
 /**
  * Flips a bit of a record in the newest segment. A later batch proves that the record was synced,
- * so recovery must not take the damage for a torn end.
+ * so recovery must not treat the damage as a torn end.
  */
 function tryDamage(random: Random, files: SimulatedFiles): boolean {
   const newest = [...files.contents()]

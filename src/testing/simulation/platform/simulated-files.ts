@@ -1,6 +1,6 @@
 // The files of one simulated disk. They outlive processes. Synced data stays. A power loss keeps
-// any of the unsynced sectors, and a prefix of the unsynced changes to the directory. A write that
-// is refused in a hole may have stored its beginning.
+// any of the unsynced sectors, and a prefix of the unsynced changes to the directory. Files may be
+// sparse: a write that fails when it reaches a hole may have stored the bytes before the hole.
 
 import { must } from '../../../base/assert.ts';
 import { KommanderError } from '../../../base/errors.ts';
@@ -13,7 +13,7 @@ import { joined } from '../../snapshot-bytes.ts';
 /** What happened to the bytes that were not synced. */
 export type UnsyncedFate = 'none' | 'lost' | 'kept' | 'torn';
 
-/** What a process does with its files. */
+/** A file operation. `names` changes the directory: create, rename or remove. */
 export type FileStep = 'write' | 'sync' | 'read' | 'names';
 
 /** The process that uses the files. It decides how long a step takes and whether the step fails. */
@@ -49,7 +49,7 @@ interface SimulatedFile {
   readonly holes: Set<number>;
 }
 
-type Names = Map<string, SimulatedFile>;
+type Directory = Map<string, SimulatedFile>;
 
 const sectorBytes = 512;
 const fates: readonly UnsyncedFate[] = ['lost', 'kept', 'torn', 'torn'];
@@ -62,26 +62,26 @@ export function simulatedFiles(
   random: Random,
   unsynced: 'chance' | 'lost' = 'chance',
 ): SimulatedFiles {
-  let names: Names = new Map();
+  let names: Directory = new Map();
   /** The directory at its last sync, and after every change since. */
-  let syncedNames: Names = new Map();
-  let changes: Names[] = [];
+  let syncedNames: Directory = new Map();
+  let changes: Directory[] = [];
   /** The number of synced changes. */
   let syncedCount = 0;
-  let holder: FilesOwner | undefined;
+  let lockHolder: FilesOwner | undefined;
   const changed = (): void => {
     changes.push(new Map(names));
   };
   return {
     attach: (owner) => ({
       async claim() {
-        if (holder !== undefined && !holder.isDead && holder !== owner) {
+        if (lockHolder !== undefined && !lockHolder.isDead && lockHolder !== owner) {
           throw new KommanderError('the simulated store is open elsewhere', { code: 'WAL_LOCKED' });
         }
-        holder = owner;
+        lockHolder = owner;
       },
       async release() {
-        if (holder === owner) holder = undefined;
+        if (lockHolder === owner) lockHolder = undefined;
       },
       allowsHoles: () => true,
       async list() {
@@ -200,7 +200,7 @@ function openFile(file: SimulatedFile, owner: FilesOwner, random: Random): Store
       // A sync that began later may have finished already, and covered more.
       const newlyCount = Math.max(0, coveredCount - file.syncedCount);
       for (const { position, bytes } of file.unsynced.splice(0, newlyCount)) {
-        file.synced = written(file.synced, position, bytes);
+        file.synced = withBytesAt(file.synced, position, bytes);
       }
       file.syncedCount += newlyCount;
       await owner.after('sync');
@@ -217,7 +217,7 @@ function store(file: SimulatedFile, position: number, bytes: Uint8Array): void {
   const firstFree = Math.ceil(file.content.byteLength / blockBytes) * blockBytes;
   for (const block of blocksOf(firstFree, position)) file.holes.add(block);
   for (const block of blocksOf(position, position + bytes.byteLength)) file.holes.delete(block);
-  file.content = written(file.content, position, bytes);
+  file.content = withBytesAt(file.content, position, bytes);
   file.unsynced.push({ position, bytes });
 }
 
@@ -235,7 +235,7 @@ function loseUnsynced(file: SimulatedFile, random: Random, fate: UnsyncedFate): 
       const sectorEnd = (Math.floor((position + at) / sectorBytes) + 1) * sectorBytes - position;
       const end = Math.min(bytes.byteLength, sectorEnd);
       const isKept = fate === 'torn' ? random.below(2) === 0 : fate === 'kept';
-      if (isKept) file.synced = written(file.synced, position + at, bytes.subarray(at, end));
+      if (isKept) file.synced = withBytesAt(file.synced, position + at, bytes.subarray(at, end));
       at = end;
     }
   }
@@ -243,7 +243,7 @@ function loseUnsynced(file: SimulatedFile, random: Random, fate: UnsyncedFate): 
   file.content = file.synced.slice();
 }
 
-function written(content: Uint8Array, position: number, bytes: Uint8Array): Uint8Array {
+function withBytesAt(content: Uint8Array, position: number, bytes: Uint8Array): Uint8Array {
   const end = position + bytes.byteLength;
   const target = end <= content.byteLength ? content : grown(content, end);
   target.set(bytes, position);

@@ -1,5 +1,5 @@
-// Lets a trial delay the writes of a log store of any engine, to simulate a disk that hangs or is
-// slow.
+// Lets a trial (a long simulated fault, see `records/trial.ts`) delay the writes of a log store of
+// any engine, to simulate a disk that hangs or is slow.
 
 import { sleep } from '../../../base/sleep.ts';
 import type { Wal } from '../../../ports/wal.ts';

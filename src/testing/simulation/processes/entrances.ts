@@ -1,5 +1,7 @@
-// The options with which a node of a fleet finds its cluster, and a discovery that follows the
-// machines with a delay.
+// The options with which a simulated node finds its cluster, in a run whose nodes join, leave and
+// move (a fleet). A node's entrance is how it starts: as a listed member, as a founder
+// (`bootstrapExpect`), or by joining. The simulated discovery reports the hosts' addresses with a
+// delay.
 
 import { must } from '../../../base/assert.ts';
 import type { NodeOptions } from '../../../node/shared/api/options.ts';

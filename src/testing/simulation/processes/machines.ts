@@ -44,8 +44,8 @@ export function machineOptions(
 function machineOf(world: World, nodeProcess: NodeProcess, partitionId: PartitionId): StateMachine {
   const { settings, coverage, invariant } = world;
   const { nodeId } = nodeProcess.host;
-  const of = `${nodeId} ${nodeProcess.number} ${partitionId}`;
-  const random = streamOf(settings.seed, `machine ${of}`);
+  const streamName = `${nodeId} ${nodeProcess.number} ${partitionId}`;
+  const random = streamOf(settings.seed, `machine ${streamName}`);
   const { order } = partitionRecord(world.safety, partitionId);
   const inner = world.activeModel?.machine(partitionId, nodeId) ?? world.makeMachine(partitionId);
   // A node asks a temporary database for no `appliedIndex`, and so would not ask its wrapper.
@@ -69,7 +69,7 @@ function machineOf(world: World, nodeProcess: NodeProcess, partitionId: Partitio
       return settings.applyMsMax === 0 ? 0 : random.below(settings.applyMsMax + 1);
     },
     stallEnd: () => world.trial?.cured,
-    giving: oneOf(streamOf(settings.seed, `giving ${of}`), [
+    giving: oneOf(streamOf(settings.seed, `giving ${streamName}`), [
       'whole',
       'inPieces',
       'concurrently',
@@ -82,7 +82,7 @@ function machineOf(world: World, nodeProcess: NodeProcess, partitionId: Partitio
         : (source) =>
             [...nodeProcess.machines.values()].find(({ machine }) => machine === source)?.tally,
     store,
-    random: streamOf(settings.seed, `store ${of}`),
+    random: streamOf(settings.seed, `store ${streamName}`),
     fate: (work) =>
       fateOf(world, nodeProcess, { partitionId, work, isOnDisk: store !== undefined }),
     opened: (index) => noteOpened(world, nodeProcess, partitionId, index),
@@ -123,6 +123,7 @@ function storeOf(
   return store;
 }
 
+/** Decides whether a planned failure (`machineTroubles`) hits this step of a machine's work. */
 function fateOf(
   world: World,
   nodeProcess: NodeProcess,
@@ -134,21 +135,21 @@ function fateOf(
 ): MachineFate {
   const { partitionId, work, isOnDisk } = at;
   // Only a machine with a store can fail; any machine can die.
-  const trouble = world.machineTroubles.find(
+  const failure = world.machineTroubles.find(
     (planned) => planned.work === work && (planned.fate === 'dies' || isOnDisk),
   );
-  if (trouble === undefined || nodeProcess.clock.isDead) return 'goesOn';
-  trouble.stepsBefore -= 1;
-  if (trouble.stepsBefore >= 0) return 'goesOn';
-  const { fate } = trouble;
-  world.machineTroubles.splice(world.machineTroubles.indexOf(trouble), 1);
+  if (failure === undefined || nodeProcess.clock.isDead) return 'goesOn';
+  failure.stepsBefore -= 1;
+  if (failure.stepsBefore >= 0) return 'goesOn';
+  const { fate } = failure;
+  world.machineTroubles.splice(world.machineTroubles.indexOf(failure), 1);
   world.log.note(
     'machine-trouble',
     { nodeId: nodeProcess.host.nodeId, partitionId },
     { work, fate },
   );
   if (fate === 'fails') nodeProcess.failedMachines.add(partitionId);
-  else trouble.die(nodeProcess);
+  else failure.die(nodeProcess);
   return fate;
 }
 
@@ -176,7 +177,7 @@ function noteOpened(
 /** The listeners that check the entries of a node without state machines. */
 export function logListeners(world: World, nodeProcess: NodeProcess): NodeListeners {
   const { host, logs } = nodeProcess;
-  const told = ({ entry }: { readonly entry: CommittedEntry }): void => {
+  const onEntry = ({ entry }: { readonly entry: CommittedEntry }): void => {
     const log = logs.get(entry.partitionId);
     if (log === undefined || nodeProcess.clock.isDead) return;
     if (entry.restored) world.coverage.restoredEntries += 1;
@@ -196,8 +197,8 @@ export function logListeners(world: World, nodeProcess: NodeProcess): NodeListen
       log.begin(host.durable.partitions.get(partitionId)?.base.index ?? 0);
       logs.set(partitionId, log);
     },
-    entryRestored: told,
-    entryReplicated: told,
+    entryRestored: onEntry,
+    entryReplicated: onEntry,
   };
 }
 

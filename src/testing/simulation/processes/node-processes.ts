@@ -106,14 +106,14 @@ async function openProcess(world: World, nodeProcess: NodeProcess): Promise<void
       seed: streamOf(world.settings.seed, `node ${nodeId} ${nodeProcess.number}`).below(
         0x7fff_ffff,
       ),
-      logger: (event) => observed(world, nodeProcess, event),
+      logger: (event) => onLogEvent(world, nodeProcess, event),
       ...siteOptions(world, nodeId),
       ...world.settings.nodeSettings,
       ...unevenClock(world, host)?.settings,
       ...world.activeModel?.nodeOptions(nodeId),
     },
     nodeOf,
-    (partitionId, event) => traced(world, nodeProcess, partitionId, event),
+    (partitionId, event) => onTraceEvent(world, nodeProcess, partitionId, event),
   );
   if (clock.isDead) return;
   if (disk.takeTornFound()) world.coverage.tornTail += 1;
@@ -320,7 +320,8 @@ const countedEvents = new Map<string, CoverageState>([
   ['timer-late', 'timerLate'],
 ]);
 
-function observed(world: World, nodeProcess: NodeProcess, event: ObservedEvent): void {
+/** Records an event of a node's logger, counts it for coverage, and checks it. */
+function onLogEvent(world: World, nodeProcess: NodeProcess, event: ObservedEvent): void {
   if (nodeProcess.clock.isDead) return;
   const { name, level, fields } = event;
   const { nodeId } = nodeProcess.host;
@@ -336,7 +337,7 @@ function observed(world: World, nodeProcess: NodeProcess, event: ObservedEvent):
   }
   const counted = countedEvents.get(name);
   if (counted !== undefined) world.coverage[counted] += 1;
-  if (name === 'snapshot-not-read') noteNotRead(world, nodeProcess, fields);
+  if (name === 'snapshot-not-read') noteUnreadableSnapshot(world, nodeProcess, fields);
   if (name === 'snapshot-refused') {
     world.violation ??= new ViolationError(
       'A snapshot arrives as it was announced: a node that finds it damaged sends nothing of it',
@@ -359,7 +360,7 @@ function observed(world: World, nodeProcess: NodeProcess, event: ObservedEvent):
 }
 
 /** Called when a node finds that a snapshot which it was to send is damaged. */
-function noteNotRead(
+function noteUnreadableSnapshot(
   world: World,
   nodeProcess: NodeProcess,
   fields: ObservedEvent['fields'],
@@ -383,7 +384,8 @@ function textOf(error: unknown): string {
   return error instanceof Error ? `${error.name}: ${error.message}` : JSON.stringify(error);
 }
 
-function traced(
+/** Records a trace event of the Raft core, and announces it to the faults that wait for it. */
+function onTraceEvent(
   world: World,
   nodeProcess: NodeProcess,
   partitionId: PartitionId,

@@ -1,6 +1,6 @@
-// The operator of a cluster with fixed nodes. When a node is refused because its disk was emptied,
-// the operator readmits it after a while or gives it up. The node that is asked may crash, pause or
-// be cut off, so the operator asks until the readmission is done.
+// The simulated operator of a cluster with fixed nodes. When a node is refused because its disk was
+// emptied, the operator readmits it after a while or gives it up. The node that is asked may crash,
+// pause or be cut off, so the operator asks until the readmission is done.
 
 import { must } from '../../../base/assert.ts';
 import { isFormerOf } from '../../../cluster/roster.ts';
@@ -20,7 +20,7 @@ import {
 import { loseHost } from './node-processes.ts';
 
 /** Milliseconds between two checks of a readmission. */
-const lookMs = 100;
+const pollMs = 100;
 /** Of so many emptied nodes one is given up. */
 const givenUpOneIn = 4;
 
@@ -41,7 +41,7 @@ export function noteRefused(world: World, { host, number }: NodeProcess): void {
     return;
   }
   host.expected = 'readmission';
-  const look = (): void => {
+  const poll = (): void => {
     if (world.violation !== undefined || host.expected !== 'readmission') return;
     if (isReadmitted(world, host)) {
       host.expected = undefined;
@@ -49,12 +49,12 @@ export function noteRefused(world: World, { host, number }: NodeProcess): void {
       world.log.note('readmitted', { nodeId: host.nodeId }, {});
       return;
     }
-    const asked = anyOf(random, openProcesses(world));
+    const calledProcess = anyOf(random, openProcesses(world));
     if (host.nodeProcess?.layers?.node.state === 'refused')
-      callNode(world, asked, (node) => node.readmit(host.nodeId));
-    world.time.setTimer(lookMs, look);
+      callNode(world, calledProcess, (node) => node.readmit(host.nodeId));
+    world.time.setTimer(pollMs, poll);
   };
-  world.time.setTimer(random.below(oneOf(random, [10, 1_000, 5_000])), look);
+  world.time.setTimer(random.below(oneOf(random, [10, 1_000, 5_000])), poll);
 }
 
 /** Whether the node runs, and no member of any partition lists one of its former replica ids. */

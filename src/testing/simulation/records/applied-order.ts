@@ -28,7 +28,7 @@ interface AppliedEntry extends Pick<CommittedEntry, 'term' | 'timestamp' | 'type
   readonly after: LogIndex;
   /** Type and data, which identify a unique write. */
   readonly content: string;
-  /** When a state machine first got the entry, on the scale of `World.nextMoment`. */
+  /** When a state machine first got the entry, in the logical time of `World.nextMoment`. */
   readonly moment: number;
   /** What that state machine returned, once `isAnswered` is true. */
   result: unknown;
@@ -63,7 +63,7 @@ export function contentOf(type: string, data: Uint8Array): string {
 /** A replica at `place` is given `entry` at `moment`. @returns its new place */
 export function noteApplied(
   order: AppliedOrder,
-  place: AppliedPlace,
+  position: AppliedPlace,
   entry: CommittedEntry,
   moment: number,
 ): AppliedPlace {
@@ -71,13 +71,13 @@ export function noteApplied(
   const rule = 'State machine safety: every replica is given the same entries in the same order';
   const broken = (what: string): ViolationError =>
     new ViolationError(rule, what, order.partitionId);
-  if (index <= place.index) throw broken(`entry ${index} was given after entry ${place.index}`);
-  const head = crc32(utf8Bytes(`${index} ${term} ${timestamp} ${type}`), place.chain);
+  if (index <= position.index) throw broken(`entry ${index} was given after entry ${position.index}`);
+  const head = crc32(utf8Bytes(`${index} ${term} ${timestamp} ${type}`), position.chain);
   const chain = checksumAfter(head, data);
   const known = order.entries.get(index);
-  const next = order.next.get(place.index);
+  const next = order.next.get(position.index);
   if (next !== undefined && next !== index) {
-    throw broken(`behind entry ${place.index} one replica was given ${next}, another ${index}`);
+    throw broken(`behind entry ${position.index} one replica was given ${next}, another ${index}`);
   }
   if (known === undefined) {
     order.entries.set(index, {
@@ -85,18 +85,18 @@ export function noteApplied(
       timestamp,
       type,
       chain,
-      after: place.index,
+      after: position.index,
       content: contentOf(type, data),
       moment,
       result: undefined,
       isAnswered: false,
     });
-  } else if (known.after !== place.index) {
-    throw broken(`before entry ${index} one replica had ${known.after}, another ${place.index}`);
+  } else if (known.after !== position.index) {
+    throw broken(`before entry ${index} one replica had ${known.after}, another ${position.index}`);
   } else if (known.term !== term || known.chain !== chain) {
     throw broken(`entry ${index} is of term ${known.term} here and ${term} there, or other data`);
   }
-  order.next.set(place.index, index);
+  order.next.set(position.index, index);
   return { index, chain };
 }
 
@@ -113,11 +113,11 @@ export function lastPlace(
   order: AppliedOrder,
   throughIndex: LogIndex = Number.POSITIVE_INFINITY,
 ): AppliedPlace {
-  let place = appliedNothing;
+  let position = appliedNothing;
   for (const [index, { chain }] of order.entries) {
-    if (index > place.index && index <= throughIndex) place = { index, chain };
+    if (index > position.index && index <= throughIndex) position = { index, chain };
   }
-  return place;
+  return position;
 }
 
 /** Compares a replica's state after the entry at `index` with the states of the other replicas. */
@@ -139,10 +139,10 @@ export function noteResults(
   entries: readonly CommittedEntry[],
   results: readonly unknown[] | void,
 ): void {
-  for (const [place, { index }] of entries.entries()) {
+  for (const [position, { index }] of entries.entries()) {
     const applied = order.entries.get(index);
     if (applied === undefined) continue;
-    const result: unknown = results?.[place];
+    const result: unknown = results?.[position];
     if (applied.isAnswered) {
       checkSameResult(order, index, [applied.result, result]);
       continue;
@@ -166,13 +166,13 @@ function checkSameResult(
 }
 
 /** Checks the position of a snapshot that a replica restores. */
-export function noteRestored(order: AppliedOrder, place: AppliedPlace): void {
-  if (place.index === 0) return;
-  const known = order.entries.get(place.index);
-  if (known?.chain === place.chain) return;
+export function noteRestored(order: AppliedOrder, position: AppliedPlace): void {
+  if (position.index === 0) return;
+  const known = order.entries.get(position.index);
+  if (known?.chain === position.chain) return;
   throw new ViolationError(
     'State machine safety: a snapshot is the state that the entries before it make',
-    `the snapshot ends with entry ${place.index}, which no replica was given like that`,
+    `the snapshot ends with entry ${position.index}, which no replica was given like that`,
     order.partitionId,
   );
 }

@@ -52,7 +52,9 @@ export function durableTerm(stored: StoredPartition, index: LogIndex): Term | un
   return stored.termRuns.findLast((run) => run.firstIndex <= index)?.term;
 }
 
-/** Whether the disk has the entry, or a base that covers it. */
+/**
+ * Whether the disk has the entry, or a base (the snapshot at the start of the log) that covers it.
+ */
 export function holdsDurably(
   stored: StoredPartition | undefined,
   position: { readonly index: LogIndex; readonly term: Term },

@@ -1,5 +1,6 @@
-// The state of a run in which nodes join, leave and move: how the cluster begins, what its operator
-// wants, and what the cluster has committed, as seen from outside.
+// A fleet is a simulated cluster whose nodes join, leave and move. This is the simulator's record
+// of it: how the cluster begins, what its operator wants, and what the cluster has committed, as
+// seen from outside.
 
 import type { Random } from '../../../base/random.ts';
 import type { MemberRole } from '../../../cluster/member-plan.ts';
@@ -65,10 +66,14 @@ export interface Fleet {
   readonly calls: Set<OpenCall>;
   /** When the last call ended. */
   calledAtMs: number;
+  /** The hash of the cluster's bootstrap record, which must be the same on all nodes. */
   recordHash: string | undefined;
-  /** The newest roster that any node has had; undefined until the cluster is formed. */
+  /**
+   * The newest roster (membership list) that any node has had; undefined until the cluster is
+   * formed.
+   */
   roster: Roster | undefined;
-  /** By version. */
+  /** All rosters seen, by version. */
   readonly rosters: Map<number, Roster>;
   /** The node that each replica id was given to. */
   readonly owners: Map<ReplicaId, NodeId>;

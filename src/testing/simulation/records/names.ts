@@ -1,5 +1,6 @@
-// A run with two named machines. Keys with an even hash belong to `even`, and the others to `odd`,
-// so a hash still names one object. In half of the runs, `even` is also the option `stateMachine`.
+// Key routing in a simulated run with two named state machines. Keys with an even hash belong to
+// `even`, and the others to `odd`, so a hash still identifies one object of the linearizability
+// check. In half of the runs, `even` is also the option `stateMachine`.
 
 import { hashEnd, partitionOfHash } from '../../../cluster/hash-ranges.ts';
 import type { PartitionMap } from '../../../cluster/partition-map.ts';

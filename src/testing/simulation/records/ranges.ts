@@ -1,5 +1,5 @@
-// The state of a run in which partitions are created, split, merged and moved: what the cluster has
-// committed and applied, as seen from outside.
+// The state of a simulated run in which partitions are created, split, merged and moved: what the
+// cluster has committed and applied, as seen from outside.
 
 import { evenRanges } from '../../../cluster/hash-ranges.ts';
 import { firstMap, type PartitionMap, type RangeChange } from '../../../cluster/partition-map.ts';
@@ -8,7 +8,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import { oneOf, type SimulationSettings, streamOf } from '../plan/options.ts';
 import type { Names } from './names.ts';
 
-/** How many writes each hash has had. */
+/** How many writes each key hash has had. */
 export type Counts = Map<number, number>;
 
 /** A state machine that counts the writes of each hash (`checks/tally.ts`). */

@@ -41,7 +41,7 @@ interface PartitionRecord {
   readonly order: AppliedOrder;
 }
 
-/** What a replica looked like after the last step, in one process. */
+/** The last observed state of a replica in one process. The next check compares against it. */
 export interface ReplicaWatch {
   readonly nodeId: NodeId;
   readonly nodeProcess: number;
@@ -166,7 +166,7 @@ export function checkReplica(
       partitionId,
     );
   }
-  checkBelief(replica);
+  checkMatchesHardState(replica);
   if (raft.role === Role.leader) checkLeader(replica);
   if (!isCommitSame) checkCommit(replica);
   const hasSteppedDown = watch.role === Role.leader && raft.role !== Role.leader;
@@ -184,7 +184,7 @@ export function checkReplica(
 }
 
 /** Checks that a replica knows the term and the vote on its disk, also after a restart. */
-function checkBelief({ safety, record, watch, raft }: Replica): void {
+function checkMatchesHardState({ safety, record, watch, raft }: Replica): void {
   const disk = safety.durable(watch.nodeId).partitions.get(record.partitionId)?.hardState;
   if (disk === undefined || disk.term < raft.currentTerm) return;
   const isVoteKnown = disk.votedFor === undefined || disk.votedFor === raft.votedFor;
@@ -395,7 +395,7 @@ function checkOutdated(from: NodeId, partitionId: PartitionId, message: PeerMess
   );
 }
 
-interface Promised<Message extends PeerMessage> {
+interface SentMessage<Message extends PeerMessage> {
   readonly from: NodeId;
   readonly partitionId: PartitionId;
   readonly message: Message;
@@ -403,7 +403,7 @@ interface Promised<Message extends PeerMessage> {
 
 function checkAcknowledgement(
   safety: Safety,
-  sent: Promised<Extract<PeerMessage, { type: 'appendEntriesResponse' }>>,
+  sent: SentMessage<Extract<PeerMessage, { type: 'appendEntriesResponse' }>>,
   raft: RaftState | undefined,
 ): void {
   const { from, partitionId, message } = sent;
@@ -428,7 +428,7 @@ function checkAcknowledgement(
 
 function checkVote(
   safety: Safety,
-  sent: Promised<Extract<PeerMessage, { type: 'requestVoteResponse' }>>,
+  sent: SentMessage<Extract<PeerMessage, { type: 'requestVoteResponse' }>>,
 ): void {
   const { from, partitionId, message } = sent;
   const { votes } = partitionRecord(safety, partitionId);

@@ -1,6 +1,6 @@
-// A leader may hold up its partition without breaking a safety rule: it waits for a lost answer, or
-// leads a group that it has left. The next election hides that, and a run with faults has many
-// elections. So this check runs after every tick.
+// A liveness check of the simulator. A leader may block its partition without breaking a safety
+// rule: it waits for a lost answer, or leads a group that it has left. The next election hides
+// that, and a run with faults has many elections. So this check runs after every tick.
 
 import type { PartitionId } from '../../../ports/wal.ts';
 import { isVoter } from '../../../raft/membership.ts';

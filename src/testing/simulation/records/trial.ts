@@ -1,6 +1,6 @@
-// A trial is a long fault of one node, during which other faults are held back while the cluster
-// goes on changing. Only then is it known who is healthy, so that progress can be judged before the
-// fault ends.
+// In a simulation, a trial is a long fault of one node, during which other faults are suppressed
+// while the cluster keeps changing. Only then is it known who is healthy, so that progress can be
+// judged before the fault ends.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId, WalBatch } from '../../../ports/wal.ts';
@@ -13,24 +13,24 @@ export interface Trial {
   readonly paddings: Map<PartitionId, number>;
   /** Milliseconds by which the disks of some nodes delay a write; infinite: until the cure. */
   readonly delays: Map<NodeId, (batch: WalBatch) => number>;
-  /** Resolves at the cure. */
+  /** Resolves when `cure` ends the fault. */
   readonly cured: Promise<void>;
   /** Functions that undo the fault at the cure. */
   readonly remedies: (() => void)[];
-  /** The run goes on beyond its duration, until the trial has come to a verdict. */
+  /** While true, the run continues beyond its duration, until the trial has come to a verdict. */
   isUnjudged: boolean;
   /** Ends the trial and its fault. Idempotent. */
   cure(): void;
 }
 
-/** What a model knows of a trial. */
+/** What a test model (a workload with checks of its own) knows of a trial. */
 export type TrialView = SicknessView | CatchUpView;
 
 export interface SicknessView {
   readonly kind: 'sickNode';
   readonly nodeId: NodeId;
   readonly isOn: boolean;
-  /** Makes the node sick. */
+  /** Starts the fault: the node can no longer store or apply entries in time. */
   strike(): void;
   /** Whether this node has run as a member, with healthy quorums everywhere, since `sinceMs`. */
   isSoundSince(nodeId: NodeId, sinceMs: number): boolean;

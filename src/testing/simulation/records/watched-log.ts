@@ -1,6 +1,6 @@
-// Watches a partition without a state machine: the entries that its listeners get are compared with
-// those on other nodes. A restart continues after the last checkpoint, and a leader's snapshot
-// skips the entries before it. Otherwise no entry may be left out or come twice.
+// In a simulation, checks a partition without a state machine: the entries that its listeners get
+// are compared with those on other nodes. A restart continues after the last checkpoint, and a
+// leader's snapshot skips the entries before it. Otherwise no entry may be left out or come twice.
 
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -15,7 +15,7 @@ import {
 export interface WatchedLog {
   /** Called when a new process begins to deliver the entries after the base of its log. */
   begin(baseIndex: LogIndex): void;
-  /** @throws ViolationError */
+  /** Checks an entry that was delivered to a listener. @throws ViolationError */
   told(entry: CommittedEntry, moment: number): void;
   /**
    * Called when a leader's snapshot replaces the log. Earlier entries may still be delivered before
@@ -29,28 +29,28 @@ export interface WatchedLog {
 }
 
 export function watchedLog(order: AppliedOrder): WatchedLog {
-  let place = appliedNothing;
+  let position = appliedNothing;
   let jumpIndex: LogIndex = 0;
 
-  function placeBehindJump(): AppliedPlace {
-    return jumpIndex > place.index ? lastPlace(order, jumpIndex) : place;
+  function positionAfterSnapshot(): AppliedPlace {
+    return jumpIndex > position.index ? lastPlace(order, jumpIndex) : position;
   }
 
   return {
     compactedIndex: undefined,
     isHeld: false,
     begin(baseIndex) {
-      place = lastPlace(order, baseIndex);
+      position = lastPlace(order, baseIndex);
     },
     told(entry, moment) {
-      const from = entry.index > jumpIndex ? placeBehindJump() : place;
-      place = noteApplied(order, from, entry, moment);
+      const from = entry.index > jumpIndex ? positionAfterSnapshot() : position;
+      position = noteApplied(order, from, entry, moment);
     },
     jump(index) {
       jumpIndex = index;
     },
     get place() {
-      return placeBehindJump();
+      return positionAfterSnapshot();
     },
   };
 }

@@ -49,8 +49,9 @@ export interface WatchedMachine {
 }
 
 /**
- * How a machine gives its state: at once, or in pieces, with or without entries in between. After a
- * capture, entries may also come between the pieces of its digest.
+ * How a machine produces a snapshot: at once, or in chunks, with or without entries being applied
+ * in between. After a capture (a quick copy of the state), entries may also be applied between the
+ * chunks of its digest.
  */
 export type Giving = 'whole' | 'inPieces' | 'concurrently' | 'captured';
 
@@ -71,7 +72,7 @@ export interface WatchOptions {
   readonly tallyOf: ((machine: StateMachine) => Tally | undefined) | undefined;
   /** The machine's own store; undefined for a machine in memory. */
   readonly store: MachineStore | undefined;
-  /** Draws the habits of a machine with a store. */
+  /** Draws the write and sync behaviour of a machine with a store. */
   readonly random: Random;
   /** What becomes of the machine between two steps of its work. */
   readonly fate: (work: MachineWork) => MachineFate;
@@ -92,20 +93,20 @@ export interface WatchOptions {
   /** Returns what is wrong with the machine's state, or undefined. */
   readonly invariant: ((inner: StateMachine) => string | undefined) | undefined;
   readonly entriesRestored: (count: number) => void;
-  /** The next moment in the order of the clients' calls. */
+  /** The next logical time in the order of the clients' calls. */
   readonly nextMoment: () => number;
 }
 
-/** The size of a piece of a snapshot that is given in pieces. */
-const pieceBytes = 100_000;
+/** The size of a chunk of a streamed snapshot. */
+const chunkBytes = 100_000;
 /** The checksum follows the snapshot. */
 const checksumBytes = 4;
 
 export function watchedMachine(options: WatchOptions): WatchedMachine {
   const { tally, order, clock } = options;
   const inner = tally ?? options.inner;
-  let place: AppliedPlace = appliedNothing;
-  let isGiving = false;
+  let position: AppliedPlace = appliedNothing;
+  let isSnapshotting = false;
   let hasCapture = false;
   let isOpened = false;
   const onDisk =
@@ -116,22 +117,23 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
           store: options.store,
           random: options.random,
           isDead: () => clock.isDead,
-          pass,
+          pass: passFaultPoint,
           written: ({ index, bytes }) => {
             if (bytes !== undefined) compareState(index, bytes);
           },
         });
 
   /**
-   * Splits and merges change a state without an entry, so there the tally compares instead. Equal
-   * databases have different files, and are compared by their digests at the end.
+   * Splits and merges change a state without an entry, so in such runs the tally (a wrapper that
+   * counts writes per key hash) compares instead. Equal databases have different files, and are
+   * compared by their digests at the end.
    */
   function compareState(index: LogIndex, state: Uint8Array): void {
     const isDatabase = instanceOf(options.inner)?.store !== undefined;
     if (tally === undefined && !isDatabase && !options.isAltered()) noteState(order, index, state);
   }
 
-  async function pass(work: MachineWork): Promise<void> {
+  async function passFaultPoint(work: MachineWork): Promise<void> {
     const fate = options.fate(work);
     if (fate === 'dies') await new Promise<never>(() => {});
     if (fate === 'fails') throw new Error('the simulated store of the state machine failed');
@@ -150,22 +152,22 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     if (broken === undefined) return;
     throw new ViolationError(
       "The state machine's own invariant holds after every batch",
-      `${broken} (after entry ${place.index})`,
+      `${broken} (after entry ${position.index})`,
       order.partitionId,
     );
   }
 
   function apply(entries: readonly CommittedEntry[]): ReturnType<StateMachine['apply']> {
-    if (isGiving) {
+    if (isSnapshotting) {
       throw new ViolationError(
         'Nothing is applied while a state machine gives its state',
-        `entry ${entries[0]?.index} was, while it gave that of entry ${place.index}`,
+        `entry ${entries[0]?.index} was, while it gave that of entry ${position.index}`,
         order.partitionId,
       );
     }
     for (const entry of entries)
       if (!options.stopsAll?.(entry))
-        place = noteApplied(order, place, entry, options.nextMoment());
+        position = noteApplied(order, position, entry, options.nextMoment());
     const restoredCount = entries.filter(({ restored }) => restored).length;
     if (restoredCount > 0) options.entriesRestored(restoredCount);
     const outcome = (onDisk ?? inner).apply(entries);
@@ -187,30 +189,30 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
   async function appliedIndex(): Promise<LogIndex> {
     const index = await must(onDisk, 'a machine in memory is not asked').appliedIndex();
     // A partition that is added to a running node may get entries before it is first asked.
-    if (!isOpened && place === appliedNothing) {
+    if (!isOpened && position === appliedNothing) {
       isOpened = true;
-      place = lastPlace(order, index);
+      position = lastPlace(order, index);
       options.opened(index);
     }
     return index;
   }
 
-  /** One capture in four finds no room. */
+  /** One capture in four finds too little memory. */
   async function* captureWithin(): AsyncGenerator<number> {
     const delayMs = options.delayMs();
-    isGiving = true;
+    isSnapshotting = true;
     if (delayMs > 0) await pause(delayMs);
-    isGiving = false;
+    isSnapshotting = false;
     hasCapture = options.random.below(4) > 0;
     yield hasCapture ? 1 : 0;
   }
 
   async function snapshot(): Promise<SnapshotBytes> {
-    const { index, chain } = place;
+    const { index, chain } = position;
     options.gives(index);
     const state = await bytesOfSnapshot((await inner.snapshot?.()) ?? new Uint8Array(0));
     compareState(index, state);
-    return give({ index, chain }, state);
+    return encodeSnapshot({ index, chain }, state);
   }
 
   /** Reads the state after a delay, so that an entry applied meanwhile raises an alarm. */
@@ -220,16 +222,16 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     options.digests();
     const digest = await inner.stateDigest?.();
     hasCapture &&= digest !== undefined;
-    return digest && hasCapture ? given(await bytesOfSnapshot(digest)) : digest;
+    return digest && hasCapture ? streamed(await bytesOfSnapshot(digest)) : digest;
   }
 
   async function snapshotRange(range: KeyRange): Promise<SnapshotBytes> {
     const source = must(await inner.snapshotRange?.(range), 'a tally gives ranges');
-    return give(appliedNothing, await bytesOfSnapshot(source));
+    return encodeSnapshot(appliedNothing, await bytesOfSnapshot(source));
   }
 
-  async function give({ index, chain }: AppliedPlace, state: Uint8Array): Promise<SnapshotBytes> {
-    await pass('snapshot');
+  async function encodeSnapshot({ index, chain }: AppliedPlace, state: Uint8Array): Promise<SnapshotBytes> {
+    await passFaultPoint('snapshot');
     const delayMs = options.delayMs();
     if (delayMs > 0) await pause(delayMs);
     const padding = options.snapshotPadding();
@@ -240,11 +242,11 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     writer.raw(state);
     writer.raw(new Uint8Array(padding));
     const bytes = checksummed(writer.finish());
-    return options.giving === 'whole' ? bytes : given(bytes, 'snapshot');
+    return options.giving === 'whole' ? bytes : streamed(bytes, 'snapshot');
   }
 
-  function given(bytes: Uint8Array, work?: MachineWork): SnapshotBytes {
-    const source = pieces(bytes, {
+  function streamed(bytes: Uint8Array, work?: MachineWork): SnapshotBytes {
+    const source = chunksOf(bytes, {
       work,
       isAlone: !hasCapture && options.giving !== 'concurrently',
     });
@@ -253,20 +255,21 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     return source;
   }
 
-  async function* pieces(
+  /** @param isAlone no entry may be applied while the chunks are read */
+  async function* chunksOf(
     bytes: Uint8Array,
     { work, isAlone }: { readonly work: MachineWork | undefined; readonly isAlone: boolean },
   ): AsyncGenerator<Uint8Array> {
-    if (isAlone) isGiving = true;
+    if (isAlone) isSnapshotting = true;
     try {
-      for (let at = 0; at < bytes.byteLength; at += pieceBytes) {
+      for (let at = 0; at < bytes.byteLength; at += chunkBytes) {
         const delayMs = options.delayMs();
         if (delayMs > 0) await pause(delayMs);
-        if (work !== undefined) await pass(work);
-        yield bytes.subarray(at, at + pieceBytes);
+        if (work !== undefined) await passFaultPoint(work);
+        yield bytes.subarray(at, at + chunkBytes);
       }
     } finally {
-      if (isAlone) isGiving = false;
+      if (isAlone) isSnapshotting = false;
     }
   }
 
@@ -274,7 +277,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     let restored = appliedNothing;
     const read = async (): Promise<{ readonly index: LogIndex; readonly bytes: Uint8Array }> => {
       const bytes = await data.bytes();
-      await pass('restore');
+      await passFaultPoint('restore');
       const state = stateIn(bytes, order.partitionId);
       restored = state.place;
       noteRestored(order, restored);
@@ -282,15 +285,15 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     };
     if (onDisk === undefined) await inner.restore?.(snapshotDataOf((await read()).bytes));
     else await onDisk.restore(read);
-    place = restored;
+    position = restored;
     checkInvariant();
   }
 
-  /** Deletes the range and then restores it, so that a fault can strike between the steps. */
   function checkRange(range: KeyRange): void {
     if (options.failsAt?.(order.partitionId, range)) throw new Error('the range cannot be moved');
   }
 
+  /** Deletes the range and then restores it, so that a fault can strike between the steps. */
   async function restoreRange(
     range: KeyRange,
     data: SnapshotData | undefined,
@@ -298,7 +301,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
   ): Promise<void> {
     checkRange(range);
     await (onDisk ?? inner).restoreRange?.(range, undefined);
-    await pass('restore');
+    await passFaultPoint('restore');
     if (data !== undefined) {
       const { bytes } = stateIn(await data.bytes(), order.partitionId);
       await (onDisk ?? inner).restoreRange?.(range, snapshotDataOf(bytes), sourceIndex);
@@ -312,7 +315,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     sourceIndex?: LogIndex,
   ): Promise<void> {
     if (sourceIndex !== undefined) checkRange(range);
-    await pass('restore');
+    await passFaultPoint('restore');
     const delayMs = options.delayMs();
     if (delayMs > 0) await pause(delayMs);
     const other = must(options.tallyOf?.(source), 'the source is a machine of this process');
@@ -324,7 +327,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     // The wrapper lacks `snapshot` or `restore` if the user's machine does, so that the node can
     // refuse it.
     machine: {
-      ...passedOn(options.inner),
+      ...forwardedMembers(options.inner),
       apply,
       ...(inner.snapshot === undefined ? {} : { snapshot }),
       concurrentSnapshots: options.giving === 'concurrently',
@@ -342,7 +345,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     inner: options.inner,
     tally,
     get place() {
-      return place;
+      return position;
     },
   };
 }
@@ -363,7 +366,7 @@ function checkService(machine: StateMachine, partitionId: PartitionId): void {
  * The members that the wrapper passes on unchanged: the codec of results, the methods that only
  * describe the state, and the symbols of a typed machine.
  */
-function passedOn(machine: StateMachine): Partial<StateMachine> {
+function forwardedMembers(machine: StateMachine): Partial<StateMachine> {
   const keys = ['resultCodec', ...Object.getOwnPropertySymbols(machine)];
   return {
     ...Object.fromEntries(keys.map((key) => [key, Reflect.get(machine, key)])),
@@ -401,6 +404,6 @@ function stateIn(
     );
   }
   const reader = new ByteReader(snapshot);
-  const place = { index: reader.uint53(), chain: reader.uint32() };
-  return { place, bytes: reader.view(reader.varint()) };
+  const position = { index: reader.uint53(), chain: reader.uint32() };
+  return { place: position, bytes: reader.view(reader.varint()) };
 }

@@ -1,4 +1,4 @@
-// The end of a simulated run: all faults end, and the cluster must come to rest and serve again, on
+// The end of a simulated run: all faults end, and the cluster must converge and serve again, on
 // every member.
 
 import { inspect } from 'node:util';
@@ -19,7 +19,7 @@ import { ViolationError } from '../records/violation.ts';
 import { type NodeProcess, openProcesses, partitionIds, type World } from '../world.ts';
 
 /** Timeout of a new write or read at the end, in virtual milliseconds. */
-const serviceMs = 60_000;
+const callTimeoutMs = 60_000;
 
 /** Ends all faults: stopped nodes restart, and pending operations complete. */
 export async function heal(world: World, clients: Clients): Promise<void> {
@@ -41,7 +41,7 @@ export async function heal(world: World, clients: Clients): Promise<void> {
   await recover(world);
   if (world.ranges?.isPlaced) await checkBalancer(world);
   await world.activeModel?.finish();
-  await checkService(world);
+  await checkServesCalls(world);
   await recover(world);
   await checkEqualStates(world);
   await checkCompared(world);
@@ -74,13 +74,13 @@ async function checkBalancer(world: World): Promise<void> {
   const calls = [
     (node: KommanderNode) => node.setBalance({ paused: false }),
     async (node: KommanderNode) => {
-      const report = await node.explainBalance({ timeoutMs: serviceMs });
+      const report = await node.explainBalance({ timeoutMs: callTimeoutMs });
       if (report.state !== 'balanced') throw new Error(JSON.stringify(report));
     },
     (node: KommanderNode) => node.setBalance({ paused: true }),
   ];
   for (const call of calls) {
-    const problem = await tried(world, oneOf(world.random, openProcesses(world)), call);
+    const problem = await retryUntilSuccess(world, oneOf(world.random, openProcesses(world)), call);
     if (problem !== undefined)
       throw new ViolationError('Liveness: the balancer of a healed cluster comes to rest', problem);
     await recover(world);
@@ -97,21 +97,21 @@ function sampledIds(world: World): PartitionId[] {
  * Checks that every member serves writes and reads. The write is a checkpoint, which works with
  * every state machine.
  */
-async function checkService(world: World): Promise<void> {
+async function checkServesCalls(world: World): Promise<void> {
   for (const partitionId of [0, ...sampledIds(world)]) {
     for (const nodeProcess of membersOfPartition(world, partitionId)) {
       const calls = {
         'takes new writes': (node: KommanderNode) =>
-          node.checkpoint(partitionId, { timeoutMs: serviceMs }),
+          node.checkpoint(partitionId, { timeoutMs: callTimeoutMs }),
         'answers linearizable reads': (node: KommanderNode) =>
-          node.read(partitionId, { timeoutMs: serviceMs }),
+          node.read(partitionId, { timeoutMs: callTimeoutMs }),
       };
       for (const [what, call] of Object.entries(calls)) {
-        const problem = await tried(world, nodeProcess, call);
+        const problem = await retryUntilSuccess(world, nodeProcess, call);
         if (problem === undefined) continue;
         throw new ViolationError(
           `Liveness: a healed cluster ${what}, on every member`,
-          `${nodeProcess.host.nodeId} did not within ${serviceMs} ms: ${problem}`,
+          `${nodeProcess.host.nodeId} did not within ${callTimeoutMs} ms: ${problem}`,
           partitionId,
         );
       }
@@ -124,7 +124,7 @@ async function checkCompared(world: World): Promise<void> {
     const members = membersOfPartition(world, partitionId);
     const nodeProcess = members.find((each) => isCompared(world, each));
     if (nodeProcess === undefined) continue;
-    const problem = await tried(world, nodeProcess, (node) =>
+    const problem = await retryUntilSuccess(world, nodeProcess, (node) =>
       expectEqual(node, partitionId, members),
     );
     if (problem !== undefined)
@@ -140,7 +140,7 @@ async function checkCompared(world: World): Promise<void> {
 async function checkLogs(world: World): Promise<void> {
   for (const partitionId of sampledIds(world)) {
     for (const nodeProcess of membersOfPartition(world, partitionId)) {
-      const endMs = world.time.monotonicMs() + serviceMs;
+      const endMs = world.time.monotonicMs() + callTimeoutMs;
       const outcome = await outcomeOf(world, { nodeProcess, endMs }, () =>
         checkStoredLog(world, nodeProcess, partitionId),
       );
@@ -148,7 +148,7 @@ async function checkLogs(world: World): Promise<void> {
       if (outcome !== undefined) continue;
       throw new ViolationError(
         'Liveness: a healed node reads its log',
-        `${nodeProcess.host.nodeId} did not within ${serviceMs} ms`,
+        `${nodeProcess.host.nodeId} did not within ${callTimeoutMs} ms`,
         partitionId,
       );
     }
@@ -159,12 +159,12 @@ async function checkLogs(world: World): Promise<void> {
  * Repeats the call until it succeeds.
  * @returns the last problem, if it has not succeeded in time
  */
-async function tried(
+async function retryUntilSuccess(
   world: World,
   nodeProcess: NodeProcess,
   call: (node: KommanderNode) => Promise<unknown>,
 ): Promise<string | undefined> {
-  const endMs = world.time.monotonicMs() + serviceMs;
+  const endMs = world.time.monotonicMs() + callTimeoutMs;
   const { node } = nodeProcess;
   let problem = 'no answer';
   while (world.time.monotonicMs() < endMs && node !== undefined) {

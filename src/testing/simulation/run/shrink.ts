@@ -33,7 +33,7 @@ export async function shrink<Input, Output, Machine extends StateMachine>(
   tell: (text: string) => void = () => {},
 ): Promise<SmallerRun> {
   let runCount = 0;
-  const whole = optionsWith({});
+  const originalOptions = optionsWith({});
   const run = (smaller: Partial<Smaller>): Promise<SimulationResult> => {
     runCount += 1;
     return simulate(optionsWith(smaller));
@@ -43,11 +43,11 @@ export async function shrink<Input, Output, Machine extends StateMachine>(
   if (violation === undefined || first.report === undefined) {
     throw new Error(`seed ${first.seed} breaks no rule: there is nothing to make smaller`);
   }
-  const settings = settingsOf(whole as unknown as AnySimulationOptions);
+  const settings = settingsOf(originalOptions as unknown as AnySimulationOptions);
   let best: Smaller = {
-    onlyFaults: planFaults(settings, whole.onlyFaults).map(({ number }) => number),
+    onlyFaults: planFaults(settings, originalOptions.onlyFaults).map(({ number }) => number),
     durationMs: settings.durationMs,
-    ...(whole.operationsMax === undefined ? {} : { operationsMax: whole.operationsMax }),
+    ...(originalOptions.operationsMax === undefined ? {} : { operationsMax: originalOptions.operationsMax }),
   };
   let { report } = first;
   const fails = async (smaller: Smaller): Promise<boolean> => {

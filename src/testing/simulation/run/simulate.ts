@@ -129,7 +129,7 @@ async function simulateAny(
   const { workload } = options;
   let isHistoryChecked: boolean | undefined;
   try {
-    await trouble(world, clients, { faults, workload });
+    await runFaultPhase(world, clients, { faults, workload });
     await heal(world, clients);
     checkRecording(world);
     const { model } = options;
@@ -202,7 +202,7 @@ function checkMachines(
 }
 
 /** Runs the part of the simulation in which clients work and faults strike. */
-async function trouble(
+async function runFaultPhase(
   world: World,
   clients: Clients,
   parts: {
@@ -239,6 +239,7 @@ function newDisk(seed: number, nodeId: NodeId, time: VirtualClock): SimulatedDis
   return simulatedDisk({ random, nowMs: () => time.monotonicMs(), name: nodeId });
 }
 
+/** Builds the world: the hosts, network and clock of the simulated cluster, and its records. */
 function newWorld(
   settings: SimulationSettings,
   options: AnySimulationOptions & ModelOptions,
@@ -341,9 +342,9 @@ function newWorld(
     disturb: (apart) => {
       if (!world.isOver) powerLossBehindSplit(world, disturbance, apart);
     },
-    rush(many) {
-      world.activeModel?.rush(many);
-      if (!world.activeModel?.hasMachine) rush(world, clients, options.workload, many);
+    rush(burst) {
+      world.activeModel?.rush(burst);
+      if (!world.activeModel?.hasMachine) rush(world, clients, options.workload, burst);
     },
     momentListeners: new Set(),
     touched: new Set(),

@@ -118,7 +118,10 @@ function isInheriting({ role, log, currentTerm }: RaftState): boolean {
   return role === Role.leader && termAt(log, log.commitIndex) !== currentTerm;
 }
 
-/** Only a leader's snapshot may remove held entries, on a replica that was too far behind. */
+/**
+ * Only a leader's snapshot may remove entries that a hold (`retain`) pins, on a replica that was
+ * too far behind.
+ */
 function checkHolds(
   { host, restoredIndexes }: NodeProcess,
   { id, raft, retention }: Partition,
@@ -169,7 +172,10 @@ function noteStopped(
   );
 }
 
-/** Counts a leader's notable states, and announces its moments to the faults that wait for them. */
+/**
+ * Counts a leader's notable states, and announces its fault points (`FaultPoint`) to the faults
+ * that wait for them.
+ */
 function noteLeaderStates(
   world: World,
   nodeProcess: NodeProcess,
@@ -190,12 +196,12 @@ function noteLeaderStates(
   const record = partitionRecord(world.safety, partitionId);
   for (const other of openProcesses(world)) {
     if (other === nodeProcess) continue;
-    const theirs = raftOf(other, partitionId);
-    if (theirs === undefined) continue;
-    if (theirs.role === Role.leader && theirs.currentTerm < currentTerm) coverage.staleLeader += 1;
-    const isOther = lastTerm(theirs.log) < lastTerm(log);
-    const isLonger = theirs.log.lastIndex >= log.lastIndex;
-    if (isLonger && isOther && theirs.log.lastIndex > record.highestCommit) {
+    const otherRaft = raftOf(other, partitionId);
+    if (otherRaft === undefined) continue;
+    if (otherRaft.role === Role.leader && otherRaft.currentTerm < currentTerm) coverage.staleLeader += 1;
+    const hasOlderLastTerm = lastTerm(otherRaft.log) < lastTerm(log);
+    const isLonger = otherRaft.log.lastIndex >= log.lastIndex;
+    if (isLonger && hasOlderLastTerm && otherRaft.log.lastIndex > record.highestCommit) {
       coverage.electedAgainstDivergence += 1;
     }
   }

@@ -1,6 +1,7 @@
-// A follower is cut off until the leader has compacted the entries that it lacks, and comes back
-// among steady writes. Its disk is 1.5 times as fast as the writes arrive, and the state is so
-// large that a checkpoint falls due while the follower catches up.
+// A trial (a long simulated fault under which progress is checked) of catching up. A follower is
+// cut off until the leader has compacted the entries that it lacks, and comes back among steady
+// writes. Its disk is 1.5 times as fast as the writes arrive, and the state is so large that a
+// checkpoint falls due while the follower catches up.
 
 import type { PartitionId, WalBatch } from '../../../../ports/wal.ts';
 import { entryBytesOf } from '../../../../raft/log.ts';
@@ -17,11 +18,11 @@ const entryBytes = 1_000;
 const writeCount = 10;
 const stateBytes = 60_000;
 /** How much faster than the writes the follower is. */
-const speed = 1.5;
+const followerSpeedup = 1.5;
 const snapshotsMax = 2;
 
-export async function catchUp(world: World, scene: TrialContext): Promise<void> {
-  const { trial, random, nodeProcess } = scene;
+export async function catchUp(world: World, context: TrialContext): Promise<void> {
+  const { trial, random, nodeProcess } = context;
   const { electionMs, applyMsMax, nodeSettings } = world.settings;
   const { trailingEntries = 0, checkpointEntries = 0 } = nodeSettings;
   // Otherwise the state machine is too slow, or the log is not compacted within a trial.
@@ -32,7 +33,7 @@ export async function catchUp(world: World, scene: TrialContext): Promise<void> 
   const leader = leaderOf(world, partitionId);
   if (leader === undefined) return;
   trial.paddings.set(partitionId, stateBytes);
-  // Other writes would make the follower slower than the load.
+  // Pauses the ordinary clients, whose writes would make the follower slower than the load.
   world.lullUntilMs = world.time.monotonicMs() + electionMs;
   void world.activeModel.examine({
     kind: 'catchUp',
@@ -44,7 +45,7 @@ export async function catchUp(world: World, scene: TrialContext): Promise<void> 
       return world.trial === trial;
     },
   });
-  await fallBehindAndReturn(world, scene, { leader, partitionId });
+  await fallBehindAndReturn(world, context, { leader, partitionId });
 }
 
 /** The partitions with keys in which this process is a follower. */
@@ -64,11 +65,11 @@ async function fallBehindAndReturn(
   { leader, partitionId }: { readonly leader: NodeProcess; readonly partitionId: PartitionId },
 ): Promise<void> {
   const { nodeId } = nodeProcess.host;
-  const own = raftOf(nodeProcess, partitionId);
-  const led = raftOf(leader, partitionId);
-  if (own === undefined || led === undefined) return;
+  const followerRaft = raftOf(nodeProcess, partitionId);
+  const leaderRaft = raftOf(leader, partitionId);
+  if (followerRaft === undefined || leaderRaft === undefined) return;
   const circumstances = (): string =>
-    [led.currentTerm, led.role, led.confIndex, world.ranges?.map.version].join();
+    [leaderRaft.currentTerm, leaderRaft.role, leaderRaft.confIndex, world.ranges?.map.version].join();
   const first = circumstances();
   const isDisturbed = (): boolean => {
     world.lullUntilMs = world.time.monotonicMs() + world.settings.electionMs;
@@ -78,7 +79,7 @@ async function fallBehindAndReturn(
     );
   };
   setAllLinks(world, nodeId, 'cut');
-  const isBehind = () => isDisturbed() || led.log.compactedIndex > own.log.lastIndex;
+  const isBehind = () => isDisturbed() || leaderRaft.log.compactedIndex > followerRaft.log.lastIndex;
   const hasFallenBehind = await waitUntil(world, { trial, elections: 20 }, isBehind);
   setAllLinks(world, nodeId, 'up');
   if (!hasFallenBehind) return;
@@ -94,8 +95,8 @@ async function fallBehindAndReturn(
         `${nodeId} has needed ${count}`,
         partitionId,
       );
-    const storedIndex = led.progress.get(own.id)?.matchIndex ?? 0;
-    if (led.log.lastIndex - storedIndex > 2) return false;
+    const storedIndex = leaderRaft.progress.get(followerRaft.id)?.matchIndex ?? 0;
+    if (leaderRaft.log.lastIndex - storedIndex > 2) return false;
     world.coverage.caughtUp += 1;
     return true;
   });
@@ -105,5 +106,5 @@ function delayOf({ settings }: World, { writes }: WalBatch, partitionId: Partiti
   const write = writes.find((each) => each.partitionId === partitionId);
   if (write === undefined) return 0;
   const bytes = entryBytesOf(write.entries) + (write.resetLog ? stateBytes : 0);
-  return (bytes / (speed * writeCount * entryBytes)) * settings.electionMs;
+  return (bytes / (followerSpeedup * writeCount * entryBytes)) * settings.electionMs;
 }

@@ -1,6 +1,7 @@
-// Faults that never heal, but leave a quorum that can store and exchange entries. Under each of
-// them, every partition must take write after write within a bound. Where no node is doing better
-// than another, the leaders must also stay.
+// A trial (a long simulated fault under which progress is checked) with gray failures: faults that
+// never heal, but leave a quorum that can store and exchange entries. Under each of them, every
+// partition must take write after write within a bound. Where no node is doing better than another,
+// the leaders must also not change.
 
 import { isKommanderError } from '../../../../base/errors.ts';
 import { Lane } from '../../../../ports/transport.ts';
@@ -32,8 +33,8 @@ interface Degradation {
   readonly isEven?: boolean;
 }
 
-/** @param slowMs how slow things become: between 1.5 and 8 election timeouts */
-type Onset = (world: World, scene: TrialContext, slowMs: number) => Degradation;
+/** Starts a fault. @param slowMs how slow things become: 1.5 to 8 election timeouts */
+type FaultStarter = (world: World, context: TrialContext, slowMs: number) => Degradation;
 
 /** Election timeouts that a write may take beyond the delay of the fault. */
 const writeElections = 12;
@@ -42,8 +43,8 @@ const backlogMax = 8;
 /** Rounds of writes before the verdict. */
 const roundsMin = 4;
 
-export async function degrade(world: World, scene: TrialContext): Promise<void> {
-  const { trial, random } = scene;
+export async function degrade(world: World, context: TrialContext): Promise<void> {
+  const { trial, random } = context;
   const { electionMs } = world.settings;
   world.network.heal(healthyLink);
   trial.isUnjudged = true;
@@ -52,16 +53,16 @@ export async function degrade(world: World, scene: TrialContext): Promise<void> 
     return false;
   });
   if (!(await waitUntil(world, { trial, elections: 60 }, () => isSettled(world)))) return;
-  const state = oneOf(random, Object.keys(onsets) as (keyof typeof onsets)[]);
+  const state = oneOf(random, Object.keys(faultStarters) as (keyof typeof faultStarters)[]);
   const slowMs = (1.5 + random.unit() * oneOf(random, [1, 6.5])) * electionMs;
   const termsBefore = termsOf(world);
   world.log.note('degraded', {}, { state, slowMs });
-  const degradation = onsets[state](world, scene, slowMs);
+  const degradation = faultStarters[state](world, context, slowMs);
   // State machines that take a random, long time for a batch make one replica lag behind another.
   const isEven = degradation.isEven === true && 4 * world.settings.applyMsMax < electionMs;
   for (let round = 1; world.trial === trial; round++) {
     const ids = [0, ...partitionIds(world)];
-    await Promise.all(ids.map((id) => expectWrite(world, scene, { id, state, ...degradation })));
+    await Promise.all(ids.map((id) => expectWrite(world, context, { id, state, ...degradation })));
     if (isEven && world.trial === trial && termsOf(world) !== termsBefore)
       throw new ViolationError(
         'Liveness: a leader gives way only to a node that is doing better',
@@ -145,7 +146,7 @@ async function expectWrite(
   );
 }
 
-const onsets: Readonly<Record<keyof typeof degradedStates, Onset>> = {
+const faultStarters: Readonly<Record<keyof typeof degradedStates, FaultStarter>> = {
   allDisksSlow(world, { trial, random }, slowMs) {
     // Writes that take from 70 to 100 % of the time make no disk twice as quick as another.
     const spread = oneOf(random, [0, 0.3, 1]);
@@ -154,21 +155,21 @@ const onsets: Readonly<Record<keyof typeof degradedStates, Onset>> = {
     return { delayMs: (16 + 2 * backlogRounds(world)) * slowMs, isEven: spread < 1 };
   },
 
-  pausedInTurn(world, scene, slowMs) {
+  pausedInTurn(world, context, slowMs) {
     const processes = openProcesses(world);
     for (const [at, nodeProcess] of processes.entries()) {
       const runMs = (processes.length - 1) * slowMs;
-      keepPausing(world, scene, nodeProcess, { firstMs: at * slowMs, next: () => [slowMs, runMs] });
+      keepPausing(world, context, nodeProcess, { firstMs: at * slowMs, next: () => [slowMs, runMs] });
     }
     return { delayMs: 6 * slowMs, swallowsWrites: true };
   },
 
-  pausedTogether(world, scene, slowMs) {
+  pausedTogether(world, context, slowMs) {
     const runMs = world.settings.electionMs / 2;
     // As with one slow command on hosts of different speeds.
     for (const nodeProcess of openProcesses(world)) {
-      const savedMs = (scene.random.unit() * slowMs) / 3;
-      keepPausing(world, scene, nodeProcess, {
+      const savedMs = (context.random.unit() * slowMs) / 3;
+      keepPausing(world, context, nodeProcess, {
         firstMs: 0,
         next: () => [slowMs - savedMs, runMs + savedMs],
       });
@@ -176,21 +177,21 @@ const onsets: Readonly<Record<keyof typeof degradedStates, Onset>> = {
     return { delayMs: 30 * slowMs, isEven: true };
   },
 
-  starved(world, scene, slowMs) {
-    const { random } = scene;
+  starved(world, context, slowMs) {
+    const { random } = context;
     const { electionMs } = world.settings;
     const next = () => [random.unit() * slowMs, random.unit() * electionMs] as const;
     for (const nodeProcess of openProcesses(world))
-      keepPausing(world, scene, nodeProcess, { firstMs: 0, next });
+      keepPausing(world, context, nodeProcess, { firstMs: 0, next });
     return { delayMs: 40 * slowMs };
   },
 
   laneDead(world, { random }) {
     const lane = oneOf(random, [Lane.bulk, Lane.bulk, Lane.control]);
-    return harmLeader(world, { kind: 'lost', lane });
+    return breakLeaderLinks(world, { kind: 'lost', lane });
   },
 
-  largePacketsLost: (world) => harmLeader(world, { kind: 'blocked' }),
+  largePacketsLost: (world) => breakLeaderLinks(world, { kind: 'blocked' }),
 
   linksNarrow(world, _, slowMs) {
     const fault = {
@@ -240,7 +241,7 @@ function keepPausing(
 }
 
 /** Gives all links from the leader of the first partition a fault. */
-function harmLeader(world: World, fault: LaneFault): Degradation {
+function breakLeaderLinks(world: World, fault: LaneFault): Degradation {
   const nodeProcess = leaderOf(world, partitionIds(world)[0] ?? 0) as NodeProcess;
   for (const [from, to] of allPairs(world))
     if (from === nodeProcess.host.nodeId) world.network.setLaneFault(from, to, fault);

@@ -1,5 +1,6 @@
-// Who counts as healthy in a trial. The definitions are narrow: a rule of progress applies only
-// where nothing but the one sick node can explain a delay.
+// Which nodes count as healthy in a trial (a long simulated fault of one node, under which progress
+// is checked). The definitions are narrow: a rule of progress applies only where nothing but the
+// one sick node can explain a delay.
 
 import type { Random } from '../../../../base/random.ts';
 import type { NodeId } from '../../../../ports/transport.ts';
@@ -10,7 +11,7 @@ import { pause } from '../../clients/clients.ts';
 import type { Trial } from '../../records/trial.ts';
 import { type NodeProcess, openProcesses, partitionIds, type World } from '../../world.ts';
 
-/** What the course of a trial works with. */
+/** The input of a trial's scenario. */
 export interface TrialContext {
   readonly trial: Trial;
   readonly random: Random;
@@ -60,10 +61,10 @@ export function hasQuorumsWithout(world: World, nodeId: NodeId): boolean {
 export async function waitUntil(
   world: World,
   { trial, elections }: { readonly trial: Trial; readonly elections: number },
-  holds: () => boolean,
+  condition: () => boolean,
 ): Promise<boolean> {
   for (let count = 0; count < 4 * elections && world.trial === trial; count++) {
-    if (holds()) return true;
+    if (condition()) return true;
     await pause(world, world.settings.electionMs / 4);
   }
   return false;

@@ -1,5 +1,6 @@
-// A node that hears its leaders, but cannot store or apply entries. The model judges what callers
-// get meanwhile (`models/progress/sick-node.ts`). This file tells the model for how long the other
+// A trial (a long simulated fault under which progress is checked) with a "sick" node: it receives
+// its leaders' messages, but cannot store or apply entries. A test model checks what callers get
+// meanwhile (`models/progress/sick-node.ts`). This file tells the model for how long the other
 // nodes have been healthy.
 
 import type { NodeId } from '../../../../ports/transport.ts';
@@ -16,17 +17,17 @@ type Sickness = (typeof sicknesses)[number];
 const sickElections = 20;
 const sickElectionsMax = 200;
 
-export async function sickNode(world: World, scene: TrialContext): Promise<void> {
-  const { trial, random, nodeProcess } = scene;
+export async function sickNode(world: World, context: TrialContext): Promise<void> {
+  const { trial, random, nodeProcess } = context;
   const { nodeId } = nodeProcess.host;
   const sickness = oneOf(random, sicknesses);
-  const soundSinceMs = new Map<NodeId, number>();
+  const healthySinceMs = new Map<NodeId, number>();
   let isSick = false;
   // The end of an earlier fault may cure the node, and new partitions start healthy, so the
   // sickness is renewed at every check.
   void waitUntil(world, { trial, elections: sickElectionsMax }, () => {
-    if (isSick) afflict(world, scene, sickness);
-    noteSound(world, nodeId, soundSinceMs);
+    if (isSick) applySickness(world, context, sickness);
+    noteHealthy(world, nodeId, healthySinceMs);
     return false;
   }).then(() => trial.cure());
   trial.remedies.push(() => {
@@ -43,11 +44,11 @@ export async function sickNode(world: World, scene: TrialContext): Promise<void>
       isSick = true;
       world.log.note('sick', { nodeId }, { sickness });
       world.coverage[sickness] += 1;
-      afflict(world, scene, sickness);
+      applySickness(world, context, sickness);
     },
     isSoundSince(other, sinceMs) {
-      noteSound(world, nodeId, soundSinceMs);
-      return view.isOn && (soundSinceMs.get(other) ?? Infinity) <= sinceMs;
+      noteHealthy(world, nodeId, healthySinceMs);
+      return view.isOn && (healthySinceMs.get(other) ?? Infinity) <= sinceMs;
     },
   };
   if (world.activeModel?.examine !== undefined) return world.activeModel.examine(view);
@@ -55,7 +56,7 @@ export async function sickNode(world: World, scene: TrialContext): Promise<void>
   await pause(world, sickElections * world.settings.electionMs);
 }
 
-function afflict(world: World, { trial, nodeProcess }: TrialContext, sickness: Sickness): void {
+function applySickness(world: World, { trial, nodeProcess }: TrialContext, sickness: Sickness): void {
   const { host, stalls } = nodeProcess;
   const { electionMs } = world.settings;
   if (sickness === 'diskStayedFull') host.disk.state = 'full';
@@ -65,10 +66,10 @@ function afflict(world: World, { trial, nodeProcess }: TrialContext, sickness: S
     for (const partitionId of partitionIds(world)) stalls.set(partitionId, Infinity);
 }
 
-function noteSound(world: World, sickId: NodeId, soundSinceMs: Map<NodeId, number>): void {
+function noteHealthy(world: World, sickId: NodeId, healthySinceMs: Map<NodeId, number>): void {
   const processes = hasQuorumsWithout(world, sickId) ? steadyProcesses(world) : [];
   for (const { nodeId, nodeProcess } of world.hosts.values()) {
-    if (nodeProcess === undefined || !processes.includes(nodeProcess)) soundSinceMs.delete(nodeId);
-    else if (!soundSinceMs.has(nodeId)) soundSinceMs.set(nodeId, world.time.monotonicMs());
+    if (nodeProcess === undefined || !processes.includes(nodeProcess)) healthySinceMs.delete(nodeId);
+    else if (!healthySinceMs.has(nodeId)) healthySinceMs.set(nodeId, world.time.monotonicMs());
   }
 }

@@ -1,5 +1,6 @@
-// The course of every trial: earlier faults are ended, the cluster settles, one node gets its
-// fault, and is cured. A trial that finds no fitting node is left out.
+// Runs trials. A trial is a long simulated fault during which most other faults are suppressed, so
+// that progress can be checked. Earlier faults are ended, the cluster settles, one node gets its
+// fault, and `cure` ends it. A trial that finds no suitable node is skipped.
 
 import type { Random } from '../../../../base/random.ts';
 import type { FaultKind, TrialKind } from '../../plan/fault-kinds.ts';
@@ -14,32 +15,34 @@ import { sickNode } from './sick-node.ts';
 import { slowReadmission } from './slow-readmission.ts';
 import { wrongClock } from './wrong-clock.ts';
 
-type Course = (world: World, scene: TrialContext) => Promise<void>;
+type Scenario = (world: World, context: TrialContext) => Promise<void>;
 
-const ofRanges = ['splitRange', 'mergeRanges', 'createOrRemove', 'place'] as const;
-const ofPartitions = [...ofRanges, 'transfer', 'checkpoint'] as const;
+const rangeFaults = ['splitRange', 'mergeRanges', 'createOrRemove', 'place'] as const;
+const partitionFaults = [...rangeFaults, 'transfer', 'checkpoint'] as const;
 /**
  * Changes of the nodes often take the healthy quorum away for a while, and then nothing can be
  * judged. So half of the trials have none.
  */
-const ofNodes = [...ofPartitions, 'join', 'setRole', 'remove', 'replace'] as const;
+const partitionAndNodeFaults = [...partitionFaults, 'join', 'setRole', 'remove', 'replace'] as const;
 
 /** Election timeouts in which the cluster must settle. */
 const settlingElections = 30;
 
 export const trials: Readonly<Record<TrialKind, (world: World, random: Random) => void>> = {
-  sickNode: trialOf(sickNode, [ofPartitions, ofNodes]),
+  sickNode: trialOf(sickNode, [partitionFaults, partitionAndNodeFaults]),
   catchUp: trialOf(catchUp, [[]]),
-  wrongClock: trialOf(wrongClock, [[...ofPartitions, 'join']]),
-  slowReadmission: trialOf(slowReadmission, [ofPartitions, ofNodes]),
+  wrongClock: trialOf(wrongClock, [[...partitionFaults, 'join']]),
+  slowReadmission: trialOf(slowReadmission, [partitionFaults, partitionAndNodeFaults]),
   degrade: trialOf(degrade, [[]]),
 };
 
-/** @param choices the lists of faults that may go on; each trial draws one */
-function trialOf(course: Course, choices: readonly (readonly FaultKind[])[]) {
+/**
+ * @param choices the lists of faults that may still happen during the trial; each trial draws one
+ */
+function trialOf(scenario: Scenario, choices: readonly (readonly FaultKind[])[]) {
   return (world: World, random: Random): void => {
     const trial = begin(world, oneOf(random, choices));
-    runCourse(world, { trial, random }, course).then(() => trial.cure(), failRun(world));
+    runScenario(world, { trial, random }, scenario).then(() => trial.cure(), failRun(world));
   };
 }
 
@@ -72,17 +75,17 @@ function begin(world: World, companions: readonly FaultKind[]): Trial {
   return trial;
 }
 
-async function runCourse(
+async function runScenario(
   world: World,
-  scene: Omit<TrialContext, 'nodeProcess'>,
-  course: Course,
+  context: Omit<TrialContext, 'nodeProcess'>,
+  scenario: Scenario,
 ): Promise<void> {
-  const { trial, random } = scene;
+  const { trial, random } = context;
   const candidates = () =>
     steadyProcesses(world).filter(({ host }) => hasQuorumsWithout(world, host.nodeId));
   const limits = { trial, elections: settlingElections };
   if (!(await waitUntil(world, limits, () => candidates().length >= 3))) return;
   const processes = candidates();
   if (processes.length > 0)
-    await course(world, { ...scene, nodeProcess: oneOf(random, processes) });
+    await scenario(world, { ...context, nodeProcess: oneOf(random, processes) });
 }

@@ -1,6 +1,7 @@
-// The wall clock of one node is hours off, for a moment or for long. The node may restart or lead
-// meanwhile, and it leads after the correction. The models judge tickets, sessions, leases and the
-// time of the log.
+// A trial (a long simulated fault under which progress is checked) of clock skew. The wall clock of
+// one node is hours off, for a moment or for long. The node may restart or lead meanwhile, and it
+// leads after the correction. The test models check tickets, sessions, leases and the time of the
+// log.
 
 import { pause } from '../../clients/clients.ts';
 import { oneOf } from '../../plan/options.ts';
@@ -29,7 +30,7 @@ export async function wrongClock(
     shift(world, host, -byMs);
     world.clocksRightSinceMs = world.time.monotonicMs();
   };
-  const goesOnAfter = async (elections: number): Promise<boolean> => {
+  const isRunningAfter = async (elections: number): Promise<boolean> => {
     await pause(world, elections * electionMs);
     return world.trial === trial;
   };
@@ -42,14 +43,14 @@ export async function wrongClock(
     world.coverage.startedWithWrongClock += 1;
     restart();
   }
-  if (!(await goesOnAfter(wrongElections))) return;
+  if (!(await isRunningAfter(wrongElections))) return;
   if (random.below(2) === 0) handOverTo(world, host);
-  if (!(await goesOnAfter(wrongElections))) return;
+  if (!(await isRunningAfter(wrongElections))) return;
   correct();
   if (random.below(3) === 0) restart();
-  if (!(await goesOnAfter(2))) return;
+  if (!(await isRunningAfter(2))) return;
   handOverTo(world, host);
-  if (!(await goesOnAfter(3))) return;
+  if (!(await isRunningAfter(3))) return;
   if (partitionIds(world).some((id) => leaderOf(world, id)?.host === host))
     world.coverage.ledAfterWrongClock += 1;
 }
